@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -27,7 +28,7 @@ func accountParts(s *scribe, where string, m message.Message) {
 		if p.Kind != message.Other {
 			continue
 		}
-		f := fieldsIn(p.Text)
+		f := jsonvalue.FieldsIn(p.Text)
 		if text := proseIn(f, 0); text != "" {
 			s.problem(where, "a part of unknown kind is in no record%s: %q", keysSeen(f), cutLong(text))
 		}
@@ -35,15 +36,15 @@ func accountParts(s *scribe, where string, m message.Message) {
 }
 
 // proseIn returns a text of an object that has several words, or stands under a name that contents have.
-func proseIn(f fields, depth int) string {
-	for _, key := range f.keys() {
-		if text := f.firstText(key); key != "title" && (strings.Contains(strings.TrimSpace(text), " ") || text != "" && slices.Contains(contentKeys, key)) {
+func proseIn(f jsonvalue.Fields, depth int) string {
+	for _, key := range f.Keys() {
+		if text := f.FirstText(key); key != "title" && (strings.Contains(strings.TrimSpace(text), " ") || text != "" && slices.Contains(contentKeys, key)) {
 			return text
 		}
-		if text := joinLines(elements(f[key])); strings.Contains(text, " ") {
+		if text := joinLines(jsonvalue.Elements(f[key])); strings.Contains(text, " ") {
 			return text
 		}
-		if inner, _ := parseFields(append(elements(f[key]), f[key])[0]); inner != nil && depth < maxEnvelopes {
+		if inner, _ := jsonvalue.ParseFields(append(jsonvalue.Elements(f[key]), f[key])[0]); inner != nil && depth < maxEnvelopes {
 			if text := proseIn(inner, depth+1); text != "" {
 				return text
 			}
@@ -54,12 +55,12 @@ func proseIn(f fields, depth int) string {
 
 // account reports the messages and answers among the members of an item whose text is in no record of the sessions that
 // are being written. They may be in metadata, which does not count.
-func account(s *scribe, where string, rest fields) {
+func account(s *scribe, where string, rest jsonvalue.Fields) {
 	if len(rest) == 0 {
 		return
 	}
 	a := &audit{scribe: s, where: where}
-	for _, key := range rest.keys() {
+	for _, key := range rest.Keys() {
 		if !slices.Contains(systemKeys, key) && key != "tools" && key != "functions" {
 			a.walk(key, key, rest[key], 0)
 		}
@@ -76,7 +77,7 @@ type audit struct {
 }
 
 func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
-	raw = embedded(raw)
+	raw = jsonvalue.Embedded(raw)
 	if depth > maxAccountDepth || len(raw) == 0 {
 		return
 	}
@@ -86,19 +87,19 @@ func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
 			a.check(path, text)
 		}
 	case '[':
-		for i, element := range elements(raw) {
+		for i, element := range jsonvalue.Elements(raw) {
 			if element[0] == '{' || element[0] == '[' || looksLikeAnswer(key) {
 				a.walk(path+"["+strconv.Itoa(i)+"]", key, element, depth+1)
 			}
 		}
 	case '{':
-		f, _ := parseFields(raw)
+		f, _ := jsonvalue.ParseFields(raw)
 		if role, _, _ := speakerOf(f); role != "" && contentKey(f) != "" || key == "delta" {
 			content := f[contentKey(f)]
-			a.check(path, cmp.Or(joinLines([]json.RawMessage{content}), firstFields(content).firstText("text", "content")))
+			a.check(path, cmp.Or(joinLines([]json.RawMessage{content}), jsonvalue.FirstFields(content).FirstText("text", "content")))
 			return
 		}
-		for _, name := range f.keys() {
+		for _, name := range f.Keys() {
 			a.walk(path+"."+name, name, f[name], depth+1)
 		}
 	}
@@ -106,7 +107,7 @@ func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
 
 // looksLikeAnswer recognizes the names under which logs keep what a model wrote.
 func looksLikeAnswer(key string) bool {
-	key = plainKey(key)
+	key = jsonvalue.PlainKey(key)
 	for _, other := range []string{"expected", "reference", "gold", "true", "correct", "ideal", "target"} {
 		if strings.HasPrefix(key, other) {
 			return false
@@ -152,13 +153,13 @@ func firstLine(text string) string {
 }
 
 // keysSeen names the keys of an object for a report.
-func keysSeen(f fields) string {
+func keysSeen(f jsonvalue.Fields) string {
 	const maxKeys = 12
 	if f == nil {
 		return ""
 	}
 	var names []string
-	for _, key := range f.keys()[:min(len(f), maxKeys)] {
+	for _, key := range f.Keys()[:min(len(f), maxKeys)] {
 		names = append(names, strconv.Quote(cutLong(key)))
 	}
 	if len(f) > maxKeys {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -25,11 +26,11 @@ func isBody(raw json.RawMessage, depth int) bool {
 		return false
 	}
 	if raw[0] == '[' {
-		return messagesIn(elements(raw)) != nil || streamOf(raw) != nil
+		return messagesIn(jsonvalue.Elements(raw)) != nil || streamOf(raw) != nil
 	}
-	f, _ := parseFields(raw)
-	return f != nil && (isBodyObject(f) || isMessage(unwrapped(f)) || f.object("error") != nil || f.object("content").present("parts") ||
-		slices.ContainsFunc(bodyKeys, func(key string) bool { return isBody(embedded(f[key]), depth+1) }))
+	f, _ := jsonvalue.ParseFields(raw)
+	return f != nil && (isBodyObject(f) || isMessage(unwrapped(f)) || f.Object("error") != nil || f.Object("content").Present("parts") ||
+		slices.ContainsFunc(bodyKeys, func(key string) bool { return isBody(jsonvalue.Embedded(f[key]), depth+1) }))
 }
 
 // streamOf assembles a streamed response from a list of events, server-sent events or JSON lines. It is nil for anything else.
@@ -37,7 +38,7 @@ func streamOf(raw json.RawMessage) *message.Response {
 	var events []any
 	add := func(text string) {
 		for line := range strings.Lines(text) {
-			if event, ok := jsonIn(strings.TrimPrefix(line, "data:")); ok {
+			if event, ok := jsonvalue.InText(strings.TrimPrefix(line, "data:")); ok {
 				events = append(events, event)
 			}
 		}
@@ -67,29 +68,29 @@ func readAnswer(s *scribe, raw json.RawMessage, where string, depth int) []*chat
 	if len(raw) == 0 || string(raw) == "null" || depth > maxEnvelopes {
 		return nil
 	}
-	if inner := embedded(raw); raw[0] == '"' && isBody(inner, depth) && !isModelJSON(inner) {
+	if inner := jsonvalue.Embedded(raw); raw[0] == '"' && isBody(inner, depth) && !isModelJSON(inner) {
 		raw = inner
 	}
 	if raw[0] == '{' {
-		f, _ := parseFields(raw)
+		f, _ := jsonvalue.ParseFields(raw)
 		return readBody(s, f, where, depth)
 	}
 	if r := streamOf(raw); r != nil {
 		list := fromParsed(where, r.Messages)
-		return withDetails(list, details{model: r.Model, usage: usageFrom(r.Usage), failure: r.Error, time: s.time(firstFields(raw), "created", "created_at")}, where)
+		return withDetails(list, details{model: r.Model, usage: usageFrom(r.Usage), failure: r.Error, time: s.time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)
 	}
 	if raw[0] != '[' {
-		return []*chatMessage{newMessage(where, message.Assistant, fields{"": raw}.value(""))}
+		return []*chatMessage{newMessage(where, message.Assistant, jsonvalue.Fields{"": raw}.Value(""))}
 	}
 	var list []*chatMessage
-	for _, f := range messagesIn(elements(raw)) {
+	for _, f := range messagesIn(jsonvalue.Elements(raw)) {
 		list = append(list, readMessage(s, f, where, message.Assistant))
 	}
 	if list != nil {
 		return mergeItems(list)
 	}
-	if firstFields(raw).present("type") && !firstFields(raw).present("message") { // the blocks of one message
-		return []*chatMessage{readMessage(s, fields{"content": raw}, where, message.Assistant)}
+	if jsonvalue.FirstFields(raw).Present("type") && !jsonvalue.FirstFields(raw).Present("message") { // the blocks of one message
+		return []*chatMessage{readMessage(s, jsonvalue.Fields{"content": raw}, where, message.Assistant)}
 	}
 	for element := range rawjson.Elements(raw) { // alternatives
 		one := readAnswer(s, element, where, depth+1)
@@ -103,55 +104,55 @@ func readAnswer(s *scribe, raw json.RawMessage, where string, depth int) []*chat
 
 // isModelJSON reports whether JSON in an answer's text is more likely what the model wrote than a provider's message.
 func isModelJSON(raw json.RawMessage) bool {
-	f, _ := parseFields(raw)
+	f, _ := jsonvalue.ParseFields(raw)
 	role, _, name := speakerOf(f)
 	return name != "" && role != message.Assistant && role != message.Tool
 }
 
 // readBody reads an answer that is an object.
-func readBody(s *scribe, f fields, where string, depth int) []*chatMessage {
-	if firstFields(f["answer_details"]).present("next") {
+func readBody(s *scribe, f jsonvalue.Fields, where string, depth int) []*chatMessage {
+	if jsonvalue.FirstFields(f["answer_details"]).Present("next") {
 		return toolEvalSteps(s, f, where)
 	}
 	if m := unwrapped(f); isMessage(m) && !isBodyObject(f) && (envelopeKey(f) == "" || slices.Contains(wrapperKeys, envelopeKey(f))) {
-		return []*chatMessage{readMessage(s, m.without("index"), where, message.Assistant)}
+		return []*chatMessage{readMessage(s, m.Without("index"), where, message.Assistant)}
 	}
 	d := detailsIn(f)
 	d.time, d.failure = s.time(f, "created", "created_at", "createTime", "create_time", "timestamp"), errorIn(f)
-	d.finish = cmp.Or(d.finish, f.object("incomplete_details").firstText("reason"))
+	d.finish = cmp.Or(d.finish, f.Object("incomplete_details").FirstText("reason"))
 	var list []*chatMessage
-	for _, choice := range slices.Concat(elements(f["choices"]), elements(f["candidates"]), elements(f["generations"])) {
+	for _, choice := range slices.Concat(jsonvalue.Elements(f["choices"]), jsonvalue.Elements(f["candidates"]), jsonvalue.Elements(f["generations"])) {
 		list = append(list, readAnswer(s, choice, where, depth+1)...)
 	}
 	for _, m := range list {
-		if id := f.firstText("responseId", "id"); id != "" {
+		if id := f.FirstText("responseId", "id"); id != "" {
 			m.custom = append(m.custom, entry("response_id", id))
 		}
-		if f.present("candidates") {
+		if f.Present("candidates") {
 			m.custom = append(m.custom, entry("provider", "google"))
 		}
 	}
-	if content := f.object("content"); list == nil && (content.present("parts") || content.present("role")) {
+	if content := f.Object("content"); list == nil && (content.Present("parts") || content.Present("role")) {
 		list = []*chatMessage{readMessage(s, content, where, message.Assistant)}
 	}
 	for _, key := range bodyKeys {
-		if list == nil && (isBody(embedded(f[key]), depth+1) || f.object(key) != nil || f.filled(key) && streamOf(f[key]) != nil) {
+		if list == nil && (isBody(jsonvalue.Embedded(f[key]), depth+1) || f.Object(key) != nil || f.Filled(key) && streamOf(f[key]) != nil) {
 			list = readAnswer(s, f[key], where, depth+1)
 		}
 	}
-	if id := f.firstText("id"); len(list) > 0 && id != "" && f.firstText("object") == "response" {
+	if id := f.FirstText("id"); len(list) > 0 && id != "" && f.FirstText("object") == "response" {
 		list[0].custom = append(list[0].custom, entry("response_id", id))
 	}
-	if list == nil && (f.filled("tool_calls") || firstFields(f["content"]) != nil) {
+	if list == nil && (f.Filled("tool_calls") || jsonvalue.FirstFields(f["content"]) != nil) {
 		list = []*chatMessage{readMessage(s, f, where, message.Assistant)}
 	}
 	// A text under a usual name is the answer if the object has nothing else, or is recognizably a provider's.
-	if text := f.firstText(textKeys...); list == nil && text != "" && (len(f) == 1 || d.model != "" || d.finish != "" || d.usage.stated() ||
-		slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.present)) {
+	if text := f.FirstText(textKeys...); list == nil && text != "" && (len(f) == 1 || d.model != "" || d.finish != "" || d.usage.stated() ||
+		slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.Present)) {
 		list = []*chatMessage{newMessage(where, message.Assistant, text)}
 	}
-	if status := cmp.Or(f.whole("status_code"), f.whole("status")); status >= 400 && (len(list) == 0 || list[0].failure == "") {
-		list, d.failure = nil, cmp.Or(d.failure, f.firstValue("body", "message", "detail", "text"), "HTTP status "+strconv.FormatInt(status, 10))
+	if status := cmp.Or(f.Whole("status_code"), f.Whole("status")); status >= 400 && (len(list) == 0 || list[0].failure == "") {
+		list, d.failure = nil, cmp.Or(d.failure, f.FirstValue("body", "message", "detail", "text"), "HTTP status "+strconv.FormatInt(status, 10))
 	}
 	if list == nil && d.failure == "" && d.finish == "" {
 		return nil

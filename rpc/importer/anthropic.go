@@ -1,21 +1,25 @@
 package importer
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+)
 
 // isAnthropic recognizes a message by its blocks.
-func isAnthropic(f fields) bool {
-	if f.firstText("role") == "" {
+func isAnthropic(f jsonvalue.Fields) bool {
+	if f.FirstText("role") == "" {
 		return false
 	}
-	if f.firstText("type") == "message" && f.firstText("role") == "assistant" && f.present("model") {
+	if f.FirstText("type") == "message" && f.FirstText("role") == "assistant" && f.Present("model") {
 		return true
 	}
-	return anyMessage(elements(f["content"]), func(b fields) bool {
-		switch b.firstText("type") {
+	return anyMessage(jsonvalue.Elements(f["content"]), func(b jsonvalue.Fields) bool {
+		switch b.FirstText("type") {
 		case "tool_use", "tool_result", "thinking", "redacted_thinking", "server_tool_use":
 			return true
 		case "image", "document":
-			return b.object("source") != nil
+			return b.Object("source") != nil
 		}
 		return false
 	})
@@ -27,11 +31,11 @@ func anthropicKeys() []string {
 }
 
 // anthropicResponse says what a response is, from the message that holds its model, usage and the reason of its end.
-func anthropicResponse(where string, f fields, b *blocks, spec responseSpec) responseSpec {
-	spec.where, spec.text, spec.model, spec.finishReason = where, b.text(), f.firstText("model"), f.firstText("stop_reason")
-	spec.usage = readUsage(f.object("usage"))
-	spec.latencyMs = cmp.Or(f.whole("latency_ms"), f.whole("duration_ms"))
+func anthropicResponse(where string, f jsonvalue.Fields, b *blocks, spec responseSpec) responseSpec {
+	spec.where, spec.text, spec.model, spec.finishReason = where, b.text(), f.FirstText("model"), f.FirstText("stop_reason")
+	spec.usage = readUsage(f.Object("usage"))
+	spec.latencyMs = cmp.Or(f.Whole("latency_ms"), f.Whole("duration_ms"))
 	spec.custom = append(spec.custom, b.custom()...)
-	spec.custom = append(spec.custom, flatten(f.without(anthropicKeys()...))...)
+	spec.custom = append(spec.custom, flatten(f.Without(anthropicKeys()...))...)
 	return spec
 }

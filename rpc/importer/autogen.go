@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // autogen reads recorded chat completions of AutoGen: {mode, messages, response}. The records of a file are one session,
@@ -22,9 +24,9 @@ func (autogen) claims(h head) claim {
 }
 
 // isAutogen recognizes a record by the types of its messages.
-func isAutogen(f fields) bool {
-	return f.firstText("mode") != "" && anyMessage(elements(f["messages"]), func(m fields) bool {
-		return strings.HasSuffix(m.firstText("type"), "Message") && m.firstText("role") == ""
+func isAutogen(f jsonvalue.Fields) bool {
+	return f.FirstText("mode") != "" && anyMessage(jsonvalue.Elements(f["messages"]), func(m jsonvalue.Fields) bool {
+		return strings.HasSuffix(m.FirstText("type"), "Message") && m.FirstText("role") == ""
 	})
 }
 
@@ -60,20 +62,20 @@ func (autogen) read(it *item, out *scribe) error {
 }
 
 // record writes one completion.
-func (t *autogenWriter) record(where string, f fields) {
-	list := elements(f["messages"])
+func (t *autogenWriter) record(where string, f jsonvalue.Fields) {
+	list := jsonvalue.Elements(f["messages"])
 	var at *promptRef
 	system := ""
 	for i, raw := range list {
 		here := fmt.Sprintf("%s, message %d", where, i+1)
-		m, err := parseFields(raw)
+		m, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			t.problem(here, "%v", err)
 			continue
 		}
 		b := autogenBlocks(m["content"])
 		reportFaults(t.session.scribe, here, b)
-		switch m.firstText("type") {
+		switch m.FirstText("type") {
 		case "SystemMessage":
 			system = b.text()
 		case "UserMessage":
@@ -83,11 +85,11 @@ func (t *autogenWriter) record(where string, f fields) {
 			}
 			at = t.ask(here, system, m, b, at)
 		case "AssistantMessage":
-			t.answer(here, at, b, responseSpec{custom: flatten(m.without("type", "content", "thought"))}, m)
+			t.answer(here, at, b, responseSpec{custom: flatten(m.Without("type", "content", "thought"))}, m)
 		case "FunctionExecutionResultMessage":
 			t.addNewResults(here, b.results)
 		default:
-			t.problem(here, "type %q is unknown", cutLong(m.firstText("type")))
+			t.problem(here, "type %q is unknown", cutLong(m.FirstText("type")))
 		}
 	}
 	t.completion(where, at, f)
@@ -105,9 +107,9 @@ func (t *autogenWriter) addNewResults(where string, results []resultBlock) {
 // known says that a call of that id was written.
 func (t *autogenWriter) known(id string) bool { return t.answered[[2]string{"call", id}] }
 
-func (t *autogenWriter) ask(where, system string, m fields, b *blocks, before *promptRef) *promptRef {
+func (t *autogenWriter) ask(where, system string, m jsonvalue.Fields, b *blocks, before *promptRef) *promptRef {
 	t.system(where, system)
-	spec := promptSpec{where: where, text: b.text(), custom: append(b.custom(), flatten(m.without("type", "content"))...)}
+	spec := promptSpec{where: where, text: b.text(), custom: append(b.custom(), flatten(m.Without("type", "content"))...)}
 	if before != nil {
 		spec.follows = []*promptRef{before}
 	}
@@ -122,17 +124,17 @@ func (t *autogenWriter) ask(where, system string, m fields, b *blocks, before *p
 }
 
 // completion writes the answer that a record is about.
-func (t *autogenWriter) completion(where string, at *promptRef, f fields) {
-	answer := f.object("response")
+func (t *autogenWriter) completion(where string, at *promptRef, f jsonvalue.Fields) {
+	answer := f.Object("response")
 	if answer == nil {
-		for _, raw := range elements(f["stream"]) {
-			if last, err := parseFields(raw); err == nil {
+		for _, raw := range jsonvalue.Elements(f["stream"]) {
+			if last, err := jsonvalue.ParseFields(raw); err == nil {
 				answer = last
 			}
 		}
 	}
-	if _, ok := f.text("response"); ok {
-		answer = fields{"content": f["response"]}
+	if _, ok := f.Text("response"); ok {
+		answer = jsonvalue.Fields{"content": f["response"]}
 	}
 	if answer == nil {
 		t.problem(where, "has no response")
@@ -145,12 +147,12 @@ func (t *autogenWriter) completion(where string, at *promptRef, f fields) {
 	if at != nil {
 		delete(t.answered, [2]string{at.id, b.text()}) // a question may be asked again and get the same answer
 	}
-	t.answer(where, at, b, responseSpec{usage: usageIn(answer), finishReason: answer.firstText("finish_reason"), model: f.firstText("model"),
-		custom: append(flatten(f.without("messages", "response", "stream", "model")), flatten(answer.without("content", "usage", "finish_reason", "thought"))...)}, answer)
+	t.answer(where, at, b, responseSpec{usage: usageIn(answer), finishReason: answer.FirstText("finish_reason"), model: f.FirstText("model"),
+		custom: append(flatten(f.Without("messages", "response", "stream", "model")), flatten(answer.Without("content", "usage", "finish_reason", "thought"))...)}, answer)
 }
 
 // answer writes an answer, unless its prompt has it already.
-func (t *autogenWriter) answer(where string, to *promptRef, b *blocks, spec responseSpec, m fields) {
+func (t *autogenWriter) answer(where string, to *promptRef, b *blocks, spec responseSpec, m jsonvalue.Fields) {
 	if to == nil {
 		to = t.lastOrOpening()
 	}
@@ -160,7 +162,7 @@ func (t *autogenWriter) answer(where string, to *promptRef, b *blocks, spec resp
 	}
 	t.answered[key] = true
 	spec.where, spec.text = where, b.text()
-	if thought := m.firstText("thought"); thought != "" {
+	if thought := m.FirstText("thought"); thought != "" {
 		spec.custom = append(spec.custom, entry("thinking", thought))
 	}
 	spec.custom = append(spec.custom, b.custom()...)
@@ -169,7 +171,7 @@ func (t *autogenWriter) answer(where string, to *promptRef, b *blocks, spec resp
 	for _, c := range b.calls {
 		t.answered[[2]string{"call", c.id}] = true
 	}
-	if a := m.firstText("source"); a != "" {
+	if a := m.FirstText("source"); a != "" {
 		t.handledBy(r.ref, t.agent(agentSpec{name: a}))
 	}
 	if len(spec.text) < minRecalled {
@@ -189,17 +191,17 @@ func (t *autogenWriter) answer(where string, to *promptRef, b *blocks, spec resp
 
 // autogenBlocks reads a content whose blocks have no type.
 func autogenBlocks(content json.RawMessage) *blocks {
-	list := elements(content)
+	list := jsonvalue.Elements(content)
 	for i, raw := range list {
-		f, _ := parseFields(raw)
+		f, _ := jsonvalue.ParseFields(raw)
 		for _, kind := range [][2]string{{"data", "image"}, {"url", "image"}, {"arguments", "tool_call"}, {"call_id", "tool_result"}} {
-			if f.present(kind[0]) {
-				list[i] = f.with("type", quote(kind[1])).encode()
+			if f.Present(kind[0]) {
+				list[i] = f.With("type", jsonvalue.Quote(kind[1])).Encode()
 			}
 		}
 	}
 	if list != nil {
-		content = listOf(list)
+		content = jsonvalue.ListOf(list)
 	}
 	return readBlocks(content)
 }

@@ -3,6 +3,8 @@ package importer
 import (
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // arenaHard reads Arena-Hard: questions {uid, cluster, prompt or turns} and the answers of models {uid, ans_id, model,
@@ -15,7 +17,7 @@ func (a arenaHard) read(it *item, out *scribe) error { return readBenchmark(a, i
 
 func (arenaHard) idKey() string { return "uid" }
 
-func (arenaHard) kind(f fields) lineKind {
+func (arenaHard) kind(f jsonvalue.Fields) lineKind {
 	switch {
 	case f["uid"] == nil:
 	case f["model"] != nil && f["messages"] != nil:
@@ -26,16 +28,16 @@ func (arenaHard) kind(f fields) lineKind {
 	return lineOther
 }
 
-func (arenaHard) answer(f fields) answer {
-	model, _ := f.textOrRaw("model")
-	a := answer{model: model, time: timeIn(f, "tstamp"), rest: f.without("uid", "model", "messages", "tstamp")}
-	for i, raw := range elements(f["messages"]) {
-		m, _ := parseFields(raw)
+func (arenaHard) answer(f jsonvalue.Fields) answer {
+	model, _ := f.TextOrRaw("model")
+	a := answer{model: model, time: timeIn(f, "tstamp"), rest: f.Without("uid", "model", "messages", "tstamp")}
+	for i, raw := range jsonvalue.Elements(f["messages"]) {
+		m, _ := jsonvalue.ParseFields(raw)
 		text, rest := turnText(m["content"])
-		if inner, ok := rest.textOrRaw("answer"); ok {
-			text, rest = inner, rest.without("answer")
+		if inner, ok := rest.TextOrRaw("answer"); ok {
+			text, rest = inner, rest.Without("answer")
 		}
-		switch m.firstText("role") {
+		switch m.FirstText("role") {
 		case "system":
 			a.system = text
 		case "user":
@@ -59,7 +61,7 @@ func (m mtBench) read(it *item, out *scribe) error { return readBenchmark(m, it,
 
 func (mtBench) idKey() string { return "question_id" }
 
-func (mtBench) kind(f fields) lineKind {
+func (mtBench) kind(f jsonvalue.Fields) lineKind {
 	switch {
 	case f["prompt_template"] != nil && f["name"] != nil && (f["type"] != nil || f["output_format"] != nil):
 		return lineTemplate
@@ -72,18 +74,18 @@ func (mtBench) kind(f fields) lineKind {
 	return lineOther
 }
 
-func (mtBench) answer(f fields) answer {
-	a := answer{model: f.firstText("model_id", "model"), time: timeIn(f, "tstamp"), rest: f.without("question_id", "model_id", "model", "choices", "tstamp")}
-	for i, raw := range elements(f["choices"]) {
-		choice, _ := parseFields(raw)
-		if elements(choice["turns"]) == nil {
+func (mtBench) answer(f jsonvalue.Fields) answer {
+	a := answer{model: f.FirstText("model_id", "model"), time: timeIn(f, "tstamp"), rest: f.Without("question_id", "model_id", "model", "choices", "tstamp")}
+	for i, raw := range jsonvalue.Elements(f["choices"]) {
+		choice, _ := jsonvalue.ParseFields(raw)
+		if jsonvalue.Elements(choice["turns"]) == nil {
 			a.faults = append(a.faults, fmt.Sprintf("choice %d has no turns", i+1))
 		}
-		for i, turn := range elements(choice["turns"]) {
+		for i, turn := range jsonvalue.Elements(choice["turns"]) {
 			text, rest := turnText(turn)
-			r := replyTo{turn: i, text: text, tokens: rest.whole("token_len"), rest: rest.without("token_len")}
-			if index, ok := choice.textOrRaw("index"); ok && index != "0" {
-				r.rest = fields{"choice": choice["index"]}
+			r := replyTo{turn: i, text: text, tokens: rest.Whole("token_len"), rest: rest.Without("token_len")}
+			if index, ok := choice.TextOrRaw("index"); ok && index != "0" {
+				r.rest = jsonvalue.Fields{"choice": choice["index"]}
 			}
 			a.replies = append(a.replies, r)
 		}
@@ -104,7 +106,7 @@ func (v vicunaEval) read(it *item, out *scribe) error { return readBenchmark(v, 
 
 func (vicunaEval) idKey() string { return "question_id" }
 
-func (vicunaEval) kind(f fields) lineKind {
+func (vicunaEval) kind(f jsonvalue.Fields) lineKind {
 	switch {
 	case f["prompt_id"] != nil && f["prompt_template"] != nil:
 		return lineTemplate
@@ -119,8 +121,8 @@ func (vicunaEval) kind(f fields) lineKind {
 	return lineOther
 }
 
-func (vicunaEval) answer(f fields) answer {
-	text, _ := f.textOrRaw("text")
-	model, _ := f.textOrRaw("model_id")
-	return answer{model: model, replies: []replyTo{{text: text}}, rest: f.without("question_id", "model_id", "text")}
+func (vicunaEval) answer(f jsonvalue.Fields) answer {
+	text, _ := f.TextOrRaw("text")
+	model, _ := f.TextOrRaw("model_id")
+	return answer{model: model, replies: []replyTo{{text: text}}, rest: f.Without("question_id", "model_id", "text")}
 }

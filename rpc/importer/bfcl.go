@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -24,13 +26,13 @@ func (b bfcl) claims(h head) claim {
 	return claimsKind(h, b.kind)
 }
 
-func (bfcl) kind(f fields) lineKind {
+func (bfcl) kind(f jsonvalue.Fields) lineKind {
 	switch {
-	case f["id"] != nil && elements(f["ground_truth"]) != nil:
+	case f["id"] != nil && jsonvalue.Elements(f["ground_truth"]) != nil:
 		return lineAnswer
-	case f["id"] != nil && elements(f["question"]) != nil && (f["involved_classes"] != nil || f["initial_config"] != nil):
+	case f["id"] != nil && jsonvalue.Elements(f["question"]) != nil && (f["involved_classes"] != nil || f["initial_config"] != nil):
 		return lineQuestion
-	case f["name"] != nil && f["description"] != nil && f.object("parameters").firstText("type") == "dict":
+	case f["name"] != nil && f["description"] != nil && f.Object("parameters").FirstText("type") == "dict":
 		return lineFunction
 	}
 	return lineOther
@@ -89,7 +91,7 @@ func (b *bfclFile) task(where string, raw json.RawMessage, asks bool) error {
 			return err
 		}
 	}
-	f, err := parseFields(raw)
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		return err
 	}
@@ -98,8 +100,8 @@ func (b *bfclFile) task(where string, raw json.RawMessage, asks bool) error {
 		asked, expected = expected, raw
 	}
 	t := &bfclTask{where: where}
-	t.question, _ = parseFields(asked)
-	t.answer, _ = parseFields(expected)
+	t.question, _ = jsonvalue.ParseFields(asked)
+	t.answer, _ = jsonvalue.ParseFields(expected)
 	if t.docs, err = b.functions(t.question); err != nil {
 		return err
 	}
@@ -123,7 +125,7 @@ func docFile(class string) string {
 }
 
 // functions are those of the classes of a task but for the excluded ones.
-func (b *bfclFile) functions(question fields) ([]functionDoc, error) {
+func (b *bfclFile) functions(question jsonvalue.Fields) ([]functionDoc, error) {
 	var all []functionDoc
 	excluded := textsOf(question["excluded_function"])
 	for _, class := range textsOf(question["involved_classes"]) {
@@ -133,8 +135,8 @@ func (b *bfclFile) functions(question fields) ([]functionDoc, error) {
 		}
 		if _, known := b.docs[class]; !known {
 			b.docs[class] = nil
-			err := besideLines(b.source, func(_ json.RawMessage, f fields) {
-				b.docs[class] = append(b.docs[class], functionDoc{f.firstText("name"), parametersOf(f)})
+			err := besideLines(b.source, func(_ json.RawMessage, f jsonvalue.Fields) {
+				b.docs[class] = append(b.docs[class], functionDoc{f.FirstText("name"), parametersOf(f)})
 			}, "multi_turn_func_doc/"+name+".json", "../multi_turn_func_doc/"+name+".json")
 			if err != nil {
 				return nil, err
@@ -150,9 +152,9 @@ func (b *bfclFile) functions(question fields) ([]functionDoc, error) {
 }
 
 // parametersOf are the names of a function's parameters, in their order.
-func parametersOf(f fields) []string {
+func parametersOf(f jsonvalue.Fields) []string {
 	var names []string
-	for name := range rawjson.Members(f.object("parameters")["properties"]) {
+	for name := range rawjson.Members(f.Object("parameters")["properties"]) {
 		names = append(names, name)
 	}
 	return names
@@ -161,8 +163,8 @@ func parametersOf(f fields) []string {
 // textsOf are the texts in a list.
 func textsOf(raw json.RawMessage) []string {
 	var texts []string
-	for _, one := range elements(raw) {
-		if text, ok := (fields{"": one}).text(""); ok {
+	for _, one := range jsonvalue.Elements(raw) {
+		if text, ok := (jsonvalue.Fields{"": one}).Text(""); ok {
 			texts = append(texts, text)
 		}
 	}
@@ -173,22 +175,22 @@ func textsOf(raw json.RawMessage) []string {
 type bfclTask struct {
 	*session
 	where            string
-	question, answer fields
+	question, answer jsonvalue.Fields
 	docs             []functionDoc
 	tools            []string
 }
 
 // metadata is what the task says besides. Each class keeps its configuration as JSON.
 func (t *bfclTask) metadata() []pair {
-	pairs := append(flatten(t.question.without("question", "initial_config")), flatten(t.answer.without("id", "ground_truth"))...)
+	pairs := append(flatten(t.question.Without("question", "initial_config")), flatten(t.answer.Without("id", "ground_truth"))...)
 	if t.question == nil {
-		pairs = append(pairs, flatten(fields{"id": t.answer["id"]})...)
+		pairs = append(pairs, flatten(jsonvalue.Fields{"id": t.answer["id"]})...)
 	}
-	config := t.question.object("initial_config")
-	for _, class := range config.keys() {
-		pairs = append(pairs, entry("initial_config."+class, compact(config[class])))
+	config := t.question.Object("initial_config")
+	for _, class := range config.Keys() {
+		pairs = append(pairs, entry("initial_config."+class, jsonvalue.Compact(config[class])))
 	}
-	if other, ok := t.question.textOrRaw("initial_config"); ok && config == nil {
+	if other, ok := t.question.TextOrRaw("initial_config"); ok && config == nil {
 		pairs = append(pairs, entry("initial_config", other))
 	}
 	return pairs
@@ -196,7 +198,7 @@ func (t *bfclTask) metadata() []pair {
 
 // turns tells the turns: what was asked, and the calls that are expected.
 func (t *bfclTask) turns() {
-	asked, expected := elements(t.question["question"]), elements(t.answer["ground_truth"])
+	asked, expected := jsonvalue.Elements(t.question["question"]), jsonvalue.Elements(t.answer["ground_truth"])
 	if expected == nil && t.answer != nil {
 		t.problem(t.where, "ground_truth is no list")
 	}
@@ -215,25 +217,25 @@ func (t *bfclTask) turns() {
 }
 
 func (t *bfclTask) ask(where string, turn int, raw json.RawMessage) {
-	messages := elements(raw)
+	messages := jsonvalue.Elements(raw)
 	if messages == nil {
 		messages = []json.RawMessage{raw}
 	}
 	asked := 0
 	for i, raw := range messages {
-		m, err := parseFields(raw)
-		if text, ok := (fields{"": raw}).text(""); ok {
-			m, err = fields{"role": json.RawMessage(`"user"`), "content": textJSON(text)}, nil
+		m, err := jsonvalue.ParseFields(raw)
+		if text, ok := (jsonvalue.Fields{"": raw}).Text(""); ok {
+			m, err = jsonvalue.Fields{"role": json.RawMessage(`"user"`), "content": jsonvalue.TextJSON(text)}, nil
 		}
-		text, _ := m.textOrRaw("content")
-		switch role := m.firstText("role"); {
+		text, _ := m.TextOrRaw("content")
+		switch role := m.FirstText("role"); {
 		case err != nil:
 			t.problem(where, "message %d: %v", i+1, err)
 		case role == "system":
 			t.system(where, text)
 		case role == "user":
 			asked++
-			t.prompt(promptSpec{where: where, key: []string{strconv.Itoa(turn), strconv.Itoa(i)}, text: text, custom: flatten(m.without("role", "content"))})
+			t.prompt(promptSpec{where: where, key: []string{strconv.Itoa(turn), strconv.Itoa(i)}, text: text, custom: flatten(m.Without("role", "content"))})
 		default:
 			t.problem(where, "message %d: role %q is unknown", i+1, cutLong(role))
 		}
@@ -245,7 +247,7 @@ func (t *bfclTask) ask(where string, turn int, raw json.RawMessage) {
 
 // expect tells the calls of a turn.
 func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
-	calls := elements(raw)
+	calls := jsonvalue.Elements(raw)
 	if calls == nil && string(raw) != "null" {
 		calls = []json.RawMessage{raw}
 	}
@@ -258,7 +260,7 @@ func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
 	for i, raw := range calls {
 		where := fmt.Sprintf("%s, call %d", where, i+1)
 		spec := callSpec{where: where, key: []string{key, strconv.Itoa(i)}}
-		if text, ok := (fields{"": raw}).text(""); ok {
+		if text, ok := (jsonvalue.Fields{"": raw}).Text(""); ok {
 			t.parse(&spec, text)
 			t.call(r, spec)
 			continue
@@ -270,16 +272,16 @@ func (t *bfclTask) expect(where string, turn int, raw json.RawMessage) {
 // parse reads a call. One that is no call with literal arguments has its whole text as parameters.
 func (t *bfclTask) parse(spec *callSpec, text string) {
 	spec.metadata = []pair{entry("expression", text)}
-	call, err := parseCall(text)
+	call, err := python.ParseCall(text)
 	if err == nil {
 		var parameters []string
 		for _, d := range t.docs {
-			if d.name == call.name {
+			if d.name == call.Name {
 				parameters = d.parameters
 			}
 		}
-		if arguments, ok := call.arguments(parameters); ok {
-			spec.name, spec.parameters = call.name, arguments
+		if arguments, ok := call.Arguments(parameters); ok {
+			spec.name, spec.parameters = call.Name, arguments
 			return
 		}
 	}
@@ -289,12 +291,12 @@ func (t *bfclTask) parse(spec *callSpec, text string) {
 
 // callsIn reads calls of the form {name: arguments}.
 func (t *bfclTask) callsIn(r *responseRef, spec callSpec, raw json.RawMessage) {
-	f, err := parseFields(raw)
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		t.problem(spec.where, "is no call: %v", err)
 		return
 	}
-	for _, name := range f.keys() {
+	for _, name := range f.Keys() {
 		one := spec
 		one.name, one.parameters, one.key = name, string(f[name]), append(slices.Clone(spec.key), name)
 		t.call(r, one)

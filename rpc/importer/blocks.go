@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -75,7 +76,7 @@ func readBlocks(raw json.RawMessage) *blocks {
 	case raw[0] != '[':
 		b.faults = append(b.faults, "the content is neither text nor a list of blocks")
 	}
-	for i, part := range elements(raw) {
+	for i, part := range jsonvalue.Elements(raw) {
 		b.element(i, part)
 	}
 	return b
@@ -83,7 +84,7 @@ func readBlocks(raw json.RawMessage) *blocks {
 
 // element reads one block, so that an invalid one loses no other.
 func (b *blocks) element(i int, raw json.RawMessage) {
-	f, _ := parseFields(raw)
+	f, _ := jsonvalue.ParseFields(raw)
 	parsed, err := message.Parse(map[string]any{"role": "assistant", "content": rawjson.Value(raw)}, "")
 	if bad, ok := errors.AsType[*message.Error](err); ok {
 		b.faults = append(b.faults, fmt.Sprintf("content[%d]: %s", i, bad.Problem))
@@ -93,7 +94,7 @@ func (b *blocks) element(i int, raw json.RawMessage) {
 		b.texts = append(b.texts, "")
 	}
 	hosted := new(chatMessage).readOtherParts(&parsed[0])
-	for _, m := range answerAll(append(parsed, hosted...), fields{}.with("parts", f.either("functionResponse")), "") {
+	for _, m := range answerAll(append(parsed, hosted...), jsonvalue.Fields{}.With("parts", f.Either("functionResponse")), "") {
 		for _, c := range m.ToolCalls {
 			b.calls = append(b.calls, callBlock{id: c.ID, name: c.Name, parameters: c.Arguments})
 		}
@@ -107,17 +108,17 @@ func (b *blocks) element(i int, raw json.RawMessage) {
 	}
 }
 
-func (b *blocks) addResult(m message.Message, block fields) {
+func (b *blocks) addResult(m message.Message, block jsonvalue.Fields) {
 	r := resultBlock{id: m.ToolCallID, name: m.Name, text: m.Text(), failed: m.IsError}
 	if labels := partLabels(block["content"], nil); labels != "" && r.text == "" {
-		r.text = block.value("content") // only media
+		r.text = block.Value("content") // only media
 	} else if labels != "" && len(m.Parts) > 1 {
 		r.metadata = []pair{entry("content_parts", labels)}
 	}
 	b.results = append(b.results, r)
 }
 
-func (b *blocks) addPart(i int, p message.Part, block fields) {
+func (b *blocks) addPart(i int, p message.Part, block jsonvalue.Fields) {
 	switch p.Kind {
 	case "":
 	case message.Text:
@@ -125,8 +126,8 @@ func (b *blocks) addPart(i int, p message.Part, block fields) {
 	case message.Reasoning:
 		b.thoughts = append(b.thoughts, p.Text)
 	default:
-		keys := slices.DeleteFunc(block.keys(), func(key string) bool { return !block.present(key) })
-		kind := cutLong(cmp.Or(block.firstText("type"), cmp.Or(keys...)))
+		keys := slices.DeleteFunc(block.Keys(), func(key string) bool { return !block.Present(key) })
+		kind := cutLong(cmp.Or(block.FirstText("type"), cmp.Or(keys...)))
 		b.other = append(b.other, fmt.Sprintf("%d:%s", i, kind))
 		if text := proseIn(block, 0); text != "" && p.Kind == message.Other {
 			b.faults = append(b.faults, fmt.Sprintf("content[%d], of the unknown kind %q, is in no record: %q", i, kind, cutLong(text)))
@@ -186,9 +187,9 @@ func (o *openCalls) lookBack(matches func(*callRef) bool) *callRef {
 }
 
 // anyMessage reports whether an object of the list is such.
-func anyMessage(list []json.RawMessage, such func(fields) bool) bool {
+func anyMessage(list []json.RawMessage, such func(jsonvalue.Fields) bool) bool {
 	return slices.ContainsFunc(list, func(raw json.RawMessage) bool {
-		f, err := parseFields(raw)
+		f, err := jsonvalue.ParseFields(raw)
 		return err == nil && such(f)
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -52,7 +53,7 @@ func logCall(s *session, where string, c *conversation, call modelCall, id strin
 		Model: cutText(cmp.Or(answer.model, call.settings.model), graph.MaxNameBytes), Agent: cutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: cutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]pair{entry(formatKey, s.formatName)}, s.spec.metadata...)),
-		Metadata:        callMetadata(flatten(c.metadata().without("model", "error"))),
+		Metadata:        callMetadata(flatten(c.metadata().Without("model", "error"))),
 	}
 	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.
 	if given := cmp.Or(call.id, parsed.ID); given != "" && len(given) <= graph.MaxNameBytes && (c.answered == nil || call.id != "") {
@@ -98,7 +99,7 @@ func logCalls(s *session, name string, steps []step) {
 		key += "@" + s.rec.Id
 	}
 	for _, st := range steps {
-		id := sum([]byte(compact(st.raw)))
+		id := sum([]byte(jsonvalue.Compact(st.raw)))
 		occurrences[id]++
 		where := name + ", call " + strconv.Itoa(st.place+1)
 		logCall(s, where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id])).SessionKey = key
@@ -107,25 +108,25 @@ func logCalls(s *session, name string, steps []step) {
 
 // requestBody returns the request as it was logged if RecordCall finds the same text in it, and else in OpenAI chat form.
 func requestBody(c *conversation, call modelCall) json.RawMessage {
-	body := c.rest.without(secretKeys...).without("role", "type", "messages", "contents", "input")
-	body = body.with("tools", body.object("toolConfig")["tools"]).with("tools", embedded(body["tools"]))
-	logged := body.with("messages", embedded(c.request[c.key])).encode()
+	body := c.rest.Without(secretKeys...).Without("role", "type", "messages", "contents", "input")
+	body = body.With("tools", body.Object("toolConfig")["tools"]).With("tools", jsonvalue.Embedded(body["tools"]))
+	logged := body.With("messages", jsonvalue.Embedded(c.request[c.key])).Encode()
 	parsed, err := message.ParseRequest(logged)
 	if err == nil && c.hasRequest() && textOfAll(parsed.Messages) == textOfAll(messagesOf(call.input)) {
 		return logged
 	}
-	return body.without(systemKeys...).with("messages", chatForm(call.input)).encode()
+	return body.Without(systemKeys...).With("messages", chatForm(call.input)).Encode()
 }
 
 // providerBody returns the response body in an answer, if RecordCall finds the same text in it as the importer.
 func providerBody(c *conversation, call modelCall) (json.RawMessage, message.Response) {
 	for _, a := range c.answers {
-		outer, _ := parseFields(embedded(a.raw))
-		for _, f := range []fields{outer, outer.embeddedObject("body"), outer.embeddedObject("json"), outer.object("outputBodyJson")} {
+		outer, _ := jsonvalue.ParseFields(jsonvalue.Embedded(a.raw))
+		for _, f := range []jsonvalue.Fields{outer, outer.EmbeddedObject("body"), outer.EmbeddedObject("json"), outer.Object("outputBodyJson")} {
 			if !isBodyObject(f) && !isAnthropicReply(f) {
 				continue
 			}
-			body := f.encode()
+			body := f.Encode()
 			if parsed, err := message.ParseResponse(body); err == nil && textOfAll(parsed.Messages) == textOfAll(messagesOf(call.output)) {
 				return body, parsed
 			}

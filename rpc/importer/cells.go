@@ -5,14 +5,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 )
 
 // This file reads the cells in which databases and pandas write a missing value, a number or a list.
 
 // inColumns reports whether a column has one of the names, in any spelling.
 func inColumns(column string, names []string) bool {
-	column = plainKey(column)
-	return slices.ContainsFunc(names, func(name string) bool { return plainKey(name) == column })
+	column = jsonvalue.PlainKey(column)
+	return slices.ContainsFunc(names, func(name string) bool { return jsonvalue.PlainKey(name) == column })
 }
 
 // A columnKind says whether a column holds users' text, and whether that is an answer.
@@ -21,15 +24,15 @@ type columnKind struct{ text, content, answer, count, duration bool }
 func kindOfColumn(name string) columnKind {
 	content := inColumns(name, contentKeys) && !inColumns(name, []string{"parts", "message"})
 	return columnKind{content: content, answer: inColumns(name, answerKeys),
-		count:    isTokenCount(name) && strings.Contains(plainKey(name), "token"),
-		duration: strings.HasSuffix(usualKeys[plainKey(name)], "_ms"),
+		count:    jsonvalue.IsTokenCount(name) && strings.Contains(jsonvalue.PlainKey(name), "token"),
+		duration: strings.HasSuffix(usualKeys[jsonvalue.PlainKey(name)], "_ms"),
 		text:     !inColumns(name, []string{"parts"}) && inColumns(name, slices.Concat(contentKeys, promptKeys, answerKeys, systemKeys, []string{"context"}))}
 }
 
 // isAmbiguous recognizes a number whose only separator may be a decimal mark. A table with commas has decimal points.
 func (s *rowSplitter) isAmbiguous(kind columnKind, cell string) bool {
 	cell = strings.TrimSpace(cell)
-	if !kind.count && !kind.duration || len(cell) > len("123,456") || !groupedNumber.MatchString(cell) {
+	if !kind.count && !kind.duration || len(cell) > len("123,456") || !jsonvalue.GroupedNumber.MatchString(cell) {
 		return false
 	}
 	mark := cell[len(cell)-4]
@@ -45,11 +48,11 @@ func (s *rowSplitter) checkCell(column int, cell, where string) {
 		doubt = "keeps its leading space; save the table without spaces after the delimiters"
 	case !kind.count && !kind.duration, strings.TrimSpace(cell) == "", isNullWord(cell), strings.ContainsAny(cell[:1], "{["):
 		return
-	case fields{name: quote(cell)}.number(name) == nil:
+	case jsonvalue.Fields{name: jsonvalue.Quote(cell)}.Number(name) == nil:
 		doubt = "is not a number, and is not used"
 	case s.isAmbiguous(kind, cell):
 		doubt = fmt.Sprintf("is ambiguous, and is read as %d; save such numbers without a thousands separator",
-			fields{name: quote(cell)}.whole(name))
+			jsonvalue.Fields{name: jsonvalue.Quote(cell)}.Whole(name))
 	default:
 		return
 	}
@@ -80,7 +83,7 @@ func (s *rowSplitter) readCells(record []string, where string) {
 		if s.nulls[cell] && (!kind.text || cell != "null") {
 			record[i] = ""
 		} else if !kind.content && (strings.HasPrefix(cell, "[{'") || strings.HasPrefix(cell, "{'")) {
-			if raw, ok := parseRepr(cell); ok && (!kind.text || isBody(raw, 0) || hasMessageList(fieldsIn(string(raw)))) {
+			if raw, ok := python.ParseRepr(cell); ok && (!kind.text || isBody(raw, 0) || hasMessageList(jsonvalue.FieldsIn(string(raw)))) {
 				record[i] = string(raw)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -59,19 +60,19 @@ func dialectOf(it *item) (string, claim) {
 			s.claim = claimPart
 		}
 	} else if m := unwrapped(it.fields); isMessage(m) {
-		s.dialect, s.claim = (&conversation{messages: []fields{m}}).dialect(), claimPart
-	} else if updateIn(it.fields) != nil || isNamed(m) && m.firstText("speaker", "sender") != "" {
+		s.dialect, s.claim = (&conversation{messages: []jsonvalue.Fields{m}}).dialect(), claimPart
+	} else if updateIn(it.fields) != nil || isNamed(m) && m.FirstText("speaker", "sender") != "" {
 		s.claim = claimPart
 	}
 	return s.dialect, s.claim
 }
 
 func (c *conversation) dialect() string {
-	some := func(such func(fields) bool) bool { return slices.ContainsFunc(c.messages, such) }
-	has := func(key string) bool { return some(func(m fields) bool { return m.present(key) }) }
-	var answer fields
+	some := func(such func(jsonvalue.Fields) bool) bool { return slices.ContainsFunc(c.messages, such) }
+	has := func(key string) bool { return some(func(m jsonvalue.Fields) bool { return m.Present(key) }) }
+	var answer jsonvalue.Fields
 	if len(c.answers) > 0 {
-		answer, _ = parseFields(c.answers[0].raw)
+		answer, _ = jsonvalue.ParseFields(c.answers[0].raw)
 	}
 	switch {
 	case c.key == "mapping":
@@ -88,10 +89,10 @@ func (c *conversation) dialect() string {
 		return dialectShareGPT
 	case c.messages != nil && !some(isMessage):
 		return dialectKdConv
-	case answer.present("candidates") || some(isContent):
+	case answer.Present("candidates") || some(isContent):
 		return dialectGemini
-	case isAnthropic(answer) || isAnthropic(answer.object("message")) || some(isAnthropic),
-		c.key == "messages" && c.request.present("system") && !has("tool_calls") && !some(func(m fields) bool { return hasRole(m, message.System) }):
+	case isAnthropic(answer) || isAnthropic(answer.Object("message")) || some(isAnthropic),
+		c.key == "messages" && c.request.Present("system") && !has("tool_calls") && !some(func(m jsonvalue.Fields) bool { return hasRole(m, message.System) }):
 		return dialectAnthropic
 	case c.prompt != "" && !isBodyObject(answer):
 		return dialectPrompts
@@ -112,7 +113,7 @@ func (chatFormat) read(it *item, out *scribe) error {
 	}
 	call := readCall(out, c, name)
 	if !c.hasRequest() && c.isFailedBatch() && call.output == nil { // expired or canceled
-		call.output = withDetails(nil, details{failure: cmp.Or(errorIn(c.rest.object("result")), c.rest.object("result").value("type"))}, name)
+		call.output = withDetails(nil, details{failure: cmp.Or(errorIn(c.rest.Object("result")), c.rest.Object("result").Value("type"))}, name)
 	}
 	if call.previous != "" {
 		notePrevious(out, it.where, call.previous)
@@ -142,7 +143,7 @@ func (chatFormat) read(it *item, out *scribe) error {
 		m.key += c.answerID
 	}
 	if out.formatName == dialectSWEAgent {
-		t.addTrajectory(call.input, elements(c.request["trajectory"]))
+		t.addTrajectory(call.input, jsonvalue.Elements(c.request["trajectory"]))
 		return nil
 	}
 	t.addAll(call.input)
@@ -155,25 +156,25 @@ func (chatFormat) read(it *item, out *scribe) error {
 
 // exportID returns the id of a conversation that a chat application exported. A later export adds to its session.
 func (c *conversation) exportID(f string) string {
-	if id := c.rest.object("info").value("id"); id != "" && c.messages != nil && c.messages[0].value("sessionID") == id {
+	if id := c.rest.Object("info").Value("id"); id != "" && c.messages != nil && c.messages[0].Value("sessionID") == id {
 		return id // OpenCode
 	}
 	if f != dialectChatGPT && f != dialectClaudeAI && f != dialectLibreChat && f != dialectOpenWebUI {
 		return ""
 	}
-	return c.rest.firstText("conversation_id", "conversationId", "uuid", "id")
+	return c.rest.FirstText("conversation_id", "conversationId", "uuid", "id")
 }
 
 // metadata returns the members that describe the session.
-func (c *conversation) metadata() fields {
-	return c.rest.without(slices.Concat(systemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
+func (c *conversation) metadata() jsonvalue.Fields {
+	return c.rest.Without(slices.Concat(systemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
 }
 
 // readCall reads the messages and the answers of a conversation.
 func readCall(s *scribe, c *conversation, name string) modelCall {
-	config := fields{}
+	config := jsonvalue.Fields{}
 	for _, key := range []string{"options", "params", "model_parameters", "inferenceConfig", "config", "generation_config", "generationConfig"} {
-		maps.Copy(config, c.rest.object(key))
+		maps.Copy(config, c.rest.Object(key))
 	}
 	maps.Copy(config, c.rest)
 	call := modelCall{start: s.time(c.rest, timeKeys()...), settings: settingsIn(config), input: readInput(s, c, config, name)}
@@ -208,19 +209,19 @@ func readCall(s *scribe, c *conversation, name string) modelCall {
 func readMember(s *scribe, c *conversation, a member, where string) []*chatMessage {
 	list := readAnswer(s, a.raw, where, 0)
 	only := func(text string) []*chatMessage { return []*chatMessage{newMessage(where, message.Assistant, text)} }
-	f, _ := parseFields(a.raw)
-	switch texts := elements(a.raw); {
-	case max(c.rest.whole("status"), c.rest.whole("status_code"), c.rest.whole("statusCode"))/100 >= 4 && (list == nil || a.raw[0] == '"' && list[0].failure == ""):
-		return withDetails(nil, details{failure: fields{"": a.raw}.value("")}, where)
+	f, _ := jsonvalue.ParseFields(a.raw)
+	switch texts := jsonvalue.Elements(a.raw); {
+	case max(c.rest.Whole("status"), c.rest.Whole("status_code"), c.rest.Whole("statusCode"))/100 >= 4 && (list == nil || a.raw[0] == '"' && list[0].failure == ""):
+		return withDetails(nil, details{failure: jsonvalue.Fields{"": a.raw}.Value("")}, where)
 	case len(list) > 1 && len(texts) > 0 && texts[0][0] == '"' && (strings.HasSuffix(a.key, "chunks") || string(c.rest["stream"]) == "true"):
 		return only(joinTexts(texts))
 	case list != nil || errorIn(c.rest) != "":
 		return list
 	case !strings.HasPrefix(a.key, "res"): // structured output
 		return only(string(a.raw))
-	case f.firstText(textKeys...) != "":
-		list = only(f.firstText(textKeys...))
-		list[0].rest = f.without(textKeys...)
+	case f.FirstText(textKeys...) != "":
+		list = only(f.FirstText(textKeys...))
+		list[0].rest = f.Without(textKeys...)
 	default:
 		s.problem(where, "holds no answer in a known form%s", keysSeen(f))
 	}
@@ -237,16 +238,16 @@ func joinTexts(list []json.RawMessage) string {
 }
 
 // readInput reads the system prompt and the messages of a request, oldest first.
-func readInput(s *scribe, c *conversation, config fields, name string) (list []*chatMessage) {
+func readInput(s *scribe, c *conversation, config jsonvalue.Fields, name string) (list []*chatMessage) {
 	for i, f := range withNamedUsers(s, c.messages, name) {
 		fallback := message.Role("")
 		if s.formatName == dialectKdConv {
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
 		}
 		m := readMessage(s, f, name+", message "+strconv.Itoa(i+1), fallback)
-		if f.present("import_problem") || c.key == "mapping" && !f.present("role") && !f.present("message") {
+		if f.Present("import_problem") || c.key == "mapping" && !f.Present("role") && !f.Present("message") {
 			m.problem, m.parsed = nil, nil // the root of ChatGPT's tree has no message
-			if text := f.firstText("import_problem"); text != "" {
+			if text := f.FirstText("import_problem"); text != "" {
 				m.problem = errors.New(text)
 			}
 		}
@@ -276,7 +277,7 @@ func isReversed(list []*chatMessage) bool {
 		return false
 	}
 	first, last := list[0], list[len(list)-1]
-	if first.rest.firstText("object") == "thread.message" && compareTimes(first.time, last.time) == 0 {
+	if first.rest.FirstText("object") == "thread.message" && compareTimes(first.time, last.time) == 0 {
 		return first.role == message.Assistant // the default order of the Assistants API, whose times are whole seconds
 	}
 	times := make([]*timestamppb.Timestamp, len(list))
@@ -307,19 +308,19 @@ func withoutRepeats(answer, input, output []*chatMessage) []*chatMessage {
 }
 
 // settingsIn reads the model, the sampling parameters and the tools of a request.
-func settingsIn(f fields) promptSpec {
-	spec := promptSpec{model: f.firstText("model", "modelId", "model_name", "default_model_slug"), temperature: f.number("temperature")}
+func settingsIn(f jsonvalue.Fields) promptSpec {
+	spec := promptSpec{model: f.FirstText("model", "modelId", "model_name", "default_model_slug"), temperature: f.Number("temperature")}
 	for _, key := range []string{"max_tokens", "max_completion_tokens", "max_output_tokens", "maxOutputTokens", "maxTokens", "num_predict"} {
-		spec.maxTokens = cmp.Or(spec.maxTokens, f.whole(key))
+		spec.maxTokens = cmp.Or(spec.maxTokens, f.Whole(key))
 	}
-	spec.tools = slices.Concat(toolsIn(f["tools"]), toolsIn(f["functions"]), toolsIn(f.object("toolConfig")["tools"]))
+	spec.tools = slices.Concat(toolsIn(f["tools"]), toolsIn(f["functions"]), toolsIn(f.Object("toolConfig")["tools"]))
 	return spec
 }
 
 // toolsIn lists the names in tool definitions, which may be JSON text.
 func toolsIn(raw json.RawMessage) []string {
 	var tools []any
-	for tool := range rawjson.Elements(embedded(raw)) {
+	for tool := range rawjson.Elements(jsonvalue.Embedded(raw)) {
 		tools = append(tools, tool)
 	}
 	return message.ToolNames(tools)

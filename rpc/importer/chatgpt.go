@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -14,59 +15,59 @@ const reasoningAuthor = "a8km123"
 
 // chatGPTMessage rewrites a node of a ChatGPT export in OpenAI chat form. An assistant message with a recipient is a
 // tool call, and the content type says which member has the text.
-func chatGPTMessage(node, m fields) fields {
-	author, content, meta := m.object("author"), m.object("content"), m.object("metadata")
-	plain := fields{"role": author["role"], "id": node["id"], "parent": node["parent"], "timestamp": m["create_time"], "model": meta["model_slug"],
-		"finish_reason": meta.object("finish_details")["type"]}
+func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
+	author, content, meta := m.Object("author"), m.Object("content"), m.Object("metadata")
+	plain := jsonvalue.Fields{"role": author["role"], "id": node["id"], "parent": node["parent"], "timestamp": m["create_time"], "model": meta["model_slug"],
+		"finish_reason": meta.Object("finish_details")["type"]}
 	var parts []json.RawMessage
 	for part := range rawjson.Elements(content["parts"]) {
-		if f, err := parseFields(part); err == nil {
-			part = f.only("text").with("type", f["content_type"]).encode()
+		if f, err := jsonvalue.ParseFields(part); err == nil {
+			part = f.Only("text").With("type", f["content_type"]).Encode()
 		}
 		parts = append(parts, part)
 	}
 	for _, key := range []string{"text", "result", "content", "user_profile", "user_instructions", "model_set_context", "summary"} {
-		if content.firstText(key) != "" {
+		if content.FirstText(key) != "" {
 			parts = append(parts, content[key])
 		}
 	}
-	kind := content.firstText("content_type")
-	if hasRole(plain, message.Tool) && (author.firstText("name") == reasoningAuthor || meta.firstText("initial_text") == "Thinking") {
-		plain["role"], kind = quote("assistant"), "thoughts"
+	kind := content.FirstText("content_type")
+	if hasRole(plain, message.Tool) && (author.FirstText("name") == reasoningAuthor || meta.FirstText("initial_text") == "Thinking") {
+		plain["role"], kind = jsonvalue.Quote("assistant"), "thoughts"
 	}
 	switch kind {
 	case "thoughts", "reasoning_recap":
 		for thought := range rawjson.Elements(content["thoughts"]) {
-			f, _ := parseFields(thought)
-			parts = append(parts, quote(f.firstText("content", "summary")))
+			f, _ := jsonvalue.ParseFields(thought)
+			parts = append(parts, jsonvalue.Quote(f.FirstText("content", "summary")))
 		}
-		plain["reasoning_content"], plain["import_item"], parts = quote(joinLines(parts)), json.RawMessage("true"), nil
+		plain["reasoning_content"], plain["import_item"], parts = jsonvalue.Quote(joinLines(parts)), json.RawMessage("true"), nil
 	case "user_editable_context", "model_editable_context": // custom instructions and memories
-		plain["role"] = quote("system")
+		plain["role"] = jsonvalue.Quote("system")
 	case "system_error":
-		plain["status"] = quote("error")
+		plain["status"] = jsonvalue.Quote("error")
 	default:
-		if len(parts) == 0 && len(content) > 1 && !content.present("parts") && !content.present("text") && !content.present("result") {
-			parts = append(parts, content.with("type", quote(kind)).encode())
+		if len(parts) == 0 && len(content) > 1 && !content.Present("parts") && !content.Present("text") && !content.Present("result") {
+			parts = append(parts, content.With("type", jsonvalue.Quote(kind)).Encode())
 		}
 	}
-	switch recipient := m.firstText("recipient"); {
+	switch recipient := m.FirstText("recipient"); {
 	case hasRole(plain, message.Tool):
-		plain["name"], plain["tool_call_id"] = author["name"], quote("")
+		plain["name"], plain["tool_call_id"] = author["name"], jsonvalue.Quote("")
 		for i, part := range parts {
 			if part[0] == '"' {
-				parts[i] = fields{"type": quote("text"), "text": part}.encode()
+				parts[i] = jsonvalue.Fields{"type": jsonvalue.Quote("text"), "text": part}.Encode()
 			}
 		}
 	case hasRole(plain, message.Assistant) && recipient != "" && recipient != "all":
-		plain["tool_calls"] = listOf([]json.RawMessage{fields{"name": quote(recipient), "arguments": quote(joinLines(parts))}.encode()})
+		plain["tool_calls"] = jsonvalue.ListOf([]json.RawMessage{jsonvalue.Fields{"name": jsonvalue.Quote(recipient), "arguments": jsonvalue.Quote(joinLines(parts))}.Encode()})
 		plain["import_item"], parts = json.RawMessage("true"), nil
-	case hasRole(plain, message.Assistant) && !plain.present("import_item") && joinLines(parts) == "" && firstFields(listOf(parts)) == nil:
-		plain["role"] = quote("system") // an empty placeholder, which writes nothing
+	case hasRole(plain, message.Assistant) && !plain.Present("import_item") && joinLines(parts) == "" && jsonvalue.FirstFields(jsonvalue.ListOf(parts)) == nil:
+		plain["role"] = jsonvalue.Quote("system") // an empty placeholder, which writes nothing
 	}
-	plain["content"] = quote("")
+	plain["content"] = jsonvalue.Quote("")
 	if parts != nil {
-		plain["content"] = listOf(parts)
+		plain["content"] = jsonvalue.ListOf(parts)
 	}
 	maps.DeleteFunc(plain, func(_ string, raw json.RawMessage) bool { return raw == nil })
 	return plain

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // claudeCode reads session logs of Claude Code: a line for each message, with uuid, parentUuid and sessionId. The lines of
@@ -22,16 +24,16 @@ type claudeCode struct{}
 func (claudeCode) claims(h head) claim {
 	return claimIf(slices.ContainsFunc(h.values, func(it *item) bool {
 		f := it.fields
-		switch f.firstText("type") {
+		switch f.FirstText("type") {
 		case "user", "assistant":
-			return f.firstText("sessionId") != "" && f.firstText("uuid") != "" && f.present("message")
+			return f.FirstText("sessionId") != "" && f.FirstText("uuid") != "" && f.Present("message")
 		case "summary":
-			return f.firstText("summary") != "" && f.firstText("leafUuid") != ""
+			return f.FirstText("summary") != "" && f.FirstText("leafUuid") != ""
 		case "file-history-snapshot":
-			return f.object("snapshot") != nil
+			return f.Object("snapshot") != nil
 		}
 		_, chained := f["parentUuid"]
-		return chained && f.firstText("sessionId") != "" && f.firstText("uuid") != ""
+		return chained && f.FirstText("sessionId") != "" && f.FirstText("uuid") != ""
 	}))
 }
 
@@ -45,23 +47,23 @@ type claudeLine struct {
 	sidechain     bool
 	// What follows is there while the line is open.
 	time    *timestamppb.Timestamp
-	fields  fields
-	body    fields
+	fields  jsonvalue.Fields
+	body    jsonvalue.Fields
 	content *blocks
 }
 
 // open takes a line apart; close lets go of the parts, which are many times as large as the text.
 func (c *claudeLine) open() error {
-	f, err := parseFields(c.raw)
+	f, err := jsonvalue.ParseFields(c.raw)
 	if err != nil {
 		return err
 	}
-	c.fields, c.time, c.body = f, timeIn(f, "timestamp"), f.object("message")
+	c.fields, c.time, c.body = f, timeIn(f, "timestamp"), f.Object("message")
 	if c.body == nil {
-		return fmt.Errorf("message: %w", errNoObject)
+		return fmt.Errorf("message: %w", jsonvalue.ErrNoObject)
 	}
-	if c.body.present("parts") && !c.body.present("content") { // Qwen Code has Gemini's messages in these lines
-		c.body = c.body.without("parts").with("content", c.body["parts"]).with("model", f["model"]).with("usage", f["usageMetadata"])
+	if c.body.Present("parts") && !c.body.Present("content") { // Qwen Code has Gemini's messages in these lines
+		c.body = c.body.Without("parts").With("content", c.body["parts"]).With("model", f["model"]).With("usage", f["usageMetadata"])
 	}
 	c.content = readBlocks(c.body["content"])
 	return nil
@@ -133,14 +135,14 @@ func (l *claudeLog) load(file *item) error {
 		if err != nil {
 			return err
 		}
-		kind := it.fields.firstText("type")
+		kind := it.fields.FirstText("type")
 		switch {
 		case it.fields == nil:
-			l.problem(it.where, "is no entry of a log: %v", errNoObject)
-		case kind == "user" || kind == "assistant" || kind == "tool_result" && it.fields.present("message"):
+			l.problem(it.where, "is no entry of a log: %v", jsonvalue.ErrNoObject)
+		case kind == "user" || kind == "assistant" || kind == "tool_result" && it.fields.Present("message"):
 			l.line(it, kind)
-		case kind == "summary" && it.fields.firstText("leafUuid") != "":
-			l.summaries[it.fields.firstText("leafUuid")] = it.fields.firstText("summary")
+		case kind == "summary" && it.fields.FirstText("leafUuid") != "":
+			l.summaries[it.fields.FirstText("leafUuid")] = it.fields.FirstText("summary")
 		case kind == "":
 			l.problem(it.where, "is no entry of a log: it has no type")
 		default:
@@ -162,14 +164,14 @@ func (l *claudeLog) load(file *item) error {
 
 func (l *claudeLog) line(it *item, kind string) {
 	f := it.fields
-	line := &claudeLine{where: it.where, raw: it.raw, role: kind, uuid: f.firstText("uuid"), parent: f.firstText("parentUuid"),
-		session: f.firstText("sessionId"), sidechain: string(f["isSidechain"]) == "true"}
+	line := &claudeLine{where: it.where, raw: it.raw, role: kind, uuid: f.FirstText("uuid"), parent: f.FirstText("parentUuid"),
+		session: f.FirstText("sessionId"), sidechain: string(f["isSidechain"]) == "true"}
 	if err := line.open(); err != nil {
 		l.problem(it.where, "%v", err)
 		return
 	}
 	defer line.close()
-	line.message = line.body.firstText("id")
+	line.message = line.body.FirstText("id")
 	digest := sum(it.raw)
 	if l.seen[digest] {
 		l.problem(it.where, "is there twice")
@@ -252,7 +254,7 @@ func (l *claudeLog) session(line *claudeLine) *claudeSession {
 
 // rest is what a line says beside its message.
 func (c *claudeLine) rest() []pair {
-	return flatten(c.fields.without("type", "message", "toolUseResult", "timestamp", "sessionId"))
+	return flatten(c.fields.Without("type", "message", "toolUseResult", "timestamp", "sessionId"))
 }
 
 // custom is what a line says beside the texts, calls and results of its message.
@@ -308,7 +310,7 @@ func (s *claudeSession) transfer(line *claudeLine) *agentRef {
 }
 
 func (s *claudeSession) writeResults(line *claudeLine, custom []pair) {
-	used := line.fields.object("toolUseResult")
+	used := line.fields.Object("toolUseResult")
 	results := slices.Clone(line.content.results)
 	for i := range results {
 		results[i].metadata = append(results[i].metadata, flatten(used)...)
@@ -368,8 +370,8 @@ func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *responseRe
 				return earlier.callID == c.id && earlier.node.ToolName == c.name && earlier.node.Parameters == c.parameters
 			}) != nil
 		}
-		if f := fieldsIn(c.parameters); f != nil && f.firstText("prompt") != "" {
-			s.tasks = append(s.tasks, claudeTask{prompt: f.firstText("prompt"), agent: f.firstText("subagent_type"), summary: f.firstText("description"), by: r})
+		if f := jsonvalue.FieldsIn(c.parameters); f != nil && f.FirstText("prompt") != "" {
+			s.tasks = append(s.tasks, claudeTask{prompt: f.FirstText("prompt"), agent: f.FirstText("subagent_type"), summary: f.FirstText("description"), by: r})
 		}
 	}
 	s.tellCalls(s.session, r, b.calls, callSpec{where: line.where, time: line.time, key: []string{r.id}})
@@ -378,5 +380,5 @@ func (s *claudeSession) writeTools(l *claudeLog, line *claudeLine, r *responseRe
 
 // agent is what the agent of a side chain is called that has no other name.
 func (c *claudeLine) agent() string {
-	return cmp.Or(c.fields.firstText("agentId"), "sidechain")
+	return cmp.Or(c.fields.FirstText("agentId"), "sidechain")
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -16,7 +17,7 @@ import (
 var resultHeader = regexp.MustCompile(`(?s)^\[(\w+)(?:\pZ.*?)??\]\pZResult:\s?`)
 
 // withTextResults turns the texts that begin with a resultHeader into results of the calls of the message before.
-func withTextResults(messages []fields) []fields {
+func withTextResults(messages []jsonvalue.Fields) []jsonvalue.Fields {
 	messages = slices.Clone(messages)
 	for i := 1; i < len(messages); i++ {
 		before, f := messages[i-1], messages[i]
@@ -29,17 +30,17 @@ func withTextResults(messages []fields) []fields {
 
 // pairResults rewrites an answer and the message after it. The agent's own notices after a result become part of it;
 // what the user typed stays a prompt.
-func pairResults(answer, next fields) (fields, fields) {
+func pairResults(answer, next jsonvalue.Fields) (jsonvalue.Fields, jsonvalue.Fields) {
 	answerParts, parts := partsOf(answer["content"]), partsOf(next["content"])
 	if len(answerParts)+len(parts) > maxLookBack {
 		return answer, next
 	}
-	var open []fields
+	var open []jsonvalue.Fields
 	var prose string
 	for _, raw := range answerParts {
-		part, _ := parseFields(raw)
-		prose += part.firstText("text")
-		if part.value("type") == "tool_use" && !bytes.Contains(next["content"], part["id"]) {
+		part, _ := jsonvalue.ParseFields(raw)
+		prose += part.FirstText("text")
+		if part.Value("type") == "tool_use" && !bytes.Contains(next["content"], part["id"]) {
 			open = append(open, part)
 		}
 	}
@@ -47,22 +48,22 @@ func pairResults(answer, next fields) (fields, fields) {
 	var rest []json.RawMessage
 	typed := false
 	for _, raw := range parts {
-		part, _ := parseFields(raw)
-		text := part.firstText("text")
+		part, _ := jsonvalue.ParseFields(raw)
+		text := part.FirstText("text")
 		header := resultHeader.FindStringSubmatch(text)
 		if header != nil && len(open) == 0 { // the call is XML in the answer's text
 			if _, after, found := strings.Cut(prose, "<"+header[1]+">"); found {
 				arguments, later, _ := strings.Cut(after, "</"+header[1]+">")
-				answerParts = append(answerParts, callPart("", header[1], quote(strings.TrimSpace(arguments))))
+				answerParts = append(answerParts, callPart("", header[1], jsonvalue.Quote(strings.TrimSpace(arguments))))
 				open, prose = append(open, nil), later
 			}
 		}
 		switch last := len(outputs) - 1; {
 		case header != nil && len(open) > 0:
-			at := max(0, slices.IndexFunc(open, func(call fields) bool { return call.value("name") == header[1] }))
-			ids, outputs = append(ids, open[at].firstText("call_id", "id")), append(outputs, text)
+			at := max(0, slices.IndexFunc(open, func(call jsonvalue.Fields) bool { return call.Value("name") == header[1] }))
+			ids, outputs = append(ids, open[at].FirstText("call_id", "id")), append(outputs, text)
 			open = slices.Delete(open, at, at+1)
-		case text == "" || last < 0 || typed || containsAny(text, "<feedback>", "<user_message>", "<task>"):
+		case text == "" || last < 0 || typed || jsonvalue.ContainsAny(text, "<feedback>", "<user_message>", "<task>"):
 			rest, typed = append(rest, raw), typed || text != ""
 		default:
 			outputs[last] += "\n" + text
@@ -74,5 +75,5 @@ func pairResults(answer, next fields) (fields, fields) {
 	for i, id := range ids {
 		rest = append(rest, resultPart(id, outputs[i], statesFailure(outputs[i])))
 	}
-	return answer.with("content", listOf(answerParts)), next.with("content", listOf(rest))
+	return answer.With("content", jsonvalue.ListOf(answerParts)), next.With("content", jsonvalue.ListOf(rest))
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -18,16 +19,16 @@ type codex struct{}
 
 func (codex) claims(h head) claim {
 	f := h.first().fields
-	kind := f.firstText("type")
+	kind := f.FirstText("type")
 	_, isOld := f["instructions"]
-	return claimIf((kind == "session_meta" || kind == "response_item" || kind == "turn_context") && f.object("payload") != nil ||
-		isOld && f.present("id") && f.present("timestamp") && len(f.without("id", "timestamp", "instructions", "git")) == 0)
+	return claimIf((kind == "session_meta" || kind == "response_item" || kind == "turn_context") && f.Object("payload") != nil ||
+		isOld && f.Present("id") && f.Present("timestamp") && len(f.Without("id", "timestamp", "instructions", "git")) == 0)
 }
 
 // A codexLog is a rollout that is being read.
 type codexLog struct {
 	*scribe
-	meta     fields
+	meta     jsonvalue.Fields
 	model    string
 	messages []*chatMessage
 	// total is the session's token count at the last event; an event that repeats it reports no new call.
@@ -50,10 +51,10 @@ func (codex) read(it *item, out *scribe) error {
 		log.line(line)
 	}
 	log.flushEarly()
-	id := log.meta.firstText("id")
+	id := log.meta.FirstText("id")
 	t := newTranscript(out.session(sessionSpec{id: id, created: out.time(log.meta, "timestamp"),
-		metadata: append([]pair{entry("session_id", id)}, flatten(log.meta.without("id", "timestamp", "instructions", "base_instructions"))...)}))
-	t.system("", cmp.Or(log.meta.firstText("instructions"), log.meta.object("base_instructions").firstText("text")))
+		metadata: append([]pair{entry("session_id", id)}, flatten(log.meta.Without("id", "timestamp", "instructions", "base_instructions"))...)}))
+	t.system("", cmp.Or(log.meta.FirstText("instructions"), log.meta.Object("base_instructions").FirstText("text")))
 	if log.messages == nil {
 		log.messages, log.shown = log.shown, nil
 	}
@@ -72,24 +73,24 @@ func (codex) read(it *item, out *scribe) error {
 }
 
 func (l *codexLog) line(it *item) {
-	f, payload := it.fields, it.fields.object("payload")
-	switch kind := f.firstText("type"); {
+	f, payload := it.fields, it.fields.Object("payload")
+	switch kind := f.FirstText("type"); {
 	case l.meta == nil && kind == "session_meta":
 		l.meta = payload
-	case l.meta == nil && kind == "" && f.present("id"):
+	case l.meta == nil && kind == "" && f.Present("id"):
 		l.meta = f
 	case kind == "turn_context":
-		l.model = cmp.Or(payload.firstText("model"), l.model)
+		l.model = cmp.Or(payload.FirstText("model"), l.model)
 	case kind == "event_msg":
 		l.event(it.where, payload, l.time(f, "timestamp"))
 	case kind == "compacted":
-		l.add(newMessage(it.where, message.System, payload.firstText("message")))
-	case kind == "response_item" && (isMessage(payload) || payload.present("call_id")):
-		l.add(readMessage(l.scribe, payload.with("timestamp", f["timestamp"]), it.where, ""))
+		l.add(newMessage(it.where, message.System, payload.FirstText("message")))
+	case kind == "response_item" && (isMessage(payload) || payload.Present("call_id")):
+		l.add(readMessage(l.scribe, payload.With("timestamp", f["timestamp"]), it.where, ""))
 	case payload == nil && isMessage(f):
 		l.add(readMessage(l.scribe, f, it.where, ""))
 	case f == nil:
-		l.problem(it.where, "is no entry of a log: %v", errNoObject)
+		l.problem(it.where, "is no entry of a log: %v", jsonvalue.ErrNoObject)
 	default: // state, snapshots and encrypted summaries
 		account(l.scribe, it.where, f)
 	}
@@ -114,24 +115,24 @@ func (l *codexLog) add(m *chatMessage) {
 	l.messages = append(l.messages, m)
 }
 
-func (l *codexLog) event(where string, e fields, at *timestamppb.Timestamp) {
-	switch kind := e.firstText("type"); kind {
+func (l *codexLog) event(where string, e jsonvalue.Fields, at *timestamppb.Timestamp) {
+	switch kind := e.FirstText("type"); kind {
 	case "user_message", "agent_message":
-		m := newMessage(where, message.User, e.firstText("message"))
+		m := newMessage(where, message.User, e.FirstText("message"))
 		if kind == "agent_message" {
-			m = newMessage(where, message.Assistant, e.firstText("message"))
+			m = newMessage(where, message.Assistant, e.FirstText("message"))
 		}
 		m.key, m.time, m.model = where, at, l.model
 		l.shown = append(l.shown, m)
 	case "token_count":
-		info := e.object("info")
-		total := info.value("total_token_usage")
-		if !readUsage(info.object("last_token_usage")).stated() || total != "" && total == l.total {
+		info := e.Object("info")
+		total := info.Value("total_token_usage")
+		if !readUsage(info.Object("last_token_usage")).stated() || total != "" && total == l.total {
 			return
 		}
 		l.total = total
 		l.flushEarly()
-		l.early = readUsage(info.object("last_token_usage"))
+		l.early = readUsage(info.Object("last_token_usage"))
 		l.assignUsage()
 		l.isLate = l.isLate || !l.early.stated()
 	}

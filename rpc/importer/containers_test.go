@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 type obj = map[string]any
@@ -146,7 +147,7 @@ var containers = map[string]func([]obj) string{
 	"calls": func(m []obj) string {
 		var calls []obj
 		for i := range m {
-			if f, _ := parseFields([]byte(jsonOf(m[i]))); hasRole(unwrapped(f), "assistant") {
+			if f, _ := jsonvalue.ParseFields([]byte(jsonOf(m[i]))); hasRole(unwrapped(f), "assistant") {
 				end := i + 1
 				if end < len(m) && m[end]["type"] == "function_call" {
 					end++

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -18,18 +19,18 @@ import (
 // A conversation is the parts of an item.
 type conversation struct {
 	// request holds the messages. It is the item, or an object inside it.
-	request fields
+	request jsonvalue.Fields
 	// rest has the members of the item and of the request that are neither messages nor answers.
-	rest fields
+	rest jsonvalue.Fields
 	// key is the member that has the messages. If there are none, prompt may be a text.
 	key      string
-	messages []fields
+	messages []jsonvalue.Fields
 	prompt   string
 	answers  []member
 	// answerID identifies an answer that is not part of the item, and so not of the session's identity.
 	answerID string
 	// answered has the time of the row that had the answer, if that was another.
-	answered fields
+	answered jsonvalue.Fields
 }
 
 type member struct {
@@ -94,19 +95,19 @@ func groupIDOf(it *item) string {
 	return ""
 }
 
-func findConversation(f fields) *conversation {
+func findConversation(f jsonvalue.Fields) *conversation {
 	c := findRequest(f, 0)
 	if c == nil {
 		if isMessage(f) && !isAnthropicReply(f) {
 			return nil
 		}
 		// An envelope with a provider's message of the assistant is an answer; any other is a row of a conversation.
-		if key := envelopeKey(f); key != "" && f.object(key).value("role") != "assistant" && f.object(key).value("type") == "" {
+		if key := envelopeKey(f); key != "" && f.Object(key).Value("role") != "assistant" && f.Object(key).Value("type") == "" {
 			return nil
 		}
 		c = findPrompt(f)
 		if c == nil {
-			c = &conversation{rest: f.without()}
+			c = &conversation{rest: f.Without()}
 		}
 	}
 	c.findAnswers()
@@ -121,17 +122,17 @@ func findConversation(f fields) *conversation {
 }
 
 // findRequest finds the object that has messages.
-func findRequest(f fields, depth int) *conversation {
-	if tree := f.object("history"); messagesIn(nodesOf(tree["messages"])) != nil { // Open WebUI lists only the current branch beside it
-		f = f.without("history").with("messages", tree["messages"])
+func findRequest(f jsonvalue.Fields, depth int) *conversation {
+	if tree := f.Object("history"); messagesIn(nodesOf(tree["messages"])) != nil { // Open WebUI lists only the current branch beside it
+		f = f.Without("history").With("messages", tree["messages"])
 	}
 	for _, key := range listKeys {
 		if messages := messagesAt(f, key); messages != nil {
-			return &conversation{request: f, rest: f.without(key), key: key, messages: messages}
+			return &conversation{request: f, rest: f.Without(key), key: key, messages: messages}
 		}
 	}
 	for _, key := range requestKeys {
-		if inner := f.embeddedObject(key); inner != nil && depth < maxEnvelopes {
+		if inner := f.EmbeddedObject(key); inner != nil && depth < maxEnvelopes {
 			if c := findRequest(inner, depth+1); c != nil {
 				return c.within(f, key)
 			}
@@ -140,24 +141,24 @@ func findRequest(f fields, depth int) *conversation {
 	var found *conversation
 	for key := range f {
 		isAnswer := slices.Contains(answerKeys, key) && key != "events" &&
-			(key != "responses" || !hasRole(unwrapped(firstFields(f[key])), message.User))
+			(key != "responses" || !hasRole(unwrapped(jsonvalue.FirstFields(f[key])), message.User))
 		if slices.Contains(listKeys, key) || isAnswer || key == "choices" || key == "candidates" || key == "content" {
 			continue
 		}
-		if messages := messagesIn(elements(embedded(f[key]))); messages != nil && isMessage(messages[0]) && !isMessage(f) {
+		if messages := messagesIn(jsonvalue.Elements(jsonvalue.Embedded(f[key]))); messages != nil && isMessage(messages[0]) && !isMessage(f) {
 			if found != nil {
 				return nil // the item is a wrapper of several
 			}
-			found = &conversation{request: f, rest: f.without(key), key: key, messages: messages}
+			found = &conversation{request: f, rest: f.Without(key), key: key, messages: messages}
 		}
 	}
 	return found
 }
 
 // within adds the members of the object that has the request under key.
-func (c *conversation) within(outer fields, key string) *conversation {
+func (c *conversation) within(outer jsonvalue.Fields, key string) *conversation {
 	for name, raw := range outer {
-		if name != key && (!c.rest.filled(name) || slices.Contains(answerKeys, name)) {
+		if name != key && (!c.rest.Filled(name) || slices.Contains(answerKeys, name)) {
 			c.rest[name] = raw
 		}
 	}
@@ -165,38 +166,38 @@ func (c *conversation) within(outer fields, key string) *conversation {
 }
 
 // findPrompt finds a request that is one text, as in Alpaca and the completions APIs.
-func findPrompt(f fields) *conversation {
+func findPrompt(f jsonvalue.Fields) *conversation {
 	inner, envelopes := f, []func(*conversation){}
 	for range maxEnvelopes {
 		for _, key := range promptKeys {
-			text := inner.firstText(key)
-			if text == "" || inner.embeddedObject(key) != nil && slices.Contains(requestKeys, key) {
+			text := inner.FirstText(key)
+			if text == "" || inner.EmbeddedObject(key) != nil && slices.Contains(requestKeys, key) {
 				continue
 			}
-			c := &conversation{request: inner, rest: inner.without(), key: key}
+			c := &conversation{request: inner, rest: inner.Without(), key: key}
 			c.takePrompt(key)
 			for _, wrap := range slices.Backward(envelopes) {
 				wrap(c)
 			}
 			return c
 		}
-		at := slices.IndexFunc(requestKeys, func(key string) bool { return inner.embeddedObject(key) != nil })
+		at := slices.IndexFunc(requestKeys, func(key string) bool { return inner.EmbeddedObject(key) != nil })
 		if at < 0 {
 			break
 		}
 		outer := inner
-		inner, envelopes = outer.embeddedObject(requestKeys[at]), append(envelopes, func(c *conversation) { c.within(outer, requestKeys[at]) })
+		inner, envelopes = outer.EmbeddedObject(requestKeys[at]), append(envelopes, func(c *conversation) { c.within(outer, requestKeys[at]) })
 	}
 	return nil
 }
 
 // takePrompt moves the prompt out of rest. Alpaca and Dolly keep what an instruction refers to in a second member.
 func (c *conversation) takePrompt(key string) {
-	c.prompt = c.rest.firstText(key)
+	c.prompt = c.rest.FirstText(key)
 	delete(c.rest, key)
 	for _, more := range []string{"input", "context"} {
-		if key == "instruction" && c.rest.firstText(more) != "" {
-			c.prompt += "\n\n" + c.rest.firstText(more)
+		if key == "instruction" && c.rest.FirstText(more) != "" {
+			c.prompt += "\n\n" + c.rest.FirstText(more)
 			delete(c.rest, more)
 		}
 	}
@@ -208,7 +209,7 @@ func (c *conversation) question() string {
 		return ""
 	}
 	for _, key := range promptKeys[:len(promptKeys)-1] {
-		if text := c.rest.firstText(key); text != "" && (strings.Contains(c.key, "history") || !hasRole(c.messages[len(c.messages)-1], message.Assistant)) {
+		if text := c.rest.FirstText(key); text != "" && (strings.Contains(c.key, "history") || !hasRole(c.messages[len(c.messages)-1], message.Assistant)) {
 			return key
 		}
 	}
@@ -217,14 +218,14 @@ func (c *conversation) question() string {
 
 // isRequest reports whether a prompt without an answer was sent to a model.
 func (c *conversation) isRequest() bool {
-	return (c.key == "prompt" || c.key == "input" || c.key == "contents") && (c.request.present("model") || c.rest.present("custom_id")) ||
+	return (c.key == "prompt" || c.key == "input" || c.key == "contents") && (c.request.Present("model") || c.rest.Present("custom_id")) ||
 		c.key == "prompt" && errorIn(c.rest) != "" || c.hasBlankAnswer()
 }
 
 // hasBlankAnswer recognizes a prompt beside a member for its answer that is null or empty.
 func (c *conversation) hasBlankAnswer() bool {
 	return c.prompt != "" && c.answers == nil && !slices.Contains([]string{"message", "user", "request"}, c.key) && slices.ContainsFunc(answerKeys, func(key string) bool {
-		return c.rest[key] != nil && !c.rest.filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
+		return c.rest[key] != nil && !c.rest.Filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
 	})
 }
 
@@ -247,7 +248,7 @@ func (c *conversation) groupID() string {
 
 // isFailedBatch recognizes the result of a batch request that has no answer.
 func (c *conversation) isFailedBatch() bool {
-	return c.rest.present("custom_id") && (errorIn(c.rest) != "" || c.rest.object("result").present("type"))
+	return c.rest.Present("custom_id") && (errorIn(c.rest) != "" || c.rest.Object("result").Present("type"))
 }
 
 func (c *conversation) hasRequest() bool { return c.messages != nil || c.prompt != "" }
@@ -260,19 +261,19 @@ func (c *conversation) asks() bool {
 // findAnswers moves the answers out of rest.
 func (c *conversation) findAnswers() {
 	f := c.rest
-	if isBodyObject(f) || isAnthropicReply(f) || c.hasRequest() && f.object("message").firstText("role") == "assistant" {
-		own := f.only("choices", "candidates", "generations", "output", "message", "response", "role", "content", "usage", "usageMetadata")
-		c.rest = f.without(own.keys()...)
-		c.answers = []member{{"response", f.only(append(own.keys(), "id", "model", "modelVersion", "created", "created_at", "createTime", "stop_reason",
-			"stopReason", "done_reason", "status", "incomplete_details", "llm_output", "responseId")...).encode()}}
+	if isBodyObject(f) || isAnthropicReply(f) || c.hasRequest() && f.Object("message").FirstText("role") == "assistant" {
+		own := f.Only("choices", "candidates", "generations", "output", "message", "response", "role", "content", "usage", "usageMetadata")
+		c.rest = f.Without(own.Keys()...)
+		c.answers = []member{{"response", f.Only(append(own.Keys(), "id", "model", "modelVersion", "created", "created_at", "createTime", "stop_reason",
+			"stopReason", "done_reason", "status", "incomplete_details", "llm_output", "responseId")...).Encode()}}
 		return
 	}
 	answered := len(c.messages) > 0 && hasRole(c.messages[len(c.messages)-1], message.Assistant)
 	for _, key := range answerKeys {
-		if !f.filled(key) {
+		if !f.Filled(key) {
 			continue
 		}
-		raw := embedded(f[key])
+		raw := jsonvalue.Embedded(f[key])
 		isList, isText := raw[0] == '[', raw[0] == '"'
 		switch {
 		case key == "stream" || key == "events":
@@ -280,7 +281,7 @@ func (c *conversation) findAnswers() {
 				continue
 			}
 		case isBody(raw, 0) && (c.hasRequest() || !isList || streamOf(raw) != nil):
-		case !c.hasRequest() && !(isText && (streamOf(raw) != nil || key == "response" && f.present("done"))), raw[0] == 't', raw[0] == 'f':
+		case !c.hasRequest() && !(isText && (streamOf(raw) != nil || key == "response" && f.Present("done"))), raw[0] == 't', raw[0] == 'f':
 			continue
 		case c.key == "user" && !strings.Contains(c.prompt, " ") && !strings.HasPrefix(key, "assistant") && key != "bot" && key != "ai":
 			continue // the user's name
@@ -291,11 +292,11 @@ func (c *conversation) findAnswers() {
 		delete(f, key)
 	}
 	for _, key := range []string{"body", "data", "payload", "content", "text"} {
-		if c.answers != nil || !f.filled(key) {
+		if c.answers != nil || !f.Filled(key) {
 			continue
 		}
-		if inner := f.embeddedObject(key); isBodyObject(inner) || isAnthropicReply(inner) ||
-			(key == "content" || key == "text") && c.asks() && f.present("model") && f.firstText(key) != "" {
+		if inner := f.EmbeddedObject(key); isBodyObject(inner) || isAnthropicReply(inner) ||
+			(key == "content" || key == "text") && c.asks() && f.Present("model") && f.FirstText(key) != "" {
 			c.answers = []member{{key, f[key]}}
 			delete(f, key)
 		}
@@ -303,26 +304,26 @@ func (c *conversation) findAnswers() {
 }
 
 // isBodyObject recognizes the response body of a provider by the member that has its output.
-func isBodyObject(f fields) bool {
-	choice := firstFields(f["choices"])
-	return choice.object("message") != nil || choice.present("text") && (choice.present("finish_reason") || f.present("model")) ||
-		firstFields(f["candidates"]).object("content") != nil || f.filled("generations") && f["generations"][0] == '[' ||
-		f.firstText("object") == "response" && f.present("output") || f.object("output").object("message").present("role")
+func isBodyObject(f jsonvalue.Fields) bool {
+	choice := jsonvalue.FirstFields(f["choices"])
+	return choice.Object("message") != nil || choice.Present("text") && (choice.Present("finish_reason") || f.Present("model")) ||
+		jsonvalue.FirstFields(f["candidates"]).Object("content") != nil || f.Filled("generations") && f["generations"][0] == '[' ||
+		f.FirstText("object") == "response" && f.Present("output") || f.Object("output").Object("message").Present("role")
 }
 
 // isAnthropicReply recognizes a response of the Messages API, which is also a message.
-func isAnthropicReply(f fields) bool {
-	return f.firstText("type") == "message" && f.firstText("role") == "assistant" && f.present("stop_reason") && f.present("usage")
+func isAnthropicReply(f jsonvalue.Fields) bool {
+	return f.FirstText("type") == "message" && f.FirstText("role") == "assistant" && f.Present("stop_reason") && f.Present("usage")
 }
 
-func hasRole(f fields, want message.Role) bool {
+func hasRole(f jsonvalue.Fields, want message.Role) bool {
 	role, _, _ := speakerOf(f)
 	return role == want
 }
 
 // messagesAt returns the messages in a member: a list, a list as JSON text, or the nodes of a tree by id.
-func messagesAt(f fields, key string) []fields {
-	raw := embedded(f[key])
+func messagesAt(f jsonvalue.Fields, key string) []jsonvalue.Fields {
+	raw := jsonvalue.Embedded(f[key])
 	if len(raw) == 0 || raw[0] != '[' && raw[0] != '{' {
 		return nil
 	}
@@ -332,12 +333,12 @@ func messagesAt(f fields, key string) []fields {
 		}
 		return messagesIn(nodesOf(raw))
 	}
-	list := elements(raw)
-	if key == "messagesTree" || key == "messages" && len(list) > 0 && bytes.Contains(list[0], []byte(`"children"`)) && firstFields(firstFields(raw)["children"]) != nil {
+	list := jsonvalue.Elements(raw)
+	if key == "messagesTree" || key == "messages" && len(list) > 0 && bytes.Contains(list[0], []byte(`"children"`)) && jsonvalue.FirstFields(jsonvalue.FirstFields(raw)["children"]) != nil {
 		list = descendants(list)
 	}
-	if key == "messages" && len(list) == 1 && messagesIn(elements(list[0])) != nil {
-		list = elements(list[0]) // LangChain's batch of one conversation
+	if key == "messages" && len(list) == 1 && messagesIn(jsonvalue.Elements(list[0])) != nil {
+		list = jsonvalue.Elements(list[0]) // LangChain's batch of one conversation
 	}
 	if messages := messagesIn(list); messages != nil || len(list) == 0 || key == "input" || key == "prompt" {
 		return messages
@@ -349,30 +350,30 @@ func messagesAt(f fields, key string) []fields {
 }
 
 // turnsIn returns the messages of a list of turns, each a question with its answer: [q, a] or {"human": q, "assistant": a}.
-func turnsIn(list []json.RawMessage, key string) (messages []fields) {
+func turnsIn(list []json.RawMessage, key string) (messages []jsonvalue.Fields) {
 	for _, raw := range list {
-		f, _ := parseFields(raw)
-		if pair := elements(raw); len(pair) == 2 {
-			f = fields{"human": pair[0], "assistant": pair[1]}
+		f, _ := jsonvalue.ParseFields(raw)
+		if pair := jsonvalue.Elements(raw); len(pair) == 2 {
+			f = jsonvalue.Fields{"human": pair[0], "assistant": pair[1]}
 		}
-		asked := slices.IndexFunc(promptKeys, func(key string) bool { return f.firstText(key) != "" })
-		answered := slices.IndexFunc(answerKeys, func(key string) bool { return f.firstText(key) != "" })
+		asked := slices.IndexFunc(promptKeys, func(key string) bool { return f.FirstText(key) != "" })
+		answered := slices.IndexFunc(answerKeys, func(key string) bool { return f.FirstText(key) != "" })
 		// The elements of "conversations" are conversations, unless their members are named for roles.
-		if asked < 0 || answered < 0 && messages == nil || key == "conversations" && !f.present("human") && !f.present("user") {
+		if asked < 0 || answered < 0 && messages == nil || key == "conversations" && !f.Present("human") && !f.Present("user") {
 			return nil
 		}
-		messages = append(messages, f.only(timeKeys()...).with("role", quote("user")).with("content", f[promptKeys[asked]]))
+		messages = append(messages, f.Only(timeKeys()...).With("role", jsonvalue.Quote("user")).With("content", f[promptKeys[asked]]))
 		if answered >= 0 {
-			messages = append(messages, f.without(promptKeys[asked], answerKeys[answered]).with("role", quote("assistant")).with("content", f[answerKeys[answered]]))
+			messages = append(messages, f.Without(promptKeys[asked], answerKeys[answered]).With("role", jsonvalue.Quote("assistant")).With("content", f[answerKeys[answered]]))
 		}
 	}
 	return messages
 }
 
 // messagesIn unwraps a list, if its first element that is recognized is a message rather than a conversation.
-func messagesIn(list []json.RawMessage) []fields {
+func messagesIn(list []json.RawMessage) []jsonvalue.Fields {
 	const lookAhead = 8
-	var messages []fields
+	var messages []jsonvalue.Fields
 	for i, raw := range list {
 		f := unwrapMessage(raw)
 		messages = append(messages, f)
@@ -389,17 +390,17 @@ func messagesIn(list []json.RawMessage) []fields {
 	return nil
 }
 
-func hasMessageList(f fields) bool {
-	return slices.ContainsFunc([]string{"messages", "conversations", "conversation", "traj", "history"}, func(key string) bool { return f.filled(key) && f[key][0] == '[' })
+func hasMessageList(f jsonvalue.Fields) bool {
+	return slices.ContainsFunc([]string{"messages", "conversations", "conversation", "traj", "history"}, func(key string) bool { return f.Filled(key) && f[key][0] == '[' })
 }
 
 // alternating returns the messages of KdConv, which have a text and no speaker.
-func alternating(list []json.RawMessage) []fields {
-	messages := make([]fields, len(list))
+func alternating(list []json.RawMessage) []jsonvalue.Fields {
+	messages := make([]jsonvalue.Fields, len(list))
 	for i, raw := range list {
-		messages[i], _ = parseFields(raw)
+		messages[i], _ = jsonvalue.ParseFields(raw)
 	}
-	if _, ok := messages[0].text("message"); !ok || slices.ContainsFunc(messages, func(m fields) bool { _, _, name := speakerOf(m); return name != "" }) {
+	if _, ok := messages[0].Text("message"); !ok || slices.ContainsFunc(messages, func(m jsonvalue.Fields) bool { _, _, name := speakerOf(m); return name != "" }) {
 		return nil
 	}
 	return messages
@@ -408,8 +409,8 @@ func alternating(list []json.RawMessage) []fields {
 // nodesOf returns the values of an object, each with its name as its id unless it has one.
 func nodesOf(raw json.RawMessage) (nodes []json.RawMessage) {
 	for id, node := range rawjson.Members(raw) {
-		if f, err := parseFields(node); err == nil && !f.present("id") {
-			node = f.with("id", quote(id)).encode()
+		if f, err := jsonvalue.ParseFields(node); err == nil && !f.Present("id") {
+			node = f.With("id", jsonvalue.Quote(id)).Encode()
 		}
 		nodes = append(nodes, node)
 	}
@@ -418,24 +419,24 @@ func nodesOf(raw json.RawMessage) (nodes []json.RawMessage) {
 
 // descendants flattens messages that have their replies under children, and gives each its parent.
 func descendants(roots []json.RawMessage) (all []json.RawMessage) {
-	var walk func(b *branch, id, parent string)
-	walk = func(b *branch, id, parent string) {
-		id = cmp.Or(b.fields.firstValue("messageId", "message_id", "uuid", "id"), id)
-		if !b.fields.present("messageId") {
-			b.fields["id"] = quote(id)
+	var walk func(b *jsonvalue.Branch, id, parent string)
+	walk = func(b *jsonvalue.Branch, id, parent string) {
+		id = cmp.Or(b.Fields.FirstValue("messageId", "message_id", "uuid", "id"), id)
+		if !b.Fields.Present("messageId") {
+			b.Fields["id"] = jsonvalue.Quote(id)
 		}
-		if parent != "" && b.fields.firstValue(parentKeys...) == "" {
-			b.fields["parent"] = quote(parent)
+		if parent != "" && b.Fields.FirstValue(parentKeys...) == "" {
+			b.Fields["parent"] = jsonvalue.Quote(parent)
 		}
-		all = append(all, b.fields.encode())
-		for _, child := range b.below {
+		all = append(all, b.Fields.Encode())
+		for _, child := range b.Below {
 			walk(child, "#"+strconv.Itoa(len(all)), id)
 		}
 	}
 	for _, raw := range roots {
 		// A branch that cannot be read becomes an element that is reported.
-		b, err := readTree(raw, "children", func(_, format string, args ...any) {
-			all = append(all, fields{"import_problem": quote(fmt.Sprintf(format, args...))}.encode())
+		b, err := jsonvalue.ReadTree(raw, "children", func(_, format string, args ...any) {
+			all = append(all, jsonvalue.Fields{"import_problem": jsonvalue.Quote(fmt.Sprintf(format, args...))}.Encode())
 		})
 		if err != nil {
 			all = append(all, raw)

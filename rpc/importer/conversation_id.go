@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // conversationIDs are the names, in lower case and without separators, of a member that says which conversation a row
@@ -12,21 +14,21 @@ var conversationIDs = []string{"conversationid", "convid", "convoid", "threadid"
 	"conversation", "thread", "chat", "session", "dialog", "ticketid"}
 
 // conversationID returns the id of the conversation that a row names, or "".
-func conversationID(f fields) string {
+func conversationID(f jsonvalue.Fields) string {
 	best, id := len(conversationIDs), ""
 	for key, raw := range f {
-		if raw[0] == '{' || raw[0] == '[' || len(key) < 4 || len(key) > 24 || !strings.ContainsRune("cCtTdDsS", rune(key[0])) || !f.filled(key) {
+		if raw[0] == '{' || raw[0] == '[' || len(key) < 4 || len(key) > 24 || !strings.ContainsRune("cCtTdDsS", rune(key[0])) || !f.Filled(key) {
 			continue
 		}
-		if at := slices.Index(conversationIDs, plainKey(key)); at >= 0 && (at < best || at == best && f.value(key) < id) {
-			best, id = at, f.value(key)
+		if at := slices.Index(conversationIDs, jsonvalue.PlainKey(key)); at >= 0 && (at < best || at == best && f.Value(key) < id) {
+			best, id = at, f.Value(key)
 		}
 	}
 	for _, key := range []string{"conversation", "thread", "chat", "session"} {
-		id = cmp.Or(id, f.object(key).firstValue("id", "uuid"))
+		id = cmp.Or(id, f.Object(key).FirstValue("id", "uuid"))
 	}
-	if inner := f.embeddedObject("metadata"); id == "" && inner != nil {
-		id = conversationID(inner.without("metadata"))
+	if inner := f.EmbeddedObject("metadata"); id == "" && inner != nil {
+		id = conversationID(inner.Without("metadata"))
 	}
 	if id == "" {
 		return nestedConversationID(f, 0)
@@ -39,11 +41,11 @@ var payloadKeys = []string{"content", "parts", "text", "value", "args", "argumen
 
 // nestedConversationID finds the id in an object of a row, as in context.conversationId, or in a column with such a path for
 // a name. Only names that end in "id" count there.
-func nestedConversationID(f fields, depth int) string {
+func nestedConversationID(f jsonvalue.Fields, depth int) string {
 	var below []string
 	best, id := slices.Index(conversationIDs, "sessionid")+1, ""
 	for key, raw := range f {
-		if strings.HasPrefix(key, "parent") || !f.filled(key) || raw[0] == '[' {
+		if strings.HasPrefix(key, "parent") || !f.Filled(key) || raw[0] == '[' {
 			continue
 		}
 		if raw[0] == '{' {
@@ -53,8 +55,8 @@ func nestedConversationID(f fields, depth int) string {
 		} else if depth > 0 || strings.Contains(key, ".") {
 			path := strings.Split(key, ".")
 			for _, name := range []string{path[len(path)-1], strings.Join(path[max(0, len(path)-2):], "")} {
-				if at := slices.Index(conversationIDs, plainKey(name)); at >= 0 && (at < best || at == best && id != "" && f.value(key) < id) {
-					best, id = at, f.value(key)
+				if at := slices.Index(conversationIDs, jsonvalue.PlainKey(name)); at >= 0 && (at < best || at == best && id != "" && f.Value(key) < id) {
+					best, id = at, f.Value(key)
 				}
 			}
 		}
@@ -62,7 +64,7 @@ func nestedConversationID(f fields, depth int) string {
 	slices.Sort(below)
 	for _, key := range below {
 		if id == "" {
-			id = nestedConversationID(f.object(key), depth+1)
+			id = nestedConversationID(f.Object(key), depth+1)
 		}
 	}
 	return id

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -16,8 +17,8 @@ type copilotCLI struct{}
 
 func (copilotCLI) claims(h head) claim {
 	return claimIf(slices.ContainsFunc(h.values, func(it *item) bool {
-		kind, data := it.fields.value("type"), it.fields.object("data")
-		return kind == "session.start" && data.present("sessionId") || kind == "user.message" && data.present("content")
+		kind, data := it.fields.Value("type"), it.fields.Object("data")
+		return kind == "session.start" && data.Present("sessionId") || kind == "user.message" && data.Present("content")
 	}))
 }
 
@@ -28,39 +29,39 @@ func (copilotCLI) read(it *item, out *scribe) error {
 		if err != nil {
 			return err
 		}
-		kind, data := line.fields.value("type"), line.fields.object("data").with("timestamp", line.fields["timestamp"])
+		kind, data := line.fields.Value("type"), line.fields.Object("data").With("timestamp", line.fields["timestamp"])
 		if kind == "session.start" {
-			id := data.value("sessionId")
+			id := data.Value("sessionId")
 			t = newTranscript(out.session(sessionSpec{id: id, created: out.time(data, "startTime"), metadata: flatten(data)}))
 		} else if t == nil {
 			t = newTranscript(out.session(sessionSpec{}))
 		}
-		t.settings.model = cmp.Or(data.firstText("newModel", "selectedModel", "chosenModel"), t.settings.model)
+		t.settings.model = cmp.Or(data.FirstText("newModel", "selectedModel", "chosenModel"), t.settings.model)
 		role, _ := roleOf(strings.TrimSuffix(kind, ".message"))
 		switch kind {
 		case "assistant.reasoning":
 			reasoning = data["content"]
 		case "assistant.message":
-			data, reasoning = data.without("reasoningOpaque", "encryptedContent").with("reasoningText", reasoning), nil
+			data, reasoning = data.Without("reasoningOpaque", "encryptedContent").With("reasoningText", reasoning), nil
 		case "session.error":
-			role, data = message.Assistant, data.only("timestamp").with("error", data["message"]).with("content", quote(""))
+			role, data = message.Assistant, data.Only("timestamp").With("error", data["message"]).With("content", jsonvalue.Quote(""))
 		case "tool.execution_complete":
-			text := cmp.Or(errorIn(data), data.object("result").value("content"), data.firstText("result"))
-			result := resultPart(data.value("toolCallId"), text, data.value("success") == "false")
-			role, data = message.Tool, data.only("timestamp").with("content", listOf([]json.RawMessage{result}))
-			t.settings.model = cmp.Or(t.settings.model, line.fields.object("data").value("model"))
+			text := cmp.Or(errorIn(data), data.Object("result").Value("content"), data.FirstText("result"))
+			result := resultPart(data.Value("toolCallId"), text, data.Value("success") == "false")
+			role, data = message.Tool, data.Only("timestamp").With("content", jsonvalue.ListOf([]json.RawMessage{result}))
+			t.settings.model = cmp.Or(t.settings.model, line.fields.Object("data").Value("model"))
 		case "":
 			out.problem(line.where, "is not an event: it has no type")
 		}
 		if role != "" {
-			addFields(t, data, role, line.where, cmp.Or(line.fields.value("id"), line.where))
+			addFields(t, data, role, line.where, cmp.Or(line.fields.Value("id"), line.where))
 		}
 	}
 	return nil
 }
 
-func addFields(t *transcript, f fields, role message.Role, where, key string) {
-	m := readMessage(t.session.scribe, f.with("role", quote(string(role))), where, "")
+func addFields(t *transcript, f jsonvalue.Fields, role message.Role, where, key string) {
+	m := readMessage(t.session.scribe, f.With("role", jsonvalue.Quote(string(role))), where, "")
 	m.key = key
 	t.add(m)
 }
@@ -69,29 +70,29 @@ func addFields(t *transcript, f fields, role message.Role, where, key string) {
 type copilotChat struct{}
 
 func (copilotChat) claims(h head) claim {
-	first := firstFields(h.first().fields["requests"])
-	return claimIf(first.object("message").present("text") && elements(first["response"]) != nil)
+	first := jsonvalue.FirstFields(h.first().fields["requests"])
+	return claimIf(first.Object("message").Present("text") && jsonvalue.Elements(first["response"]) != nil)
 }
 
 func (copilotChat) read(it *item, out *scribe) error {
 	f := it.fields
-	spec := sessionSpec{created: out.time(f, "creationDate"), metadata: flatten(f.without("requests"))}
-	if first := firstFields(f["requests"]); first.filled("requestId") { // an export has no session id
-		spec.key = []string{first.value("requestId"), sum(first.object("message")["text"])}
+	spec := sessionSpec{created: out.time(f, "creationDate"), metadata: flatten(f.Without("requests"))}
+	if first := jsonvalue.FirstFields(f["requests"]); first.Filled("requestId") { // an export has no session id
+		spec.key = []string{first.Value("requestId"), sum(first.Object("message")["text"])}
 	}
 	t := newTranscript(out.session(spec))
-	for where, r := range out.objects("request", elements(f["requests"])) {
-		key, result := cmp.Or(r.value("requestId"), where), r.object("result")
-		t.settings.model = r.value("modelId")
-		addFields(t, r.only("timestamp").with("content", r.object("message")["text"]), message.User, where, key)
-		answers := toolRounds(result.object("metadata"))
+	for where, r := range out.objects("request", jsonvalue.Elements(f["requests"])) {
+		key, result := cmp.Or(r.Value("requestId"), where), r.Object("result")
+		t.settings.model = r.Value("modelId")
+		addFields(t, r.Only("timestamp").With("content", r.Object("message")["text"]), message.User, where, key)
+		answers := toolRounds(result.Object("metadata"))
 		if answers == nil {
-			answers = []fields{{"content": displayedParts(r["response"])}}
-			answers[0] = answers[0].with("latency_ms", result.object("timings")["totalElapsed"])
+			answers = []jsonvalue.Fields{{"content": displayedParts(r["response"])}}
+			answers[0] = answers[0].With("latency_ms", result.Object("timings")["totalElapsed"])
 		}
 		last := &answers[len(answers)-1]
-		*last = last.with("usage", result.object("metadata").only("promptTokens", "outputTokens").encode()).
-			with("usage", result["usage"]).with("error", result["errorDetails"])
+		*last = last.With("usage", result.Object("metadata").Only("promptTokens", "outputTokens").Encode()).
+			With("usage", result["usage"]).With("error", result["errorDetails"])
 		for i, answer := range answers {
 			addFields(t, answer, message.Assistant, where, key+"/"+strconv.Itoa(i))
 		}
@@ -100,24 +101,24 @@ func (copilotChat) read(it *item, out *scribe) error {
 }
 
 // toolRounds returns an answer for each model call of a request, or nil if none called a tool.
-func toolRounds(metadata fields) (answers []fields) {
-	if !firstFields(metadata["toolCallRounds"]).filled("toolCalls") {
+func toolRounds(metadata jsonvalue.Fields) (answers []jsonvalue.Fields) {
+	if !jsonvalue.FirstFields(metadata["toolCallRounds"]).Filled("toolCalls") {
 		return nil
 	}
-	results := metadata.object("toolCallResults")
-	for _, raw := range elements(metadata["toolCallRounds"]) {
-		round, _ := parseFields(raw)
+	results := metadata.Object("toolCallResults")
+	for _, raw := range jsonvalue.Elements(metadata["toolCallRounds"]) {
+		round, _ := jsonvalue.ParseFields(raw)
 		parts := partsOf(round["response"])
-		for _, raw := range elements(round["toolCalls"]) {
-			call, _ := parseFields(raw)
-			id := call.value("id")
-			parts = append(parts, callPart(id, call.value("name"), call["arguments"]))
-			if results.present(id) {
+		for _, raw := range jsonvalue.Elements(round["toolCalls"]) {
+			call, _ := jsonvalue.ParseFields(raw)
+			id := call.Value("id")
+			parts = append(parts, callPart(id, call.Value("name"), call["arguments"]))
+			if results.Present(id) {
 				text := renderedText(results[id], 0)
 				parts = append(parts, resultPart(id, text, strings.HasPrefix(text, "ERROR") || statesFailure(text)))
 			}
 		}
-		answers = append(answers, fields{"content": listOf(parts)}.with("thinking", round.object("thinking")["text"]))
+		answers = append(answers, jsonvalue.Fields{"content": jsonvalue.ListOf(parts)}.With("thinking", round.Object("thinking")["text"]))
 	}
 	return answers
 }
@@ -125,12 +126,12 @@ func toolRounds(metadata fields) (answers []fields) {
 // renderedText joins the leaves of the tree in which VS Code keeps a tool's result.
 func renderedText(raw json.RawMessage, depth int) string {
 	const maxRenderDepth = 32
-	f, _ := parseFields(raw)
-	if text := f.firstText("text", "value"); text != "" || f == nil || depth > maxRenderDepth {
+	f, _ := jsonvalue.ParseFields(raw)
+	if text := f.FirstText("text", "value"); text != "" || f == nil || depth > maxRenderDepth {
 		return text
 	}
 	var b strings.Builder
-	for _, child := range append(slices.Concat(elements(f["content"]), elements(f["children"])), f.object("value")["node"]) {
+	for _, child := range append(slices.Concat(jsonvalue.Elements(f["content"]), jsonvalue.Elements(f["children"])), f.Object("value")["node"]) {
 		b.WriteString(renderedText(child, depth+1))
 	}
 	return b.String()
@@ -140,24 +141,24 @@ func renderedText(raw json.RawMessage, depth int) string {
 func displayedParts(response json.RawMessage) json.RawMessage {
 	var text strings.Builder
 	var parts []json.RawMessage
-	for _, raw := range elements(response) {
-		p, _ := parseFields(raw)
-		switch p.value("kind") {
+	for _, raw := range jsonvalue.Elements(response) {
+		p, _ := jsonvalue.ParseFields(raw)
+		switch p.Value("kind") {
 		case "", "markdownContent", "markdownVuln":
-			text.WriteString(p.merged("content").value("value"))
+			text.WriteString(p.Merged("content").Value("value"))
 		case "inlineReference":
-			target := p.merged("inlineReference").merged("uri")
-			text.WriteString(cmp.Or(target.value("name"), path.Base(target.value("path"))))
+			target := p.Merged("inlineReference").Merged("uri")
+			text.WriteString(cmp.Or(target.Value("name"), path.Base(target.Value("path"))))
 		case "thinking":
-			parts = append(parts, p.with("type", p["kind"]).encode())
+			parts = append(parts, p.With("type", p["kind"]).Encode())
 		case "toolInvocationSerialized":
-			id := p.value("toolCallId")
-			parts = append(parts, callPart(id, cmp.Or(p.value("toolId"), "tool"), p["toolSpecificData"]))
-			if p.value("isComplete") == "true" {
-				shown := cmp.Or(p.value("resultDetails"), p.object("pastTenseMessage").value("value"))
+			id := p.Value("toolCallId")
+			parts = append(parts, callPart(id, cmp.Or(p.Value("toolId"), "tool"), p["toolSpecificData"]))
+			if p.Value("isComplete") == "true" {
+				shown := cmp.Or(p.Value("resultDetails"), p.Object("pastTenseMessage").Value("value"))
 				parts = append(parts, resultPart(id, shown, statesFailure(shown)))
 			}
 		}
 	}
-	return listOf(append(parts, quote(text.String())))
+	return jsonvalue.ListOf(append(parts, jsonvalue.Quote(text.String())))
 }

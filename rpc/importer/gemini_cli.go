@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // geminiCLI reads the sessions that Gemini CLI keeps: {sessionId, startTime, messages: [{type: user or gemini, content, toolCalls, …}]}.
@@ -14,9 +16,9 @@ type geminiCLI struct{}
 
 func (geminiCLI) claims(h head) claim {
 	f := h.first().fields
-	return claimIf(f.firstText("sessionId") != "" && anyMessage(elements(f["messages"]), func(m fields) bool {
-		kind := m.firstText("type")
-		return (kind == "user" || kind == "gemini") && m.present("content") && !m.present("role")
+	return claimIf(f.FirstText("sessionId") != "" && anyMessage(jsonvalue.Elements(f["messages"]), func(m jsonvalue.Fields) bool {
+		kind := m.FirstText("type")
+		return (kind == "user" || kind == "gemini") && m.Present("content") && !m.Present("role")
 	}))
 }
 
@@ -25,9 +27,9 @@ func (geminiCLI) claims(h head) claim {
 func (geminiCLI) read(it *item, out *scribe) error {
 	f := it.fields
 	t := geminiSession(it.where, f, out)
-	for i, raw := range elements(f["messages"]) {
+	for i, raw := range jsonvalue.Elements(f["messages"]) {
 		where := fmt.Sprintf("%s, message %d", it.where, i+1)
-		m, err := parseFields(raw)
+		m, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			t.problem(where, "%v", err)
 			continue
@@ -37,8 +39,8 @@ func (geminiCLI) read(it *item, out *scribe) error {
 	return nil
 }
 
-func geminiSession(where string, f fields, out *scribe) *googleTalk {
-	return &googleTalk{session: out.session(sessionSpec{where: where, id: f.firstText("sessionId"), created: out.time(f, "startTime"), metadata: flatten(f.pick("projectHash"))})}
+func geminiSession(where string, f jsonvalue.Fields, out *scribe) *googleTalk {
+	return &googleTalk{session: out.session(sessionSpec{where: where, id: f.FirstText("sessionId"), created: out.time(f, "startTime"), metadata: flatten(f.Pick("projectHash"))})}
 }
 
 // geminiCLILog reads the sessions of later versions, which append lines: a header, then messages and operations. A message
@@ -47,17 +49,17 @@ type geminiCLILog struct{}
 
 func (geminiCLILog) claims(h head) claim {
 	f := h.first().fields
-	return claimIf(f.firstText("sessionId") != "" && f.present("projectHash") && !f.present("messages"))
+	return claimIf(f.FirstText("sessionId") != "" && f.Present("projectHash") && !f.Present("messages"))
 }
 
 func (geminiCLILog) read(it *item, out *scribe) error {
-	var header fields
+	var header jsonvalue.Fields
 	var order []string
-	messages, places := map[string]fields{}, map[string]string{}
-	put := func(where string, m fields) {
-		id := cmp.Or(m.firstText("id"), where)
+	messages, places := map[string]jsonvalue.Fields{}, map[string]string{}
+	put := func(where string, m jsonvalue.Fields) {
+		id := cmp.Or(m.FirstText("id"), where)
 		if messages[id] == nil {
-			order, messages[id], places[id] = append(order, id), fields{}, where
+			order, messages[id], places[id] = append(order, id), jsonvalue.Fields{}, where
 		}
 		maps.Copy(messages[id], m)
 	}
@@ -65,21 +67,21 @@ func (geminiCLILog) read(it *item, out *scribe) error {
 		if err != nil {
 			return err
 		}
-		f, patch := line.fields, line.fields.object("$patch")
-		for _, raw := range slices.Concat(elements(f["messages"]), elements(f.object("$set")["messages"]), elements(patch["updates"])) {
-			m, _ := parseFields(raw)
+		f, patch := line.fields, line.fields.Object("$patch")
+		for _, raw := range slices.Concat(jsonvalue.Elements(f["messages"]), jsonvalue.Elements(f.Object("$set")["messages"]), jsonvalue.Elements(patch["updates"])) {
+			m, _ := jsonvalue.ParseFields(raw)
 			put(line.where, m)
 		}
 		switch {
-		case f.present("sessionId"):
+		case f.Present("sessionId"):
 			if header == nil {
 				header = f
 			}
-		case patch.present("id"):
-			put(line.where, patch.only("id", "content"))
-		case f.present("type"):
+		case patch.Present("id"):
+			put(line.where, patch.Only("id", "content"))
+		case f.Present("type"):
 			put(line.where, f)
-		case patch == nil && !f.present("$set") && !f.present("$rewindTo"):
+		case patch == nil && !f.Present("$set") && !f.Present("$rewindTo"):
 			out.problem(line.where, "is neither a message nor a known operation%s", keysSeen(f))
 		}
 	}
@@ -90,24 +92,24 @@ func (geminiCLILog) read(it *item, out *scribe) error {
 	return nil
 }
 
-func (t *googleTalk) cliMessage(where, key string, m fields) {
+func (t *googleTalk) cliMessage(where, key string, m jsonvalue.Fields) {
 	content := m["content"]
-	if m.object("content") != nil { // a single part
-		content = listOf([]json.RawMessage{content})
+	if m.Object("content") != nil { // a single part
+		content = jsonvalue.ListOf([]json.RawMessage{content})
 	}
 	b := readBlocks(content)
 	reportFaults(t.session.scribe, where, b)
-	custom := append(b.custom(), flatten(m.without("type", "content", "timestamp", "model", "tokens", "toolCalls"))...)
+	custom := append(b.custom(), flatten(m.Without("type", "content", "timestamp", "model", "tokens", "toolCalls"))...)
 	at := t.time(m, "timestamp")
-	switch kind := m.firstText("type"); kind {
+	switch kind := m.FirstText("type"); kind {
 	case "user":
 		if b.says() { // else it repeats the results that the tool calls have
 			t.prompt(promptSpec{where: where, key: []string{key}, text: b.text(), time: at, custom: custom})
 		}
 	case "gemini":
-		r := t.response(t.lastOrOpening(), responseSpec{where: where, key: []string{key}, text: b.text(), time: at, model: m.firstText("model"), provider: "google",
-			usage: readUsage(m.object("tokens")), custom: custom})
-		for i, raw := range elements(m["toolCalls"]) {
+		r := t.response(t.lastOrOpening(), responseSpec{where: where, key: []string{key}, text: b.text(), time: at, model: m.FirstText("model"), provider: "google",
+			usage: readUsage(m.Object("tokens")), custom: custom})
+		for i, raw := range jsonvalue.Elements(m["toolCalls"]) {
 			t.cliCall(fmt.Sprintf("%s, tool call %d", where, i+1), []string{key, strconv.Itoa(i)}, r, raw)
 		}
 	default: // what the program said itself
@@ -117,20 +119,20 @@ func (t *googleTalk) cliMessage(where, key string, m fields) {
 
 // cliCall writes a call with the result that it contains.
 func (t *googleTalk) cliCall(where string, key []string, by *responseRef, raw []byte) {
-	f, err := parseFields(raw)
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		t.problem(where, "%v", err)
 		return
 	}
-	c := t.call(by, callSpec{where: where, key: key, callID: f.firstText("id"), name: f.firstText("name"), parameters: f.value("args"), time: t.time(f, "timestamp")})
-	state := f.firstText("status")
-	if !c.ok || !f.present("result") && state != "error" && state != "cancelled" {
+	c := t.call(by, callSpec{where: where, key: key, callID: f.FirstText("id"), name: f.FirstText("name"), parameters: f.Value("args"), time: t.time(f, "timestamp")})
+	state := f.FirstText("status")
+	if !c.ok || !f.Present("result") && state != "error" && state != "cancelled" {
 		return
 	}
-	text := f.value("result")
+	text := f.Value("result")
 	if b := readBlocks(f["result"]); len(b.results) == 1 {
 		text = b.results[0].text
 	}
 	t.result(c, resultSpec{where: where, text: text, failed: state == "error" || state == "cancelled",
-		metadata: flatten(f.without("id", "name", "args", "result", "status", "timestamp", "renderOutputAsMarkdown"))})
+		metadata: flatten(f.Without("id", "name", "args", "result", "status", "timestamp", "renderOutputAsMarkdown"))})
 }

@@ -4,10 +4,12 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // readContent reads a content of the API.
-func readContent(f fields) *blocks { return readBlocks(f["parts"]) }
+func readContent(f jsonvalue.Fields) *blocks { return readBlocks(f["parts"]) }
 
 // A googleTalk is a conversation of contents that is being written.
 type googleTalk struct {
@@ -21,11 +23,11 @@ type answerSpec struct {
 	custom []pair
 	agent  *agentRef
 	// answer has the model, usage and the reason of the end, or nothing.
-	answer fields
+	answer jsonvalue.Fields
 }
 
 // content writes one content: what was asked, or what a model answered, with its calls; and results of calls in both.
-func (t *googleTalk) content(where string, f fields, answers bool, a answerSpec) *responseRef {
+func (t *googleTalk) content(where string, f jsonvalue.Fields, answers bool, a answerSpec) *responseRef {
 	b := readContent(f)
 	reportFaults(t.session.scribe, where, b)
 	t.addResults(t.session, where, b.results, a.time)
@@ -38,9 +40,9 @@ func (t *googleTalk) content(where string, f fields, answers bool, a answerSpec)
 		return nil
 	}
 	to := t.lastOrOpening()
-	spec := responseSpec{where: where, text: b.text(), time: a.time, model: a.answer.eitherText("modelVersion"),
-		usage:        readUsage(a.answer.eitherObject("usageMetadata")),
-		finishReason: a.answer.eitherText("finishReason"), custom: custom}
+	spec := responseSpec{where: where, text: b.text(), time: a.time, model: a.answer.EitherText("modelVersion"),
+		usage:        readUsage(a.answer.EitherObject("usageMetadata")),
+		finishReason: a.answer.EitherText("finishReason"), custom: custom}
 	if a.answer != nil {
 		spec.provider = "google"
 	}
@@ -51,8 +53,8 @@ func (t *googleTalk) content(where string, f fields, answers bool, a answerSpec)
 	}
 	t.tellCalls(t.session, r, b.calls, callSpec{where: where, time: a.time})
 	for _, c := range b.calls {
-		if to := fieldsIn(c.parameters); to != nil && strings.Contains(c.name, "transfer_to_agent") {
-			t.transfersTo(r, t.agent(agentSpec{name: to.firstText("agent_name", "agentName")}), handoff{reason: c.name})
+		if to := jsonvalue.FieldsIn(c.parameters); to != nil && strings.Contains(c.name, "transfer_to_agent") {
+			t.transfersTo(r, t.agent(agentSpec{name: to.FirstText("agent_name", "agentName")}), handoff{reason: c.name})
 		}
 	}
 	return r

@@ -3,6 +3,7 @@ package importer
 import (
 	"encoding/json"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -10,18 +11,18 @@ import (
 
 // chunkOf returns the event of a stream that the item is or wraps, and what a log keeps beside it. Ollama's last event looks
 // like a whole answer.
-func chunkOf(it *item) (event json.RawMessage, rest fields) {
+func chunkOf(it *item) (event json.RawMessage, rest jsonvalue.Fields) {
 	if c := conversationOf(it); it.fields == nil || c != nil && c.hasRequest() {
 		return nil, nil
 	}
-	if message.IsChunk(it.raw) || it.fields.present("done") && it.fields.present("model") {
+	if message.IsChunk(it.raw) || it.fields.Present("done") && it.fields.Present("model") {
 		if id := requestID(it.fields); id != "" {
-			rest = fields{"request_id": quote(id)}
+			rest = jsonvalue.Fields{"request_id": jsonvalue.Quote(id)}
 		}
 		return it.raw, rest
 	}
 	if event, key := wrappedChunk(it.fields); event != nil && !isMessage(it.fields) {
-		return event, it.fields.without(key)
+		return event, it.fields.Without(key)
 	}
 	return nil, nil
 }
@@ -34,13 +35,13 @@ func isChunk(it *item) bool {
 // isAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
 func isAnswer(it *item) bool {
 	c := conversationOf(it)
-	return c != nil && !c.hasRequest() && len(c.answers) > 0 && !c.rest.present("custom_id")
+	return c != nil && !c.hasRequest() && len(c.answers) > 0 && !c.rest.Present("custom_id")
 }
 
 // isUnanswered recognizes a request to a model that has no answer in its item.
 func isUnanswered(it *item) bool {
 	c := conversationOf(it)
-	return c != nil && c.asks() && len(c.answers) == 0 && errorIn(c.rest) == "" && !c.rest.present("custom_id") && c.rest.present("model")
+	return c != nil && c.asks() && len(c.answers) == 0 && errorIn(c.rest) == "" && !c.rest.Present("custom_id") && c.rest.Present("model")
 }
 
 // streamAnswer returns chunks as an answer.
@@ -48,7 +49,7 @@ func streamAnswer(chunks []json.RawMessage) member {
 	if len(chunks) == 1 && !message.IsChunk(chunks[0]) {
 		return member{"response", chunks[0]}
 	}
-	return member{"response", listOf(chunks)}
+	return member{"response", jsonvalue.ListOf(chunks)}
 }
 
 // joinAnswer completes a request with the item that holds its answer.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -15,13 +16,13 @@ type inspectAI struct{}
 
 func (inspectAI) claims(h head) claim {
 	f := h.first().fields
-	eval := f.object("eval")
-	return claimIf(eval.firstText("task", "eval_id", "run_id") != "" && elements(f["samples"]) != nil)
+	eval := f.Object("eval")
+	return claimIf(eval.FirstText("task", "eval_id", "run_id") != "" && jsonvalue.Elements(f["samples"]) != nil)
 }
 
 func (inspectAI) read(it *item, out *scribe) error {
-	eval := it.fields.object("eval")
-	for where, sample := range out.objects("sample", elements(it.fields["samples"])) {
+	eval := it.fields.Object("eval")
+	for where, sample := range out.objects("sample", jsonvalue.Elements(it.fields["samples"])) {
 		writeSample(out, where, eval, sample)
 	}
 	return nil
@@ -31,37 +32,37 @@ func (inspectAI) read(it *item, out *scribe) error {
 type sampleWriter struct {
 	*session
 	openCalls
-	attachments fields
+	attachments jsonvalue.Fields
 	// prompts and others are the messages that were written, by id: what was asked, and the rest.
 	prompts map[string]*promptRef
 	others  map[string]bool
-	spans   map[string]fields
+	spans   map[string]jsonvalue.Fields
 	answer  *responseRef
-	now     fields // the call of a model that is being written
+	now     jsonvalue.Fields // the call of a model that is being written
 }
 
 const attachmentScheme = "attachment://"
 
-func writeSample(out *scribe, where string, eval, sample fields) {
-	meta := append(flatten(sample.without("messages", "events", "attachments", "input", "output", "timelines")),
-		flatten(eval.without("dataset", "packages", "config", "revision", "metrics", "scorers"))...)
-	config := eval.object("model_generate_config")
-	t := &sampleWriter{attachments: sample.object("attachments"), prompts: make(map[string]*promptRef), others: make(map[string]bool), spans: make(map[string]fields)}
-	t.session = out.session(sessionSpec{where: where, created: out.time(eval, "created"), model: eval.firstText("model"), temperature: config.number("temperature"), metadata: meta})
+func writeSample(out *scribe, where string, eval, sample jsonvalue.Fields) {
+	meta := append(flatten(sample.Without("messages", "events", "attachments", "input", "output", "timelines")),
+		flatten(eval.Without("dataset", "packages", "config", "revision", "metrics", "scorers"))...)
+	config := eval.Object("model_generate_config")
+	t := &sampleWriter{attachments: sample.Object("attachments"), prompts: make(map[string]*promptRef), others: make(map[string]bool), spans: make(map[string]jsonvalue.Fields)}
+	t.session = out.session(sessionSpec{where: where, created: out.time(eval, "created"), model: eval.FirstText("model"), temperature: config.Number("temperature"), metadata: meta})
 	called := false
-	for at, e := range t.objects(where+", event", elements(sample["events"])) {
+	for at, e := range t.objects(where+", event", jsonvalue.Elements(sample["events"])) {
 		t.event(at, e)
-		called = called || e.firstText("event") == "model"
+		called = called || e.FirstText("event") == "model"
 	}
 	if !called {
-		t.input(where, elements(sample["messages"]), sample.object("output"))
+		t.input(where, jsonvalue.Elements(sample["messages"]), sample.Object("output"))
 		return
 	}
 	// Messages that a solver added after the last model call are in no event.
-	messages := elements(sample["messages"])
+	messages := jsonvalue.Elements(sample["messages"])
 	known := len(messages)
 	for ; known > 0; known-- {
-		if m, err := parseFields(messages[known-1]); err != nil || t.others[messageID(m)] || hasText(t.session.scribe, t.content(where, m).text()) {
+		if m, err := jsonvalue.ParseFields(messages[known-1]); err != nil || t.others[messageID(m)] || hasText(t.session.scribe, t.content(where, m).text()) {
 			break
 		}
 	}
@@ -69,14 +70,14 @@ func writeSample(out *scribe, where string, eval, sample fields) {
 		t.now = nil
 		t.input(where, messages[known:], nil)
 	}
-	account(t.session.scribe, where, sample.only("messages"))
+	account(t.session.scribe, where, sample.Only("messages"))
 }
 
-func (t *sampleWriter) event(where string, e fields) {
-	switch e.firstText("event") {
+func (t *sampleWriter) event(where string, e jsonvalue.Fields) {
+	switch e.FirstText("event") {
 	case "span_begin":
-		t.spans[e.firstText("id")] = e
-		if name := e.firstText("name"); e.firstText("type") == "agent" && t.answer != nil {
+		t.spans[e.FirstText("id")] = e
+		if name := e.FirstText("name"); e.FirstText("type") == "agent" && t.answer != nil {
 			t.transfersTo(t.answer, t.agent(agentSpec{name: name}), handoff{reason: "span"})
 		}
 	case "model":
@@ -89,17 +90,17 @@ func (t *sampleWriter) event(where string, e fields) {
 }
 
 // speaker is the agent whose span contains an event, or nil.
-func (t *sampleWriter) speaker(e fields) *agentRef {
-	id := e.firstText("span_id")
+func (t *sampleWriter) speaker(e jsonvalue.Fields) *agentRef {
+	id := e.FirstText("span_id")
 	for range maxNestedSpans {
 		span := t.spans[id]
 		if span == nil {
 			return nil
 		}
-		if span.firstText("type") == "agent" {
-			return t.agent(agentSpec{name: span.firstText("name")})
+		if span.FirstText("type") == "agent" {
+			return t.agent(agentSpec{name: span.FirstText("name")})
 		}
-		id = span.firstText("parent_id")
+		id = span.FirstText("parent_id")
 	}
 	return nil
 }
@@ -108,22 +109,22 @@ func (t *sampleWriter) speaker(e fields) *agentRef {
 const maxNestedSpans = 64
 
 // model writes a call of a model.
-func (t *sampleWriter) model(where string, e fields) {
+func (t *sampleWriter) model(where string, e jsonvalue.Fields) {
 	t.now = e
-	to := t.input(where, elements(e["input"]), nil)
+	to := t.input(where, jsonvalue.Elements(e["input"]), nil)
 	if to == nil {
 		to = t.lastOrOpening()
 	}
-	output := e.object("output")
-	choice := firstFields(output["choices"])
-	m := choice.object("message")
-	if m == nil && !output.present("error") && !e.present("error") {
+	output := e.Object("output")
+	choice := jsonvalue.FirstFields(output["choices"])
+	m := choice.Object("message")
+	if m == nil && !output.Present("error") && !e.Present("error") {
 		t.problem(where, "has no answer")
 		return
 	}
-	custom := flatten(e.pick("span_id", "role", "error", "retries", "cache"))
-	custom = append(custom, flatten(output.pick("error"))...)
-	t.respond(to, t.answerOf(where, m, output, responseSpec{time: t.time(e, "timestamp"), finishReason: choice.firstText("stop_reason"), custom: custom}), m)
+	custom := flatten(e.Pick("span_id", "role", "error", "retries", "cache"))
+	custom = append(custom, flatten(output.Pick("error"))...)
+	t.respond(to, t.answerOf(where, m, output, responseSpec{time: t.time(e, "timestamp"), finishReason: choice.FirstText("stop_reason"), custom: custom}), m)
 	if a := t.speaker(e); a != nil {
 		t.handledBy(to.ref, a)
 		t.handledBy(t.answer.ref, a)
@@ -131,37 +132,37 @@ func (t *sampleWriter) model(where string, e fields) {
 }
 
 // answerOf is what a model said.
-func (t *sampleWriter) answerOf(where string, m, output fields, spec responseSpec) responseSpec {
+func (t *sampleWriter) answerOf(where string, m, output jsonvalue.Fields, spec responseSpec) responseSpec {
 	b := t.content(where, m)
 	t.others[messageID(m)] = true
-	spec.where, spec.text, spec.model = where, b.text(), output.firstText("model")
-	spec.usage = readUsage(output.object("usage"))
-	spec.latencyMs = output.seconds("time")
-	spec.custom = append(append(b.custom(), spec.custom...), flatten(m.without("role", "content", "tool_calls", "model"))...)
+	spec.where, spec.text, spec.model = where, b.text(), output.FirstText("model")
+	spec.usage = readUsage(output.Object("usage"))
+	spec.latencyMs = output.Seconds("time")
+	spec.custom = append(append(b.custom(), spec.custom...), flatten(m.Without("role", "content", "tool_calls", "model"))...)
 	return spec
 }
 
 // respond writes a response with the calls that its message makes.
-func (t *sampleWriter) respond(to *promptRef, spec responseSpec, m fields) {
+func (t *sampleWriter) respond(to *promptRef, spec responseSpec, m jsonvalue.Fields) {
 	t.answer = t.response(to, spec)
 	var calls []callBlock
-	for i, raw := range elements(m["tool_calls"]) {
-		f, err := parseFields(raw)
+	for i, raw := range jsonvalue.Elements(m["tool_calls"]) {
+		f, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			t.problem(spec.where, "tool_calls[%d]: %v", i, err)
 			continue
 		}
-		calls = append(calls, callBlock{id: f.firstText("id"), name: f.value("function"), parameters: t.resolve(spec.where, f.value("arguments"))})
+		calls = append(calls, callBlock{id: f.FirstText("id"), name: f.Value("function"), parameters: t.resolve(spec.where, f.Value("arguments"))})
 	}
 	t.tellCalls(t.session, t.answer, calls, callSpec{where: spec.where, time: spec.time})
 }
 
 // input writes the messages of a list that were not written before. It returns the prompt that comes last in it. output, when
 // given, is what the last answer came with.
-func (t *sampleWriter) input(where string, list []json.RawMessage, output fields) (last *promptRef) {
+func (t *sampleWriter) input(where string, list []json.RawMessage, output jsonvalue.Fields) (last *promptRef) {
 	for i, raw := range list {
 		at := fmt.Sprintf("%s, message %d", where, i+1)
-		m, err := parseFields(raw)
+		m, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			t.problem(at, "%v", err)
 			continue
@@ -179,20 +180,20 @@ func (t *sampleWriter) input(where string, list []json.RawMessage, output fields
 	return last
 }
 
-func (t *sampleWriter) message(where, id string, m fields, last *promptRef, final bool, output fields) *promptRef {
-	role, known := roleOf(m.firstText("role"))
+func (t *sampleWriter) message(where, id string, m jsonvalue.Fields, last *promptRef, final bool, output jsonvalue.Fields) *promptRef {
+	role, known := roleOf(m.FirstText("role"))
 	t.others[id] = true
 	switch {
 	case !known:
-		t.problem(where, "role %q is unknown", cutLong(m.firstText("role")))
+		t.problem(where, "role %q is unknown", cutLong(m.FirstText("role")))
 	case role.IsInstruction():
 		t.system(where, t.content(where, m).text())
 	case role == message.User:
 		b := t.content(where, m)
-		config := t.now.object("config")
-		spec := promptSpec{where: where, text: b.text(), time: t.time(t.now, "timestamp"), model: t.now.firstText("model"), temperature: config.number("temperature"),
-			maxTokens: config.whole("max_tokens"), tools: toolsIn(t.now["tools"]), root: last == nil,
-			custom: append(b.custom(), flatten(m.without("role", "content"))...)}
+		config := t.now.Object("config")
+		spec := promptSpec{where: where, text: b.text(), time: t.time(t.now, "timestamp"), model: t.now.FirstText("model"), temperature: config.Number("temperature"),
+			maxTokens: config.Whole("max_tokens"), tools: toolsIn(t.now["tools"]), root: last == nil,
+			custom: append(b.custom(), flatten(m.Without("role", "content"))...)}
 		if last != nil {
 			spec.follows = []*promptRef{last}
 		}
@@ -206,14 +207,14 @@ func (t *sampleWriter) message(where, id string, m fields, last *promptRef, fina
 		if to == nil {
 			to = t.lastOrOpening()
 		}
-		t.respond(to, t.answerOf(where, m, output, responseSpec{finishReason: firstFields(output["choices"]).firstText("stop_reason")}), m)
+		t.respond(to, t.answerOf(where, m, output, responseSpec{finishReason: jsonvalue.FirstFields(output["choices"]).FirstText("stop_reason")}), m)
 	default:
-		if call := t.find(m.firstText("tool_call_id"), m.value("function")); call != nil {
-			failure := m.object("error")
-			text := cmp.Or(t.content(where, m).text(), failure.firstText("message"))
+		if call := t.find(m.FirstText("tool_call_id"), m.Value("function")); call != nil {
+			failure := m.Object("error")
+			text := cmp.Or(t.content(where, m).text(), failure.FirstText("message"))
 			t.result(call, resultSpec{where: where, text: text, failed: failure != nil})
-		} else if !t.settledBefore(m.firstText("tool_call_id")) {
-			t.problem(where, "tool call %q: %v", cutLong(m.firstText("tool_call_id")), errNoCall)
+		} else if !t.settledBefore(m.FirstText("tool_call_id")) {
+			t.problem(where, "tool call %q: %v", cutLong(m.FirstText("tool_call_id")), errNoCall)
 		}
 	}
 	return last
@@ -223,16 +224,16 @@ func (t *sampleWriter) message(where, id string, m fields, last *promptRef, fina
 func (t *sampleWriter) settledBefore(id string) bool { return t.others["call "+id] }
 
 // messageID names a message: by its id, else by what it says.
-func messageID(m fields) string {
-	if id := m.firstText("id"); id != "" {
+func messageID(m jsonvalue.Fields) string {
+	if id := m.FirstText("id"); id != "" {
 		return "id " + id
 	}
-	return m.firstText("role") + " " + sum(m["content"], m["tool_calls"], m["tool_call_id"])
+	return m.FirstText("role") + " " + sum(m["content"], m["tool_calls"], m["tool_call_id"])
 }
 
 // content reads the content of a message, with the texts that it refers to.
-func (t *sampleWriter) content(where string, m fields) *blocks {
-	if !m.present("content") {
+func (t *sampleWriter) content(where string, m jsonvalue.Fields) *blocks {
+	if !m.Present("content") {
 		return &blocks{}
 	}
 	b := readBlocks(m["content"])
@@ -252,7 +253,7 @@ func (t *sampleWriter) resolve(where, text string) string {
 	if !ok {
 		return text
 	}
-	whole, ok := t.attachments.text(hash)
+	whole, ok := t.attachments.Text(hash)
 	if !ok {
 		t.problem(where, "the attachment %q is not in the sample", cutLong(hash))
 		return text
@@ -261,16 +262,16 @@ func (t *sampleWriter) resolve(where, text string) string {
 }
 
 // tool writes the result of a call, and the call when no answer made it.
-func (t *sampleWriter) tool(where string, e fields) {
-	id := e.firstText("id")
-	call := t.find(id, e.value("function"))
+func (t *sampleWriter) tool(where string, e jsonvalue.Fields) {
+	id := e.FirstText("id")
+	call := t.find(id, e.Value("function"))
 	if call == nil {
 		answer := t.answer
 		if answer == nil {
 			t.problem(where, "is a tool call before any answer of a model")
 			return
 		}
-		call = t.call(answer, callSpec{where: where, callID: id, name: e.value("function"), parameters: t.resolve(where, e.value("arguments")), time: t.time(e, "timestamp")})
+		call = t.call(answer, callSpec{where: where, callID: id, name: e.Value("function"), parameters: t.resolve(where, e.Value("arguments")), time: t.time(e, "timestamp")})
 	}
 	if call.ok && t.time(e, "timestamp") != nil {
 		call.node.Timestamp = t.time(e, "timestamp")
@@ -278,12 +279,12 @@ func (t *sampleWriter) tool(where string, e fields) {
 	if string(e["pending"]) == "true" {
 		return
 	}
-	failure := e.object("error")
-	text := cmp.Or(t.resolve(where, e.value("result")), failure.firstText("message"))
+	failure := e.Object("error")
+	text := cmp.Or(t.resolve(where, e.Value("result")), failure.FirstText("message"))
 	t.others["call "+id] = true
 	t.result(call, resultSpec{where: where, text: text, failed: failure != nil || string(e["failed"]) == "true", time: t.time(e, "completed"),
-		durationMs: e.seconds("working_time"), metadata: flatten(e.pick("span_id", "agent", "truncated"))})
-	if name := e.firstText("agent"); name != "" && t.answer != nil {
-		t.transfersTo(t.answer, t.agent(agentSpec{name: name}), handoff{reason: e.value("function")})
+		durationMs: e.Seconds("working_time"), metadata: flatten(e.Pick("span_id", "agent", "truncated"))})
+	if name := e.FirstText("agent"); name != "" && t.answer != nil {
+		t.transfersTo(t.answer, t.agent(agentSpec{name: name}), handoff{reason: e.Value("function")})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -18,18 +19,20 @@ func (interCode) claims(h head) claim {
 	if isInterCode(f) {
 		return claimWhole
 	}
-	for i, key := range f.keys() {
+	for i, key := range f.Keys() {
 		if i == headValues {
 			break
 		}
-		if one := f.object(key); one != nil {
+		if one := f.Object(key); one != nil {
 			return claimIf(isInterCode(one))
 		}
 	}
 	return claimNone
 }
 
-func isInterCode(f fields) bool { return f["query"] != nil && f.object("turn_history") != nil }
+func isInterCode(f jsonvalue.Fields) bool {
+	return f["query"] != nil && f.Object("turn_history") != nil
+}
 
 func (interCode) read(it *item, out *scribe) error {
 	if isInterCode(it.fields) {
@@ -38,7 +41,7 @@ func (interCode) read(it *item, out *scribe) error {
 	}
 	for key, raw := range rawjson.Members(it.raw) {
 		where := fmt.Sprintf("%s, task %q", it.where, cutLong(key))
-		f, err := parseFields(raw)
+		f, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			out.problem(where, "%v", err)
 			continue
@@ -48,27 +51,27 @@ func (interCode) read(it *item, out *scribe) error {
 	return nil
 }
 
-func readInterCode(where, key string, f fields, out *scribe) {
-	if f.object("turn_history") == nil {
+func readInterCode(where, key string, f jsonvalue.Fields, out *scribe) {
+	if f.Object("turn_history") == nil {
 		out.problem(where, "has no turn_history")
 		return
 	}
-	metadata := flatten(f.without("query", "turn_history"))
+	metadata := flatten(f.Without("query", "turn_history"))
 	if key != "" {
 		metadata = append([]pair{entry("task", key)}, metadata...)
 	}
 	s := out.session(sessionSpec{where: where, metadata: metadata})
-	query, ok := f.text("query")
+	query, ok := f.Text("query")
 	if !ok {
 		s.problem(where, "has no query")
 	}
-	history := f.object("turn_history")
-	t := &interCodeTask{session: s, where: where, environment: f.firstText("environment"), query: s.prompt(promptSpec{text: query}), lists: make(map[string][]json.RawMessage)}
-	actions := elements(history["actions"])
-	for _, key := range history.keys() {
-		list := elements(history[key])
+	history := f.Object("turn_history")
+	t := &interCodeTask{session: s, where: where, environment: f.FirstText("environment"), query: s.prompt(promptSpec{text: query}), lists: make(map[string][]json.RawMessage)}
+	actions := jsonvalue.Elements(history["actions"])
+	for _, key := range history.Keys() {
+		list := jsonvalue.Elements(history[key])
 		switch {
-		case list == nil && history.present(key):
+		case list == nil && history.Present(key):
 			s.problem(where, "%s is no list", key)
 		case len(list) > len(actions):
 			s.problem(where, "the last %d of %s belong to no action", len(list)-len(actions), key)
@@ -91,22 +94,22 @@ type interCodeTask struct {
 // action tells the action in one place, with what the other lists say of it.
 func (t *interCodeTask) action(i int) {
 	where := fmt.Sprintf("%s, action %d", t.where, i+1)
-	said := make(fields)
+	said := make(jsonvalue.Fields)
 	for key, list := range t.lists {
 		if i < len(list) {
 			said[key] = list[i]
 		}
 	}
-	action, ok := said.textOrRaw("actions")
+	action, ok := said.TextOrRaw("actions")
 	if !ok {
 		t.problem(where, "is null")
 		return
 	}
 	name := cmp.Or(t.environment, unknown)
-	thought, _ := said.textOrRaw("thoughts")
+	thought, _ := said.TextOrRaw("thoughts")
 	r := t.response(t.query, responseSpec{where: where, text: thought, finishReason: "tool_calls"})
-	c := t.call(r, callSpec{where: where, name: name, parameters: action, retry: i, metadata: flatten(said.without("actions", "observations", "thoughts"))})
-	if observation, ok := said.textOrRaw("observations"); ok && c.ok {
+	c := t.call(r, callSpec{where: where, name: name, parameters: action, retry: i, metadata: flatten(said.Without("actions", "observations", "thoughts"))})
+	if observation, ok := said.TextOrRaw("observations"); ok && c.ok {
 		t.result(c, resultSpec{where: where, text: observation, failed: string(said["valid_action"]) == "false"})
 	}
 }

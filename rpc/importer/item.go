@@ -6,6 +6,8 @@ import (
 	"io"
 	"iter"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // An item is what a format reads at a time.
@@ -15,7 +17,7 @@ type item struct {
 	// raw is the value's bytes in the file. It is valid JSON and valid UTF-8.
 	raw json.RawMessage
 	// fields are its members when it is an object, else nil.
-	fields fields
+	fields jsonvalue.Fields
 	// list are its elements when it is an array, and the standalone messages; else nil.
 	list []json.RawMessage
 
@@ -48,10 +50,10 @@ func (it *item) values() iter.Seq2[*item, error] {
 // newItem takes a JSON value apart as far as formats need it to recognise it.
 func newItem(raw json.RawMessage, where string, source inputFile) (*item, error) {
 	it := &item{where: where, raw: raw, source: source}
-	it.list = elements(raw)
+	it.list = jsonvalue.Elements(raw)
 	if raw[0] == '{' {
 		var err error
-		it.fields, err = parseFields(raw)
+		it.fields, err = jsonvalue.ParseFields(raw)
 		return it, err
 	}
 	return it, nil
@@ -59,7 +61,7 @@ func newItem(raw json.RawMessage, where string, source inputFile) (*item, error)
 
 // child returns a value inside an item.
 func (it *item) child(raw json.RawMessage, name string) *item {
-	inner, _ := newItem(embedded(raw), strings.Trim(it.where+", "+name, ", "), it.source) // raw is a part of valid JSON
+	inner, _ := newItem(jsonvalue.Embedded(raw), strings.Trim(it.where+", "+name, ", "), it.source) // raw is a part of valid JSON
 	return inner
 }
 

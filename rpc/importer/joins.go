@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // This file joins rows that refer to each other: by a request id, by the id of an earlier response, or as states of a thread.
 
-func requestID(f fields) string {
-	return f.firstValue("request_id", "requestId", "requestID", "req_id", "reqId", "correlation_id", "correlationId")
+func requestID(f jsonvalue.Fields) string {
+	return f.FirstValue("request_id", "requestId", "requestID", "req_id", "reqId", "correlation_id", "correlationId")
 }
 
 // joinAnswers moves each answer into the row of its request.
@@ -29,8 +30,8 @@ func joinAnswers(rows []row) []row {
 			id := requestID(c.rest)
 			if request := open[id]; request != nil && !c.hasRequest() && len(c.answers) > 0 {
 				request.answers = c.answers
-				request.answered = c.rest.only(timeKeys()...)
-				request.within(c.rest.without(timeKeys()...), "")
+				request.answered = c.rest.Only(timeKeys()...)
+				request.within(c.rest.Without(timeKeys()...), "")
 				delete(open, id)
 				continue
 			}
@@ -44,17 +45,17 @@ func joinAnswers(rows []row) []row {
 }
 
 // responseBody returns the answer if it is a response of the Responses API, whole or as a stream.
-func (c *conversation) responseBody() fields {
+func (c *conversation) responseBody() jsonvalue.Fields {
 	if len(c.answers) != 1 || !c.hasRequest() {
 		return nil
 	}
-	raw := embedded(c.answers[0].raw)
-	f, err := parseFields(raw)
+	raw := jsonvalue.Embedded(c.answers[0].raw)
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
-		f = firstFields(raw)
+		f = jsonvalue.FirstFields(raw)
 	}
-	for _, body := range []fields{f, f.embeddedObject("body"), f.object("response")} {
-		if body.firstText("object") == "response" {
+	for _, body := range []jsonvalue.Fields{f, f.EmbeddedObject("body"), f.Object("response")} {
+		if body.FirstText("object") == "response" {
 			return body
 		}
 	}
@@ -63,15 +64,15 @@ func (c *conversation) responseBody() fields {
 
 // previousID returns the id of the response that a call continues, or "".
 func (c *conversation) previousID() string {
-	return cmp.Or(c.rest.firstText("previous_response_id", "previousResponseId"), c.responseBody().firstText("previous_response_id"))
+	return cmp.Or(c.rest.FirstText("previous_response_id", "previousResponseId"), c.responseBody().FirstText("previous_response_id"))
 }
 
 // chainID returns the id by which a later call may continue this one, or "".
 func (c *conversation) chainID() string {
-	if c.rest.present("custom_id") || string(c.rest["store"]) == "false" && c.previousID() == "" {
+	if c.rest.Present("custom_id") || string(c.rest["store"]) == "false" && c.previousID() == "" {
 		return ""
 	}
-	return c.responseBody().firstText("id")
+	return c.responseBody().FirstText("id")
 }
 
 // joinChains puts each call into the group of the response that it continues.
@@ -104,42 +105,42 @@ func notePrevious(s *scribe, where, id string) {
 }
 
 // isCheckpoint recognizes a state of a LangGraph thread. Each has all messages so far.
-func isCheckpoint(f fields) bool {
-	return f.present("checkpoint_id") || f.object("checkpoint").present("checkpoint_id") || f.object("config").object("configurable").present("checkpoint_id")
+func isCheckpoint(f jsonvalue.Fields) bool {
+	return f.Present("checkpoint_id") || f.Object("checkpoint").Present("checkpoint_id") || f.Object("config").Object("configurable").Present("checkpoint_id")
 }
 
 // isEmptyCheckpoint recognizes the state of a thread before its first message.
-func isEmptyCheckpoint(f fields) bool {
-	values := f.object("values")
-	return values != nil && !slices.ContainsFunc(values.keys(), values.filled) && isCheckpoint(f)
+func isEmptyCheckpoint(f jsonvalue.Fields) bool {
+	values := f.Object("values")
+	return values != nil && !slices.ContainsFunc(values.Keys(), values.Filled) && isCheckpoint(f)
 }
 
 // updateIn returns the messages that a node of a LangGraph stream adds: {"agent": {"messages": […]}} without a user message.
-func updateIn(f fields) []fields {
+func updateIn(f jsonvalue.Fields) []jsonvalue.Fields {
 	if len(f) != 1 {
 		return nil
 	}
-	messages := messagesAt(f.object(f.keys()[0]), "messages")
-	if slices.ContainsFunc(messages, func(m fields) bool { return !hasRole(m, message.Assistant) && !hasRole(m, message.Tool) }) {
+	messages := messagesAt(f.Object(f.Keys()[0]), "messages")
+	if slices.ContainsFunc(messages, func(m jsonvalue.Fields) bool { return !hasRole(m, message.Assistant) && !hasRole(m, message.Tool) }) {
 		return nil
 	}
 	return messages
 }
 
 // wrappedChunk returns the event of a stream that a row of a log has in a member, and the name of that member.
-func wrappedChunk(f fields) (json.RawMessage, string) {
+func wrappedChunk(f jsonvalue.Fields) (json.RawMessage, string) {
 	for _, key := range []string{"chunk", "delta", "data", "event", "payload", "response", "body"} {
-		if !f.present(key) {
+		if !f.Present(key) {
 			continue
 		}
-		raw := embedded(f[key])
-		text, isText := f.text(key)
+		raw := jsonvalue.Embedded(f[key])
+		text, isText := f.Text(key)
 		line, isEvent := strings.CutPrefix(text, "data:")
 		if strings.TrimSpace(line) == "[DONE]" {
 			return json.RawMessage(`{"object":"chat.completion.chunk"}`), key
 		}
 		if isEvent && key != "response" && key != "body" {
-			raw, _ = jsonIn(line)
+			raw, _ = jsonvalue.InText(line)
 		}
 		switch {
 		case len(raw) > 0 && raw[0] == '{' && (message.IsChunk(raw) || key == "chunk" && requestID(f) != "" && !isText):

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -19,14 +20,14 @@ type langfuse struct{ spanFormat }
 
 func (langfuse) claims(h head) claim {
 	f := h.first().fields
-	if isObservation(f) && f.firstText("traceId") != "" {
+	if isObservation(f) && f.FirstText("traceId") != "" {
 		return claimPart
 	}
 	t := traceOf(f)
-	if t == nil || !anyMessage(t.observations, isObservation) && (len(t.observations) > 0 || !t.present("timestamp")) {
+	if t == nil || !anyMessage(t.observations, isObservation) && (len(t.observations) > 0 || !t.Present("timestamp")) {
 		return claimNone
 	}
-	if t.firstText("sessionId") != "" { // the traces of a session are sent in the order of time
+	if t.FirstText("sessionId") != "" { // the traces of a session are sent in the order of time
 		return claimPart
 	}
 	return claimWhole
@@ -34,32 +35,32 @@ func (langfuse) claims(h head) claim {
 
 // A trace is a trace with its observations.
 type trace struct {
-	fields
+	jsonvalue.Fields
 	observations []json.RawMessage
 	start        *timestamppb.Timestamp
 }
 
 // traceOf finds a trace and its observations, beside it or in it.
-func traceOf(f fields) *trace {
-	if inner := f.object("trace"); inner.firstText("id") != "" && f.present("observations") {
-		return &trace{fields: inner, observations: elements(f["observations"])}
+func traceOf(f jsonvalue.Fields) *trace {
+	if inner := f.Object("trace"); inner.FirstText("id") != "" && f.Present("observations") {
+		return &trace{Fields: inner, observations: jsonvalue.Elements(f["observations"])}
 	}
-	if f.firstText("id") == "" || !f.present("timestamp") {
+	if f.FirstText("id") == "" || !f.Present("timestamp") {
 		return nil
 	}
-	if list := elements(f["observations"]); len(list) > 0 && list[0][0] != '"' {
-		return &trace{fields: f, observations: list}
+	if list := jsonvalue.Elements(f["observations"]); len(list) > 0 && list[0][0] != '"' {
+		return &trace{Fields: f, observations: list}
 	}
 	// Lists of traces name their observations or say nothing of them. A table has no member for an empty cell.
 	_, exported := f["sessionId"]
-	if (exported || f.present("projectId") || f.present("bookmarked")) && (f.present("input") || f.present("output")) || f.present("observations") {
-		return &trace{fields: f}
+	if (exported || f.Present("projectId") || f.Present("bookmarked")) && (f.Present("input") || f.Present("output")) || f.Present("observations") {
+		return &trace{Fields: f}
 	}
 	return nil
 }
 
-func isObservation(f fields) bool {
-	return f.firstText("type") != "" && f.firstText("id") != "" && f.present("startTime")
+func isObservation(f jsonvalue.Fields) bool {
+	return f.FirstText("type") != "" && f.FirstText("id") != "" && f.Present("startTime")
 }
 
 func (langfuse) read(it *item, out *scribe) error {
@@ -75,23 +76,23 @@ func readTraces(list []json.RawMessage, out *scribe) error {
 	var traces []*trace
 	byID := map[string]*trace{}
 	for _, raw := range list {
-		f, _ := parseFields(raw)
+		f, _ := jsonvalue.ParseFields(raw)
 		next := traceOf(f)
-		if next == nil || f.present("traceId") {
-			next = &trace{fields: f.only("sessionId", "projectId", "userId").with("id", f["traceId"]).with("timestamp", f["startTime"]), observations: []json.RawMessage{raw}}
+		if next == nil || f.Present("traceId") {
+			next = &trace{Fields: f.Only("sessionId", "projectId", "userId").With("id", f["traceId"]).With("timestamp", f["startTime"]), observations: []json.RawMessage{raw}}
 		}
-		next.start = out.time(next.fields, "timestamp")
-		known := byID[next.firstText("id")]
+		next.start = out.time(next.Fields, "timestamp")
+		known := byID[next.FirstText("id")]
 		if known == nil {
-			byID[next.firstText("id")], traces = next, append(traces, next)
+			byID[next.FirstText("id")], traces = next, append(traces, next)
 			continue
 		}
-		for key, raw := range next.fields {
-			if !known.filled(key) || key == "timestamp" && next.start != nil && compareTimes(next.start, known.start) < 0 {
-				known.fields[key] = raw
+		for key, raw := range next.Fields {
+			if !known.Filled(key) || key == "timestamp" && next.start != nil && compareTimes(next.start, known.start) < 0 {
+				known.Fields[key] = raw
 			}
 		}
-		known.observations, known.start = append(known.observations, next.observations...), out.time(known.fields, "timestamp")
+		known.observations, known.start = append(known.observations, next.observations...), out.time(known.Fields, "timestamp")
 	}
 	slices.SortStableFunc(traces, func(a, b *trace) int { return compareTimes(a.start, b.start) })
 	for _, t := range traces {
@@ -104,34 +105,34 @@ func readTraces(list []json.RawMessage, out *scribe) error {
 
 // events translates a trace. If the file has only its input and output, those become a model call.
 func (t *trace) events(out *scribe) (events []event) {
-	id, earlier := t.firstText("id"), []string{t.earlierSession(out)}
+	id, earlier := t.FirstText("id"), []string{t.earlierSession(out)}
 	name := fmt.Sprintf("trace %q", cutLong(id))
-	add := func(kind string, body fields, e event) {
-		span, err := legacy.Span(legacy.Event{Type: kind, Body: eventBody(out, body.with("traceId", t.fields["id"]))})
+	add := func(kind string, body jsonvalue.Fields, e event) {
+		span, err := legacy.Span(legacy.Event{Type: kind, Body: eventBody(out, body.With("traceId", t.Fields["id"]))})
 		if err != nil {
 			out.problem(e.where, "%v", err)
 			return
 		}
-		e.span, e.trace, e.mark, e.earlier = span, id, body.firstText("id"), earlier
+		e.span, e.trace, e.mark, e.earlier = span, id, body.FirstText("id"), earlier
 		events = append(events, e)
 	}
-	add("trace-create", t.without("observations", "scores"), event{where: name, scores: t.scores(out, name)})
-	summary := t.with("startTime", t.fields["timestamp"])
+	add("trace-create", t.Without("observations", "scores"), event{where: name, scores: t.scores(out, name)})
+	summary := t.With("startTime", t.Fields["timestamp"])
 	for where, o := range out.objects(name+", observation", t.observations) {
-		if o.firstText("type") == "" {
+		if o.FirstText("type") == "" {
 			out.problem(where, "is no observation: it has no type")
 			continue
 		}
-		kind := strings.ToUpper(o.firstText("type"))
-		isSummary := len(t.observations) == 1 && out.formatName == langSmithName && kind == "CHAIN" && !o.filled("parentObservationId")
+		kind := strings.ToUpper(o.FirstText("type"))
+		isSummary := len(t.observations) == 1 && out.formatName == langSmithName && kind == "CHAIN" && !o.Filled("parentObservationId")
 		summary = nil
 		if isSummary { // a list of root runs
 			summary = o
 		}
 		add("observation-create", o, event{where: where, observation: !isSummary})
 	}
-	if summary.filled("input") || summary.filled("output") {
-		call := summary.only("name", "startTime", "endTime", "usage", "level", "statusMessage").with("id", quote("summary"))
+	if summary.Filled("input") || summary.Filled("output") {
+		call := summary.Only("name", "startTime", "endTime", "usage", "level", "statusMessage").With("id", jsonvalue.Quote("summary"))
 		call["input"], call["output"] = summaryOf(summary["input"], false), summaryOf(summary["output"], true)
 		add("generation-create", call, event{where: name, placeholder: true})
 	}
@@ -142,51 +143,51 @@ func (t *trace) events(out *scribe) (events []event) {
 // only its last message counts.
 func summaryOf(raw json.RawMessage, isOutput bool) json.RawMessage {
 	raw = unquoted(raw)
-	f, _ := parseFields(embedded(raw))
-	list := slices.Concat(elements(embedded(raw)), elements(f["messages"]))
+	f, _ := jsonvalue.ParseFields(jsonvalue.Embedded(raw))
+	list := slices.Concat(jsonvalue.Elements(jsonvalue.Embedded(raw)), jsonvalue.Elements(f["messages"]))
 	switch {
 	case messagesIn(list) != nil && isOutput:
 		return list[len(list)-1]
 	case messagesIn(list) != nil || isMessage(f) || isBodyObject(f):
 		return raw
 	}
-	return quote(textOf(raw))
+	return jsonvalue.Quote(textOf(raw))
 }
 
 // earlierSession returns the id that earlier releases gave to the session of a trace.
 func (t *trace) earlierSession(out *scribe) string {
-	identity := []string{"key", t.firstText("projectId"), t.firstText("sessionId")}
+	identity := []string{"key", t.FirstText("projectId"), t.FirstText("sessionId")}
 	if identity[2] == "" && out.formatName == langSmithName {
-		identity = []string{"key", "trace", t.firstText("id")}
+		identity = []string{"key", "trace", t.FirstText("id")}
 	} else if identity[2] == "" && out.err == nil {
-		identity, _, out.err = out.identities.next(out.mapping, t.only("id", "projectId", "name", "timestamp").encode())
+		identity, _, out.err = out.identities.next(out.mapping, t.Only("id", "projectId", "name", "timestamp").Encode())
 	}
 	return derive(out.mapping, "session", identity...)
 }
 
 // eventBody decodes a row of an export, which has objects as JSON text and times in any form.
-func eventBody(s *scribe, row fields) (body map[string]any) {
+func eventBody(s *scribe, row jsonvalue.Fields) (body map[string]any) {
 	for key, raw := range row {
 		switch key {
 		case "input", "output":
 			row[key] = unquoted(raw)
 		case "metadata", "tags", "modelParameters", "usage", "usageDetails", "costDetails":
-			row[key] = embedded(raw)
+			row[key] = jsonvalue.Embedded(raw)
 		case "timestamp", "startTime", "endTime", "completionStartTime":
 			if at := s.time(row, key); at != nil {
-				row[key] = quote(at.AsTime().Format(time.RFC3339Nano))
+				row[key] = jsonvalue.Quote(at.AsTime().Format(time.RFC3339Nano))
 			} else {
 				delete(row, key)
 			}
 		}
-		if !row.filled(key) && key != "input" && key != "output" {
+		if !row.Filled(key) && key != "input" && key != "output" {
 			delete(row, key)
 		}
 	}
-	if !row.filled("usage") {
-		row["usage"] = row.only(baseCounts()...).encode()
+	if !row.Filled("usage") {
+		row["usage"] = row.Only(baseCounts()...).Encode()
 	}
-	d := json.NewDecoder(bytes.NewReader(row.encode()))
+	d := json.NewDecoder(bytes.NewReader(row.Encode()))
 	d.UseNumber()
 	_ = d.Decode(&body) // the members are valid JSON
 	return body
@@ -202,14 +203,14 @@ func unquoted(raw json.RawMessage) json.RawMessage {
 
 // textOf returns the one text in a value, such as the only argument of a traced function; else the value as JSON.
 func textOf(raw json.RawMessage) string {
-	for inner, depth := embedded(raw), 0; depth < maxEnvelopes; depth++ {
+	for inner, depth := jsonvalue.Embedded(raw), 0; depth < maxEnvelopes; depth++ {
 		if text, ok := rawjson.String(inner); ok {
 			return text
 		}
-		values := elements(inner)
-		f, _ := parseFields(inner)
+		values := jsonvalue.Elements(inner)
+		f, _ := jsonvalue.ParseFields(inner)
 		for key, value := range f {
-			if f.filled(key) {
+			if f.Filled(key) {
 				values = append(values, value)
 			}
 		}
@@ -218,5 +219,5 @@ func textOf(raw json.RawMessage) string {
 		}
 		inner = values[0]
 	}
-	return fields{"": raw}.value("")
+	return jsonvalue.Fields{"": raw}.Value("")
 }

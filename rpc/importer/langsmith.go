@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // langSmithName is the name of the format in package importer.
@@ -16,43 +18,43 @@ const langSmithName = "langsmith"
 type langSmith struct{ spanFormat }
 
 func (langSmith) claims(h head) claim {
-	if f := h.first().fields; f.firstText("run_type") != "" && (f.present("inputs") || f.present("outputs") || f.present("start_time")) ||
-		f.present("dotted_order") && f.present("trace_id") {
+	if f := h.first().fields; f.FirstText("run_type") != "" && (f.Present("inputs") || f.Present("outputs") || f.Present("start_time")) ||
+		f.Present("dotted_order") && f.Present("trace_id") {
 		return claimPart
 	}
 	return claimNone
 }
 
 func (langSmith) read(it *item, out *scribe) error {
-	var runs []fields
-	byID := map[string]fields{} // the SDK sends the start and the end of a run separately
-	var walk func(b *branch, trace, parent json.RawMessage)
-	walk = func(b *branch, trace, parent json.RawMessage) {
-		run := b.fields
-		if run.firstText("id") == "" {
-			order := run.firstText("dotted_order") // it ends in a time and the id
-			run["id"] = quote(cmp.Or(order[strings.LastIndex(order, "Z")+1:], sum(run.encode())))
+	var runs []jsonvalue.Fields
+	byID := map[string]jsonvalue.Fields{} // the SDK sends the start and the end of a run separately
+	var walk func(b *jsonvalue.Branch, trace, parent json.RawMessage)
+	walk = func(b *jsonvalue.Branch, trace, parent json.RawMessage) {
+		run := b.Fields
+		if run.FirstText("id") == "" {
+			order := run.FirstText("dotted_order") // it ends in a time and the id
+			run["id"] = jsonvalue.Quote(cmp.Or(order[strings.LastIndex(order, "Z")+1:], sum(run.Encode())))
 		}
-		if trace == nil || run.filled("trace_id") {
-			trace = quote(run.firstText("trace_id", "parent_run_id", "id"))
+		if trace == nil || run.Filled("trace_id") {
+			trace = jsonvalue.Quote(run.FirstText("trace_id", "parent_run_id", "id"))
 		}
-		if run.filled("parent_run_id") {
+		if run.Filled("parent_run_id") {
 			parent = run["parent_run_id"]
 		}
-		id := run.firstText("id")
+		id := run.FirstText("id")
 		if byID[id] == nil {
-			byID[id] = fields{"trace_id": trace}.with("parent_run_id", parent)
+			byID[id] = jsonvalue.Fields{"trace_id": trace}.With("parent_run_id", parent)
 			runs = append(runs, byID[id])
 		}
-		maps.DeleteFunc(run, func(key string, _ json.RawMessage) bool { return !run.filled(key) })
+		maps.DeleteFunc(run, func(key string, _ json.RawMessage) bool { return !run.Filled(key) })
 		maps.Copy(byID[id], run)
-		for _, child := range b.below {
+		for _, child := range b.Below {
 			walk(child, trace, run["id"])
 		}
 	}
 	for i, raw := range it.list {
 		where := fmt.Sprintf("run %d", i+1)
-		b, err := readTree(raw, "child_runs", func(_, format string, args ...any) { out.problem(where, format, args...) })
+		b, err := jsonvalue.ReadTree(raw, "child_runs", func(_, format string, args ...any) { out.problem(where, format, args...) })
 		if err != nil {
 			out.problem(where, "%v", err)
 			continue
@@ -61,33 +63,33 @@ func (langSmith) read(it *item, out *scribe) error {
 	}
 	observations := make([]json.RawMessage, len(runs))
 	for i, run := range runs {
-		observations[i] = observationOf(run).encode()
+		observations[i] = observationOf(run).Encode()
 	}
 	return readTraces(observations, out)
 }
 
-func observationOf(run fields) fields {
-	extra := run.embeddedObject("extra")
-	meta, params := extra.object("metadata"), extra.object("invocation_params")
+func observationOf(run jsonvalue.Fields) jsonvalue.Fields {
+	extra := run.EmbeddedObject("extra")
+	meta, params := extra.Object("metadata"), extra.Object("invocation_params")
 	kind := map[string]string{
 		"llm": "GENERATION", "chat_model": "GENERATION", "tool": "TOOL", "retriever": "RETRIEVER", "embedding": "EMBEDDING",
-	}[run.firstText("run_type")]
-	o := fields{"id": run["id"], "type": quote(cmp.Or(kind, "CHAIN")), "sessionId": quote(meta.firstValue("thread_id", "session_id", "conversation_id")),
-		"model": quote(cmp.Or(meta.firstText("ls_model_name"), params.firstText("model", "model_name")))}
+	}[run.FirstText("run_type")]
+	o := jsonvalue.Fields{"id": run["id"], "type": jsonvalue.Quote(cmp.Or(kind, "CHAIN")), "sessionId": jsonvalue.Quote(meta.FirstValue("thread_id", "session_id", "conversation_id")),
+		"model": jsonvalue.Quote(cmp.Or(meta.FirstText("ls_model_name"), params.FirstText("model", "model_name")))}
 	for to, from := range map[string]json.RawMessage{
 		"traceId": run["trace_id"], "parentObservationId": run["parent_run_id"], "userId": meta["user_id"], "totalCost": run["total_cost"],
 		"name": run["name"], "startTime": run["start_time"], "endTime": run["end_time"], "input": run["inputs"], "output": run["outputs"],
-		"modelParameters": extra["invocation_params"], "metadata": extra["metadata"], "usage": run.only(baseCounts()...).encode(),
+		"modelParameters": extra["invocation_params"], "metadata": extra["metadata"], "usage": run.Only(baseCounts()...).Encode(),
 	} {
-		o = o.with(to, from)
+		o = o.With(to, from)
 	}
-	if prompts := elements(run.embeddedObject("inputs")["prompts"]); kind == "GENERATION" && len(prompts) == 1 {
+	if prompts := jsonvalue.Elements(run.EmbeddedObject("inputs")["prompts"]); kind == "GENERATION" && len(prompts) == 1 {
 		o["input"] = prompts[0]
 	}
-	if run.filled("error") {
-		o["level"], o["statusMessage"] = quote("ERROR"), run["error"]
+	if run.Filled("error") {
+		o["level"], o["statusMessage"] = jsonvalue.Quote("ERROR"), run["error"]
 	}
-	if outputs := run.embeddedObject("outputs"); kind != "" && len(outputs) == 1 && outputs.present("output") {
+	if outputs := run.EmbeddedObject("outputs"); kind != "" && len(outputs) == 1 && outputs.Present("output") {
 		o["output"] = outputs["output"]
 	}
 	return o

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
 )
 
@@ -65,7 +66,7 @@ var errSeen = errors.New("seen enough")
 // A layoutScanner follows JSON text to the end of the first value or line, to distinguish a document from lines of
 // documents. It does not check the text.
 type layoutScanner struct {
-	framer
+	jsonsyntax.Framer
 	begin       []byte
 	first, last byte // the first and the latest character that is not a separator
 	size        int  // of the first value so far
@@ -80,7 +81,7 @@ type layoutScanner struct {
 func (s *layoutScanner) Write(p []byte) (int, error) {
 	s.begin = append(s.begin, p[:min(len(p), len(jsonl.Prefix)-len(s.begin))]...)
 	for i, b := range p {
-		separator := b <= ' ' || !s.quoted && strings.IndexByte(separators, b) >= 0
+		separator := b <= ' ' || !s.Quoted && strings.IndexByte(jsonsyntax.Separators, b) >= 0
 		switch {
 		case separator && s.first == 0:
 			continue
@@ -93,17 +94,17 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 			s.cr, s.lf = s.cr || b == '\r', s.lf || b == '\n'
 			continue
 		case separator:
-			if !s.escaped {
+			if !s.Escaped {
 				continue
 			}
 		case s.ended:
 			s.more = true
 			return 0, errSeen
 		case s.cr || s.lf:
-			s.indented = s.size == 1 || s.depth == 1 && s.first == '[' && s.last == ','
+			s.indented = s.size == 1 || s.Depth == 1 && s.first == '[' && s.last == ','
 			return 0, errSeen
 		}
-		_, s.ended = s.scan(p[i : i+1])
+		_, s.ended = s.Scan(p[i : i+1])
 		s.last, s.size = b, s.size+1
 		if s.size > maxItemBytes {
 			return 0, errSeen

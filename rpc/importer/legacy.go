@@ -13,6 +13,7 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -181,17 +182,17 @@ func splitImported(events []event, earlier map[string]*storedSession, found func
 // session without an application name, or a conversation whose messages are in envelopes (Grok, OpenCode).
 func misreadSessions(s *scribe, row formatRow, it *item) (ids []string) {
 	add := func(identity ...string) { ids = append(ids, derive("1", "session", identity...)) }
-	if row.name == FormatADK && it.fields.either("appName") == nil {
+	if row.name == FormatADK && it.fields.Either("appName") == nil {
 		add(contentIdentity(itemDigest(s.identities.text), 0, 0)...)
 	}
 	if _, isChat := row.format.(chatFormat); !isChat {
 		return ids
 	}
-	if id := it.fields.object("info").value("id"); id != "" {
-		add("key", id, sum([]byte(compact(firstFields(it.fields["messages"])["info"]))))
+	if id := it.fields.Object("info").Value("id"); id != "" {
+		add("key", id, sum([]byte(jsonvalue.Compact(jsonvalue.FirstFields(it.fields["messages"])["info"]))))
 	}
-	if envelopeKey(firstFields(it.fields["responses"])) != "" {
-		for _, raw := range elements(it.fields["responses"]) {
+	if envelopeKey(jsonvalue.FirstFields(it.fields["responses"])) != "" {
+		for _, raw := range jsonvalue.Elements(it.fields["responses"]) {
 			add(contentIdentity(itemDigest(raw), 0, 0)...)
 		}
 	}

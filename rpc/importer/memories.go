@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
@@ -32,26 +33,26 @@ type memoryFormat struct {
 
 func (memoryFormat) claims(h head) claim {
 	f := h.first().fields
-	isMemory := f.firstText("memory") != "" || memoryKey(f) != "" && !isMessage(f) &&
-		(f.present("namespace") || f.present("key") && (f.present("text") || f.present("json")))
+	isMemory := f.FirstText("memory") != "" || memoryKey(f) != "" && !isMessage(f) &&
+		(f.Present("namespace") || f.Present("key") && (f.Present("text") || f.Present("json")))
 	return claimIf(knowledgeType(f) != "" || isMemory && conversationOf(h.first()) == nil)
 }
 
 // memoryKey returns the member that has the value of a memory, or "".
-func memoryKey(f fields) string {
+func memoryKey(f jsonvalue.Fields) string {
 	for _, key := range []string{"memory", "text", "json", "value", "content", "fact"} {
-		if f.filled(key) {
+		if f.Filled(key) {
 			return key
 		}
 	}
 	return ""
 }
 
-func knowledgeType(f fields) string {
+func knowledgeType(f jsonvalue.Fields) string {
 	switch {
-	case f.present("entityType") && f.present("name"):
+	case f.Present("entityType") && f.Present("name"):
 		return "entity"
-	case f.present("relationType") && f.present("from"):
+	case f.Present("relationType") && f.Present("from"):
 		return "relation"
 	}
 	return ""
@@ -64,9 +65,9 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 	var err error
 	switch kind := knowledgeType(f); {
 	case kind != "":
-		m.knowledge = f.with("type", quote(kind)).encode()
+		m.knowledge = f.With("type", jsonvalue.Quote(kind)).Encode()
 		err = mcp.CheckRecord(m.knowledge)
-	case f.filled("superseded_by"):
+	case f.Filled("superseded_by"):
 		out.noteOnce("superseded", it.where, "superseded memories are not imported")
 		return nil
 	default:
@@ -85,37 +86,37 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 }
 
 // readMemory returns the put that creates a memory. One without a key or an id gets a key from its content.
-func readMemory(s *scribe, f fields, prefix []string) (*pb.PutMemoryRequest, error) {
+func readMemory(s *scribe, f jsonvalue.Fields, prefix []string) (*pb.PutMemoryRequest, error) {
 	put := &pb.PutMemoryRequest{
 		Namespace: slices.Clone(prefix), IfVersion: proto.Int64(0), Metadata: map[string]string{},
-		Key:       cmp.Or(f.firstValue("key", "id"), derive("memories/1", "key", compact(f.encode()))),
+		Key:       cmp.Or(f.FirstValue("key", "id"), derive("memories/1", "key", jsonvalue.Compact(f.Encode()))),
 		ExpiresAt: s.time(f, "expires_at", "expiration_date"),
 	}
-	list := elements(embedded(f["namespace"]))
+	list := jsonvalue.Elements(jsonvalue.Embedded(f["namespace"]))
 	for _, element := range list {
-		put.Namespace = append(put.Namespace, fields{"": element}.value(""))
+		put.Namespace = append(put.Namespace, jsonvalue.Fields{"": element}.Value(""))
 	}
 	if list == nil {
-		for _, element := range strings.FieldsFunc(f.value("namespace"), func(r rune) bool { return r == '/' }) {
+		for _, element := range strings.FieldsFunc(f.Value("namespace"), func(r rune) bool { return r == '/' }) {
 			plain, _ := url.PathUnescape(element) // a percent sign that begins no escape stays
 			put.Namespace = append(put.Namespace, cmp.Or(plain, element))
 		}
 	}
 	key := memoryKey(f)
-	if text, ok := f.text(key); ok && key != "json" {
+	if text, ok := f.Text(key); ok && key != "json" {
 		put.Text = text
 	} else {
-		put.Json = f.value(key)
+		put.Json = f.Value(key)
 	}
-	if ttl := f.number("ttl_seconds"); ttl != nil && put.ExpiresAt == nil {
+	if ttl := f.Number("ttl_seconds"); ttl != nil && put.ExpiresAt == nil {
 		put.TtlSeconds = *ttl
 	}
-	if strings.EqualFold(f.value("pinned"), "true") {
+	if strings.EqualFold(f.Value("pinned"), "true") {
 		put.Pinned = proto.Bool(true)
 	}
-	rest := f.without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
+	rest := f.Without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
 		"embedding", "vector")
-	for _, p := range slices.Concat(flatten(rest), flatten(f.embeddedObject("metadata"))) {
+	for _, p := range slices.Concat(flatten(rest), flatten(f.EmbeddedObject("metadata"))) {
 		if p.value != "" && p.value != "[]" {
 			put.Metadata[p.key] = p.value
 		}
@@ -199,7 +200,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 		if err != nil {
 			return err
 		}
-		if stored.Text == m.put.Text && compact([]byte(stored.Json)) == compact([]byte(m.put.Json)) {
+		if stored.Text == m.put.Text && jsonvalue.Compact([]byte(stored.Json)) == jsonvalue.Compact([]byte(m.put.Json)) {
 			w.unchanged++
 		} else {
 			w.problem(m.where, "the memory %q is stored with another or a masked value, which stays", cutLong(m.put.Key))

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -38,7 +39,7 @@ type chatMessage struct {
 	// faults describe the parts that were left out.
 	faults []string
 	// rest has the members that map to no record field.
-	rest   fields
+	rest   jsonvalue.Fields
 	custom []pair
 	action string // of SWE-agent
 	agent  string
@@ -59,15 +60,15 @@ func (d *details) fill(other details) {
 	d.failure, d.usage, d.latencyMs = cmp.Or(d.failure, other.failure), d.usage.or(other.usage), cmp.Or(d.latencyMs, other.latencyMs)
 }
 
-func detailsIn(f fields) details {
+func detailsIn(f jsonvalue.Fields) details {
 	d := details{
-		model:  f.firstText("model", "modelVersion", "model_version", "model_name", "modelId", "model_slug"),
-		finish: f.firstText("finish_reason", "stop_reason", "finishReason", "stopReason", "done_reason"),
-		usage:  usageIn(f), latencyMs: cmp.Or(f.whole("latency_ms"), f.whole("duration_ms"), f.whole("latencyMs"), f.whole("total_duration")/1e6),
+		model:  f.FirstText("model", "modelVersion", "model_version", "model_name", "modelId", "model_slug"),
+		finish: f.FirstText("finish_reason", "stop_reason", "finishReason", "stopReason", "done_reason"),
+		usage:  usageIn(f), latencyMs: cmp.Or(f.Whole("latency_ms"), f.Whole("duration_ms"), f.Whole("latencyMs"), f.Whole("total_duration")/1e6),
 	}
 	for _, key := range []string{"response_metadata", "llm_output", "generation_info", "metrics", "info", "modelInfo"} {
-		if inner := f.object(key); inner != nil {
-			d.fill(detailsIn(inner.without("response_metadata", "llm_output", "generation_info", "metrics", "info", "modelInfo")))
+		if inner := f.Object(key); inner != nil {
+			d.fill(detailsIn(inner.Without("response_metadata", "llm_output", "generation_info", "metrics", "info", "modelInfo")))
 		}
 	}
 	return d
@@ -103,16 +104,16 @@ func roleOf(name string) (message.Role, bool) {
 }
 
 // speakerOf returns the role of a message and the member that names it. If no role is known, name is the unknown value.
-func speakerOf(f fields) (role message.Role, key, name string) {
+func speakerOf(f jsonvalue.Fields) (role message.Role, key, name string) {
 	if isUser := string(f["isCreatedByUser"]) + string(f["is_user"]) + string(f["isUser"]); isUser == "true" {
 		return message.User, "", ""
-	} else if isUser == "false" && !f.present("role") {
+	} else if isUser == "false" && !f.Present("role") {
 		return message.Assistant, "", ""
 	}
 	for _, key := range roleKeys {
-		text, ok := f.text(key)
+		text, ok := f.Text(key)
 		if !ok {
-			text = f.object(key).firstText("role", "type")
+			text = f.Object(key).FirstText("role", "type")
 		}
 		if isType := strings.HasSuffix(key, "type"); text == "" || isType && (text == "function_call" || text == "tool_result" || text == "function") {
 			continue
@@ -124,18 +125,18 @@ func speakerOf(f fields) (role message.Role, key, name string) {
 			name = cmp.Or(name, text)
 		}
 	}
-	if f.present("step_id") { // ATIF; elsewhere "source" names a data set or a model
-		if role, ok := roleOf(f.value("source")); ok {
-			return role, "source", f.value("source")
+	if f.Present("step_id") { // ATIF; elsewhere "source" names a data set or a model
+		if role, ok := roleOf(f.Value("source")); ok {
+			return role, "source", f.Value("source")
 		}
 	}
 	return "", "", name
 }
 
 // contentKey returns the member that holds a message's content: the first that is not empty, else the first.
-func contentKey(f fields) (found string) {
+func contentKey(f jsonvalue.Fields) (found string) {
 	for _, key := range contentKeys {
-		if f.filled(key) {
+		if f.Filled(key) {
 			return key
 		}
 		if _, ok := f[key]; ok && found == "" {
@@ -146,58 +147,58 @@ func contentKey(f fields) (found string) {
 }
 
 // isItem recognizes an item of the Responses API that is not a message.
-func isItem(f fields) bool {
-	kind := f.firstText("type")
-	return !f.present("role") && (kind == "reasoning" || (strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")) &&
-		(f.present("call_id") || f.present("id") || f.present("arguments") || f.present("action")))
+func isItem(f jsonvalue.Fields) bool {
+	kind := f.FirstText("type")
+	return !f.Present("role") && (kind == "reasoning" || (strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")) &&
+		(f.Present("call_id") || f.Present("id") || f.Present("arguments") || f.Present("action")))
 }
 
 // isMessage recognizes a message by itself. f must be unwrapped.
-func isMessage(f fields) bool {
+func isMessage(f jsonvalue.Fields) bool {
 	role, key, name := speakerOf(f)
-	if key == "role" && f["role"][0] == '"' || isItem(f) || name != "" && f.present("from") && f.present("value") {
+	if key == "role" && f["role"][0] == '"' || isItem(f) || name != "" && f.Present("from") && f.Present("value") {
 		return true
 	}
-	return role != "" && (contentKey(f) != "" || f.present("tool_calls"))
+	return role != "" && (contentKey(f) != "" || f.Present("tool_calls"))
 }
 
 // unwrapMessage returns the message of an element with the members of its wrapper: LangChain's serialization, a node of
 // ChatGPT, a row that has the message in one column, or a pair of role and text. It is nil if there is no object.
-func unwrapMessage(raw json.RawMessage) fields {
-	if pair := elements(raw); len(pair) == 2 && pair[1][0] == '"' {
+func unwrapMessage(raw json.RawMessage) jsonvalue.Fields {
+	if pair := jsonvalue.Elements(raw); len(pair) == 2 && pair[1][0] == '"' {
 		name, _ := rawjson.String(pair[0])
 		if _, ok := roleOf(name); ok {
-			return fields{"role": pair[0], "content": pair[1]}
+			return jsonvalue.Fields{"role": pair[0], "content": pair[1]}
 		}
 	}
-	f, _ := parseFields(embedded(raw))
+	f, _ := jsonvalue.ParseFields(jsonvalue.Embedded(raw))
 	return unwrapped(f)
 }
 
-func unwrapped(f fields) fields {
+func unwrapped(f jsonvalue.Fields) jsonvalue.Fields {
 	for range 2 {
-		if f == nil || f.present("role") {
+		if f == nil || f.Present("role") {
 			return f
 		}
-		if class := elements(f["id"]); f.present("lc") && len(class) > 0 {
-			f = f.without("lc", "id").with("type", class[len(class)-1])
+		if class := jsonvalue.Elements(f["id"]); f.Present("lc") && len(class) > 0 {
+			f = f.Without("lc", "id").With("type", class[len(class)-1])
 		}
-		if node := f.object("message"); node.object("author") != nil && node.object("content").present("content_type") {
+		if node := f.Object("message"); node.Object("author") != nil && node.Object("content").Present("content_type") {
 			return chatGPTMessage(f, node)
 		}
-		if f.object("author") != nil && f.object("content").present("content_type") {
+		if f.Object("author") != nil && f.Object("content").Present("content_type") {
 			return chatGPTMessage(f, f)
 		}
 		at := slices.IndexFunc(wrapperKeys, func(key string) bool {
-			inner := f.embeddedObject(key)
-			return inner != nil && (isMessage(inner) || inner.present("data") && inner.present("type") || wraps(f, inner))
+			inner := f.EmbeddedObject(key)
+			return inner != nil && (isMessage(inner) || inner.Present("data") && inner.Present("type") || wraps(f, inner))
 		})
 		if at >= 0 {
-			f = f.merged(wrapperKeys[at])
+			f = f.Merged(wrapperKeys[at])
 		} else if key := envelopeKey(f); key != "" {
-			f = f.merged(key)
-		} else if f.present("author") && f.object("content").present("parts") {
-			f = f.merged("content")
+			f = f.Merged(key)
+		} else if f.Present("author") && f.Object("content").Present("parts") {
+			f = f.Merged("content")
 		} else {
 			break
 		}
@@ -206,31 +207,31 @@ func unwrapped(f fields) fields {
 }
 
 // wraps reports whether f names the role of the content in inner.
-func wraps(f fields, inner fields) bool {
+func wraps(f jsonvalue.Fields, inner jsonvalue.Fields) bool {
 	role, _, _ := speakerOf(f)
 	return role != "" && contentKey(inner) != ""
 }
 
 // readMessage reads an unwrapped message. fallback is the role of one that names none.
-func readMessage(s *scribe, f fields, where string, fallback message.Role) *chatMessage {
+func readMessage(s *scribe, f jsonvalue.Fields, where string, fallback message.Role) *chatMessage {
 	if f == nil {
-		return &chatMessage{where: where, problem: errNoObject}
+		return &chatMessage{where: where, problem: jsonvalue.ErrNoObject}
 	}
 	role, roleKey, name := speakerOf(f)
 	// Most messages are only a role and a text. Reading them here spares a hundred lookups of absent members.
 	if len(f) == 2 && roleKey == "role" && name == string(role) && role != "" && role != message.Tool {
-		if text, _ := f.text("content"); text != "" && text[0] != '[' {
+		if text, _ := f.Text("content"); text != "" && text[0] != '[' {
 			return newMessage(where, role, text)
 		}
 	}
 	f = inUsualShape(withParts(s, withUsualKeys(f), role, where), role)
 	m := &chatMessage{where: where}
-	m.role, m.isItem = role, isItem(f) || f.present("import_item")
+	m.role, m.isItem = role, isItem(f) || f.Present("import_item")
 	if role == "" && name == "" {
 		m.role = fallback
 	}
-	m.details, m.parent, m.action = detailsIn(f), f.firstValue(parentKeys...), f.firstText("action")
-	if id := f.firstValue("messageId", "message_id", "uuid", "id", "_id", "response_id"); id != "" {
+	m.details, m.parent, m.action = detailsIn(f), f.FirstValue(parentKeys...), f.FirstText("action")
+	if id := f.FirstValue("messageId", "message_id", "uuid", "id", "_id", "response_id"); id != "" {
 		m.ids = []string{id}
 	}
 	timeKey, contentKey := "", contentKey(f)
@@ -244,20 +245,20 @@ func readMessage(s *scribe, f fields, where string, fallback message.Role) *chat
 		return m
 	}
 	if m.role == message.Assistant && len(m.parsed) > 0 {
-		m.agent, m.failure = f.firstText("agent"), cmp.Or(errorIn(f), m.failure)
-		name := f.firstText("name")
+		m.agent, m.failure = f.FirstText("agent"), cmp.Or(errorIn(f), m.failure)
+		name := f.FirstText("name")
 		if !isItem(f) && !slices.ContainsFunc(m.parsed[0].ToolCalls, func(c message.ToolCall) bool { return c.Name == name }) {
 			m.agent = cmp.Or(m.agent, name) // otherwise it is the name of a tool
 		}
 	}
 	for key, raw := range f {
 		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
-			key == "parts" || key == "type" && (isItem(f) || f.firstText(key) == "message") ||
+			key == "parts" || key == "type" && (isItem(f) || f.FirstText(key) == "message") ||
 			isItem(f) && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key) ||
-			slices.Contains(contentKeys, key) && (!f.filled(key) || f.value(key) == m.parsed[len(m.parsed)-1].Text())
-		if !placed && f.present(key) {
+			slices.Contains(contentKeys, key) && (!f.Filled(key) || f.Value(key) == m.parsed[len(m.parsed)-1].Text())
+		if !placed && f.Present(key) {
 			if m.rest == nil {
-				m.rest = fields{}
+				m.rest = jsonvalue.Fields{}
 			}
 			m.rest[key] = raw
 		}
@@ -267,14 +268,14 @@ func readMessage(s *scribe, f fields, where string, fallback message.Role) *chat
 
 // withParts decodes the members that a table keeps as JSON text. Content that looks like parts may be what its author
 // wrote, so it stays text.
-func withParts(s *scribe, f fields, role message.Role, where string) fields {
+func withParts(s *scribe, f jsonvalue.Fields, role message.Role, where string) jsonvalue.Fields {
 	for _, key := range []string{"parts", "toolInvocations", "function_call"} {
-		if f.filled(key) && f[key][0] == '"' {
-			f = f.with(key, embedded(f[key]))
+		if f.Filled(key) && f[key][0] == '"' {
+			f = f.With(key, jsonvalue.Embedded(f[key]))
 		}
 	}
-	if text, _ := f.text("content"); role != message.Tool && strings.HasPrefix(text, "[") && !f.filled("parts") {
-		if kind := firstFields(embedded(f["content"])).firstText("type"); strings.HasSuffix(kind, "text") || strings.HasPrefix(kind, "tool") {
+	if text, _ := f.Text("content"); role != message.Tool && strings.HasPrefix(text, "[") && !f.Filled("parts") {
+		if kind := jsonvalue.FirstFields(jsonvalue.Embedded(f["content"])).FirstText("type"); strings.HasSuffix(kind, "text") || strings.HasPrefix(kind, "tool") {
 			s.noteOnce("parts", where, `content is a string that looks like a list of parts; it is stored as text. To read it as parts, name the member "parts"`)
 		}
 	}
@@ -282,7 +283,7 @@ func withParts(s *scribe, f fields, role message.Role, where string) fields {
 }
 
 // parse gives a message to the parser under the names that it knows.
-func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, error) {
+func (m *chatMessage) parse(f jsonvalue.Fields, contentKey string) ([]message.Message, error) {
 	o := make(map[string]any, len(f)+2)
 	for key, raw := range f {
 		o[key] = rawjson.Value(raw)
@@ -319,22 +320,22 @@ func (m *chatMessage) parse(f fields, contentKey string) ([]message.Message, err
 }
 
 // findCalls decodes tool calls that are JSON text: in a column of their own, or in place of the content.
-func (m *chatMessage) findCalls(o map[string]any, f fields) {
+func (m *chatMessage) findCalls(o map[string]any, f jsonvalue.Fields) {
 	if text, ok := o["tool_calls"].(string); ok {
-		o["tool_calls"] = rawjson.Value(embedded(f["tool_calls"]))
+		o["tool_calls"] = rawjson.Value(jsonvalue.Embedded(f["tool_calls"]))
 		if text == "" || text == "None" || isNullWord(text) {
 			o["tool_calls"] = nil
 		}
 	}
 	text, _ := o["content"].(string)
-	isCall := f.firstText("from", "role") == "function_call" // LLaMA-Factory
+	isCall := f.FirstText("from", "role") == "function_call" // LLaMA-Factory
 	if !isCall && (m.role == message.User || !strings.HasPrefix(text, `[{"`)) {
 		return
 	}
-	calls, _ := jsonIn(text)
-	if first := firstFields(calls); isCall || first.present("id") && first.object("function").present("arguments") {
+	calls, _ := jsonvalue.InText(text)
+	if first := jsonvalue.FirstFields(calls); isCall || first.Present("id") && first.Object("function").Present("arguments") {
 		m.role, o["role"], o["content"], o["tool_calls"] = message.Assistant, "assistant", "", calls
-		if elements(calls) == nil {
+		if jsonvalue.Elements(calls) == nil {
 			o["tool_calls"] = []any{rawjson.Value(calls)}
 		}
 	}
@@ -346,7 +347,7 @@ func (m *chatMessage) dropBadParts(o map[string]any) (dropped bool) {
 		raw, _ := o[key].(json.RawMessage)
 		var good []any
 		var faults []string
-		for i, part := range elements(raw) {
+		for i, part := range jsonvalue.Elements(raw) {
 			var refusal *message.Error
 			if _, err := message.Parse(map[string]any{"role": o["role"], "content": []any{rawjson.Value(part)}}, ""); errors.As(err, &refusal) {
 				faults = append(faults, fmt.Sprintf("%s[%d]: %s", key, i, refusal.Problem))
@@ -362,29 +363,29 @@ func (m *chatMessage) dropBadParts(o map[string]any) (dropped bool) {
 }
 
 // answerAll marks the results that failed, and repeats one that answers several calls.
-func answerAll(parsed []message.Message, f fields, role message.Role) []message.Message {
-	hasFlag := f.present("is_error") || bytes.Contains(f[contentKey(f)], []byte(`"is_error"`))
+func answerAll(parsed []message.Message, f jsonvalue.Fields, role message.Role) []message.Message {
+	hasFlag := f.Present("is_error") || bytes.Contains(f[contentKey(f)], []byte(`"is_error"`))
 	for i := range parsed {
 		r := &parsed[i]
 		if r.Role != message.Tool {
 			continue
 		}
 		r.IsError = r.IsError || !hasFlag && statesFailure(r.Text())
-		status := strings.ToLower(f.firstText("status"))
+		status := strings.ToLower(f.FirstText("status"))
 		if role == message.Tool {
 			r.IsError = r.IsError || strings.HasPrefix(r.Text(), "Error") || status == "error" || status == "failed" || status == "failure"
-			r.Name = cmp.Or(r.Name, f.firstText("tool_name"))
-			if r.ToolCallID == f.firstText("id") && !f.filled("tool_call_id") {
+			r.Name = cmp.Or(r.Name, f.FirstText("tool_name"))
+			if r.ToolCallID == f.FirstText("id") && !f.Filled("tool_call_id") {
 				r.ToolCallID = "" // the id is the message's own
 			}
 		}
-		if f.present("parts") && !hasFlag { // Gemini has no flag
-			answer := fieldsIn(r.Text())
-			r.IsError = r.IsError || answer.present("error") || answer.firstText("status") == "error"
+		if f.Present("parts") && !hasFlag { // Gemini has no flag
+			answer := jsonvalue.FieldsIn(r.Text())
+			r.IsError = r.IsError || answer.Present("error") || answer.FirstText("status") == "error"
 		}
 	}
-	ids := elements(f["tool_call_ids"])
-	if len(ids) == 0 || len(parsed) != 1 || parsed[0].Role != message.Tool || f.present("tool_call_id") {
+	ids := jsonvalue.Elements(f["tool_call_ids"])
+	if len(ids) == 0 || len(parsed) != 1 || parsed[0].Role != message.Tool || f.Present("tool_call_id") {
 		return parsed
 	}
 	all := slices.Repeat(parsed, len(ids))
@@ -395,12 +396,12 @@ func answerAll(parsed []message.Message, f fields, role message.Role) []message.
 }
 
 // errorIn returns the error that a body or a row reports, or "".
-func errorIn(f fields) string {
+func errorIn(f jsonvalue.Fields) string {
 	for _, key := range []string{"error", "error_str", "error_message", "errorMessage", "exception"} {
-		if f.filled(key) && !slices.Contains([]string{"false", "true", "0"}, f.value(key)) {
-			inner := f.embeddedObject(key)
-			return cmp.Or(inner.firstText("message", "content"), inner.object("error").firstText("message"),
-				inner.object("data").firstText("message"), f.value(key))
+		if f.Filled(key) && !slices.Contains([]string{"false", "true", "0"}, f.Value(key)) {
+			inner := f.EmbeddedObject(key)
+			return cmp.Or(inner.FirstText("message", "content"), inner.Object("error").FirstText("message"),
+				inner.Object("data").FirstText("message"), f.Value(key))
 		}
 	}
 	return ""

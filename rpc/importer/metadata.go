@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 const (
@@ -37,7 +38,7 @@ func prefixed(prefix string, pairs []pair) (all []pair) {
 }
 
 // flatten returns the members as pairs with dotted keys, the shallow ones first and then by key.
-func flatten(f fields) []pair {
+func flatten(f jsonvalue.Fields) []pair {
 	if len(f) == 0 {
 		return nil
 	}
@@ -51,18 +52,18 @@ func flatten(f fields) []pair {
 	return pairs
 }
 
-func appendPairs(pairs []pair, f fields, prefix string, depth int) []pair {
-	for _, k := range f.keys() {
-		if !f.present(k) {
+func appendPairs(pairs []pair, f jsonvalue.Fields, prefix string, depth int) []pair {
+	for _, k := range f.Keys() {
+		if !f.Present(k) {
 			continue
 		}
-		if below := f.object(k); below != nil && depth+1 < maxDepth {
+		if below := f.Object(k); below != nil && depth+1 < maxDepth {
 			pairs = appendPairs(pairs, below, prefix+k+".", depth+1)
 			continue
 		}
-		value, ok := f.text(k)
+		value, ok := f.Text(k)
 		if !ok {
-			value = compact(f[k])
+			value = jsonvalue.Compact(f[k])
 		}
 		pairs = append(pairs, pair{prefix + k, value, depth})
 	}

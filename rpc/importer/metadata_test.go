@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 func TestMetadataKeepsItsLimits(t *testing.T) {
-	f := fields{"long": []byte(`"` + strings.Repeat("é", maxValueBytes) + `"`), strings.Repeat("k", 300): []byte("1"), "null": []byte("null")}
+	f := jsonvalue.Fields{"long": []byte(`"` + strings.Repeat("é", maxValueBytes) + `"`), strings.Repeat("k", 300): []byte("1"), "null": []byte("null")}
 	for i := range 100 {
 		f[fmt.Sprintf("k%03d", i)] = []byte(fmt.Sprintf("%q", strings.Repeat("v", i*8)))
 	}
@@ -26,7 +27,7 @@ func TestMetadataKeepsItsLimits(t *testing.T) {
 		t.Errorf("note %q", m[truncatedKey])
 	}
 	m = map[string]string{}
-	addMetadata(m, flatten(fields{"long": f["long"]}))
+	addMetadata(m, flatten(jsonvalue.Fields{"long": f["long"]}))
 	if len(m["long"]) != maxValueBytes || m[truncatedKey] != "1 cut, 0 left out" {
 		t.Errorf("%d bytes, note %q", len(m["long"]), m[truncatedKey])
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // oasstMessages reads the other form in which OpenAssistant is published: the messages one by one, each with the id of the
@@ -13,7 +15,7 @@ type oasstMessages struct{}
 func (oasstMessages) claims(h head) claim {
 	f := h.first().fields
 	_, rooted := f["parent_id"]
-	return claimIf(rooted && f.firstText("message_id") != "" && f.firstText("message_tree_id") != "" && f.firstText("role") != "")
+	return claimIf(rooted && f.FirstText("message_id") != "" && f.FirstText("message_tree_id") != "" && f.FirstText("role") != "")
 }
 
 func (oasstMessages) read(it *item, out *scribe) error {
@@ -24,7 +26,7 @@ func (oasstMessages) read(it *item, out *scribe) error {
 		if err != nil && !ended {
 			return err
 		}
-		if len(tree) > 0 && (ended || line.fields.firstText("message_tree_id") != tree[0].fields.firstText("message_tree_id")) {
+		if len(tree) > 0 && (ended || line.fields.FirstText("message_tree_id") != tree[0].fields.FirstText("message_tree_id")) {
 			tellMessages(tree, out)
 			if err := out.release(); err != nil {
 				return err
@@ -40,32 +42,32 @@ func (oasstMessages) read(it *item, out *scribe) error {
 
 // tellMessages hangs the messages of a tree below each other and tells it.
 func tellMessages(lines []*item, out *scribe) {
-	above := make(map[string]*branch)
-	depth := make(map[*branch]int)
-	var root *branch
+	above := make(map[string]*jsonvalue.Branch)
+	depth := make(map[*jsonvalue.Branch]int)
+	var root *jsonvalue.Branch
 	for _, line := range lines {
 		f := line.fields
-		b := &branch{where: "0", fields: f.without("message_tree_id", "tree_state")}
-		parent := above[f.firstText("parent_id")]
+		b := &jsonvalue.Branch{Where: "0", Fields: f.Without("message_tree_id", "tree_state")}
+		parent := above[f.FirstText("parent_id")]
 		switch {
-		case f.firstText("message_id") == "" || above[f.firstText("message_id")] != nil:
+		case f.FirstText("message_id") == "" || above[f.FirstText("message_id")] != nil:
 			out.problem(line.where, "has no message_id of its own")
 			continue
-		case parent == nil && (root != nil || f.present("parent_id")):
-			out.problem(line.where, "the message above it, %q, does not stand before it", cutLong(f.firstText("parent_id")))
+		case parent == nil && (root != nil || f.Present("parent_id")):
+			out.problem(line.where, "the message above it, %q, does not stand before it", cutLong(f.FirstText("parent_id")))
 			continue
-		case depth[parent] >= maxTreeDepth:
-			out.problem(line.where, "the tree is more than %d deep", maxTreeDepth)
+		case depth[parent] >= jsonvalue.MaxTreeDepth:
+			out.problem(line.where, "the tree is more than %d deep", jsonvalue.MaxTreeDepth)
 			continue
 		case parent == nil:
 			root = b
 		default:
-			b.where = fmt.Sprintf("%s.%d", parent.where, len(parent.below))
-			parent.below = append(parent.below, b)
+			b.Where = fmt.Sprintf("%s.%d", parent.Where, len(parent.Below))
+			parent.Below = append(parent.Below, b)
 		}
-		above[f.firstText("message_id")], depth[b] = b, depth[parent]+1
+		above[f.FirstText("message_id")], depth[b] = b, depth[parent]+1
 	}
 	if root != nil {
-		tellTree(lines[0].where, lines[0].fields.pick("message_tree_id", "tree_state"), root, out)
+		tellTree(lines[0].where, lines[0].fields.Pick("message_tree_id", "tree_state"), root, out)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // openHands reads the event streams of OpenHands: runs with their events under history, and lists of events alone.
@@ -17,14 +19,14 @@ func (openHands) claims(h head) claim {
 	}
 	list := it.list
 	if it.fields != nil {
-		list = elements(it.fields["history"])
+		list = jsonvalue.Elements(it.fields["history"])
 	}
 	return claimIf(anyMessage(list, isEvent))
 }
 
 // isEvent recognizes an event: an action, or an observation.
-func isEvent(f fields) bool {
-	return f.present("id") && f.firstText("source") != "" && f.firstText("role") == "" && (f.firstText("action") != "" || f.firstText("observation") != "")
+func isEvent(f jsonvalue.Fields) bool {
+	return f.Present("id") && f.FirstText("source") != "" && f.FirstText("role") == "" && (f.FirstText("action") != "" || f.FirstText("observation") != "")
 }
 
 // A run is a stream of events that is being written.
@@ -45,26 +47,26 @@ type run struct {
 
 type earlyAction struct {
 	where         string
-	event, result fields
+	event, result jsonvalue.Fields
 }
 
 func (openHands) read(it *item, out *scribe) error {
 	list := it.list
 	if it.fields != nil {
-		list = elements(it.fields["history"])
+		list = jsonvalue.Elements(it.fields["history"])
 	}
-	meta := it.fields.object("metadata")
-	config := meta.object("llm_config")
+	meta := it.fields.Object("metadata")
+	config := meta.Object("llm_config")
 	r := &run{name: fmt.Sprintf("conversation %d", out.index+1), latencies: make(map[string]int64), responses: make(map[string]*responseRef),
 		calls: make(map[string]*callRef), earlyBy: make(map[string]*earlyAction), asked: make(map[string]bool)}
-	r.session = out.session(sessionSpec{where: r.name, model: config.firstText("model"), temperature: config.number("temperature"),
-		metadata: flatten(it.fields.without("history", "metrics", "instruction"))})
-	if name := meta.firstText("agent_class"); name != "" {
-		r.agentOf = r.agent(agentSpec{name: name, metadata: []pair{entry("model", config.firstText("model"))}})
+	r.session = out.session(sessionSpec{where: r.name, model: config.FirstText("model"), temperature: config.Number("temperature"),
+		metadata: flatten(it.fields.Without("history", "metrics", "instruction"))})
+	if name := meta.FirstText("agent_class"); name != "" {
+		r.agentOf = r.agent(agentSpec{name: name, metadata: []pair{entry("model", config.FirstText("model"))}})
 	}
-	for _, raw := range elements(it.fields.object("metrics")["response_latencies"]) {
-		if f, err := parseFields(raw); err == nil {
-			r.latencies[f.firstText("response_id")] = f.seconds("latency")
+	for _, raw := range jsonvalue.Elements(it.fields.Object("metrics")["response_latencies"]) {
+		if f, err := jsonvalue.ParseFields(raw); err == nil {
+			r.latencies[f.FirstText("response_id")] = f.Seconds("latency")
 		}
 	}
 	for where, f := range r.objects(r.name+", event", list) {
@@ -73,10 +75,10 @@ func (openHands) read(it *item, out *scribe) error {
 	for _, a := range r.early {
 		r.problem(a.where, "is an action that no response of the model follows")
 	}
-	if text := it.fields.firstText("instruction"); text != "" && !r.asked[text] {
+	if text := it.fields.FirstText("instruction"); text != "" && !r.asked[text] {
 		r.notes = append(r.notes, entry("instruction", text))
 	}
-	metrics := it.fields.object("metrics").without("response_latencies", "token_usages", "costs")
+	metrics := it.fields.Object("metrics").Without("response_latencies", "token_usages", "costs")
 	for _, p := range flatten(metrics) {
 		r.notes = append(r.notes, entry("metrics."+p.key, p.value))
 	}
@@ -85,24 +87,24 @@ func (openHands) read(it *item, out *scribe) error {
 }
 
 // event writes one event. What is neither asked, answered, called nor a result goes into the session's metadata.
-func (r *run) event(where string, f fields) {
+func (r *run) event(where string, f jsonvalue.Fields) {
 	if r.rec.CreatedAt == nil {
 		r.rec.CreatedAt = r.time(f, "timestamp")
 	}
-	args := f.object("args")
-	action, source := f.firstText("action"), f.firstText("source")
+	args := f.Object("args")
+	action, source := f.FirstText("action"), f.FirstText("source")
 	_, made := r.made(f)
 	switch {
-	case f.firstText("observation") != "":
+	case f.FirstText("observation") != "":
 		r.observation(where, f)
 	case action == "system":
-		r.system(where, args.value("content"))
+		r.system(where, args.Value("content"))
 		r.spec.tools = toolsIn(args["tools"])
 	case action == "message" && source == "user":
-		text := args.value("content")
+		text := args.Value("content")
 		r.asked[text] = true
 		p := r.prompt(promptSpec{where: where, text: text, time: r.time(f, "timestamp"),
-			custom: flatten(args.without("content"))})
+			custom: flatten(args.Without("content"))})
 		r.handle(p.ref)
 	case action == "message" && source == "agent" && !made:
 		r.answer(where, f)
@@ -112,19 +114,19 @@ func (r *run) event(where string, f fields) {
 		r.note(f)
 	case made || source == "agent":
 		response := r.answer(where, f)
-		r.calls[f.value("id")] = r.act(where, response, f)
+		r.calls[f.Value("id")] = r.act(where, response, f)
 	default:
 		a := &earlyAction{where: where, event: f}
-		r.early, r.earlyBy[f.value("id")] = append(r.early, a), a
+		r.early, r.earlyBy[f.Value("id")] = append(r.early, a), a
 	}
 }
 
-func (r *run) note(f fields) {
+func (r *run) note(f jsonvalue.Fields) {
 	raw, err := json.Marshal(f)
 	if err != nil {
 		panic(err) // it was decoded from JSON
 	}
-	r.notes = append(r.notes, entry("event."+f.value("id"), string(raw)))
+	r.notes = append(r.notes, entry("event."+f.Value("id"), string(raw)))
 }
 
 func (r *run) handle(node ref) {
@@ -134,35 +136,35 @@ func (r *run) handle(node ref) {
 }
 
 // made is the response of the model that made an action.
-func (r *run) made(f fields) (fields, bool) {
-	response := f.object("tool_call_metadata").object("model_response")
+func (r *run) made(f jsonvalue.Fields) (jsonvalue.Fields, bool) {
+	response := f.Object("tool_call_metadata").Object("model_response")
 	return response, response != nil
 }
 
 // answer is the response that an event belongs to, written when it is the first one.
-func (r *run) answer(where string, f fields) *responseRef {
+func (r *run) answer(where string, f jsonvalue.Fields) *responseRef {
 	made, _ := r.made(f)
-	id := made.firstText("id")
+	id := made.FirstText("id")
 	if added := r.responses[id]; added != nil && id != "" {
 		return added
 	}
-	choice := firstFields(made["choices"])
-	text := readBlocks(choice.object("message")["content"]).text()
+	choice := jsonvalue.FirstFields(made["choices"])
+	text := readBlocks(choice.Object("message")["content"]).text()
 	if made == nil {
-		text = f.object("args").firstText("content", "thought", "final_thought")
+		text = f.Object("args").FirstText("content", "thought", "final_thought")
 	}
-	custom := flatten(made.without("id", "created", "model", "choices", "usage"))
+	custom := flatten(made.Without("id", "created", "model", "choices", "usage"))
 	if id != "" {
 		custom = append([]pair{entry("response_id", id)}, custom...)
 	}
 	to := r.lastOrOpening()
-	added := r.response(to, responseSpec{where: where, text: text, time: r.time(f, "timestamp"), model: made.firstText("model"),
-		usage: usageIn(made), latencyMs: r.latencies[id], finishReason: choice.firstText("finish_reason"), custom: custom})
+	added := r.response(to, responseSpec{where: where, text: text, time: r.time(f, "timestamp"), model: made.FirstText("model"),
+		usage: usageIn(made), latencyMs: r.latencies[id], finishReason: choice.FirstText("finish_reason"), custom: custom})
 	r.responses[id] = added
 	r.handle(added.ref)
 	for _, a := range r.early {
 		call := r.act(a.where, added, a.event)
-		r.calls[a.event.value("id")] = call
+		r.calls[a.event.Value("id")] = call
 		if a.result != nil {
 			r.addResult(a.where, call, a.result)
 		}
@@ -173,28 +175,28 @@ func (r *run) answer(where string, f fields) *responseRef {
 }
 
 // act writes an action as a tool call: with the arguments as the model wrote them, else as the event has them.
-func (r *run) act(where string, of *responseRef, f fields) *callRef {
-	meta := f.object("tool_call_metadata")
-	id := meta.firstText("tool_call_id")
-	spec := callSpec{where: where, callID: id, name: meta.firstText("function_name"), time: r.time(f, "timestamp"),
-		parameters: f.value("args"), metadata: []pair{entry("action", f.firstText("action"))}}
-	spec.name = cmp.Or(spec.name, f.firstText("action"))
+func (r *run) act(where string, of *responseRef, f jsonvalue.Fields) *callRef {
+	meta := f.Object("tool_call_metadata")
+	id := meta.FirstText("tool_call_id")
+	spec := callSpec{where: where, callID: id, name: meta.FirstText("function_name"), time: r.time(f, "timestamp"),
+		parameters: f.Value("args"), metadata: []pair{entry("action", f.FirstText("action"))}}
+	spec.name = cmp.Or(spec.name, f.FirstText("action"))
 	if made, ok := r.made(f); ok {
-		for _, raw := range elements(firstFields(made["choices"]).object("message")["tool_calls"]) {
-			if c, _ := parseFields(raw); c.firstText("id") == id && c.object("function") != nil {
-				spec.parameters = c.object("function").value("arguments")
+		for _, raw := range jsonvalue.Elements(jsonvalue.FirstFields(made["choices"]).Object("message")["tool_calls"]) {
+			if c, _ := jsonvalue.ParseFields(raw); c.FirstText("id") == id && c.Object("function") != nil {
+				spec.parameters = c.Object("function").Value("arguments")
 			}
 		}
 	}
-	if args := f.object("args"); f.firstText("action") == "delegate" {
-		r.transfersTo(of, r.agent(agentSpec{name: args.firstText("agent")}), handoff{reason: "delegate", summary: args.value("inputs")})
+	if args := f.Object("args"); f.FirstText("action") == "delegate" {
+		r.transfersTo(of, r.agent(agentSpec{name: args.FirstText("agent")}), handoff{reason: "delegate", summary: args.Value("inputs")})
 	}
 	return r.call(of, spec)
 }
 
 // observation writes the result of the action that caused it.
-func (r *run) observation(where string, f fields) {
-	cause := f.value("cause")
+func (r *run) observation(where string, f jsonvalue.Fields) {
+	cause := f.Value("cause")
 	if call := r.calls[cause]; call != nil && !call.settled && cause != "" {
 		r.addResult(where, call, f)
 		return
@@ -206,14 +208,14 @@ func (r *run) observation(where string, f fields) {
 	r.note(f)
 }
 
-func (r *run) addResult(where string, call *callRef, f fields) {
-	extras := f.object("extras")
-	code := extras.object("metadata").number("exit_code")
+func (r *run) addResult(where string, call *callRef, f jsonvalue.Fields) {
+	extras := f.Object("extras")
+	code := extras.Object("metadata").Number("exit_code")
 	if code == nil {
-		code = extras.number("exit_code")
+		code = extras.Number("exit_code")
 	}
-	text := f.value("content")
-	kind := f.firstText("observation")
+	text := f.Value("content")
+	kind := f.FirstText("observation")
 	spec := resultSpec{where: where, text: text, failed: kind == "error" || code != nil && *code != 0, time: r.time(f, "timestamp"),
 		metadata: append([]pair{entry("observation", kind)}, flatten(extras)...)}
 	r.result(call, spec)

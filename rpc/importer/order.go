@@ -7,14 +7,15 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // This file puts the rows of a conversation in order, oldest first.
 
 // serialIn returns the id of a row if it is an integer, as a database counts them; else nil.
-func serialIn(f fields) *int64 {
-	n, err := strconv.ParseInt(f.firstValue("id", "Id", "ID", "message_id", "messageId", "rowid", "pk"), 10, 64)
+func serialIn(f jsonvalue.Fields) *int64 {
+	n, err := strconv.ParseInt(f.FirstValue("id", "Id", "ID", "message_id", "messageId", "rowid", "pk"), 10, 64)
 	if err != nil {
 		return nil
 	}
@@ -65,7 +66,7 @@ func orderRows(s *scribe, steps []step, name string) {
 }
 
 // orderList orders the messages of a list if their times or their ids say that it is newest first.
-func orderList(s *scribe, list []*chatMessage, of []fields, name string) {
+func orderList(s *scribe, list []*chatMessage, of []jsonvalue.Fields, name string) {
 	if len(list) < 2 {
 		return
 	}
@@ -103,10 +104,10 @@ func areReversed(steps []step) bool {
 // sortByColumn sorts steps by a column that numbers them, or by their place in a chain of responses, if they have one.
 func sortByColumn(steps []step) bool {
 	for _, key := range []string{"turn", "turn_index", "seq", "sequence", "index", "position", "message_index", "order"} {
-		if !slices.ContainsFunc(steps, func(st step) bool { return st.fields.number(key) == nil }) {
-			slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(*a.fields.number(key), *b.fields.number(key)) })
+		if !slices.ContainsFunc(steps, func(st step) bool { return st.fields.Number(key) == nil }) {
+			slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(*a.fields.Number(key), *b.fields.Number(key)) })
 			// A question and its answer may share the number of their turn.
-			return len(slices.CompactFunc(slices.Clone(steps), func(a, b step) bool { return *a.fields.number(key) == *b.fields.number(key) })) == len(steps) ||
+			return len(slices.CompactFunc(slices.Clone(steps), func(a, b step) bool { return *a.fields.Number(key) == *b.fields.Number(key) })) == len(steps) ||
 				misfits(message.System, steps...) == 0 || steps[0].time == nil && steps[0].serial == nil
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -26,8 +27,8 @@ type otlpFile struct{ spanFormat }
 
 func (otlpFile) claims(h head) claim {
 	f := h.first().fields
-	if batch := firstFields(f["batches"]); f.either("resourceSpans") != nil || f.either("resourceLogs") != nil ||
-		batch.either("scopeSpans") != nil || batch.either("instrumentationLibrarySpans") != nil {
+	if batch := jsonvalue.FirstFields(f["batches"]); f.Either("resourceSpans") != nil || f.Either("resourceLogs") != nil ||
+		batch.Either("scopeSpans") != nil || batch.Either("instrumentationLibrarySpans") != nil {
 		return claimPart // any line may name the session in which an earlier release stored a trace
 	}
 	return claimNone
@@ -37,7 +38,7 @@ func (otlpFile) read(it *item, out *scribe) error {
 	var events []event
 	for where, f := range out.objects("request", it.list) {
 		traces, logs := &tracecollector.ExportTraceServiceRequest{}, &logscollector.ExportLogsServiceRequest{}
-		if err := cmp.Or(otlp.DecodeJSON(currentOTLP(f), traces), otlp.DecodeJSON(f.pick("resourceLogs").encode(), logs)); err != nil {
+		if err := cmp.Or(otlp.DecodeJSON(currentOTLP(f), traces), otlp.DecodeJSON(f.Pick("resourceLogs").Encode(), logs)); err != nil {
 			out.problem(where, "is not an OTLP export request: %s", cutText(err.Error(), 200))
 			continue
 		}
@@ -90,28 +91,28 @@ func logEvents(where string, req *logscollector.ExportLogsServiceRequest) (event
 
 // currentOTLP returns the spans of a request under the names of OTLP 1.0. Tempo has older ones, and Grafana drops the
 // leading zeros of ids.
-func currentOTLP(f fields) json.RawMessage {
-	if !f.present("batches") && firstFields(f.either("resourceSpans")).either("instrumentationLibrarySpans") == nil {
-		return f.pick("resourceSpans").encode()
+func currentOTLP(f jsonvalue.Fields) json.RawMessage {
+	if !f.Present("batches") && jsonvalue.FirstFields(f.Either("resourceSpans")).Either("instrumentationLibrarySpans") == nil {
+		return f.Pick("resourceSpans").Encode()
 	}
-	edit := func(change func(fields), lists ...json.RawMessage) json.RawMessage {
-		all := slices.Concat(elements(lists[0]), elements(lists[1]))
+	edit := func(change func(jsonvalue.Fields), lists ...json.RawMessage) json.RawMessage {
+		all := slices.Concat(jsonvalue.Elements(lists[0]), jsonvalue.Elements(lists[1]))
 		for i, raw := range all {
-			if f, err := parseFields(raw); err == nil {
+			if f, err := jsonvalue.ParseFields(raw); err == nil {
 				change(f)
-				all[i] = f.encode()
+				all[i] = f.Encode()
 			}
 		}
-		return listOf(all)
+		return jsonvalue.ListOf(all)
 	}
-	padID := func(span fields) {
-		if id := span.firstText("traceId"); id != "" && !strings.HasSuffix(id, "=") { // not base64
-			span["traceId"] = quote(fmt.Sprintf("%032s", id))
+	padID := func(span jsonvalue.Fields) {
+		if id := span.FirstText("traceId"); id != "" && !strings.HasSuffix(id, "=") { // not base64
+			span["traceId"] = jsonvalue.Quote(fmt.Sprintf("%032s", id))
 		}
 	}
-	return fields{"resourceSpans": edit(func(batch fields) {
-		batch["scopeSpans"] = edit(func(scope fields) { scope["spans"] = edit(padID, scope["spans"], nil) },
-			batch.either("scopeSpans"), batch.either("instrumentationLibrarySpans"))
+	return jsonvalue.Fields{"resourceSpans": edit(func(batch jsonvalue.Fields) {
+		batch["scopeSpans"] = edit(func(scope jsonvalue.Fields) { scope["spans"] = edit(padID, scope["spans"], nil) },
+			batch.Either("scopeSpans"), batch.Either("instrumentationLibrarySpans"))
 		delete(batch, "scope_spans")
-	}, f["batches"], f.either("resourceSpans"))}.encode()
+	}, f["batches"], f.Either("resourceSpans"))}.Encode()
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // piMono reads session logs of the pi coding agent: a line with the session, then one for each message and each change of
@@ -14,7 +16,7 @@ type piMono struct{}
 
 func (piMono) claims(h head) claim {
 	f := h.first().fields
-	return claimIf(f.firstText("type") == "session" && f.firstText("id") != "" && f.present("cwd"))
+	return claimIf(f.FirstText("type") == "session" && f.FirstText("id") != "" && f.Present("cwd"))
 }
 
 // A piLog is a log that is being written.
@@ -44,9 +46,9 @@ func (piMono) read(it *item, out *scribe) error {
 		if err != nil {
 			return err
 		}
-		one := piLine{where: line.where, raw: line.raw, kind: line.fields.firstText("type")}
-		if m := line.fields.object("message"); m.firstText("role") == "toolResult" {
-			one.callID = m.firstText("toolCallId")
+		one := piLine{where: line.where, raw: line.raw, kind: line.fields.FirstText("type")}
+		if m := line.fields.Object("message"); m.FirstText("role") == "toolResult" {
+			one.callID = m.FirstText("toolCallId")
 		}
 		lines = append(lines, one)
 	}
@@ -65,17 +67,17 @@ func (piMono) read(it *item, out *scribe) error {
 
 // writePi writes a session, whose header is the first line.
 func writePi(out *scribe, lines []piLine) error {
-	var head fields
+	var head jsonvalue.Fields
 	if lines[0].kind == "session" {
-		first, err := parseFields(lines[0].raw)
+		first, err := jsonvalue.ParseFields(lines[0].raw)
 		if err != nil {
 			return err
 		}
 		head = first
 	}
-	l := &piLog{results: make(map[string][]json.RawMessage), seen: make(map[string]int), prompts: make(map[string]*promptRef), provider: head.firstText("provider")}
-	l.session = out.session(sessionSpec{where: lines[0].where, id: fresh(out, head.firstText("id")), created: out.time(head, "timestamp"), model: head.firstText("modelId"),
-		metadata: flatten(head.without("type", "timestamp"))})
+	l := &piLog{results: make(map[string][]json.RawMessage), seen: make(map[string]int), prompts: make(map[string]*promptRef), provider: head.FirstText("provider")}
+	l.session = out.session(sessionSpec{where: lines[0].where, id: fresh(out, head.FirstText("id")), created: out.time(head, "timestamp"), model: head.FirstText("modelId"),
+		metadata: flatten(head.Without("type", "timestamp"))})
 	if head != nil {
 		lines = lines[1:]
 	}
@@ -99,20 +101,20 @@ func writePi(out *scribe, lines []piLine) error {
 
 func (l *piLog) line(it *item) {
 	f := it.fields
-	kind := f.firstText("type")
-	m := f.object("message")
+	kind := f.FirstText("type")
+	m := f.Object("message")
 	switch {
 	case f == nil:
-		l.problem(it.where, "is no entry of a log: %v", errNoObject)
+		l.problem(it.where, "is no entry of a log: %v", jsonvalue.ErrNoObject)
 	case kind == "model_change":
-		l.changes = append(l.changes, entry("model_change", f.firstText("provider")+"/"+f.firstText("modelId")))
+		l.changes = append(l.changes, entry("model_change", f.FirstText("provider")+"/"+f.FirstText("modelId")))
 		l.changeProvider(f)
 	case kind == "thinking_level_change":
-		l.changes = append(l.changes, entry("thinking_level", f.firstText("thinkingLevel")))
+		l.changes = append(l.changes, entry("thinking_level", f.FirstText("thinkingLevel")))
 	case kind != "message":
 		l.problem(it.where, "is an entry of type %q, which tells no message", cutLong(kind))
 	case m == nil:
-		l.problem(it.where, "message: %v", errNoObject)
+		l.problem(it.where, "message: %v", jsonvalue.ErrNoObject)
 	default:
 		l.message(it, m)
 		return
@@ -121,27 +123,27 @@ func (l *piLog) line(it *item) {
 }
 
 // changeProvider hands over to another provider.
-func (l *piLog) changeProvider(f fields) {
-	provider := f.firstText("provider")
+func (l *piLog) changeProvider(f jsonvalue.Fields) {
+	provider := f.FirstText("provider")
 	if provider == "" || provider == l.provider {
 		return
 	}
 	l.provider = provider
 	if l.answer != nil {
-		l.transfersTo(l.answer, l.agent(agentSpec{name: provider}), handoff{reason: "model_change", summary: f.firstText("modelId")})
+		l.transfersTo(l.answer, l.agent(agentSpec{name: provider}), handoff{reason: "model_change", summary: f.FirstText("modelId")})
 	}
 }
 
 // link notes which prompt an entry with an id belongs to. Entries of newer logs make a tree.
-func (l *piLog) link(f fields, p *promptRef) {
-	if id := f.firstText("id"); id != "" && p != nil {
+func (l *piLog) link(f jsonvalue.Fields, p *promptRef) {
+	if id := f.FirstText("id"); id != "" && p != nil {
 		l.prompts[id] = p
 	}
 }
 
 // before is the prompt that an entry comes after.
-func (l *piLog) before(f fields) *promptRef {
-	if p := l.prompts[f.firstText("parentId")]; p != nil {
+func (l *piLog) before(f jsonvalue.Fields) *promptRef {
+	if p := l.prompts[f.FirstText("parentId")]; p != nil {
 		return p
 	}
 	return l.last
@@ -155,7 +157,7 @@ func (l *piLog) pending() []pair {
 	return changes
 }
 
-func (l *piLog) message(it *item, m fields) {
+func (l *piLog) message(it *item, m jsonvalue.Fields) {
 	f := it.fields
 	time := l.time(f, "timestamp")
 	if time == nil {
@@ -164,7 +166,7 @@ func (l *piLog) message(it *item, m fields) {
 	b := readBlocks(m["content"])
 	reportFaults(l.session.scribe, it.where, b)
 	before := l.before(f)
-	switch m.firstText("role") {
+	switch m.FirstText("role") {
 	case "user":
 		spec := promptSpec{where: it.where, text: b.text(), time: time, custom: append(b.custom(), l.pending()...)}
 		spec.custom = append(spec.custom, piRest(f, m)...)
@@ -176,13 +178,13 @@ func (l *piLog) message(it *item, m fields) {
 	case "assistant":
 		l.writeAnswer(it, m, b, time)
 	case "toolResult":
-		r := resultBlock{id: m.firstText("toolCallId"), name: m.firstText("toolName"), text: b.text(), failed: string(m["isError"]) == "true",
-			metadata: append(b.custom(), flatten(m.without("role", "content", "toolCallId", "toolName", "isError", "timestamp"))...)}
+		r := resultBlock{id: m.FirstText("toolCallId"), name: m.FirstText("toolName"), text: b.text(), failed: string(m["isError"]) == "true",
+			metadata: append(b.custom(), flatten(m.Without("role", "content", "toolCallId", "toolName", "isError", "timestamp"))...)}
 		if len(b.faults) == 0 {
 			l.addResults(l.session, it.where, []resultBlock{r}, time)
 		}
 	default:
-		l.problem(it.where, "role %q is unknown", cutLong(m.firstText("role")))
+		l.problem(it.where, "role %q is unknown", cutLong(m.FirstText("role")))
 	}
 	l.link(f, before)
 }
@@ -195,22 +197,22 @@ func (l *piLog) key(kind string, raw []byte, parent string, custom []pair) []str
 }
 
 // piRest returns the members of a line that map to no record field.
-func piRest(f, m fields) []pair {
-	pairs := flatten(f.without("type", "timestamp", "message"))
-	return append(pairs, flatten(m.without("role", "content", "model", "provider", "usage", "stopReason", "timestamp"))...)
+func piRest(f, m jsonvalue.Fields) []pair {
+	pairs := flatten(f.Without("type", "timestamp", "message"))
+	return append(pairs, flatten(m.Without("role", "content", "model", "provider", "usage", "stopReason", "timestamp"))...)
 }
 
-func (l *piLog) writeAnswer(it *item, m fields, b *blocks, time *timestamppb.Timestamp) {
+func (l *piLog) writeAnswer(it *item, m jsonvalue.Fields, b *blocks, time *timestamppb.Timestamp) {
 	to := l.before(it.fields)
 	if to == nil {
 		to = l.opening()
 	}
-	if provider := m.firstText("provider"); provider != "" {
+	if provider := m.FirstText("provider"); provider != "" {
 		l.provider = provider
 	}
-	spec := responseSpec{where: it.where, text: b.text(), time: time, model: m.firstText("model"), provider: m.firstText("provider"),
-		usage:        readUsage(m.object("usage")),
-		finishReason: m.firstText("stopReason"), custom: append(b.custom(), l.pending()...)}
+	spec := responseSpec{where: it.where, text: b.text(), time: time, model: m.FirstText("model"), provider: m.FirstText("provider"),
+		usage:        readUsage(m.Object("usage")),
+		finishReason: m.FirstText("stopReason"), custom: append(b.custom(), l.pending()...)}
 	spec.custom = append(spec.custom, piRest(it.fields, m)...)
 	spec.key = l.key("response", it.raw, to.id, slices.Concat(spec.custom, prefixed("usage.", flatten(spec.usage.details))))
 	l.answer = l.response(to, spec)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jinja"
 )
 
 // promptSource reads promptsource's files: YAML with dataset, subset and, under templates, Jinja texts of the form
@@ -175,7 +176,7 @@ func (g *templateGroup) add(key string, n *yaml.Node) {
 		}
 	}
 	choices, given := f.text("answer_choices")
-	for _, name := range freeNames(text) {
+	for _, name := range jinja.FreeNames(text) {
 		v := &pb.VariableSpec{Name: name, Required: true}
 		if name == "answer_choices" && given {
 			v.DefaultValue, v.Required = proto.String(choices), false

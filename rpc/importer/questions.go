@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 )
 
 // A lineKind is what a line of a benchmark says.
@@ -36,10 +38,10 @@ const (
 // says, with a prompt for each turn; an answer adds responses to it, in whatever file it stands. An answer whose question
 // is in no file beside it is a session of its own.
 type benchmark interface {
-	kind(fields) lineKind
+	kind(jsonvalue.Fields) lineKind
 	// idKey is the member that has the id of the question.
 	idKey() string
-	answer(fields) answer
+	answer(jsonvalue.Fields) answer
 }
 
 // A question is what a line asks.
@@ -47,7 +49,7 @@ type question struct {
 	raw   json.RawMessage
 	id    string
 	turns []string
-	rest  fields
+	rest  jsonvalue.Fields
 }
 
 // An answer is what a line answers.
@@ -58,7 +60,7 @@ type answer struct {
 	system  string
 	model   string
 	time    *timestamppb.Timestamp
-	rest    fields
+	rest    jsonvalue.Fields
 	// faults are what could not be read.
 	faults []string
 }
@@ -68,11 +70,11 @@ type replyTo struct {
 	turn   int
 	text   string
 	tokens int64
-	rest   fields
+	rest   jsonvalue.Fields
 }
 
 // claimsKind looks at the first value that is an object.
-func claimsKind(h head, kind func(fields) lineKind) claim {
+func claimsKind(h head, kind func(jsonvalue.Fields) lineKind) claim {
 	for _, it := range h.values {
 		if it.fields != nil {
 			return claimIf(kind(it.fields) != lineOther)
@@ -130,18 +132,18 @@ func (b *benchmarkFile) line(line *item) error {
 }
 
 func (b *benchmarkFile) question(raw json.RawMessage) (question, error) {
-	f, err := parseFields(raw)
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
 		return question{}, err
 	}
-	id, _ := f.textOrRaw(b.idKey())
-	q := question{raw: raw, id: id, rest: f.without("prompt", "text", "turns")}
-	if text, ok := f.textOrRaw("prompt"); ok {
+	id, _ := f.TextOrRaw(b.idKey())
+	q := question{raw: raw, id: id, rest: f.Without("prompt", "text", "turns")}
+	if text, ok := f.TextOrRaw("prompt"); ok {
 		q.turns = []string{text}
-	} else if text, ok := f.textOrRaw("text"); ok {
+	} else if text, ok := f.TextOrRaw("text"); ok {
 		q.turns = []string{text}
 	}
-	for _, turn := range elements(f["turns"]) {
+	for _, turn := range jsonvalue.Elements(f["turns"]) {
 		text, _ := turnText(turn)
 		q.turns = append(q.turns, text)
 	}
@@ -152,14 +154,14 @@ func (b *benchmarkFile) question(raw json.RawMessage) (question, error) {
 }
 
 // turnText is the text of a turn: a string, or an object with content.
-func turnText(raw json.RawMessage) (string, fields) {
-	f, err := parseFields(raw)
+func turnText(raw json.RawMessage) (string, jsonvalue.Fields) {
+	f, err := jsonvalue.ParseFields(raw)
 	if err != nil {
-		text, _ := fields{"text": raw}.textOrRaw("text")
+		text, _ := jsonvalue.Fields{"text": raw}.TextOrRaw("text")
 		return text, nil
 	}
-	text, _ := f.textOrRaw("content")
-	return text, f.without("content")
+	text, _ := f.TextOrRaw("content")
+	return text, f.Without("content")
 }
 
 // ask tells the session of a question. Every file that tells of it tells the same.
@@ -206,13 +208,13 @@ func (b *benchmarkFile) reply(line *item) error {
 				turns = append(turns, "")
 			}
 		}
-		id, _ := line.fields.textOrRaw(b.idKey())
+		id, _ := line.fields.TextOrRaw(b.idKey())
 		s = b.session(sessionSpec{where: line.where, key: []string{"alone", sum(line.raw)}, metadata: []pair{entry(b.idKey(), id)}})
 		prompts = promptsOf(s, turns)
 	}
 	s.system(line.where, a.system)
 	s.instantiateWaiting(prompts[0])
-	known := flatten(fields{"model": model}.object("model").without("model_id"))
+	known := flatten(jsonvalue.Fields{"model": model}.Object("model").Without("model_id"))
 	for i, r := range a.replies {
 		if r.turn >= len(prompts) {
 			b.problem(line.where, "answers turn %d, and the question has %d", r.turn+1, len(prompts))
@@ -238,7 +240,7 @@ func (b *benchmarkFile) questionOf(line *item) (*question, error) {
 		}
 	}
 	// What is no question there is reported with that file.
-	if f, bad := parseFields(b.asked[string(line.fields[b.idKey()])]); bad == nil && b.kind(f) == lineQuestion {
+	if f, bad := jsonvalue.ParseFields(b.asked[string(line.fields[b.idKey()])]); bad == nil && b.kind(f) == lineQuestion {
 		if q, bad := b.question(b.asked[string(line.fields[b.idKey()])]); bad == nil {
 			return &q, nil
 		}
@@ -254,7 +256,7 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	return b.models[string(quote(model))], nil
+	return b.models[string(jsonvalue.Quote(model))], nil
 }
 
 // besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the
@@ -262,7 +264,7 @@ func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
 // may be held in memory.
 func besideByID(source inputFile, key string, names ...string) (map[string]json.RawMessage, error) {
 	lines := make(map[string]json.RawMessage)
-	err := besideLines(source, func(raw json.RawMessage, f fields) {
+	err := besideLines(source, func(raw json.RawMessage, f jsonvalue.Fields) {
 		if id := string(f[key]); id != "" && lines[id] == nil {
 			lines[id] = raw
 		}
@@ -271,7 +273,7 @@ func besideByID(source inputFile, key string, names ...string) (map[string]json.
 }
 
 // besideLines tells the objects in the lines of the first of the files that is there.
-func besideLines(source inputFile, tell func(json.RawMessage, fields), names ...string) error {
+func besideLines(source inputFile, tell func(json.RawMessage, jsonvalue.Fields), names ...string) error {
 	if source.Beside == nil {
 		return nil
 	}
@@ -290,7 +292,7 @@ func besideLines(source inputFile, tell func(json.RawMessage, fields), names ...
 	return nil
 }
 
-func eachLine(source inputFile, tell func(json.RawMessage, fields)) error {
+func eachLine(source inputFile, tell func(json.RawMessage, jsonvalue.Fields)) error {
 	text, closer, err := source.text(nil)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", source.Name, err)
@@ -305,12 +307,12 @@ func eachLine(source inputFile, tell func(json.RawMessage, fields)) error {
 	return nil
 }
 
-func linesOf(text *bufio.Reader, tell func(json.RawMessage, fields)) error {
+func linesOf(text *bufio.Reader, tell func(json.RawMessage, jsonvalue.Fields)) error {
 	for left := maxItemBytes; left > 0; {
 		line, _, err := readLine(text, left)
 		left -= len(line)
 		line = bytes.TrimSpace(line)
-		if f, bad := parseFields(line); bad == nil {
+		if f, bad := jsonvalue.ParseFields(line); bad == nil {
 			tell(line, f)
 		}
 		if errors.Is(err, io.EOF) {
@@ -326,13 +328,13 @@ func linesOf(text *bufio.Reader, tell func(json.RawMessage, fields)) error {
 // judge tells a template. A variant for several turns inherits from the one for a single turn.
 func (b *benchmarkFile) judge(line *item) {
 	f := line.fields
-	text, _ := f.textOrRaw("prompt_template")
-	name := f.firstText("name", "description")
-	if id, ok := f.textOrRaw("prompt_id"); ok && name == "" {
+	text, _ := f.TextOrRaw("prompt_template")
+	name := f.FirstText("name", "description")
+	if id, ok := f.TextOrRaw("prompt_id"); ok && name == "" {
 		name = "prompt-" + id
 	}
-	spec := templateSpec{where: line.where, name: name, text: text, metadata: flatten(f.without("prompt_template", "name", "defaults"))}
-	spec.variables = b.variables(line.where, bracedNames(text, f.object("defaults")))
+	spec := templateSpec{where: line.where, name: name, text: text, metadata: flatten(f.Without("prompt_template", "name", "defaults"))}
+	spec.variables = b.variables(line.where, bracedNames(text, f.Object("defaults")))
 	if single, ok := singleTurn(name); ok {
 		spec.parent = b.parents[single]
 	}
@@ -345,7 +347,7 @@ func (b *benchmarkFile) judge(line *item) {
 const maxParents = 10_000
 
 // bracedNames are the variables of a text in the manner of Python's format: {name}, while {{ and }} are braces.
-func bracedNames(text string, defaults fields) []*pb.VariableSpec {
+func bracedNames(text string, defaults jsonvalue.Fields) []*pb.VariableSpec {
 	var all []*pb.VariableSpec
 	seen := make(map[string]bool)
 	for i := 0; i < len(text); i++ {
@@ -357,13 +359,13 @@ func bracedNames(text string, defaults fields) []*pb.VariableSpec {
 			continue
 		}
 		end := i + 1
-		for end < len(text) && isWordByte(text[end]) {
+		for end < len(text) && python.IsWordByte(text[end]) {
 			end++
 		}
 		if name := text[i+1 : end]; name != "" && end < len(text) && text[end] == '}' && !seen[name] && (name[0] < '0' || name[0] > '9') {
 			seen[name] = true
 			v := &pb.VariableSpec{Name: name, Required: true}
-			if value, ok := defaults.textOrRaw(name); ok {
+			if value, ok := defaults.TextOrRaw(name); ok {
 				v.DefaultValue, v.Required = proto.String(value), false
 			}
 			all = append(all, v)

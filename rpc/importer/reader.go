@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // maxNesting is how deep lists of items may be nested.
@@ -187,8 +189,8 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 
 // beginning describes the first characters of a text.
 func beginning(text []byte) string {
-	rest := bytes.TrimLeft(text, separators)
-	at := textPosition{}.after(text[:len(text)-len(rest)], '\n')
+	rest := bytes.TrimLeft(text, jsonsyntax.Separators)
+	at := jsonsyntax.TextPosition{}.After(text[:len(text)-len(rest)], '\n')
 	return fmt.Sprintf("%v begins with %.20q", at, rest)
 }
 

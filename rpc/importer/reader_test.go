@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 func TestReaderReports(t *testing.T) {
@@ -144,11 +146,11 @@ func TestTimes(t *testing.T) {
 		{`0`, ""}, {`-5`, ""}, {`1e30`, ""}, {`"yesterday"`, ""}, {`"9999-01-01T00:00:00Z"`, ""}, {`null`, ""}, {`[]`, ""},
 	}
 	for _, tt := range tests {
-		if got := at(timeIn((fields{"timestamp": []byte(tt.text)}), "timestamp")); got != tt.want {
+		if got := at(timeIn((jsonvalue.Fields{"timestamp": []byte(tt.text)}), "timestamp")); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.text, got, tt.want)
 		}
 	}
-	if got := at(timeIn((fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}), timeKeys()...)); got != "@1772355600.000000000" {
+	if got := at(timeIn((jsonvalue.Fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}), timeKeys()...)); got != "@1772355600.000000000" {
 		t.Errorf("the second key: got %q", got)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -67,13 +69,13 @@ func (r *reader) value(it *item, depth int) error {
 	case it.list != nil && holdsItems(it, depth):
 		return r.elements(it, depth)
 	case it.list != nil:
-		r.problem(it.where, "is no conversation: its list holds no messages%s", keysSeen(firstFields(it.raw)))
+		r.problem(it.where, "is no conversation: its list holds no messages%s", keysSeen(jsonvalue.FirstFields(it.raw)))
 	case it.fields != nil:
 		return r.members(it, depth)
 	case len(r.parts) > 0:
 		return r.part(r.parts[0].row, it) // its format says what is wrong with it
 	default:
-		r.problem(it.where, "is no conversation: %v", errNoObject)
+		r.problem(it.where, "is no conversation: %v", jsonvalue.ErrNoObject)
 	}
 	return nil
 }
@@ -87,16 +89,16 @@ func (r *reader) expectsMemories() bool {
 // respelled returns an item without the encoding around it, or with the keys of a spreadsheet ("User Message") in the usual
 // spelling. It is nil if that changes nothing.
 func respelled(it *item) *item {
-	raw := embedded(it.raw)
+	raw := jsonvalue.Embedded(it.raw)
 	if it.fields != nil {
-		plain := fields{}
-		for _, key := range it.fields.keys() {
+		plain := jsonvalue.Fields{}
+		for _, key := range it.fields.Keys() {
 			plain[strings.ReplaceAll(strings.ToLower(strings.TrimSpace(key)), " ", "_")] = it.fields[key]
 		}
-		if slices.Equal(plain.keys(), it.fields.keys()) {
+		if slices.Equal(plain.Keys(), it.fields.Keys()) {
 			return nil
 		}
-		raw = plain.encode()
+		raw = plain.Encode()
 	} else if raw[0] == it.raw[0] {
 		return nil
 	}
@@ -130,7 +132,7 @@ func (r *reader) elements(it *item, depth int) error {
 
 // members reads the members of a wrapper that hold items. Its standalone messages are one conversation.
 func (r *reader) members(it *item, depth int) error {
-	rest, before := it.fields.without(), r.inventory.sessions
+	rest, before := it.fields.Without(), r.inventory.sessions
 	for key, raw := range rawjson.Members(it.raw) {
 		if inner := it.child(raw, cutLong(key)); rest[key] != nil && holdsItems(inner, depth+1) {
 			if err := r.value(inner, depth+1); err != nil {
@@ -140,13 +142,13 @@ func (r *reader) members(it *item, depth int) error {
 		}
 	}
 	if len(rest) == len(it.fields) {
-		if string(it.fields["chat_messages"]) == "[]" || it.fields.present("mapping") && it.fields.present("create_time") && !bytes.Contains(it.raw, []byte(`"author"`)) {
+		if string(it.fields["chat_messages"]) == "[]" || it.fields.Present("mapping") && it.fields.Present("create_time") && !bytes.Contains(it.raw, []byte(`"author"`)) {
 			r.out.note(it.where, "is a conversation without messages") // exports keep those that were opened or deleted
 		} else if slices.ContainsFunc(listKeys, func(key string) bool { return string(it.fields[key]) == "[]" }) {
 			r.problem(it.where, "is no conversation: its list holds no messages")
-		} else if at := slices.IndexFunc(listKeys, func(key string) bool { return firstFields(it.fields[key]) != nil }); at >= 0 {
+		} else if at := slices.IndexFunc(listKeys, func(key string) bool { return jsonvalue.FirstFields(it.fields[key]) != nil }); at >= 0 {
 			r.problem(it.where, "is of no known format%s: the elements of %q have no known role and text%s", keysSeen(it.fields), listKeys[at],
-				keysSeen(firstFields(it.fields[listKeys[at]])))
+				keysSeen(jsonvalue.FirstFields(it.fields[listKeys[at]])))
 		} else {
 			r.problem(it.where, "is of no known format: it has no messages, and no prompt with an answer%s", keysSeen(it.fields))
 		}
@@ -154,7 +156,7 @@ func (r *reader) members(it *item, depth int) error {
 	}
 	if n := r.inventory.sessions - before; n > 1 && conversationID(rest) != "" {
 		r.addFinding(finding{kind: "split", where: it.where, text: fmt.Sprintf(
-			"names one conversation, but was read as %d sessions%s", n, keysSeen(it.fields.without(rest.keys()...)))})
+			"names one conversation, but was read as %d sessions%s", n, keysSeen(it.fields.Without(rest.Keys()...)))})
 	}
 	account(r.out, it.where, rest)
 	return nil
@@ -182,7 +184,7 @@ func (r *reader) part(row formatRow, it *item) error {
 	}
 	id = cmp.Or(id, requestID(it.fields))
 	if isChat && id == "" && held >= maxSessionNodes {
-		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, splitAdvice)
+		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.where, maxSessionNodes, jsonsyntax.SplitAdvice)
 	}
 	continues := id != "" && id == r.partsEnd && held <= maxParts+maxSessionNodes
 	r.partsEnd = id

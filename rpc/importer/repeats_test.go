@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 const repeatedCall = `{"type":"tool_use","id":"call_0123456789abcdef","name":"tide","input":{}}`
@@ -20,7 +22,7 @@ func TestALogThatRepeatsAToolCallStoresItOnce(t *testing.T) {
 	} {
 		text := ""
 		for i, m := range messages {
-			text += fmt.Sprintf(`{"type":%q,"sessionId":"s","uuid":"u%d","message":%s}`+"\n", fieldsIn(m).value("role"), i, m)
+			text += fmt.Sprintf(`{"type":%q,"sessionId":"s","uuid":"u%d","message":%s}`+"\n", jsonvalue.FieldsIn(m).Value("role"), i, m)
 		}
 		got, reports := synopsis(t, "a.jsonl", text)
 		if reports += warningsOf(t, "a.jsonl", text); got != want || reports != "" {

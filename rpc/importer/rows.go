@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -20,7 +21,7 @@ type row struct {
 	place int
 	raw   json.RawMessage
 	// fields is the unwrapped message; of a call, the members beside its messages.
-	fields fields
+	fields jsonvalue.Fields
 	call   *conversation
 	// group is the conversation that a call belongs to, and depth the number of responses before it in its chain.
 	group string
@@ -35,7 +36,7 @@ type rowGroup struct {
 	rows []row
 }
 
-func rowsOfMessages(messages []fields) []row {
+func rowsOfMessages(messages []jsonvalue.Fields) []row {
 	rows := make([]row, len(messages))
 	for i, f := range messages {
 		rows[i] = row{place: i, fields: f, serial: serialIn(f)}
@@ -48,7 +49,7 @@ func rowsOfMessages(messages []fields) []row {
 func rowsOfValues(list []json.RawMessage) (rows []row) {
 	streams, open := map[int][]json.RawMessage{}, map[string]int{} // the chunks by row, and the rows by request id
 	for i, raw := range list {
-		f, _ := parseFields(raw)
+		f, _ := jsonvalue.ParseFields(raw)
 		it := &item{raw: raw, fields: f}
 		c := conversationOf(it)
 		chunk, rest := chunkOf(it)
@@ -69,7 +70,7 @@ func rowsOfValues(list []json.RawMessage) (rows []row) {
 			continue
 		}
 		id := requestID(f)
-		event, _ := parseFields(chunk)
+		event, _ := jsonvalue.ParseFields(chunk)
 		at, known := open[id]
 		if !known || id == "" && beginsStream(event, streams[at][0]) {
 			at, open[id] = len(rows), len(rows)
@@ -88,10 +89,10 @@ func rowsOfValues(list []json.RawMessage) (rows []row) {
 }
 
 // beginsStream reports whether an event does not belong to the stream that began with first.
-func beginsStream(event fields, first json.RawMessage) bool {
-	before, _ := parseFields(first)
-	kind, id := event.firstText("type"), event.firstText("id")
-	return kind == "message_start" || kind == "response.created" || id != "" && id != before.firstText("id")
+func beginsStream(event jsonvalue.Fields, first json.RawMessage) bool {
+	before, _ := jsonvalue.ParseFields(first)
+	kind, id := event.FirstText("type"), event.FirstText("id")
+	return kind == "message_start" || kind == "response.created" || id != "" && id != before.FirstText("id")
 }
 
 // readRows reads the values of a file that are parts of conversations.
@@ -122,11 +123,11 @@ func groupRows(rows []row, isTable bool) []rowGroup {
 		return groups
 	}
 	owners := []string{"channel_id", "channel", "room_id", "case_id", "customer_id", "user_id", "userId"}
-	for _, key := range append(owners, rows[0].fields.keys()...) {
-		if !slices.Contains(owners, key) && !strings.HasSuffix(plainKey(key), "id") {
+	for _, key := range append(owners, rows[0].fields.Keys()...) {
+		if !slices.Contains(owners, key) && !strings.HasSuffix(jsonvalue.PlainKey(key), "id") {
 			continue
 		}
-		split := groupBy(rows, func(r row) string { return r.fields.value(key) })
+		split := groupBy(rows, func(r row) string { return r.fields.Value(key) })
 		asked := !slices.ContainsFunc(split, func(g rowGroup) bool {
 			return !slices.ContainsFunc(g.rows, func(r row) bool { return hasRole(r.fields, message.User) })
 		})
@@ -184,13 +185,13 @@ func readGroups(s *scribe, groups []rowGroup) {
 			// Ids such as "1" recur in unrelated files, so the first row is part of the key. It stays when the log grows.
 			first := steps[0].raw
 			if first == nil {
-				first = steps[0].fields.encode()
+				first = steps[0].fields.Encode()
 			}
-			spec.key, spec.metadata = []string{g.id, sum([]byte(compact(first)))}, []pair{entry("conversation_id", g.id)}
-			spec.metadata = append(spec.metadata, flatten(steps[0].fields.only("user_id", "userId", "customer_id"))...)
+			spec.key, spec.metadata = []string{g.id, sum([]byte(jsonvalue.Compact(first)))}, []pair{entry("conversation_id", g.id)}
+			spec.metadata = append(spec.metadata, flatten(steps[0].fields.Only("user_id", "userId", "customer_id"))...)
 		}
 		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || isCheckpoint(c.rest)) {
-			spec.metadata = append(spec.metadata, flatten(c.metadata().without("user_id", "userId", "customer_id", "conversation_id", "tasks"))...)
+			spec.metadata = append(spec.metadata, flatten(c.metadata().Without("user_id", "userId", "customer_id", "conversation_id", "tasks"))...)
 		}
 		t := newTranscript(s.session(spec))
 		t.countsKeys = s.formatName == dialectGemini
@@ -203,7 +204,7 @@ func readGroups(s *scribe, groups []rowGroup) {
 			}
 			t.addAll(messages)
 			for _, m := range st.call.output[:min(1, len(st.call.output))] {
-				m.custom = append(m.custom, flatten(st.row.call.metadata().without("model"))...)
+				m.custom = append(m.custom, flatten(st.row.call.metadata().Without("model"))...)
 			}
 			messages, st.call.key = nil, strconv.Itoa(i)
 			if st.call.previous != "" && t.responses[st.call.previous] == nil {
@@ -230,7 +231,7 @@ func readGroups(s *scribe, groups []rowGroup) {
 
 // readSteps reads the rows of a conversation and orders them.
 func readSteps(s *scribe, rows []row, name string) []step {
-	steps, all := make([]step, len(rows)), make([]fields, len(rows))
+	steps, all := make([]step, len(rows)), make([]jsonvalue.Fields, len(rows))
 	for i, r := range rows {
 		all[i] = r.fields
 	}
@@ -251,16 +252,16 @@ func readSteps(s *scribe, rows []row, name string) []step {
 }
 
 // isNamed recognizes a message whose speaker has a name in place of a role.
-func isNamed(f fields) bool {
+func isNamed(f jsonvalue.Fields) bool {
 	role, key, name := speakerOf(f)
 	return role == "" && key == "" && name != "" && contentKey(f) != ""
 }
 
 // withNamedUsers makes users of the speakers with names, in a conversation that has an assistant and no other user.
-func withNamedUsers(s *scribe, messages []fields, where string) []fields {
+func withNamedUsers(s *scribe, messages []jsonvalue.Fields, where string) []jsonvalue.Fields {
 	messages = withImpliedRoles(s, messages, where)
 	has := func(role message.Role) bool {
-		return slices.ContainsFunc(messages, func(f fields) bool { return hasRole(f, role) })
+		return slices.ContainsFunc(messages, func(f jsonvalue.Fields) bool { return hasRole(f, role) })
 	}
 	if has(message.User) || !has(message.Assistant) {
 		return messages
@@ -269,7 +270,7 @@ func withNamedUsers(s *scribe, messages []fields, where string) []fields {
 	for i, f := range messages {
 		if _, _, name := speakerOf(f); isNamed(f) {
 			s.noteOnce("named", where, "speakers with a name and no role, such as %q, are taken as users", cutLong(name))
-			messages[i] = f.with("role", quote("user")).with("name", quote(name))
+			messages[i] = f.With("role", jsonvalue.Quote("user")).With("name", jsonvalue.Quote(name))
 		}
 	}
 	return messages

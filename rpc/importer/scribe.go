@@ -12,6 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // A recordBatch holds the records of one session, or a list of templates. Each record refers only to earlier ones.
@@ -87,7 +89,7 @@ func (s *scribe) release() error {
 	s.sessions = nil
 	if long := s.tooLong; long != nil {
 		s.tooLong, sessions = nil, nil
-		s.problem(long.position(""), "has a session of more than %d messages and tool calls, which is the limit; %s", maxSessionNodes, splitAdvice)
+		s.problem(long.position(""), "has a session of more than %d messages and tool calls, which is the limit; %s", maxSessionNodes, jsonsyntax.SplitAdvice)
 	}
 	for _, one := range sessions {
 		if err := s.yield(one.close()); err != nil {
@@ -115,11 +117,11 @@ func (s *scribe) problem(where, format string, args ...any) {
 }
 
 // objects yields each object of a list with its position, which is label and its number. It reports the other elements.
-func (s *scribe) objects(label string, list []json.RawMessage) iter.Seq2[string, fields] {
-	return func(yield func(string, fields) bool) {
+func (s *scribe) objects(label string, list []json.RawMessage) iter.Seq2[string, jsonvalue.Fields] {
+	return func(yield func(string, jsonvalue.Fields) bool) {
 		for i, raw := range list {
 			where := fmt.Sprintf("%s %d", label, i+1)
-			if f, err := parseFields(raw); err != nil {
+			if f, err := jsonvalue.ParseFields(raw); err != nil {
 				s.problem(where, "%v", err)
 			} else if !yield(where, f) {
 				return

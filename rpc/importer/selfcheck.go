@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -146,13 +147,13 @@ func (v *inventory) addCount(path []byte, raw json.RawMessage) {
 		return
 	}
 	p := v.path(path)
-	if !isTokenCount(p.name) {
+	if !jsonvalue.IsTokenCount(p.name) {
 		return
 	}
 	if p.counts == nil {
 		p.counts = map[int64]bool{}
 	}
-	n := cmp.Or(fields{"tokens": raw}.whole("tokens"), -1) // no response has an unreadable count
+	n := cmp.Or(jsonvalue.Fields{"tokens": raw}.Whole("tokens"), -1) // no response has an unreadable count
 	p.counts[n] = true
 	if !v.counts[n] {
 		v.counts[n] = false

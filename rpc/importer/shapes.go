@@ -10,10 +10,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// usualKeys maps other spellings and names of a member, as plainKey gives them, to the name that the readers use.
+// usualKeys maps other spellings and names of a member, as jsonvalue.PlainKey gives them, to the name that the readers use.
 var usualKeys = func() map[string]string {
 	usual := map[string]string{
 		"modelid": "model", "modelname": "model", "finish": "finish_reason", "toolrequests": "tool_calls",
@@ -22,16 +24,16 @@ var usualKeys = func() map[string]string {
 	for _, key := range slices.Concat(timeKeys(), strings.Fields(`content text message model temperature finish_reason
 		prompt_tokens completion_tokens input_tokens output_tokens total_tokens cached_tokens reasoning_tokens tokens_in
 		tokens_out usage latency_ms duration_ms end_time tool_calls tool_call_id tool_name agent error`)) {
-		usual[plainKey(key)] = cmp.Or(usual[plainKey(key)], key)
+		usual[jsonvalue.PlainKey(key)] = cmp.Or(usual[jsonvalue.PlainKey(key)], key)
 	}
 	return usual
 }()
 
 // withUsualKeys renames members such as "Created At" and "modelID", unless the usual name is taken.
-func withUsualKeys(f fields) fields {
+func withUsualKeys(f jsonvalue.Fields) jsonvalue.Fields {
 	var others []string
 	for key := range f {
-		usual := usualKeys[plainKey(key)]
+		usual := usualKeys[jsonvalue.PlainKey(key)]
 		isRead := slices.Contains([]string{"model_name", "modelId", "endTime", "finishReason", "latencyMs"}, key) ||
 			slices.Contains(timeKeys(), key)
 		if usual != "" && f[usual] == nil && !isRead {
@@ -40,37 +42,37 @@ func withUsualKeys(f fields) fields {
 	}
 	slices.Sort(others)
 	for _, key := range others {
-		if usual := usualKeys[plainKey(key)]; f[usual] == nil {
-			f = f.without(key).with(usual, f[key])
+		if usual := usualKeys[jsonvalue.PlainKey(key)]; f[usual] == nil {
+			f = f.Without(key).With(usual, f[key])
 		}
 	}
 	return f
 }
 
 // envelopeKey returns the only member of an object that is a message, or "". A request beside it makes the object a call.
-func envelopeKey(f fields) (found string) {
+func envelopeKey(f jsonvalue.Fields) (found string) {
 	for key, raw := range f {
-		if raw[0] == '{' && key != "content" && key != "delta" && isMessage(f.object(key)) {
+		if raw[0] == '{' && key != "content" && key != "delta" && isMessage(f.Object(key)) {
 			if found != "" {
 				return ""
 			}
 			found = key
 		}
 	}
-	if found == "" || isMessage(f) || contentKey(f.object(found))+contentKey(f) == "" ||
-		slices.ContainsFunc(slices.Concat(promptKeys, requestKeys, listKeys, answerKeys), f.without(found).filled) {
+	if found == "" || isMessage(f) || contentKey(f.Object(found))+contentKey(f) == "" ||
+		slices.ContainsFunc(slices.Concat(promptKeys, requestKeys, listKeys, answerKeys), f.Without(found).Filled) {
 		return ""
 	}
 	return found
 }
 
 // inUsualShape rewrites the times, parts and tool calls of a message.
-func inUsualShape(f fields, role message.Role) fields {
-	if inner := f.object("message"); contentKey(f) == "message" && inner.present("content") { // Cursor
-		f = f.merged("message")
+func inUsualShape(f jsonvalue.Fields, role message.Role) jsonvalue.Fields {
+	if inner := f.Object("message"); contentKey(f) == "message" && inner.Present("content") { // Cursor
+		f = f.Merged("message")
 	}
-	if times := f.object("time"); times.present("created") { // OpenCode
-		f = f.with("time", times["created"])
+	if times := f.Object("time"); times.Present("created") { // OpenCode
+		f = f.With("time", times["created"])
 		if ms := elapsed(timeIn(times, "created"), timeIn(times, "completed")); ms > 0 {
 			f["latency_ms"] = json.RawMessage(message.JSONText(ms))
 		}
@@ -78,8 +80,8 @@ func inUsualShape(f fields, role message.Role) fields {
 	for _, key := range []string{"content", "parts", "tool_calls"} {
 		var parts []json.RawMessage
 		changed := false
-		for _, raw := range elements(f[key]) {
-			part, _ := parseFields(raw)
+		for _, raw := range jsonvalue.Elements(f[key]) {
+			part, _ := jsonvalue.ParseFields(raw)
 			if usual, ok := usualParts(part, role); ok {
 				parts, changed = append(parts, usual...), true
 			} else {
@@ -87,7 +89,7 @@ func inUsualShape(f fields, role message.Role) fields {
 			}
 		}
 		if changed {
-			f = f.with(key, listOf(parts))
+			f = f.With(key, jsonvalue.ListOf(parts))
 		}
 	}
 	if role == message.Assistant {
@@ -97,70 +99,70 @@ func inUsualShape(f fields, role message.Role) fields {
 }
 
 // usualParts translates a part or a tool call. ok is false if it needs no translation.
-func usualParts(p fields, role message.Role) (parts []json.RawMessage, ok bool) {
-	switch kind, state := p.firstText("type"), p.object("state"); {
-	case p.present("function_name") && role == message.Assistant: // ATIF
-		return append(parts, callPart(p.firstText("tool_call_id", "id"), p.value("function_name"), p["arguments"])), true
+func usualParts(p jsonvalue.Fields, role message.Role) (parts []json.RawMessage, ok bool) {
+	switch kind, state := p.FirstText("type"), p.Object("state"); {
+	case p.Present("function_name") && role == message.Assistant: // ATIF
+		return append(parts, callPart(p.FirstText("tool_call_id", "id"), p.Value("function_name"), p["arguments"])), true
 	case kind == "tool" && state != nil: // OpenCode
-		id, status := p.value("callID"), state.value("status")
-		parts = append(parts, callPart(id, p.firstText("tool", "name"), state["input"]))
+		id, status := p.Value("callID"), state.Value("status")
+		parts = append(parts, callPart(id, p.FirstText("tool", "name"), state["input"]))
 		if status == "completed" || status == "error" {
-			failed := status == "error" || state.object("metadata").whole("exit") > 0
-			parts = append(parts, resultPart(id, state.firstValue("error", "output"), failed))
+			failed := status == "error" || state.Object("metadata").Whole("exit") > 0
+			parts = append(parts, resultPart(id, state.FirstValue("error", "output"), failed))
 		}
 		return parts, true
-	case p.present("messageID") && slices.Contains([]string{"step-finish", "patch", "snapshot"}, kind):
+	case p.Present("messageID") && slices.Contains([]string{"step-finish", "patch", "snapshot"}, kind):
 		return nil, true
-	case !p.present("value") || p.present("text") || p.present("content"):
-	case kind == "tool_call" && p.embeddedObject("value") != nil: // LLaMA-Factory
-		return append(parts, p.embeddedObject("value").with("type", p["type"]).encode()), true
+	case !p.Present("value") || p.Present("text") || p.Present("content"):
+	case kind == "tool_call" && p.EmbeddedObject("value") != nil: // LLaMA-Factory
+		return append(parts, p.EmbeddedObject("value").With("type", p["type"]).Encode()), true
 	case kind == "text" || kind == "reasoning" || kind == "thinking":
-		return append(parts, p.only("type").with("text", p["value"]).encode()), true
+		return append(parts, p.Only("type").With("text", p["value"]).Encode()), true
 	case strings.HasSuffix(kind, "_url"):
-		return append(parts, p.only("type").with("url", p["value"]).encode()), true
+		return append(parts, p.Only("type").With("url", p["value"]).Encode()), true
 	}
 	return nil, false
 }
 
 // withSteps moves an answer's sibling members into its content: items of the Responses API (Open WebUI), and the
 // results of its tool calls (ATIF).
-func withSteps(f fields) fields {
+func withSteps(f jsonvalue.Fields) jsonvalue.Fields {
 	var steps []json.RawMessage
 	key := cmp.Or(contentKey(f), "content")
-	for _, raw := range elements(f["output"]) {
-		if step, _ := parseFields(raw); isItem(step) {
+	for _, raw := range jsonvalue.Elements(f["output"]) {
+		if step, _ := jsonvalue.ParseFields(raw); isItem(step) {
 			steps = append(steps, raw)
-		} else if !f.filled(key) {
-			steps = append(steps, elements(step["content"])...)
+		} else if !f.Filled(key) {
+			steps = append(steps, jsonvalue.Elements(step["content"])...)
 		}
 	}
 	if steps != nil {
-		f = f.without("output")
+		f = f.Without("output")
 	}
-	if results := elements(f.object("observation")["results"]); f.filled("tool_calls") && results != nil {
+	if results := jsonvalue.Elements(f.Object("observation")["results"]); f.Filled("tool_calls") && results != nil {
 		for _, raw := range results {
-			r, _ := parseFields(raw)
-			failed := r.value("is_error") == "true" || statesFailure(r.value("content"))
-			steps = append(steps, resultPart(r.value("source_call_id"), r.value("content"), failed))
+			r, _ := jsonvalue.ParseFields(raw)
+			failed := r.Value("is_error") == "true" || statesFailure(r.Value("content"))
+			steps = append(steps, resultPart(r.Value("source_call_id"), r.Value("content"), failed))
 		}
-		f = f.without("observation")
+		f = f.Without("observation")
 	}
 	if steps == nil {
 		return f
 	}
-	return f.with(key, listOf(append(partsOf(f[key]), steps...)))
+	return f.With(key, jsonvalue.ListOf(append(partsOf(f[key]), steps...)))
 }
 
 // partsOf returns a content as a list of parts.
 func partsOf(content json.RawMessage) []json.RawMessage {
 	if len(content) > 0 && content[0] == '"' {
-		return []json.RawMessage{fields{"type": quote("text"), "text": content}.encode()}
+		return []json.RawMessage{jsonvalue.Fields{"type": jsonvalue.Quote("text"), "text": content}.Encode()}
 	}
-	return elements(content)
+	return jsonvalue.Elements(content)
 }
 
 func callPart(id, name string, arguments json.RawMessage) json.RawMessage {
-	return fields{"type": quote("tool_use"), "id": quote(id), "name": quote(name)}.with("input", arguments).encode()
+	return jsonvalue.Fields{"type": jsonvalue.Quote("tool_use"), "id": jsonvalue.Quote(id), "name": jsonvalue.Quote(name)}.With("input", arguments).Encode()
 }
 
 func resultPart(id, text string, failed bool) json.RawMessage {
@@ -183,14 +185,14 @@ const failurePrefixBytes = 400
 // statesFailure reports whether the output of a tool says that the tool failed.
 func statesFailure(output string) bool {
 	output = output[len(resultHeader.FindString(cutText(output, maxValueBytes))):]
-	f := fieldsIn(output)
-	code := cmp.Or(f.object("metadata").number("exit_code"), f.number("exit_code"), f.number("exitCode"), f.number("returncode"))
-	return code != nil && *code != 0 || f.value("isError") == "true" || failureText.MatchString(cutText(output, failurePrefixBytes))
+	f := jsonvalue.FieldsIn(output)
+	code := cmp.Or(f.Object("metadata").Number("exit_code"), f.Number("exit_code"), f.Number("exitCode"), f.Number("returncode"))
+	return code != nil && *code != 0 || f.Value("isError") == "true" || failureText.MatchString(cutText(output, failurePrefixBytes))
 }
 
 // withImpliedRoles corrects the roles that only the whole conversation reveals. Without an assistant, a speaker "system"
 // that answers the user is the assistant, as in dialogue corpora.
-func withImpliedRoles(s *scribe, messages []fields, where string) []fields {
+func withImpliedRoles(s *scribe, messages []jsonvalue.Fields, where string) []jsonvalue.Fields {
 	answers, asked, isSpeaker := 0, 0, false
 	for i, f := range messages {
 		switch role, key, _ := speakerOf(f); {
@@ -210,7 +212,7 @@ func withImpliedRoles(s *scribe, messages []fields, where string) []fields {
 	messages = slices.Clone(messages)
 	for i, f := range messages {
 		if hasRole(f, message.System) && (i > 0 || isSpeaker) {
-			messages[i] = f.with("role", quote("assistant"))
+			messages[i] = f.With("role", jsonvalue.Quote("assistant"))
 		}
 	}
 	return messages
@@ -218,30 +220,30 @@ func withImpliedRoles(s *scribe, messages []fields, where string) []fields {
 
 // toolEvalSteps returns the messages of an answer that ToolBench converted for evaluation: a chain of nodes, in which
 // one of the role tool holds a call with its result.
-func toolEvalSteps(s *scribe, answer fields, where string) (list []*chatMessage) {
+func toolEvalSteps(s *scribe, answer jsonvalue.Fields, where string) (list []*chatMessage) {
 	add := func(parts ...json.RawMessage) {
-		list = append(list, readMessage(s, fields{"content": listOf(parts)}, where, message.Assistant))
+		list = append(list, readMessage(s, jsonvalue.Fields{"content": jsonvalue.ListOf(parts)}, where, message.Assistant))
 	}
-	var walk func(*branch)
-	walk = func(b *branch) {
-		raw, _ := structureIn(b.fields.value("message"))
-		call, _ := parseFields(raw)
-		if result := call.value("response"); hasRole(b.fields, message.Tool) {
-			add(callPart("", call.value("name"), call["arguments"]), resultPart("", result, errorIn(fieldsIn(result)) != ""))
-		} else if hasRole(b.fields, message.Assistant) {
-			add(quote(b.fields.value("message")))
+	var walk func(*jsonvalue.Branch)
+	walk = func(b *jsonvalue.Branch) {
+		raw, _ := structureIn(b.Fields.Value("message"))
+		call, _ := jsonvalue.ParseFields(raw)
+		if result := call.Value("response"); hasRole(b.Fields, message.Tool) {
+			add(callPart("", call.Value("name"), call["arguments"]), resultPart("", result, errorIn(jsonvalue.FieldsIn(result)) != ""))
+		} else if hasRole(b.Fields, message.Assistant) {
+			add(jsonvalue.Quote(b.Fields.Value("message")))
 		}
-		for _, next := range b.below {
+		for _, next := range b.Below {
 			walk(next)
 		}
 	}
-	for _, raw := range elements(answer["answer_details"]) {
-		if root, err := readTree(raw, "next", s.problem); err == nil {
+	for _, raw := range jsonvalue.Elements(answer["answer_details"]) {
+		if root, err := jsonvalue.ReadTree(raw, "next", s.problem); err == nil {
 			walk(root)
 		}
 	}
-	if text := cmp.Or(answer.embeddedObject("final_answer").value("final_answer"), answer.value("final_answer")); text != "" {
-		add(quote(text))
+	if text := cmp.Or(answer.EmbeddedObject("final_answer").Value("final_answer"), answer.Value("final_answer")); text != "" {
+		add(jsonvalue.Quote(text))
 	}
 	return list
 }
@@ -249,7 +251,7 @@ func toolEvalSteps(s *scribe, answer fields, where string) (list []*chatMessage)
 // structureIn returns the object or list that a text holds as JSON or as Python prints it.
 func structureIn(text string) (json.RawMessage, bool) {
 	if !strings.HasPrefix(text, "{'") && !strings.HasPrefix(text, "[{'") {
-		return jsonIn(text)
+		return jsonvalue.InText(text)
 	}
-	return parseRepr(text)
+	return python.ParseRepr(text)
 }

@@ -17,6 +17,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -24,40 +25,40 @@ import (
 type jaeger struct{ spanFormat }
 
 func (jaeger) claims(h head) claim {
-	span := firstFields(h.first().fields["spans"])
-	return claimIf(span.present("spanID") && span.present("operationName"))
+	span := jsonvalue.FirstFields(h.first().fields["spans"])
+	return claimIf(span.Present("spanID") && span.Present("operationName"))
 }
 
 func (jaeger) read(it *item, out *scribe) error {
 	var events []event
-	processes := it.fields.object("processes")
-	for where, f := range out.objects(it.where+", span", elements(it.fields["spans"])) {
-		parent, tags := cmp.Or(f.firstText("parentSpanID"), firstFields(f["references"]).firstText("spanID")), jaegerTags(f["tags"])
-		e := spanEvent(where, cmp.Or(f.firstText("traceID"), it.fields.firstText("traceID")), f.firstText("spanID"), parent)
+	processes := it.fields.Object("processes")
+	for where, f := range out.objects(it.where+", span", jsonvalue.Elements(it.fields["spans"])) {
+		parent, tags := cmp.Or(f.FirstText("parentSpanID"), jsonvalue.FirstFields(f["references"]).FirstText("spanID")), jaegerTags(f["tags"])
+		e := spanEvent(where, cmp.Or(f.FirstText("traceID"), it.fields.FirstText("traceID")), f.FirstText("spanID"), parent)
 		s := e.span
-		s.Name, s.Attributes, s.StartTimeUnixNano = f.firstText("operationName"), attributesOf(tags), nanos(out, f, "startTime")
-		s.EndTimeUnixNano = s.StartTimeUnixNano + uint64(f.whole("duration"))*1000 // #nosec G115 -- not negative
-		if tags.value("error") == "true" || tags.value("otel.status_code") == "ERROR" {
-			s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: tags.firstText("otel.status_description")}
+		s.Name, s.Attributes, s.StartTimeUnixNano = f.FirstText("operationName"), attributesOf(tags), nanos(out, f, "startTime")
+		s.EndTimeUnixNano = s.StartTimeUnixNano + uint64(f.Whole("duration"))*1000 // #nosec G115 -- not negative
+		if tags.Value("error") == "true" || tags.Value("otel.status_code") == "ERROR" {
+			s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: tags.FirstText("otel.status_description")}
 		}
-		for _, log := range out.objects(where+", log", elements(f["logs"])) {
+		for _, log := range out.objects(where+", log", jsonvalue.Elements(f["logs"])) {
 			body := jaegerTags(log["fields"])
 			s.Events = append(s.Events, &tracepb.Span_Event{
-				Name: body.firstText("event"), TimeUnixNano: nanos(out, log, "timestamp"), Attributes: attributesOf(body.without("event")),
+				Name: body.FirstText("event"), TimeUnixNano: nanos(out, log, "timestamp"), Attributes: attributesOf(body.Without("event")),
 			})
 		}
-		process := f.with("process", processes[f.firstText("processID")]).object("process")
-		e.resource.Attributes = attributesOf(jaegerTags(process["tags"]).with("service.name", process["serviceName"]))
+		process := f.With("process", processes[f.FirstText("processID")]).Object("process")
+		e.resource.Attributes = attributesOf(jaegerTags(process["tags"]).With("service.name", process["serviceName"]))
 		events = append(events, e)
 	}
 	return out.emit(events)
 }
 
-func jaegerTags(list json.RawMessage) fields {
-	tags := fields{}
+func jaegerTags(list json.RawMessage) jsonvalue.Fields {
+	tags := jsonvalue.Fields{}
 	for raw := range rawjson.Elements(list) {
-		if tag, _ := parseFields(raw); tag.present("value") {
-			tags[tag.firstText("key")] = tag["value"]
+		if tag, _ := jsonvalue.ParseFields(raw); tag.Present("value") {
+			tags[tag.FirstText("key")] = tag["value"]
 		}
 	}
 	return tags
@@ -69,36 +70,36 @@ type phoenix struct{ spanFormat }
 
 func (phoenix) claims(h head) claim {
 	f := h.first().fields
-	return claimIf(f.present("start_time") && (f.present("context.trace_id") && f.present("span_kind") ||
-		f.object("context").present("span_id") && f["attributes"] != nil))
+	return claimIf(f.Present("start_time") && (f.Present("context.trace_id") && f.Present("span_kind") ||
+		f.Object("context").Present("span_id") && f["attributes"] != nil))
 }
 
 func (phoenix) read(it *item, out *scribe) error {
-	f, attributes := it.fields, fields{}
-	id := func(key string) string { return cmp.Or(f.object("context").value(key), f.value("context."+key)) }
-	for _, key := range f.keys() {
+	f, attributes := it.fields, jsonvalue.Fields{}
+	id := func(key string) string { return cmp.Or(f.Object("context").Value(key), f.Value("context."+key)) }
+	for _, key := range f.Keys() {
 		if name, ok := strings.CutPrefix(key+".", "attributes."); ok {
 			flattenAttribute(attributes, name, f[key])
 		}
 	}
-	if !attributes.filled("openinference.span.kind") {
-		attributes = attributes.with("openinference.span.kind", f["span_kind"])
+	if !attributes.Filled("openinference.span.kind") {
+		attributes = attributes.With("openinference.span.kind", f["span_kind"])
 	}
-	e := spanEvent(it.where, id("trace_id"), id("span_id"), f.firstValue("parent_id", "parent_span_id"))
-	s, status := e.span, f.object("status")
-	s.Name, s.Attributes = f.firstText("name"), attributesOf(attributes)
+	e := spanEvent(it.where, id("trace_id"), id("span_id"), f.FirstValue("parent_id", "parent_span_id"))
+	s, status := e.span, f.Object("status")
+	s.Name, s.Attributes = f.FirstText("name"), attributesOf(attributes)
 	s.StartTimeUnixNano, s.EndTimeUnixNano = nanos(out, f, "start_time"), nanos(out, f, "end_time")
-	if cmp.Or(f.firstText("status_code"), status.firstText("status_code")) == "ERROR" {
+	if cmp.Or(f.FirstText("status_code"), status.FirstText("status_code")) == "ERROR" {
 		s.Status = &tracepb.Status{
-			Code: tracepb.Status_STATUS_CODE_ERROR, Message: cmp.Or(f.firstText("status_message"), status.firstText("description")),
+			Code: tracepb.Status_STATUS_CODE_ERROR, Message: cmp.Or(f.FirstText("status_message"), status.FirstText("description")),
 		}
 	}
-	for _, one := range out.objects(it.where+", event", elements(embedded(f["events"]))) {
+	for _, one := range out.objects(it.where+", event", jsonvalue.Elements(jsonvalue.Embedded(f["events"]))) {
 		s.Events = append(s.Events, &tracepb.Span_Event{
-			Name: one.firstText("name"), TimeUnixNano: nanos(out, one, "timestamp"), Attributes: attributesOf(one.object("attributes")),
+			Name: one.FirstText("name"), TimeUnixNano: nanos(out, one, "timestamp"), Attributes: attributesOf(one.Object("attributes")),
 		})
 	}
-	e.resource.Attributes = attributesOf(f.object("resource").object("attributes"))
+	e.resource.Attributes = attributesOf(f.Object("resource").Object("attributes"))
 	return out.emit([]event{e})
 }
 
@@ -109,11 +110,11 @@ var (
 )
 
 // flattenAttribute restores the dotted attributes that Phoenix has nested. prefix is empty or ends in a dot.
-func flattenAttribute(to fields, prefix string, raw json.RawMessage) {
+func flattenAttribute(to jsonvalue.Fields, prefix string, raw json.RawMessage) {
 	const maxLevels = 16
 	isList := prefix == "" || flattenedLists.MatchString(prefix)
 	if isList && !strings.HasPrefix(prefix, "gen_ai.") {
-		raw = embedded(raw) // a cell of a table
+		raw = jsonvalue.Embedded(raw) // a cell of a table
 	}
 	switch nested := strings.Count(prefix, ".") < maxLevels && len(prefix) < graph.MaxNameBytes; {
 	case nested && raw[0] == '{' && !wholeAttributes.MatchString(prefix):
@@ -121,7 +122,7 @@ func flattenAttribute(to fields, prefix string, raw json.RawMessage) {
 			flattenAttribute(to, prefix+key+".", value)
 		}
 	case nested && raw[0] == '[' && isList:
-		for i, value := range elements(raw) {
+		for i, value := range jsonvalue.Elements(raw) {
 			flattenAttribute(to, prefix+strconv.Itoa(i)+".", value)
 		}
 	default:
@@ -145,13 +146,13 @@ func binaryID(text string, size int) []byte {
 }
 
 // nanos returns a time in Unix nanoseconds, or 0.
-func nanos(s *scribe, f fields, key string) uint64 {
+func nanos(s *scribe, f jsonvalue.Fields, key string) uint64 {
 	return uint64(max(0, s.time(f, key).AsTime().UnixNano())) // #nosec G115 -- not negative
 }
 
-func attributesOf(f fields) (list []*commonpb.KeyValue) {
-	for _, key := range f.keys() {
-		if f.present(key) {
+func attributesOf(f jsonvalue.Fields) (list []*commonpb.KeyValue) {
+	for _, key := range f.Keys() {
+		if f.Present(key) {
 			list = append(list, &commonpb.KeyValue{Key: key, Value: attributeValue(f[key])})
 		}
 	}
@@ -168,11 +169,11 @@ func attributeValue(raw json.RawMessage) *commonpb.AnyValue {
 	} else if raw[0] == 't' || raw[0] == 'f' {
 		return &commonpb.AnyValue{Value: &commonpb.AnyValue_BoolValue{BoolValue: raw[0] == 't'}}
 	} else if raw[0] != '[' || json.Unmarshal(raw, &texts) != nil {
-		return &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: fields{"": raw}.value("")}}
+		return &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: jsonvalue.Fields{"": raw}.Value("")}}
 	}
 	list := &commonpb.ArrayValue{}
 	for _, text := range texts {
-		list.Values = append(list.Values, attributeValue(quote(text)))
+		list.Values = append(list.Values, attributeValue(jsonvalue.Quote(text)))
 	}
 	return &commonpb.AnyValue{Value: &commonpb.AnyValue_ArrayValue{ArrayValue: list}}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // cutOff is the report of a file that cannot be read to its end.
@@ -64,7 +66,7 @@ func (s *splitter) next() (*item, error) {
 			s.problem(where, notUTF8)
 			continue
 		}
-		if err := checkComplexity(raw); err != nil {
+		if err := jsonsyntax.CheckComplexity(raw); err != nil {
 			s.problem(where, "%v", err)
 			continue
 		}
@@ -78,9 +80,9 @@ func (s *splitter) next() (*item, error) {
 	}
 }
 
-// valid is validJSON, and remembers where it first replaced a number.
+// valid is jsonsyntax.Valid, and remembers where it first replaced a number.
 func (s *splitter) valid(text []byte, where string) json.RawMessage {
-	raw := validJSON(text)
+	raw := jsonsyntax.Valid(text)
 	if raw != nil && len(raw) != len(text) && s.nonFinite == "" {
 		s.nonFinite = where
 	}

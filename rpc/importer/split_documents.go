@@ -9,6 +9,8 @@ import (
 	"io"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // A documentSplitter reads JSON documents, and a top-level array element by element. After a syntax error it cannot know
@@ -16,7 +18,7 @@ import (
 type documentSplitter struct {
 	*splitter
 	text    *bufio.Reader
-	at      textPosition
+	at      jsonsyntax.TextPosition
 	number  int // of the document or the element
 	inArray bool
 	ended   bool
@@ -81,7 +83,7 @@ func (s *documentSplitter) peek() (rune, error) {
 			return 0, err
 		}
 		r, size := utf8.DecodeRune(next)
-		if !strings.ContainsRune(separators, r) {
+		if !strings.ContainsRune(jsonsyntax.Separators, r) {
 			return r, nil
 		}
 		s.skip(size)
@@ -91,7 +93,7 @@ func (s *documentSplitter) peek() (rune, error) {
 // skip consumes n bytes that are buffered.
 func (s *documentSplitter) skip(n int) {
 	skipped, _ := s.text.Peek(n)
-	s.at = s.at.after(skipped, s.layout.lineEnd())
+	s.at = s.at.After(skipped, s.layout.lineEnd())
 	_, _ = s.text.Discard(n) // cannot fail within the buffer
 }
 
@@ -109,13 +111,13 @@ func (s *documentSplitter) value(kind string) (json.RawMessage, string, error) {
 		}
 	}
 	// A missing bracket makes a value look endless, so a syntax error in what was kept takes precedence over the size.
-	offset, reason := syntaxError(text)
+	offset, reason := jsonsyntax.Error(text)
 	switch {
 	case offset < len(text):
-		s.at = start.after(text[:offset], s.layout.lineEnd())
+		s.at = start.After(text[:offset], s.layout.lineEnd())
 		return nil, "", errors.New(reason)
 	case tooLarge:
-		s.problem(where, "is too large: the limit is %d bytes; %s", s.limit, splitAdvice)
+		s.problem(where, "is too large: the limit is %d bytes; %s", s.limit, jsonsyntax.SplitAdvice)
 		return nil, "", nil
 	case err != nil:
 		return nil, "", errIncomplete
@@ -126,7 +128,7 @@ func (s *documentSplitter) value(kind string) (json.RawMessage, string, error) {
 
 // frame consumes the next value and returns as much of it as fits the limit.
 func (s *documentSplitter) frame() (text []byte, tooLarge bool, err error) {
-	var f framer
+	var f jsonsyntax.Framer
 	var parts [][]byte
 	for size, done := 0, false; !done; {
 		if _, err = s.text.Peek(1); err != nil {
@@ -134,7 +136,7 @@ func (s *documentSplitter) frame() (text []byte, tooLarge bool, err error) {
 		}
 		buffered, _ := s.text.Peek(s.text.Buffered())
 		var n int
-		n, done = f.scan(buffered)
+		n, done = f.Scan(buffered)
 		tooLarge = tooLarge || size+n > s.limit
 		if !tooLarge {
 			parts, size = append(parts, bytes.Clone(buffered[:n])), size+n

@@ -8,6 +8,8 @@ import (
 	"io"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // maxResyncs bounds the places in a damaged line at which a whole record is looked for.
@@ -53,14 +55,14 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 	if raw := s.valid(bytes.TrimSpace(line), s.where); raw != nil {
 		return raw, s.where, nil
 	}
-	s.line, s.resyncs, s.start = bytes.TrimRight(line, separators), 0, lineOffset{}
+	s.line, s.resyncs, s.start = bytes.TrimRight(line, jsonsyntax.Separators), 0, lineOffset{}
 	s.rest, s.trimmed = s.line, len(line)-len(s.line)
 	return nil, "", nil
 }
 
 // record takes the next record from a line that is not one JSON value.
 func (s *lineSplitter) record() json.RawMessage {
-	s.rest = bytes.TrimLeft(s.rest, separators+",")
+	s.rest = bytes.TrimLeft(s.rest, jsonsyntax.Separators+",")
 	if len(s.rest) == 0 {
 		return nil
 	}
@@ -68,7 +70,7 @@ func (s *lineSplitter) record() json.RawMessage {
 		s.rest = s.rest[size:]
 		return raw
 	}
-	offset, reason := syntaxError(s.rest)
+	offset, reason := jsonsyntax.Error(s.rest)
 	if s.rest[0] != '{' && s.rest[0] != '[' {
 		r, _ := utf8.DecodeRune(s.rest)
 		offset, reason = 0, "invalid character "+strconv.QuoteRune(r)+" looking for beginning of a record"
@@ -93,7 +95,7 @@ func (s *lineSplitter) leading(text []byte) (json.RawMessage, int) {
 	if text[0] != '{' && text[0] != '[' {
 		return nil, 0
 	}
-	size, _ := new(framer).scan(text)
+	size, _ := new(jsonsyntax.Framer).Scan(text)
 	return s.valid(text[:size:size], s.where), size
 }
 
@@ -112,7 +114,7 @@ func (s *lineSplitter) resync() []byte {
 		}
 		s.resyncs++
 		raw, size := s.leading(s.rest[at:])
-		if after := bytes.TrimLeft(s.rest[at+size:], separators); raw != nil && (len(after) == 0 || after[0] == '{') {
+		if after := bytes.TrimLeft(s.rest[at+size:], jsonsyntax.Separators); raw != nil && (len(after) == 0 || after[0] == '{') {
 			return s.rest[at:]
 		}
 	}

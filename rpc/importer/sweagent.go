@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -32,9 +33,9 @@ func (t *transcript) addTrajectory(history []*chatMessage, steps []json.RawMessa
 		if p.Role != message.Assistant {
 			continue
 		}
-		var step fields
+		var step jsonvalue.Fields
 		if len(steps) > 0 {
-			step, _ = parseFields(steps[0])
+			step, _ = jsonvalue.ParseFields(steps[0])
 			steps = steps[1:]
 		}
 		waiting = nil
@@ -45,11 +46,11 @@ func (t *transcript) addTrajectory(history []*chatMessage, steps []json.RawMessa
 		if isAction {
 			waiting = call
 		}
-		if step == nil || step.firstText("action") != m.action {
+		if step == nil || step.FirstText("action") != m.action {
 			continue
 		}
-		call.node.DurationMs = step.seconds("execution_time")
-		if text, ok := step.text("observation"); ok && i == len(history)-1 {
+		call.node.DurationMs = step.Seconds("execution_time")
+		if text, ok := step.Text("observation"); ok && i == len(history)-1 {
 			t.result(call, resultSpec{where: m.where, text: text, failed: strings.HasPrefix(text, "Error"), metadata: []pair{entry("result_from", "trajectory")}})
 		}
 	}

@@ -12,6 +12,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // maxTitleRows is how many rows may precede the header of a table.
@@ -43,16 +46,16 @@ func findHeader(begin []byte) (best tableHeader) {
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
 	usual, plain := usualColumns(), strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
-		in := &csvReader{in: bufio.NewReader(bytes.NewReader(begin)), comma: comma, cr: cr}
+		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr}
 		for range maxTitleRows + 1 {
-			record, line, err := in.next()
+			record, line, err := in.Next()
 			if errors.Is(err, io.EOF) {
 				break
 			}
 			h, seen := tableHeader{comma: comma, cr: cr, line: line}, map[string]bool{"": true}
 			h.spaced = len(record) > 1 && strings.HasPrefix(record[1], " ")
 			for _, name := range record {
-				name = strings.Trim(strings.TrimSpace(name), byteOrderMark)
+				name = strings.Trim(strings.TrimSpace(name), jsonsyntax.ByteOrderMark)
 				h.columns = append(h.columns, name)
 				name = plain.Replace(strings.ToLower(name))
 				if !seen[name] {
@@ -85,13 +88,13 @@ func (h tableHeader) better(other tableHeader) bool {
 // A csvTable reads the rows below a header.
 type csvTable struct {
 	tableHeader
-	in *csvReader
+	in *csv.Reader
 	// warn receives the warnings about ambiguous cells.
 	warn func(column, where, text string)
 }
 
 func newTable(text *bufio.Reader, h tableHeader) *csvTable {
-	return &csvTable{tableHeader: h, in: &csvReader{in: text, comma: h.comma, cr: h.cr}}
+	return &csvTable{tableHeader: h, in: &csv.Reader{In: text, Comma: h.comma, CR: h.cr}}
 }
 
 // next returns the next row, with one field for each column, and io.EOF after the last. It reports the rows that it cannot
@@ -101,11 +104,13 @@ func (t *csvTable) next(problem func(where, format string, args ...any)) (record
 	filled := func(fields []string) bool {
 		return slices.ContainsFunc(fields, func(f string) bool { return !blank(f) })
 	}
-	same := func(field, name string) bool { return strings.Trim(strings.TrimSpace(field), byteOrderMark) == name }
+	same := func(field, name string) bool {
+		return strings.Trim(strings.TrimSpace(field), jsonsyntax.ByteOrderMark) == name
+	}
 	for {
-		record, line, err := t.in.next()
+		record, line, err := t.in.Next()
 		where, shared := "line "+strconv.Itoa(line), min(len(record), len(t.columns))
-		var fault csvFault
+		var fault csv.Fault
 		switch {
 		case err != nil && !errors.As(err, &fault):
 			return nil, "", err

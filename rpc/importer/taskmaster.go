@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // taskmaster reads dialogs of Taskmaster, the annotations of which are those of Taskmaster-4: {"conversation_id": "dlg-…", "utterances": [{"speaker": …, "text": …,
@@ -18,26 +20,26 @@ type taskmaster struct{}
 
 func (taskmaster) claims(h head) claim {
 	f := h.first().fields
-	_, named := f.text("conversation_id")
+	_, named := f.Text("conversation_id")
 	return claimIf(named && f["utterances"] != nil)
 }
 
 func (taskmaster) read(it *item, out *scribe) error {
-	id, _ := it.fields.text("conversation_id")
+	id, _ := it.fields.Text("conversation_id")
 	where := fmt.Sprintf("%s, dialog %s", it.where, cutLong(id))
-	spec := sessionSpec{where: where, metadata: flatten(it.fields.without("utterances", "instructions"))}
-	if instructions, ok := it.fields.text("instructions"); ok {
+	spec := sessionSpec{where: where, metadata: flatten(it.fields.Without("utterances", "instructions"))}
+	if instructions, ok := it.fields.Text("instructions"); ok {
 		spec.metadata = append(spec.metadata, longEntry("instructions", instructions)...)
 	}
 	if given, ok := uuidText(strings.TrimPrefix(id, "dlg-")); ok && !out.given[given] {
 		spec.id = given
 	}
 	d := &dialog{session: out.session(spec), where: where, gave: make(map[string]*callRef)}
-	if elements(it.fields["utterances"]) == nil {
+	if jsonvalue.Elements(it.fields["utterances"]) == nil {
 		out.problem(where, "has no utterances")
 	}
-	for i, raw := range elements(it.fields["utterances"]) {
-		f, err := parseFields(raw)
+	for i, raw := range jsonvalue.Elements(it.fields["utterances"]) {
+		f, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			out.problem(d.at(i), "%v", err)
 			continue
@@ -77,18 +79,18 @@ type apiCall struct {
 
 func (d *dialog) at(place int) string { return fmt.Sprintf("%s, utterance %d", d.where, place+1) }
 
-func (d *dialog) utterance(place int, f fields) {
+func (d *dialog) utterance(place int, f jsonvalue.Fields) {
 	d.annotations(place, f["annotations"])
-	text, ok := f.text("text")
+	text, ok := f.Text("text")
 	if !ok {
 		d.problem(d.at(place), "has no text")
 		return
 	}
-	custom := flatten(f.without("index", "speaker", "text", "annotations", "segments"))
-	if len(elements(f["segments"])) > 0 {
-		custom = append(custom, entry("segments", compact(f["segments"])))
+	custom := flatten(f.Without("index", "speaker", "text", "annotations", "segments"))
+	if len(jsonvalue.Elements(f["segments"])) > 0 {
+		custom = append(custom, entry("segments", jsonvalue.Compact(f["segments"])))
 	}
-	switch speaker := f.firstText("speaker"); strings.ToLower(speaker) { // earlier sets shout
+	switch speaker := f.FirstText("speaker"); strings.ToLower(speaker) { // earlier sets shout
 	case "user":
 		d.prompt(promptSpec{where: d.at(place), text: text, custom: custom})
 	case "assistant":
@@ -100,13 +102,13 @@ func (d *dialog) utterance(place int, f fields) {
 
 // annotations gathers the calls, in the order in which their numbers appear.
 func (d *dialog) annotations(place int, raw json.RawMessage) {
-	if list := elements(raw); list == nil && len(raw) > 0 && string(raw) != "null" {
+	if list := jsonvalue.Elements(raw); list == nil && len(raw) > 0 && string(raw) != "null" {
 		d.problem(d.at(place), "annotations is no list")
 	}
 	calls := make(map[string]*apiCall)
-	for i, raw := range elements(raw) {
-		f, err := parseFields(raw)
-		context, _ := f.text("context")
+	for i, raw := range jsonvalue.Elements(raw) {
+		f, err := jsonvalue.ParseFields(raw)
+		context, _ := f.Text("context")
 		number := context[len(strings.TrimRight(context, "0123456789")):]
 		if err != nil || number == "" {
 			d.problem(fmt.Sprintf("%s, annotation %d", d.at(place), i+1), "has no context that ends in a number")
@@ -120,12 +122,12 @@ func (d *dialog) annotations(place int, raw json.RawMessage) {
 	}
 }
 
-func (c *apiCall) note(f fields) {
-	value, ok := f.text("value")
+func (c *apiCall) note(f jsonvalue.Fields) {
+	value, ok := f.Text("value")
 	if !ok {
-		value = compact(f["value"])
+		value = jsonvalue.Compact(f["value"])
 	}
-	switch name := f.firstText("name"); {
+	switch name := f.FirstText("name"); {
 	case name == "api_call", name == "api_response" && c.name == "":
 		c.name = value
 	case name == "api_response" && c.name == value:

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
 // maxZstdWindow bounds the memory of a zstd decoder. It is the default limit of the zstd command.
@@ -70,7 +72,7 @@ func (s inputFile) text(progress func(int)) (*bufio.Reader, io.Closer, error) {
 	if e := detectEncoding(begin, s.encoding); e != nil {
 		r = bufio.NewReaderSize(e.NewDecoder().Reader(r), readBufferBytes)
 	}
-	if mark, _ := r.Peek(len(byteOrderMark)); string(mark) == byteOrderMark {
+	if mark, _ := r.Peek(len(jsonsyntax.ByteOrderMark)); string(mark) == jsonsyntax.ByteOrderMark {
 		_, _ = r.Discard(len(mark)) // cannot fail within the buffer
 	}
 	return r, closerFunc(func() error { return errors.Join(plain.Close(), f.Close()) }), nil
@@ -115,7 +117,7 @@ func detectEncoding(begin []byte, named encoding.Encoding) encoding.Encoding {
 		return bytes.HasPrefix(begin, []byte(mark)) || bytes.HasPrefix(zeros, []byte(pattern))
 	}
 	switch {
-	case bytes.HasPrefix(begin, []byte(byteOrderMark)):
+	case bytes.HasPrefix(begin, []byte(jsonsyntax.ByteOrderMark)):
 		return nil
 	case is("\xff\xfe\x00\x00", "x000x000"):
 		return utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -27,30 +28,30 @@ func timeKeys() []string {
 }
 
 // time returns the first of the members that holds a time, or nil.
-func (s *scribe) time(f fields, keys ...string) *timestamppb.Timestamp {
+func (s *scribe) time(f jsonvalue.Fields, keys ...string) *timestamppb.Timestamp {
 	t, _ := s.timeAndKey(f, keys...)
 	return t
 }
 
 // timeAndKey also returns the member's name. The first value of a file that is not a time is noted.
-func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, string) {
+func (s *scribe) timeAndKey(f jsonvalue.Fields, keys ...string) (*timestamppb.Timestamp, string) {
 	c := cmp.Or(s.clock, &clock{})
 	for _, key := range keys {
-		if !f.filled(key) || string(f[key]) == "0" {
+		if !f.Filled(key) || string(f[key]) == "0" {
 			continue
 		}
 		t, zoneless := parseTime(f[key], cmp.Or(c.zone, time.UTC))
 		// Members with these names also hold durations and offsets.
-		if ambiguous := key == "time" || key == "ts" || key == "date"; ambiguous && t.GetSeconds() < minEpochText && f.number(key) != nil {
+		if ambiguous := key == "time" || key == "ts" || key == "date"; ambiguous && t.GetSeconds() < minEpochText && f.Number(key) != nil {
 			continue
 		}
 		if t == nil {
-			s.noteOnce("time", s.where, "%s %q is not a time between 1970 and 2262 in a known form; such values are not used as times", key, cutLong(f.value(key)))
+			s.noteOnce("time", s.where, "%s %q is not a time between 1970 and 2262 in a known form; such values are not used as times", key, cutLong(f.Value(key)))
 			continue
 		}
 		if zoneless && c.zone == nil && !c.noted {
 			c.noted = true
-			s.note(s.where, "times without a zone, such as %q, are taken as UTC; --timezone names another", cutLong(f.value(key)))
+			s.note(s.where, "times without a zone, such as %q, are taken as UTC; --timezone names another", cutLong(f.Value(key)))
 		}
 		return t, key
 	}
@@ -58,7 +59,9 @@ func (s *scribe) timeAndKey(f fields, keys ...string) (*timestamppb.Timestamp, s
 }
 
 // timeIn is [scribe.time] for formats whose times always have a zone.
-func timeIn(f fields, keys ...string) *timestamppb.Timestamp { return new(scribe).time(f, keys...) }
+func timeIn(f jsonvalue.Fields, keys ...string) *timestamppb.Timestamp {
+	return new(scribe).time(f, keys...)
+}
 
 const (
 	// maxSeconds is the end of the times that the graph keeps, in 2262.
@@ -71,13 +74,13 @@ const (
 
 // parseTime reads a time in text or as a count since 1970, also as MongoDB and Firestore wrap one.
 func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Timestamp, zoneless bool) {
-	if f, err := parseFields(raw); err == nil {
-		if seconds := cmp.Or(f.whole("seconds"), f.whole("_seconds")); seconds > 0 {
-			return inRange(time.Unix(seconds, cmp.Or(f.whole("nanos"), f.whole("nanoseconds"), f.whole("_nanoseconds")))), false
+	if f, err := jsonvalue.ParseFields(raw); err == nil {
+		if seconds := cmp.Or(f.Whole("seconds"), f.Whole("_seconds")); seconds > 0 {
+			return inRange(time.Unix(seconds, cmp.Or(f.Whole("nanos"), f.Whole("nanoseconds"), f.Whole("_nanoseconds")))), false
 		}
 		raw = f["$date"]
-		if f.object("$date") != nil {
-			raw = f.object("$date")["$numberLong"]
+		if f.Object("$date") != nil {
+			raw = f.Object("$date")["$numberLong"]
 		}
 	}
 	text, quoted := rawjson.String(raw)

@@ -3,6 +3,8 @@ package importer
 import (
 	"fmt"
 	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // toolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which are responses
@@ -13,24 +15,24 @@ type toolBench struct{}
 
 func (toolBench) claims(h head) claim {
 	f := h.first().fields
-	return claimIf(f["answer_generation"] != nil && f.object("tree").object("tree") != nil)
+	return claimIf(f["answer_generation"] != nil && f.Object("tree").Object("tree") != nil)
 }
 
 func (toolBench) read(it *item, out *scribe) error {
-	answer, tree := it.fields.object("answer_generation"), it.fields.object("tree")
-	metadata := append(flatten(it.fields.without("tree", "answer_generation")), flatten(tree.without("tree"))...)
-	metadata = append(metadata, flatten(answer.without("query"))...)
+	answer, tree := it.fields.Object("answer_generation"), it.fields.Object("tree")
+	metadata := append(flatten(it.fields.Without("tree", "answer_generation")), flatten(tree.Without("tree"))...)
+	metadata = append(metadata, flatten(answer.Without("query"))...)
 	s := &toolSearch{file: it.where, session: out.session(sessionSpec{metadata: metadata, tools: toolsIn(answer["function"])})}
-	query, _ := answer.text("query")
+	query, _ := answer.Text("query")
 	s.query = s.prompt(promptSpec{text: query})
-	root, err := readTree(tree["tree"], "children", s.report)
+	root, err := jsonvalue.ReadTree(tree["tree"], "children", s.report)
 	if err != nil {
 		s.report("0", "%v", err)
 		return nil
 	}
 	s.step(root, nil, 0, place{})
 	if s.latest != nil {
-		s.latest.setUsage(usage{total: answer.whole("total_tokens")})
+		s.latest.setUsage(usage{total: answer.Whole("total_tokens")})
 	}
 	return nil
 }
@@ -58,40 +60,40 @@ type place struct {
 }
 
 // step writes a node and those below it. action is the node above when that is an action, nth its index among its siblings.
-func (s *toolSearch) step(b, action *branch, nth int, at place) {
+func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
 	at.retry += nth
-	switch kind := b.fields.firstText("node_type"); kind {
+	switch kind := b.Fields.FirstText("node_type"); kind {
 	case "Thought":
 		s.think(b, &at)
 		action = nil
 	case "Action":
-		if !slices.ContainsFunc(b.below, func(one *branch) bool { return one.fields.firstText("node_type") == "Action Input" }) {
-			s.run(b, &branch{where: b.where}, &at) // it was never given an input
+		if !slices.ContainsFunc(b.Below, func(one *jsonvalue.Branch) bool { return one.Fields.FirstText("node_type") == "Action Input" }) {
+			s.run(b, &jsonvalue.Branch{Where: b.Where}, &at) // it was never given an input
 		}
 		action = b
 	case "Action Input":
 		switch {
 		case action != nil:
 			s.run(action, b, &at)
-		case b.where != "0":
-			s.report(b.where, "is the input of no action")
+		case b.Where != "0":
+			s.report(b.Where, "is the input of no action")
 		}
 		action, at.retry = nil, 0
 	default:
-		s.report(b.where, "node_type %q is unknown; it is left out with the %d nodes below it", cutLong(kind), b.size()-1)
+		s.report(b.Where, "node_type %q is unknown; it is left out with the %d nodes below it", cutLong(kind), b.Size()-1)
 		return
 	}
-	for i, one := range b.below {
+	for i, one := range b.Below {
 		s.step(one, action, i, at)
 	}
 }
 
-func (s *toolSearch) think(b *branch, at *place) {
-	text, ok := b.fields.textOrRaw("description")
+func (s *toolSearch) think(b *jsonvalue.Branch, at *place) {
+	text, ok := b.Fields.TextOrRaw("description")
 	if !ok {
-		s.report(b.where, "has no description")
+		s.report(b.Where, "has no description")
 	}
-	at.thought = s.response(s.query, responseSpec{where: s.at(b.where), key: []string{b.where}, text: text, custom: treeCustom(b)})
+	at.thought = s.response(s.query, responseSpec{where: s.at(b.Where), key: []string{b.Where}, text: text, custom: treeCustom(b)})
 	s.latest = at.thought
 	if at.call != nil {
 		s.references(at.thought.ref, at.call.ref, reference{kind: "memory"})
@@ -99,7 +101,7 @@ func (s *toolSearch) think(b *branch, at *place) {
 }
 
 // run writes the call that an action and its input are.
-func (s *toolSearch) run(action, input *branch, at *place) {
+func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
 	if at.thought == nil {
 		if s.before == nil {
 			s.before = s.response(s.query, responseSpec{key: []string{"before"}, finishReason: "tool_calls", custom: []pair{entry("synthetic", "true")}})
@@ -107,17 +109,17 @@ func (s *toolSearch) run(action, input *branch, at *place) {
 		}
 		at.thought = s.before
 	}
-	parameters, _ := input.fields.textOrRaw("description")
-	c := s.call(at.thought, callSpec{where: s.at(input.where), key: []string{input.where}, name: action.fields.firstText("description"),
+	parameters, _ := input.Fields.TextOrRaw("description")
+	c := s.call(at.thought, callSpec{where: s.at(input.Where), key: []string{input.Where}, name: action.Fields.FirstText("description"),
 		parameters: parameters, retry: at.retry, metadata: treeCustom(input)})
-	if observation, ok := input.fields.textOrRaw("observation"); ok && c.ok {
-		failed := input.fields.present("observation_code") && string(input.fields["observation_code"]) != "0"
-		s.result(c, resultSpec{where: s.at(input.where), text: observation, failed: failed})
+	if observation, ok := input.Fields.TextOrRaw("observation"); ok && c.ok {
+		failed := input.Fields.Present("observation_code") && string(input.Fields["observation_code"]) != "0"
+		s.result(c, resultSpec{where: s.at(input.Where), text: observation, failed: failed})
 	}
 	at.call = c
 }
 
 // treeCustom returns the custom metadata of a node, its position in the tree first.
-func treeCustom(b *branch) []pair {
-	return append([]pair{entry("tree_path", b.where)}, flatten(b.fields.without("description", "observation", "node_type", "io_state"))...)
+func treeCustom(b *jsonvalue.Branch) []pair {
+	return append([]pair{entry("tree_path", b.Where)}, flatten(b.Fields.Without("description", "observation", "node_type", "io_state"))...)
 }

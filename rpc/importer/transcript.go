@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -145,7 +146,7 @@ func (t *transcript) addResponse(m *chatMessage, p message.Message) {
 			t.last.calls = append(t.last.calls, call)
 		}
 		if c.Name == "transfer_to_agent" {
-			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: fieldsIn(c.Arguments).firstText("agent_name", "agentName")}), handoff{reason: c.Name})
+			t.transfersTo(t.last.responseRef, t.agent(agentSpec{name: jsonvalue.FieldsIn(c.Arguments).FirstText("agent_name", "agentName")}), handoff{reason: c.Name})
 		}
 	}
 	if len(t.last.calls) > 0 {
@@ -171,7 +172,7 @@ func (t *transcript) addResult(m *chatMessage, p message.Message, call *callRef)
 	default:
 		spec := resultSpec{where: m.where, text: p.Text(), failed: p.IsError, time: m.time}
 		if len(m.parsed) == 1 || m.role == message.Tool {
-			spec.durationMs, spec.metadata = m.latencyMs, append(slices.Clone(m.custom), flatten(m.rest.without("is_error", "status"))...)
+			spec.durationMs, spec.metadata = m.latencyMs, append(slices.Clone(m.custom), flatten(m.rest.Without("is_error", "status"))...)
 		}
 		t.result(call, spec)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -16,7 +17,7 @@ type usage struct {
 	prompt, completion, total        int64
 	cached, cacheCreation, reasoning int64
 	// details has the file's other counts, for custom metadata.
-	details fields
+	details jsonvalue.Fields
 }
 
 func usageFrom(u *message.Usage) usage {
@@ -34,7 +35,7 @@ func baseCounts() []string {
 }
 
 // readUsage reads the usage object of any provider. It ignores what is not a count.
-func readUsage(f fields) usage {
+func readUsage(f jsonvalue.Fields) usage {
 	if len(f) == 0 {
 		return usage{}
 	}
@@ -42,7 +43,7 @@ func readUsage(f fields) usage {
 	for key, raw := range f {
 		if raw[0] == '{' {
 			counts[key] = raw
-		} else if n := f.whole(key); n <= message.MaxTokens {
+		} else if n := f.Whole(key); n <= message.MaxTokens {
 			counts[key] = n
 		}
 	}
@@ -52,8 +53,8 @@ func readUsage(f fields) usage {
 		parsed, _ = message.ParseUsage(counts)
 	}
 	u := usageFrom(parsed)
-	u.total = cmp.Or(f.whole("total_tokens"), f.whole("totalTokens"), f.whole("total"), f.whole("totalTokenCount"), f.whole("total_token_count"))
-	u.details = f.without(append(baseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count", "candidatesTokenCount",
+	u.total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"), f.Whole("total_token_count"))
+	u.details = f.Without(append(baseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count", "candidatesTokenCount",
 		"candidates_token_count", "totalTokenCount", "total_token_count")...)
 	return u
 }
@@ -64,19 +65,19 @@ func usageKeys() []string {
 }
 
 // usageIn reads the usage of a message or a call: an object in it, or counts among its own members.
-func usageIn(f fields) usage {
+func usageIn(f jsonvalue.Fields) usage {
 	for _, key := range usageKeys() {
-		if u := readUsage(f.embeddedObject(key)); u.stated() {
+		if u := readUsage(f.EmbeddedObject(key)); u.stated() {
 			return u
 		}
 	}
-	if string(f["isCreatedByUser"]) == "false" && f.present("tokenCount") { // LibreChat counts each message by itself
-		return readUsage(fields{"output_tokens": f["tokenCount"]})
+	if string(f["isCreatedByUser"]) == "false" && f.Present("tokenCount") { // LibreChat counts each message by itself
+		return readUsage(jsonvalue.Fields{"output_tokens": f["tokenCount"]})
 	}
-	if !slices.ContainsFunc(baseCounts(), f.present) {
+	if !slices.ContainsFunc(baseCounts(), f.Present) {
 		return usage{}
 	}
-	counts := fields{}
+	counts := jsonvalue.Fields{}
 	for key, raw := range f {
 		if strings.HasSuffix(key, "_tokens") && key != "max_tokens" || slices.Contains(baseCounts(), key) {
 			counts[key] = raw

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 const (
@@ -21,7 +23,7 @@ const (
 var (
 	// callKeys are members that only a tool call has.
 	callKeys = []string{"arguments", "args", "tool_name", "toolName", "function_name", "tool_input", "tool_calls", "toolCalls"}
-	// descriptiveKeys hold text about a conversation and not of it. Keys are spelled as by plainKey.
+	// descriptiveKeys hold text about a conversation and not of it. Keys are spelled as by jsonvalue.PlainKey.
 	descriptiveKeys = strings.Fields(`title aititle customtitle tags labels headers useragent cwd responseformat logprobs
 		citations annotations contentreferences frames attrs reference references groundtruth ideal expected expectedoutput
 		expectedanswer traceback stack`)
@@ -53,12 +55,12 @@ var (
 // has reports whether any key of the path is in the list.
 func (p *keyPath) has(keys []string) bool {
 	return slices.ContainsFunc(strings.Split(p.name, "."), func(key string) bool {
-		return slices.Contains(keys, plainKey(strings.TrimRight(key, "[]")))
+		return slices.Contains(keys, jsonvalue.PlainKey(strings.TrimRight(key, "[]")))
 	})
 }
 
 func (p *keyPath) isDescriptive() bool {
-	_, key := lastKeys(p.name)
+	_, key := jsonvalue.LastKeys(p.name)
 	return p.has(descriptiveKeys) || p.has(annotationKeys) && !inColumns(key, messageKeys)
 }
 
@@ -132,10 +134,10 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 	isKnown := func(p *keyPath, _ int) bool { return p.isDescriptive() || p.has(omitted) }
 	maps.DeleteFunc(lost, isKnown)
 	maps.DeleteFunc(short, func(p *keyPath, _ int) bool {
-		_, key := lastKeys(p.name)
-		isID := containsAny(p.name+".", ".id.", "_id.", "Id.", "ID.", "uuid.")
+		_, key := jsonvalue.LastKeys(p.name)
+		isID := jsonvalue.ContainsAny(p.name+".", ".id.", "_id.", "Id.", "ID.", "uuid.")
 		return isKnown(p, 0) || isID || usualKeys[key] != "" || inColumns(key, roleKeys) ||
-			containsAny(key, "object", "status", "reason", "version", "fingerprint", "time", "updated")
+			jsonvalue.ContainsAny(key, "object", "status", "reason", "version", "fingerprint", "time", "updated")
 	})
 	for _, weight := range lost {
 		lostBytes += weight
@@ -146,9 +148,9 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 // isUnused reports whether a quarter of the tokens under a path are in no response. A count that is neither
 // input nor output may be a share of those, so it matters only if no count was stored.
 func (v *inventory) isUnused(p *keyPath) bool {
-	parent, key := lastKeys(p.name)
-	isMain := containsAny(key, "input", "output", "prompt", "completion", "response", "generated", "tokensin", "tokensout") &&
-		!containsAny(parent+key, "cache", "reasoning", "detail", "audio", "tool")
+	parent, key := jsonvalue.LastKeys(p.name)
+	isMain := jsonvalue.ContainsAny(key, "input", "output", "prompt", "completion", "response", "generated", "tokensin", "tokensout") &&
+		!jsonvalue.ContainsAny(parent+key, "cache", "reasoning", "detail", "audio", "tool")
 	var all, unused float64
 	for n := range p.counts {
 		all += float64(max(n, 1))

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -16,8 +17,8 @@ type whoAndWhen struct{}
 
 func (whoAndWhen) claims(h head) claim {
 	f := h.first().fields
-	_, asked := f.text("question")
-	return claimIf(asked && (f.present("mistake_agent") || f.present("mistake_step")) && elements(f["history"]) != nil)
+	_, asked := f.Text("question")
+	return claimIf(asked && (f.Present("mistake_agent") || f.Present("mistake_step")) && jsonvalue.Elements(f["history"]) != nil)
 }
 
 // terminal is the speaker that runs code.
@@ -27,7 +28,7 @@ const terminal = "Computer_terminal"
 type groupWriter struct {
 	*session
 	agents  map[string]*agentRef
-	prompts fields // the system texts of the agents
+	prompts jsonvalue.Fields // the system texts of the agents
 	speaker string
 	answer  *responseRef
 	said    string // by the speaker
@@ -36,31 +37,31 @@ type groupWriter struct {
 func (whoAndWhen) read(it *item, out *scribe) error {
 	f := it.fields
 	name := fmt.Sprintf("conversation %d", out.index+1)
-	t := &groupWriter{agents: make(map[string]*agentRef), prompts: f.object("system_prompt")}
-	t.session = out.session(sessionSpec{where: name, metadata: flatten(f.without("history", "system_prompt", "question"))})
-	for _, agent := range t.prompts.keys() {
-		t.system(name+", system_prompt", t.prompts.value(agent))
+	t := &groupWriter{agents: make(map[string]*agentRef), prompts: f.Object("system_prompt")}
+	t.session = out.session(sessionSpec{where: name, metadata: flatten(f.Without("history", "system_prompt", "question"))})
+	for _, agent := range t.prompts.Keys() {
+		t.system(name+", system_prompt", t.prompts.Value(agent))
 	}
-	if text := f.value("system_prompt"); t.prompts == nil {
+	if text := f.Value("system_prompt"); t.prompts == nil {
 		t.system(name+", system_prompt", text)
 	}
-	question, _ := f.text("question")
+	question, _ := f.Text("question")
 	p := t.prompt(promptSpec{where: name, text: question})
-	mistake := strings.TrimSpace(f.value("mistake_step"))
-	for i, raw := range elements(f["history"]) {
+	mistake := strings.TrimSpace(f.Value("mistake_step"))
+	for i, raw := range jsonvalue.Elements(f["history"]) {
 		where := fmt.Sprintf("%s, message %d", name, i+1)
-		m, err := parseFields(raw)
+		m, err := jsonvalue.ParseFields(raw)
 		if err != nil {
 			t.problem(where, "%v", err)
 			continue
 		}
 		var custom []pair
 		if strconv.Itoa(i) == mistake {
-			custom = []pair{entry("mistake", "true"), entry("mistake_reason", f.value("mistake_reason"))}
+			custom = []pair{entry("mistake", "true"), entry("mistake_reason", f.Value("mistake_reason"))}
 		}
-		if role, _ := roleOf(m.firstText("name", "role")); role == message.User {
+		if role, _ := roleOf(m.FirstText("name", "role")); role == message.User {
 			// A human's message is a prompt. The first one usually repeats the question.
-			if text := m.value("content"); i > 0 || strings.TrimSpace(text) != strings.TrimSpace(question) {
+			if text := m.Value("content"); i > 0 || strings.TrimSpace(text) != strings.TrimSpace(question) {
 				p = t.prompt(promptSpec{where: where, text: text, custom: custom})
 			}
 			continue
@@ -70,17 +71,17 @@ func (whoAndWhen) read(it *item, out *scribe) error {
 	return nil
 }
 
-func (t *groupWriter) message(where string, p *promptRef, m fields, custom []pair) {
+func (t *groupWriter) message(where string, p *promptRef, m jsonvalue.Fields, custom []pair) {
 	b := readBlocks(m["content"])
 	reportFaults(t.session.scribe, where, b)
 	if len(b.faults) > 0 && !b.says() {
 		return
 	}
-	name := m.firstText("name")
+	name := m.FirstText("name")
 	if name == "" {
-		name = m.firstText("role") // the logs that were made by hand have the speaker there
+		name = m.FirstText("role") // the logs that were made by hand have the speaker there
 	}
-	custom = append(custom, flatten(m.without("content", "name"))...)
+	custom = append(custom, flatten(m.Without("content", "name"))...)
 	switch {
 	case name == "":
 		t.problem(where, "says not who speaks")
@@ -106,7 +107,7 @@ func (t *groupWriter) who(name string) *agentRef {
 		return a
 	}
 	spec := agentSpec{name: name}
-	if text := t.prompts.value(name); text != "" {
+	if text := t.prompts.Value(name); text != "" {
 		spec.role, spec.metadata = roleIn(text), []pair{entry("system_prompt", text)}
 	}
 	t.agents[name] = t.agent(spec)

@@ -13,6 +13,9 @@ import (
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
 // Limits of a zip archive. The sizes count the entries that are read, not the images beside them. archive/zip refuses an
@@ -164,7 +167,7 @@ func (a zipArchive) inspectSamples(header string, names []string, archiveSize in
 	}
 	found, err := a.sources(names, archiveSize)
 	// On one line, so that a syntax error has the line number that it has in the entry.
-	prefix := []byte(`{"eval":` + compact(eval) + `,"samples":[`)
+	prefix := []byte(`{"eval":` + jsonvalue.Compact(eval) + `,"samples":[`)
 	for i, s := range found {
 		found[i].Open = func() (io.ReadCloser, error) {
 			sample, err := s.Open()
@@ -192,8 +195,8 @@ func readEval(header Source) ([]byte, error) {
 	if err := header.input().copyTo(&text); err != nil {
 		return nil, err
 	}
-	f, err := parseFields(validJSON(text.Bytes()))
-	if err != nil || f.object("eval") == nil {
+	f, err := jsonvalue.ParseFields(jsonsyntax.Valid(text.Bytes()))
+	if err != nil || f.Object("eval") == nil {
 		return nil, errors.New("is not a JSON object with the member eval")
 	}
 	return f["eval"], nil

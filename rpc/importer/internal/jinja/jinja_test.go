@@ -1,4 +1,4 @@
-package importer
+package jinja
 
 import (
 	"strings"
@@ -26,7 +26,7 @@ func TestFreeNames(t *testing.T) {
 		{"at the end", "{", ""},
 	}
 	for _, tt := range tests {
-		if got := strings.Join(freeNames(tt.text), " "); got != tt.want {
+		if got := strings.Join(FreeNames(tt.text), " "); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}

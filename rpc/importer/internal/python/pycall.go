@@ -1,4 +1,6 @@
-package importer
+// Package python converts Python call expressions and printed values to JSON. It parses literals only, and evaluates
+// nothing.
+package python
 
 import (
 	"bytes"
@@ -7,11 +9,13 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
-// A pyCall is a call as a Python expression says it, "mv(source='a', destination='b')", with its arguments as JSON.
-type pyCall struct {
-	name       string
+// A Call is a call as a Python expression says it, "mv(source='a', destination='b')", with its arguments as JSON.
+type Call struct {
+	Name       string
 	positional []json.RawMessage
 	names      []string // of the arguments after these
 	values     []json.RawMessage
@@ -19,22 +23,22 @@ type pyCall struct {
 
 var errNoLiteral = errors.New("is no call with literal arguments")
 
-// parseCall reads a call whose arguments are literals: texts, numbers, True, False, None, lists, tuples and dictionaries of them.
-func parseCall(text string) (pyCall, error) {
+// ParseCall reads a call whose arguments are literals: texts, numbers, True, False, None, lists, tuples and dictionaries of them.
+func ParseCall(text string) (Call, error) {
 	p := &python{text: text}
-	call := pyCall{name: p.dottedName()}
-	if call.name == "" || !p.take('(') {
-		return pyCall{}, errNoLiteral
+	call := Call{Name: p.dottedName()}
+	if call.Name == "" || !p.take('(') {
+		return Call{}, errNoLiteral
 	}
 	for !p.take(')') {
 		if name, ok := p.argumentName(); ok {
 			call.names = append(call.names, name)
 		} else if len(call.names) > 0 {
-			return pyCall{}, errNoLiteral
+			return Call{}, errNoLiteral
 		}
 		value, err := p.value(0)
 		if err != nil {
-			return pyCall{}, err
+			return Call{}, err
 		}
 		if len(call.names) > len(call.values) {
 			call.values = append(call.values, value)
@@ -42,18 +46,18 @@ func parseCall(text string) (pyCall, error) {
 			call.positional = append(call.positional, value)
 		}
 		if !p.take(',') && p.next() != ')' {
-			return pyCall{}, errNoLiteral
+			return Call{}, errNoLiteral
 		}
 	}
 	if p.next() != 0 {
-		return pyCall{}, errNoLiteral
+		return Call{}, errNoLiteral
 	}
 	return call, nil
 }
 
-// arguments are the arguments as a JSON object. Those without a name get that of the parameter in their place; where there
+// Arguments are the arguments as a JSON object. Those without a name get that of the parameter in their place; where there
 // are not so many parameters, they are a list under args. It says false when two arguments would have one name.
-func (c pyCall) arguments(parameters []string) (string, bool) {
+func (c Call) Arguments(parameters []string) (string, bool) {
 	names, values := c.names, c.values
 	switch n := len(c.positional); {
 	case n > 0 && n <= len(parameters):
@@ -61,7 +65,7 @@ func (c pyCall) arguments(parameters []string) (string, bool) {
 		values = append(append([]json.RawMessage{}, c.positional...), values...)
 	case n > 0:
 		names = append([]string{"args"}, names...)
-		values = append([]json.RawMessage{listOf(c.positional)}, values...)
+		values = append([]json.RawMessage{jsonvalue.ListOf(c.positional)}, values...)
 	}
 	var b bytes.Buffer
 	seen := make(map[string]bool)
@@ -74,7 +78,7 @@ func (c pyCall) arguments(parameters []string) (string, bool) {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		b.Write(textJSON(name))
+		b.Write(jsonvalue.TextJSON(name))
 		b.WriteByte(':')
 		b.Write(values[i])
 	}
@@ -110,7 +114,7 @@ func (p *python) take(b byte) bool {
 func (p *python) word() string {
 	p.next()
 	end := 0
-	for end < len(p.text) && isWordByte(p.text[end]) && (end > 0 || p.text[0] < '0' || p.text[0] > '9') {
+	for end < len(p.text) && IsWordByte(p.text[end]) && (end > 0 || p.text[0] < '0' || p.text[0] > '9') {
 		end++
 	}
 	word := p.text[:end]
@@ -150,13 +154,13 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 	switch b := p.next(); {
 	case b == '[':
 		list, _, err := p.list('[', ']', depth)
-		return listOf(list), err
+		return jsonvalue.ListOf(list), err
 	case b == '(':
 		list, comma, err := p.list('(', ')', depth)
 		if err == nil && len(list) == 1 && !comma {
 			return list[0], nil
 		}
-		return listOf(list), err
+		return jsonvalue.ListOf(list), err
 	case b == '{':
 		return p.dictionary(depth)
 	case b == '"' || b == '\'':
@@ -255,7 +259,7 @@ func (p *python) texts() (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	return textJSON(all.String()), nil
+	return jsonvalue.TextJSON(all.String()), nil
 }
 
 func (p *python) quoted(into *strings.Builder) error {
@@ -311,13 +315,14 @@ func (p *python) escape(into *strings.Builder) error {
 	return nil
 }
 
-// parseRepr converts a value as Python prints it to JSON. It reports false unless the whole text is one value.
-func parseRepr(text string) (json.RawMessage, bool) {
+// ParseRepr converts a value as Python prints it to JSON. It reports false unless the whole text is one value.
+func ParseRepr(text string) (json.RawMessage, bool) {
 	p := &python{text: text, printed: true}
 	raw, err := p.value(0)
 	return raw, err == nil && p.next() == 0
 }
 
-func isWordByte(b byte) bool {
+// IsWordByte reports whether b may be part of an ASCII identifier.
+func IsWordByte(b byte) bool {
 	return b == '_' || b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z'
 }

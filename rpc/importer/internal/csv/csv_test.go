@@ -1,4 +1,4 @@
-package importer
+package csv
 
 import (
 	"bufio"
@@ -28,10 +28,10 @@ func TestCSVRecords(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			in := &csvReader{in: bufio.NewReader(strings.NewReader(tt.text)), comma: ','}
+			in := &Reader{In: bufio.NewReader(strings.NewReader(tt.text)), Comma: ','}
 			var got []string
 			for {
-				record, line, err := in.next()
+				record, line, err := in.Next()
 				if errors.Is(err, io.EOF) {
 					break
 				}
@@ -46,7 +46,7 @@ func TestCSVRecords(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := (&csvReader{in: bufio.NewReader(iotest.ErrReader(io.ErrClosedPipe))}).next(); err == nil || errors.Is(err, io.EOF) {
+	if _, _, err := (&Reader{In: bufio.NewReader(iotest.ErrReader(io.ErrClosedPipe))}).Next(); err == nil || errors.Is(err, io.EOF) {
 		t.Errorf("a disk that fails: %v", err)
 	}
 }

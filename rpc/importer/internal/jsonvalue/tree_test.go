@@ -1,4 +1,4 @@
-package importer
+package jsonvalue
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ func TestTreesAreBounded(t *testing.T) {
 		name, text, want string
 		size             int
 	}{
-		{"deep", deep, "more than 1000 deep", maxTreeDepth},
+		{"deep", deep, "more than 1000 deep", MaxTreeDepth},
 		{"wide", wide, "more than 100000 nodes", maxTreeBranches},
 		{"members in another order", `{"below":[{"below":[],"n":2},{"n":3}],"n":1,"below":[{}]}`, "", 4},
 		{"no lists", `{"below":null,"a":1}`, "", 1},
@@ -23,18 +23,18 @@ func TestTreesAreBounded(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var problems []string
-			root, err := readTree([]byte(tt.text), "below", func(where, format string, args ...any) {
+			root, err := ReadTree([]byte(tt.text), "below", func(where, format string, args ...any) {
 				problems = append(problems, where+": "+fmt.Sprintf(format, args...))
 			})
-			if err != nil || root.size() != tt.size {
-				t.Fatalf("%v, %d nodes, want %d", err, root.size(), tt.size)
+			if err != nil || root.Size() != tt.size {
+				t.Fatalf("%v, %d nodes, want %d", err, root.Size(), tt.size)
 			}
 			if tt.want == "" && len(problems) > 0 || tt.want != "" && (len(problems) == 0 || !strings.Contains(problems[0], tt.want)) {
 				t.Errorf("problems %.300q, want %q", problems, tt.want)
 			}
 		})
 	}
-	if _, err := readTree([]byte("[]"), "below", nil); err == nil {
+	if _, err := ReadTree([]byte("[]"), "below", nil); err == nil {
 		t.Error("a list is a tree")
 	}
 }

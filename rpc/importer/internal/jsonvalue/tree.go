@@ -1,4 +1,4 @@
-package importer
+package jsonvalue
 
 import (
 	"bytes"
@@ -8,25 +8,25 @@ import (
 
 // Bounds of a tree. What lies beyond them is reported and left out.
 const (
-	maxTreeDepth    = 1000
+	MaxTreeDepth    = 1000
 	maxTreeBranches = 100_000
 )
 
-// A branch is an object of a file in which objects of the same kind hang below each other.
-type branch struct {
-	// where is its path from the root, by place among its siblings: "0.2.1".
-	where string
-	// fields are its members but for those below it.
-	fields fields
-	below  []*branch
+// A Branch is an object of a file in which objects of the same kind hang below each other.
+type Branch struct {
+	// Where is its path from the root, by place among its siblings: "0.2.1".
+	Where string
+	// Fields are its members but for those below it.
+	Fields Fields
+	Below  []*Branch
 }
 
-// readTree reads the object raw and the objects below it, which hang in lists under key. It goes through the text once
+// ReadTree reads the object raw and the objects below it, which hang in lists under key. It goes through the text once
 // however deep the tree is. What hangs there and is no object is reported.
-func readTree(raw json.RawMessage, key string, problem func(where, format string, args ...any)) (*branch, error) {
+func ReadTree(raw json.RawMessage, key string, problem func(where, format string, args ...any)) (*Branch, error) {
 	t := &treeReader{in: json.NewDecoder(bytes.NewReader(raw)), key: key, left: maxTreeBranches, problem: problem}
 	if first, err := t.in.Token(); err != nil || first != json.Delim('{') {
-		return nil, errNoObject
+		return nil, ErrNoObject
 	}
 	return t.branch("0", 1)
 }
@@ -39,9 +39,9 @@ type treeReader struct {
 }
 
 // branch reads what follows an opening brace up to the closing one.
-func (t *treeReader) branch(where string, depth int) (*branch, error) {
+func (t *treeReader) branch(where string, depth int) (*Branch, error) {
 	t.left--
-	b := &branch{where: where, fields: make(fields)}
+	b := &Branch{Where: where, Fields: make(Fields)}
 	for t.in.More() {
 		key, err := t.in.Token()
 		if err != nil {
@@ -52,7 +52,7 @@ func (t *treeReader) branch(where string, depth int) (*branch, error) {
 		} else {
 			var raw json.RawMessage
 			err = t.in.Decode(&raw)
-			b.fields[key.(string)] = raw
+			b.Fields[key.(string)] = raw
 		}
 		if err != nil {
 			return nil, err
@@ -63,17 +63,17 @@ func (t *treeReader) branch(where string, depth int) (*branch, error) {
 }
 
 // below reads the list of what hangs below b.
-func (t *treeReader) below(b *branch, depth int) error {
+func (t *treeReader) below(b *Branch, depth int) error {
 	opening, err := t.in.Token()
 	if err != nil || opening == nil {
 		return err
 	}
 	if opening != json.Delim('[') {
-		t.problem(b.where, "%s is no list", t.key)
+		t.problem(b.Where, "%s is no list", t.key)
 		return t.skip(opening)
 	}
 	for i := 0; t.in.More(); i++ {
-		where := fmt.Sprintf("%s.%d", b.where, i)
+		where := fmt.Sprintf("%s.%d", b.Where, i)
 		first, err := t.in.Token()
 		if err != nil {
 			return err
@@ -89,7 +89,7 @@ func (t *treeReader) below(b *branch, depth int) error {
 		if err != nil {
 			return err
 		}
-		b.below = append(b.below, one)
+		b.Below = append(b.Below, one)
 	}
 	_, err = t.in.Token()
 	return err
@@ -98,9 +98,9 @@ func (t *treeReader) below(b *branch, depth int) error {
 func (t *treeReader) refuses(first json.Token, depth int) string {
 	switch {
 	case first != json.Delim('{'):
-		return errNoObject.Error()
-	case depth >= maxTreeDepth:
-		return fmt.Sprintf("the tree is more than %d deep", maxTreeDepth)
+		return ErrNoObject.Error()
+	case depth >= MaxTreeDepth:
+		return fmt.Sprintf("the tree is more than %d deep", MaxTreeDepth)
 	case t.left <= 0:
 		return fmt.Sprintf("the tree has more than %d nodes", maxTreeBranches)
 	}
@@ -126,11 +126,11 @@ func (t *treeReader) skip(first json.Token) error {
 	}
 }
 
-// size counts a branch and what hangs below it.
-func (b *branch) size() int {
+// Size counts a branch and what hangs below it.
+func (b *Branch) Size() int {
 	n := 1
-	for _, one := range b.below {
-		n += one.size()
+	for _, one := range b.Below {
+		n += one.Size()
 	}
 	return n
 }

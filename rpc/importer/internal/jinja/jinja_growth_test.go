@@ -1,6 +1,6 @@
 //go:build unix
 
-package importer
+package jinja
 
 import (
 	"runtime/debug"
@@ -41,7 +41,7 @@ func freeNamesCPUTime(t *testing.T, text string, times int) time.Duration {
 		t.Fatal(err)
 	}
 	for range times {
-		freeNames(text)
+		FreeNames(text)
 	}
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &after); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,5 @@
-package importer
+// Package jinja finds the free variables of a Jinja template in one pass. It does not render templates.
+package jinja
 
 import (
 	"slices"
@@ -7,10 +8,10 @@ import (
 	"unicode/utf8"
 )
 
-// freeNames are the names that a Jinja template takes from outside: those in {{ … }} and {% … %} that it does not set
+// FreeNames are the names that a Jinja template takes from outside: those in {{ … }} and {% … %} that it does not set
 // itself, each once, in their order. Attributes, filters, tests, named arguments and Jinja's own functions are none. The
 // text is never changed, and what is no Jinja gives no names.
-func freeNames(text string) []string {
+func FreeNames(text string) []string {
 	j := &jinja{text: text, scopes: []map[string]bool{{}}}
 	for j.block() {
 	}

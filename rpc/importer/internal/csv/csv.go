@@ -1,4 +1,6 @@
-package importer
+// Package csv reads CSV records. Unlike encoding/csv, it keeps the line breaks in a field byte for byte and bounds the
+// size of a record. It does not interpret headers or cells.
+package csv
 
 import (
 	"bufio"
@@ -11,14 +13,14 @@ import (
 // maxRecordBytes bounds a record of a CSV file. What is longer is reported, and the next record is read.
 const maxRecordBytes = 8 << 20
 
-// A csvReader reads records of RFC 4180. It keeps every byte of a field, line breaks of either kind too, which the reader
+// A Reader reads records of RFC 4180. It keeps every byte of a field, line breaks of either kind too, which the reader
 // of the standard library changes, and it holds no more than one record of bounded size. A quote inside a field that does
 // not begin with one is text.
-type csvReader struct {
-	in *bufio.Reader
-	// comma is what stands between fields: a comma, or what Excel puts there where that is the decimal point, or a tab.
-	comma byte
-	cr    bool // a CR alone ends a line, too
+type Reader struct {
+	In *bufio.Reader
+	// Comma is what stands between fields: a comma, or what Excel puts there where that is the decimal point, or a tab.
+	Comma byte
+	CR    bool // a CR alone ends a line, too
 	lines int  // that were begun
 
 	record []string
@@ -27,16 +29,16 @@ type csvReader struct {
 	fault  string
 }
 
-// next returns the next record that is not empty and the line that it begins in. An error that is a csvFault spoils only
+// Next returns the next record that is not empty and the line that it begins in. An error that is a Fault spoils only
 // this record; io.EOF comes after the last one.
-func (c *csvReader) next() (record []string, line int, err error) {
+func (c *Reader) Next() (record []string, line int, err error) {
 	for {
 		c.record, c.field, c.size, c.fault = nil, nil, 0, ""
 		line = c.lines + 1
 		err := c.read()
 		switch {
 		case c.fault != "":
-			return nil, line, csvFault(c.fault)
+			return nil, line, Fault(c.fault)
 		case err != nil && !errors.Is(err, io.EOF):
 			return nil, line, err
 		case len(c.record) == 1 && strings.TrimSpace(c.record[0]) == "":
@@ -51,10 +53,10 @@ func (c *csvReader) next() (record []string, line int, err error) {
 	}
 }
 
-// A csvFault is what is wrong with one record.
-type csvFault string
+// A Fault is what is wrong with one record.
+type Fault string
 
-func (f csvFault) Error() string { return string(f) }
+func (f Fault) Error() string { return string(f) }
 
 // Where in a field the reader is.
 type csvState int
@@ -67,10 +69,10 @@ const (
 )
 
 // read reads up to the end of the record.
-func (c *csvReader) read() error {
+func (c *Reader) read() error {
 	state := csvBegin
 	for {
-		b, err := c.in.ReadByte()
+		b, err := c.In.ReadByte()
 		if err != nil {
 			if state == csvQuoted && errors.Is(err, io.EOF) {
 				c.fault = "a quoted field does not end"
@@ -80,8 +82,8 @@ func (c *csvReader) read() error {
 			}
 			return err
 		}
-		if b == '\r' && c.cr {
-			if next, _ := c.in.Peek(1); string(next) != "\n" && state == csvQuoted {
+		if b == '\r' && c.CR {
+			if next, _ := c.In.Peek(1); string(next) != "\n" && state == csvQuoted {
 				c.lines++
 			} else if string(next) != "\n" {
 				b = '\n'
@@ -95,7 +97,7 @@ func (c *csvReader) read() error {
 			}
 			c.endField()
 			return nil
-		case b == c.comma && state != csvQuoted:
+		case b == c.Comma && state != csvQuoted:
 			c.endField()
 			state = csvBegin
 		default:
@@ -105,7 +107,7 @@ func (c *csvReader) read() error {
 }
 
 // character takes a character of a field.
-func (c *csvReader) character(state csvState, b byte) csvState {
+func (c *Reader) character(state csvState, b byte) csvState {
 	if b == '\n' {
 		c.lines++
 	}
@@ -119,7 +121,7 @@ func (c *csvReader) character(state csvState, b byte) csvState {
 		}
 		return csvQuoted
 	case state == csvClosed && b == '\r':
-		if next, err := c.in.Peek(1); err == nil && next[0] == '\n' {
+		if next, err := c.In.Peek(1); err == nil && next[0] == '\n' {
 			return csvClosed
 		}
 		fallthrough
@@ -133,7 +135,7 @@ func (c *csvReader) character(state csvState, b byte) csvState {
 	return state
 }
 
-func (c *csvReader) keep(b byte) {
+func (c *Reader) keep(b byte) {
 	c.size++
 	if c.size > maxRecordBytes {
 		c.field, c.record = nil, nil
@@ -147,7 +149,7 @@ func (c *csvReader) keep(b byte) {
 const fieldBytes = 16
 
 // endField puts the field down.
-func (c *csvReader) endField() {
+func (c *Reader) endField() {
 	c.size += fieldBytes
 	if c.size <= maxRecordBytes {
 		c.record = append(c.record, string(c.field))

@@ -1,4 +1,6 @@
-package importer
+// Package jsonsyntax finds the boundaries of JSON values, validates them and locates syntax errors. It bounds the
+// complexity of a value before it is decoded, and knows no file format.
+package jsonsyntax
 
 import (
 	"bytes"
@@ -8,47 +10,48 @@ import (
 	"unicode/utf8"
 )
 
+// Limits of an item, and the characters that may surround it.
 const (
-	// maxItemValues bounds the JSON values in one item, and maxListObjects the objects in one of its arrays. Decoded, a
+	// MaxItemValues bounds the JSON values in one item, and MaxListObjects the objects in one of its arrays. Decoded, a
 	// value takes many times its size in the file, so MaxConversationBytes alone does not bound memory.
-	maxItemValues  = 4_000_000
-	maxListObjects = 100_000
+	MaxItemValues  = 4_000_000
+	MaxListObjects = 100_000
 
-	byteOrderMark = "\ufeff"
-	// separators may stand between records: white space, the NUL runs that a crash leaves in a log, the record separator
+	ByteOrderMark = "\ufeff"
+	// Separators may stand between records: white space, the NUL runs that a crash leaves in a log, the record separator
 	// of RFC 7464, the end-of-file mark of DOS, and the byte order marks of concatenated files.
-	separators = " \t\r\n\x00\x1e\x1a" + byteOrderMark
+	Separators = " \t\r\n\x00\x1e\x1a" + ByteOrderMark
 )
 
-// A framer finds the end of one JSON value by its brackets and quotes. It does not validate the value.
-type framer struct {
-	depth                    int
-	started, quoted, escaped bool
+// A Framer finds the end of one JSON value by its brackets and quotes. It does not validate the value.
+type Framer struct {
+	Depth                    int
+	started, Quoted, Escaped bool
 }
 
-// scan returns how many bytes of p belong to the value, and whether the value ends there. A line break or NUL inside a
+// Scan returns how many bytes of p belong to the value, and whether the value ends there. A line break or NUL inside a
 // string ends it too: the value is then invalid, and its brackets mean nothing.
-func (f *framer) scan(p []byte) (n int, done bool) {
+func (f *Framer) Scan(p []byte) (n int, done bool) {
 	for i, b := range p {
 		switch {
-		case f.quoted && (b == '\n' || b == 0):
+		case f.Quoted && (b == '\n' || b == 0):
 			return i + 1, true
-		case f.escaped:
-			f.escaped = false
-		case f.quoted:
-			f.escaped, f.quoted = b == '\\', b != '"'
-			if !f.quoted && f.depth == 0 {
+		case f.Escaped:
+			f.Escaped = false
+		case f.Quoted:
+			f.Escaped, f.Quoted = b == '\\', b != '"'
+			if !f.Quoted && f.Depth == 0 {
 				return i + 1, true
 			}
-		case f.started && f.depth == 0 && (b <= ' ' || b == ',' || b == ']' || b == '}'): // after a number or literal
+		case f.started && f.Depth == 0 && (b <= ' ' || b == ',' || b == ']' || b == '}'): // after a number or literal
 			return i, true
 		case b == '"':
-			f.quoted = true
+			f.Quoted = true
 		case b == '{' || b == '[':
-			f.depth++
+			f.Depth++
 		case b == '}' || b == ']':
-			f.depth--
-			if f.depth <= 0 {
+			f.Depth--
+			if f.Depth <= 0 {
 				return i + 1, true
 			}
 		}
@@ -72,9 +75,9 @@ func outsideStrings(text []byte, visit func(i int)) {
 	}
 }
 
-// replaceNonFinite makes JSON of what Python writes: NaN, which pandas uses for a missing value, becomes null, and
+// ReplaceNonFinite makes JSON of what Python writes: NaN, which pandas uses for a missing value, becomes null, and
 // Infinity and -Infinity become strings.
-func replaceNonFinite(text []byte) []byte {
+func ReplaceNonFinite(text []byte) []byte {
 	return mapNonFinite(text, func(token string) string {
 		if token == "NaN" {
 			return "null"
@@ -103,20 +106,20 @@ func mapNonFinite(text []byte, replace func(token string) string) []byte {
 	return append(out, text[copied:]...)
 }
 
-// validJSON returns text as valid JSON, with non-finite numbers replaced, or nil.
-func validJSON(text []byte) json.RawMessage {
+// Valid returns text as valid JSON, with non-finite numbers replaced, or nil.
+func Valid(text []byte) json.RawMessage {
 	if json.Valid(text) {
 		return text
 	}
-	if replaced := replaceNonFinite(text); len(replaced) != len(text) && json.Valid(replaced) {
+	if replaced := ReplaceNonFinite(text); len(replaced) != len(text) && json.Valid(replaced) {
 		return replaced
 	}
 	return nil
 }
 
-// syntaxError returns the offset of the first syntax error in text and its description. The offset is len(text) if the
+// Error returns the offset of the first syntax error in text and its description. The offset is len(text) if the
 // text is valid as far as it goes.
-func syntaxError(text []byte) (offset int, reason string) {
+func Error(text []byte) (offset int, reason string) {
 	// Padding keeps the offsets of the file.
 	padded := mapNonFinite(text, func(token string) string { return fmt.Sprintf("%-*s", len(token), "0") })
 	var bad *json.SyntaxError
@@ -130,9 +133,9 @@ func syntaxError(text []byte) (offset int, reason string) {
 	return offset, bad.Error()
 }
 
-// checkComplexity refuses valid JSON that would take too much memory once decoded.
-func checkComplexity(raw []byte) error {
-	if len(raw) < 3*maxListObjects {
+// CheckComplexity refuses valid JSON that would take too much memory once decoded.
+func CheckComplexity(raw []byte) error {
+	if len(raw) < 3*MaxListObjects {
 		return nil
 	}
 	var open []int // for each open array the containers in it; -1 for an object
@@ -156,23 +159,24 @@ func checkComplexity(raw []byte) error {
 		}
 	})
 	switch {
-	case longest > maxListObjects:
-		return fmt.Errorf("has an array of %d objects, and the limit is %d; %s", longest, maxListObjects, splitAdvice)
-	case values > maxItemValues:
-		return fmt.Errorf("has %d JSON values, and the limit is %d; %s", values, maxItemValues, splitAdvice)
+	case longest > MaxListObjects:
+		return fmt.Errorf("has an array of %d objects, and the limit is %d; %s", longest, MaxListObjects, SplitAdvice)
+	case values > MaxItemValues:
+		return fmt.Errorf("has %d JSON values, and the limit is %d; %s", values, MaxItemValues, SplitAdvice)
 	}
 	return nil
 }
 
-const splitAdvice = "split it into one conversation per line or per element of a top-level array"
+// SplitAdvice ends the report of an item that exceeds a limit.
+const SplitAdvice = "split it into one conversation per line or per element of a top-level array"
 
-// A textPosition is a line and a column in characters, both counted from 0.
-type textPosition struct{ line, column int }
+// A TextPosition is a line and a column in characters, both counted from 0.
+type TextPosition struct{ line, column int }
 
-// after returns the position that follows text.
-func (p textPosition) after(text []byte, lineEnd byte) textPosition {
+// After returns the position that follows text.
+func (p TextPosition) After(text []byte, lineEnd byte) TextPosition {
 	if last := bytes.LastIndexByte(text, lineEnd); last >= 0 {
-		p = textPosition{line: p.line + bytes.Count(text, []byte{lineEnd})}
+		p = TextPosition{line: p.line + bytes.Count(text, []byte{lineEnd})}
 		text = text[last+1:]
 	}
 	for _, b := range text {
@@ -183,4 +187,5 @@ func (p textPosition) after(text []byte, lineEnd byte) textPosition {
 	return p
 }
 
-func (p textPosition) String() string { return fmt.Sprintf("line %d, column %d", p.line+1, p.column+1) }
+// String formats the position, counting from 1.
+func (p TextPosition) String() string { return fmt.Sprintf("line %d, column %d", p.line+1, p.column+1) }

@@ -1,4 +1,4 @@
-package importer
+package python
 
 import (
 	"encoding/json"
@@ -30,13 +30,13 @@ z''', h='a' "b", i='<&>ü')`, "f", `{"a":"it's","b":"\"","c":"\n\t\\","d":"\\d",
 		{`f(a=` + strings.Repeat("[", 200) + strings.Repeat("]", 200) + `)`, "", ``},
 	}
 	for _, tt := range tests {
-		call, err := parseCall(tt.text)
+		call, err := ParseCall(tt.text)
 		got, ok := "", false
 		if err == nil {
-			got, ok = call.arguments([]string{"first", "second"})
+			got, ok = call.Arguments([]string{"first", "second"})
 		}
-		if ok != (tt.name != "") || ok && (call.name != tt.name || got != tt.want) {
-			t.Errorf("%s: got %s %s, %v; want %s %s", tt.text, call.name, got, err, tt.name, tt.want)
+		if ok != (tt.name != "") || ok && (call.Name != tt.name || got != tt.want) {
+			t.Errorf("%s: got %s %s, %v; want %s %s", tt.text, call.Name, got, err, tt.name, tt.want)
 		}
 		if ok && !json.Valid([]byte(got)) {
 			t.Errorf("%s: %s is no JSON", tt.text, got)

@@ -1,0 +1,70 @@
+package jsonvalue
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// PlainKey returns a key in lower case and without separators, so that its spellings compare equal.
+func PlainKey(key string) string {
+	return strings.Map(func(r rune) rune {
+		if r == '_' || r == '-' || r == ' ' || r == '.' {
+			return -1
+		}
+		return unicode.ToLower(r)
+	}, key)
+}
+
+// LastKeys returns the last key of a path and the one before it, spelled as by PlainKey.
+func LastKeys(path string) (parent, key string) {
+	keys := strings.Split("."+path, ".")
+	return PlainKey(keys[len(keys)-2]), PlainKey(keys[len(keys)-1])
+}
+
+// ContainsAny reports whether text contains one of the words.
+func ContainsAny(text string, words ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(text, word) })
+}
+
+// SnakeCase writes camelCase as snake_case.
+func SnakeCase(key string) string {
+	var b strings.Builder
+	for _, r := range key {
+		if r >= 'A' && r <= 'Z' {
+			b.WriteByte('_')
+			r += 'a' - 'A'
+		}
+		b.WriteRune(r)
+	}
+	return b.String()
+}
+
+// Either returns a member under its name or the name written_like_this.
+func (f Fields) Either(key string) json.RawMessage {
+	if raw, ok := f[key]; ok {
+		return raw
+	}
+	return f[SnakeCase(key)]
+}
+
+// EitherText is either as a text.
+func (f Fields) EitherText(key string) string {
+	s, _ := Fields{key: f.Either(key)}.Text(key)
+	return s
+}
+
+// EitherObject is either as an object.
+func (f Fields) EitherObject(key string) Fields { return Fields{key: f.Either(key)}.Object(key) }
+
+// Pick is a copy of some members, under the names that are written_like_this; null ones are left out.
+func (f Fields) Pick(keys ...string) Fields {
+	few := make(Fields)
+	for _, key := range keys {
+		if raw := f.Either(key); len(raw) > 0 {
+			few[SnakeCase(key)] = raw
+		}
+	}
+	return few
+}
