@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 )
 
 func TestLogsOfAgentsAndApplications(t *testing.T) {
@@ -66,7 +68,7 @@ func TestAFailureIsStatedOnlyAtTheBeginningOfAnOutput(t *testing.T) {
 		`{"metadata":{"exit_code":-1}}`:                                          true,
 		`{"exit_code":0}`:                                                        false,
 	} {
-		if got := statesFailure(output); got != want {
+		if got := conversation.StatesFailure(output); got != want {
 			t.Errorf("%q: got %v, want %v", output, got, want)
 		}
 	}

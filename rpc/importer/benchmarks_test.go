@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // decodeLines decodes each line of a file of a data set.
@@ -203,7 +204,7 @@ func TestBFCLTextsAreByteIdentical(t *testing.T) {
 					t.Errorf("%s: %s is %v", expression, name, value)
 				}
 			}
-			if v.Status != statusPending {
+			if v.Status != records.StatusPending {
 				t.Errorf("%s: status %s, and nothing ran", expression, v.Status)
 			}
 		}

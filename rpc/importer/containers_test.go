@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
 
@@ -147,7 +148,7 @@ var containers = map[string]func([]obj) string{
 	"calls": func(m []obj) string {
 		var calls []obj
 		for i := range m {
-			if f, _ := jsonvalue.ParseFields([]byte(jsonOf(m[i]))); hasRole(unwrapped(f), "assistant") {
+			if f, _ := jsonvalue.ParseFields([]byte(jsonOf(m[i]))); conversation.HasRole(conversation.Unwrapped(f), "assistant") {
 				end := i + 1
 				if end < len(m) && m[end]["type"] == "function_call" {
 					end++

@@ -1,6 +1,9 @@
 package importer
 
-import pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+import (
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+)
 
 // Records is how many nodes and edges were read.
 func (s Summary) Records() int64 {
@@ -17,7 +20,7 @@ func (s *Summary) count(n *pb.Node) {
 		s.Responses++
 	case pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
 		s.ToolInvocations++
-		if n.GetToolInvocation().GetStatus() == statusFailed {
+		if n.GetToolInvocation().GetStatus() == records.StatusFailed {
 			s.FailedToolInvocations++
 		}
 	case pb.NodeType_NODE_TYPE_AGENT:

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 const (
@@ -84,10 +86,10 @@ type followedFile struct {
 // A cursor is the state of reading a file, with which a later import continues.
 type cursor struct {
 	// end is where the next import begins. It is zero unless each line of the file is an item by itself.
-	end     lineOffset
+	end     input.LineOffset
 	cr      bool
 	index   int
-	repeats repeats
+	repeats records.Repeats
 	// noLegacy says that release fab1516 has imported no part of the file.
 	noLegacy bool
 }
@@ -96,12 +98,12 @@ type cursor struct {
 var errReadWhole = errors.New("the file must be read from its beginning")
 
 func newFollower(client graphgrpc.GraphTransferServiceClient, paths []string, o Options) *follower {
-	var reported idSet
+	var reported records.IDSet
 	isNew := func(p Problem) bool {
 		if p.Where == "" { // such a report may count lines, and changes with each new one
 			p.Reason = strings.TrimLeftFunc(p.Reason, unicode.IsDigit)
 		}
-		return reported.add(p.String())
+		return reported.Add(p.String())
 	}
 	problem, note := o.problem, o.Note
 	o.Problem = func(p Problem) {
@@ -112,7 +114,7 @@ func newFollower(client graphgrpc.GraphTransferServiceClient, paths []string, o 
 	if warning := o.Warning; warning != nil {
 		o.Warning = func(p Problem) {
 			// The figures in a warning change as its file grows.
-			if reported.add(p.Source + strings.Join(strings.FieldsFunc(p.Reason, unicode.IsDigit), "")) {
+			if reported.Add(p.Source + strings.Join(strings.FieldsFunc(p.Reason, unicode.IsDigit), "")) {
 				warning(p)
 			}
 		}
@@ -154,7 +156,7 @@ func (f *follower) poll(ctx context.Context) (summary Summary, changed bool, err
 	}
 	for name, state := range f.files {
 		if done := next[state]; done != nil {
-			done.fingerprint = fingerprint(name, done.cursor.end.bytes)
+			done.fingerprint = fingerprint(name, done.cursor.end.Bytes)
 			f.files[name] = done
 		}
 	}
@@ -208,9 +210,10 @@ func (f *follower) resume(s Source, last, next *followedFile) *cursor {
 		return &next.cursor
 	}
 	next.cursor.noLegacy = last.cursor.noLegacy
-	if last.fingerprint != [sha256.Size]byte{} && f.options.Encoding == "" && fingerprint(s.Name, last.cursor.end.bytes) == last.fingerprint {
+	if last.fingerprint != [sha256.Size]byte{} && f.options.Encoding == "" &&
+		fingerprint(s.Name, last.cursor.end.Bytes) == last.fingerprint {
 		next.cursor = last.cursor
-		next.cursor.repeats = last.cursor.repeats.clone()
+		next.cursor.repeats = last.cursor.repeats.Clone()
 	}
 	return &next.cursor
 }

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // Format names a shape of file.
@@ -15,12 +18,12 @@ const FormatAuto Format = "auto"
 // A format reads one shape of file. Its value has no state: one serves all files. Its row in formatTable
 // gives its name and its unit.
 type format interface {
-	// claims reports whether the head begins an item of the format. It reads no more than it needs, and keeps
+	// Claims reports whether the head begins an item of the format. It reads no more than it needs, and keeps
 	// nothing.
-	claims(head) claim
-	// read writes the item's records to the record builder. It reports faults in the item as problems and reads
+	Claims(input.Head) input.Claim
+	// Read writes the item's records to the record builder. It reports faults in the item as problems and reads
 	// on; an error means that the file itself cannot be read any further.
-	read(*item, *scribe) error
+	Read(*input.Item, *records.Builder) error
 }
 
 // A unit is what an item of a format is.

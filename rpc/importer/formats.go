@@ -1,5 +1,14 @@
 package importer
 
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/agents"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/datasets"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/export"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/templates"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/traces"
+)
+
 // The formats. Each of them is recognised by content under FormatAuto; naming one reads what it can and refuses the rest.
 const (
 	// FormatExport is what `memory-graph export` writes.
@@ -88,37 +97,37 @@ const (
 // before the others.
 func formatTable() []formatRow {
 	return []formatRow{
-		{FormatClaudeCode, claudeCode{}, unitFile, "claude-code/1"},
-		{FormatPiMono, piMono{}, unitFile, "pi-mono/1"},
-		{FormatCodex, codex{}, unitFile, "codex/1"},
-		{FormatGeminiCLI, geminiCLILog{}, unitFile, "gemini-cli/1"},
-		{FormatCopilotCLI, copilotCLI{}, unitFile, "copilot-cli/1"},
-		{FormatExport, ownExport{}, unitStream, ""},
-		{FormatOpenHands, openHands{}, unitValue, "openhands/1"},
-		{FormatWhoAndWhen, whoAndWhen{}, unitValue, "who-and-when/1"},
-		{FormatOASST, oasst{}, unitValue, "oasst/1"},
-		{FormatOASSTMessages, oasstMessages{}, unitFile, "oasst/1"},
-		{FormatToolBench, toolBench{}, unitValue, "toolbench/1"},
-		{FormatInterCode, interCode{}, unitValue, "intercode/1"},
-		{FormatTaskmaster, taskmaster{}, unitValue, "taskmaster/1"},
-		{FormatPromptCSV, promptCSV{}, unitText, "prompt-csv/1"},
-		{FormatPromptSource, promptSource{}, unitText, "promptsource/1"},
-		{FormatArenaHard, arenaHard{}, unitFile, "arena-hard/1"},
-		{FormatMTBench, mtBench{}, unitFile, "mt-bench/1"},
-		{FormatVicuna, vicunaEval{}, unitFile, "vicuna-eval/1"},
-		{FormatBFCL, bfcl{}, unitFile, "bfcl/1"},
-		{FormatInspect, inspectAI{}, unitValue, "inspect-ai/1"},
-		{FormatAutoGen, autogen{}, unitValue, "autogen/1"},
-		{FormatLangfuse, langfuse{}, unitValue, "langfuse/1"},
-		{FormatADK, adkSession{}, unitValue, "adk/1"},
-		{FormatADKEval, adkEvalSet{}, unitValue, "adk/1"},
-		{FormatADKEvalList, adkEvalList{}, unitValue, "adk/1"},
-		{FormatGeminiCLI, geminiCLI{}, unitValue, "gemini-cli/1"},
-		{FormatLangSmith, langSmith{}, unitValue, "langsmith/1"},
-		{FormatOTLP, otlpFile{}, unitValue, "otlp/1"},
-		{FormatJaeger, jaeger{}, unitValue, ""},
-		{FormatPhoenix, phoenix{}, unitValue, ""},
-		{FormatCopilotChat, copilotChat{}, unitValue, "copilot-chat/1"},
+		{FormatClaudeCode, agents.ClaudeCode{}, unitFile, "claude-code/1"},
+		{FormatPiMono, agents.PiMono{}, unitFile, "pi-mono/1"},
+		{FormatCodex, agents.Codex{}, unitFile, "codex/1"},
+		{FormatGeminiCLI, agents.GeminiCLILog{}, unitFile, "gemini-cli/1"},
+		{FormatCopilotCLI, agents.CopilotCLI{}, unitFile, "copilot-cli/1"},
+		{FormatExport, export.Format{}, unitStream, ""},
+		{FormatOpenHands, agents.OpenHands{}, unitValue, "openhands/1"},
+		{FormatWhoAndWhen, datasets.WhoAndWhen{}, unitValue, "who-and-when/1"},
+		{FormatOASST, datasets.OASST{}, unitValue, "oasst/1"},
+		{FormatOASSTMessages, datasets.OASSTMessages{}, unitFile, "oasst/1"},
+		{FormatToolBench, datasets.ToolBench{}, unitValue, "toolbench/1"},
+		{FormatInterCode, datasets.InterCode{}, unitValue, "intercode/1"},
+		{FormatTaskmaster, datasets.Taskmaster{}, unitValue, "taskmaster/1"},
+		{FormatPromptCSV, templates.PromptCSV{}, unitText, "prompt-csv/1"},
+		{FormatPromptSource, templates.PromptSource{}, unitText, "promptsource/1"},
+		{FormatArenaHard, datasets.ArenaHard{}, unitFile, "arena-hard/1"},
+		{FormatMTBench, datasets.MTBench{}, unitFile, "mt-bench/1"},
+		{FormatVicuna, datasets.VicunaEval{}, unitFile, "vicuna-eval/1"},
+		{FormatBFCL, datasets.BFCL{}, unitFile, "bfcl/1"},
+		{FormatInspect, agents.InspectAI{}, unitValue, "inspect-ai/1"},
+		{FormatAutoGen, agents.AutoGen{}, unitValue, "autogen/1"},
+		{FormatLangfuse, traces.Langfuse{}, unitValue, "langfuse/1"},
+		{FormatADK, agents.ADKSession{}, unitValue, "adk/1"},
+		{FormatADKEval, agents.ADKEvalSet{}, unitValue, "adk/1"},
+		{FormatADKEvalList, agents.ADKEvalList{}, unitValue, "adk/1"},
+		{FormatGeminiCLI, agents.GeminiCLI{}, unitValue, "gemini-cli/1"},
+		{FormatLangSmith, traces.LangSmith{}, unitValue, "langsmith/1"},
+		{FormatOTLP, traces.OTLP{}, unitValue, "otlp/1"},
+		{FormatJaeger, traces.Jaeger{}, unitValue, ""},
+		{FormatPhoenix, traces.Phoenix{}, unitValue, ""},
+		{FormatCopilotChat, agents.CopilotChat{}, unitValue, "copilot-chat/1"},
 		memoryRow(),
 		chatRow(FormatChatGPT, "chatgpt/1"),
 		chatRow(FormatClaudeAI, "claude-ai/1"),
@@ -137,5 +146,5 @@ func formatTable() []formatRow {
 func memoryRow() formatRow { return formatRow{FormatMemories, memoryFormat{}, unitValue, "memories/1"} }
 
 func chatRow(name Format, mapping string) formatRow {
-	return formatRow{name, chatFormat{name: string(name)}, unitValue, mapping}
+	return formatRow{name, conversation.Format{Name: string(name)}, unitValue, mapping}
 }

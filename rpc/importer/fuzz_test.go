@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // FuzzRead feeds any bytes to the reader. Whatever comes out must be records that the graph accepts: ids used once, but for
@@ -159,7 +160,7 @@ func checkNode(t *testing.T, n *pb.Node) {
 		}
 		return
 	}
-	if err := check(n); err != nil {
+	if err := records.Check(n); err != nil {
 		t.Errorf("the graph refuses %v: %v", n, err)
 	}
 	var before pb.Node

@@ -1,6 +1,9 @@
 package importer
 
-import pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+import (
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+)
 
 // Graph is what one session, or a list of templates, says as records, in an order in which each refers only to earlier
 // ones.
@@ -19,13 +22,13 @@ type Graph struct {
 	// grownTo is set if the session is stored under the identity of a shorter version of its file.
 	grownTo string
 	// events are sent in place of the records, unless an earlier import has stored the session.
-	events []event
+	events []records.Event
 }
 
-func graphOf(b recordBatch) Graph {
+func graphOf(b records.Batch) Graph {
 	return Graph{
 		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Keyed: b.Keyed,
-		Where: b.Where, Lines: b.Lines, grownTo: b.grownTo, events: b.events,
+		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events,
 	}
 }
 

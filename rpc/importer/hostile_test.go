@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 )
 
 var hostile = flag.Bool("hostile", false, "put every hostile value in every place, which takes minutes")
@@ -45,7 +47,7 @@ func TestHostileShapes(t *testing.T) {
 			t.Fatal(err)
 		}
 		lines := [][]byte{raw}
-		if hasSuffix(name, lineSuffixes()) {
+		if input.HasSuffix(name, input.LineSuffixes()) {
 			lines = bytes.SplitAfter(raw, []byte("\n"))
 		}
 		t.Run(name, func(t *testing.T) {

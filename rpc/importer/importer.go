@@ -18,6 +18,8 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // Problem is something that could not be read. Each one counts as skipped.
@@ -131,13 +133,13 @@ func (s *Stopped) Error() string { return "stopped at the first problem: " + s.P
 // Other errors of the server come back as they are, wrapped. What was sent before an error stays; importing again
 // completes it.
 func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, sources []Source, o Options) (Summary, error) {
-	charset, err := parseEncoding(o.Encoding)
+	charset, err := input.ParseEncoding(o.Encoding)
 	if err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := &importRun{options: o, stop: stop, clock: &clock{zone: o.Timezone}, encoding: charset}
+	run := &importRun{options: o, stop: stop, clock: &records.Clock{Zone: o.Timezone}, encoding: charset}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
 		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
 	})
@@ -145,7 +147,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	run.sender.withoutPlugins = o.WithoutPlugins
 	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note}
 	if o.Graph != nil && !o.DryRun {
-		run.merger.stored = &storedGraph{ctx: ctx, graph: o.Graph, transfer: client}
+		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
 	run.recorder = &recorder{ctx: ctx, run: run, client: client, preview: preview{run: run}}
 	err = run.sources(ctx, sources)
@@ -180,12 +182,12 @@ type importRun struct {
 	options  Options
 	summary  Summary
 	sender   *sender
-	clock    *clock
+	clock    *records.Clock
 	encoding encoding.Encoding
 	merger   *merger
 	recorder *recorder
 	// counted are the agents, templates and records of keyed sessions, which count once.
-	counted idSet
+	counted records.IDSet
 	stop    context.CancelCauseFunc
 
 	// othersCreated counts memories and scores.
@@ -306,8 +308,8 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	if err == nil {
 		err = ctx.Err()
 	}
-	if failed := new(serverError); err == nil && errors.As(unreadable, failed) {
-		err = failed.error
+	if failed := new(records.ServerError); err == nil && errors.As(unreadable, failed) {
+		err = failed.Err
 	}
 	if err != nil {
 		return nil, err
@@ -325,7 +327,7 @@ func (r *importRun) graph(g Graph, source string) error {
 		return r.recorder.add(g, source)
 	}
 	for _, n := range g.Shared {
-		if r.counted.add(n.Id) {
+		if r.counted.Add(n.Id) {
 			r.summary.count(n)
 		}
 	}
@@ -333,12 +335,12 @@ func (r *importRun) graph(g Graph, source string) error {
 		if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
 			r.options.Session(n.Id)
 		}
-		if !g.Keyed || r.counted.add(n.Id) {
+		if !g.Keyed || r.counted.Add(n.Id) {
 			r.summary.count(n)
 		}
 	}
 	for _, e := range g.Edges {
-		if !g.Keyed || r.counted.add(e.Id) {
+		if !g.Keyed || r.counted.Add(e.Id) {
 			r.summary.Edges++
 		}
 	}

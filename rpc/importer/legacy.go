@@ -13,7 +13,10 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -33,32 +36,34 @@ const legacyNote = "was imported by an earlier release and is left as it is"
 type legacyImport struct {
 	// whole says that it is all of the file. Otherwise it is the lines before end, to which more were appended.
 	whole bool
-	end   lineOffset
+	end   input.LineOffset
 	// source is the import_source of its sessions; empty if there is no such import.
 	source string
 }
 
 // findLegacyImport looks for sessions that release fab1516 made of the file or, for a log, of its first lines. It also
 // returns the digest of the file. A file that cannot be read to its end has no such sessions, and no digest.
-func findLegacyImport(s *storedGraph, source inputFile, l layout) (found legacyImport, digest string, err error) {
-	text, closer, err := source.text(nil)
+func findLegacyImport(
+	s *records.StoredGraph, source input.File, l input.Layout,
+) (found legacyImport, digest string, err error) {
+	text, closer, err := source.Text(nil)
 	if err != nil {
 		return found, "", err
 	}
 	defer func() { err = errors.Join(err, closer.Close()) }()
 	p := &legacyProbe{stored: s}
-	sum, at := sha256.New(), lineOffset{}
+	sum, at := sha256.New(), input.LineOffset{}
 	for more := true; more; {
 		part, err := text.ReadSlice('\n')
 		sum.Write(part)
-		at.bytes += int64(len(part))
+		at.Bytes += int64(len(part))
 		switch {
 		case errors.Is(err, io.EOF):
 			more = false
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			return found, "", nil // reading the file reports the error
-		case err == nil && l.lines:
-			at.lines++
+		case err == nil && l.Lines:
+			at.Lines++
 			if err := p.add(legacyImport{end: at}, hex.EncodeToString(sum.Sum(nil)), legacyLogMappings(), 0); err != nil {
 				return found, "", err
 			}
@@ -67,7 +72,7 @@ func findLegacyImport(s *storedGraph, source inputFile, l layout) (found legacyI
 	// The first sessions may have been deleted since, so later ones are tried too.
 	const minSessionBytes = 16
 	digest = hex.EncodeToString(sum.Sum(nil))
-	for index := int64(0); index <= at.bytes/minSessionBytes; index += max(1, index/2) {
+	for index := int64(0); index <= at.Bytes/minSessionBytes; index += max(1, index/2) {
 		if err := p.add(legacyImport{whole: true}, digest, legacyMappings(), index); err != nil {
 			return found, "", err
 		}
@@ -78,28 +83,28 @@ func findLegacyImport(s *storedGraph, source inputFile, l layout) (found legacyI
 
 // A legacyProbe looks up session ids in batches, and keeps the last candidate that exists.
 type legacyProbe struct {
-	stored     *storedGraph
+	stored     *records.StoredGraph
 	ids        []string
 	candidates []legacyImport
 	found      legacyImport
 }
 
 func (p *legacyProbe) add(candidate legacyImport, digest string, mappings []string, index int64) error {
-	if len(p.ids)+len(mappings) > lookupBatch {
+	if len(p.ids)+len(mappings) > records.LookupBatch {
 		if err := p.flush(); err != nil {
 			return err
 		}
 	}
 	candidate.source = digest[:16]
 	for _, mapping := range mappings {
-		p.ids = append(p.ids, derive(mapping, "session", digest, strconv.FormatInt(index, 10)))
+		p.ids = append(p.ids, records.DeriveID(mapping, "session", digest, strconv.FormatInt(index, 10)))
 		p.candidates = append(p.candidates, candidate)
 	}
 	return nil
 }
 
 func (p *legacyProbe) flush() error {
-	sessions, err := p.stored.sessions(p.ids)
+	sessions, err := p.stored.Sessions(p.ids)
 	for i, id := range p.ids {
 		if sessions[id] != nil {
 			p.found = p.candidates[i]
@@ -110,23 +115,23 @@ func (p *legacyProbe) flush() error {
 }
 
 // earlierSessions returns the sessions that earlier releases made of the events of some graphs. s may be nil.
-func earlierSessions(s *storedGraph, graphs []Graph) (map[string]*storedSession, error) {
+func earlierSessions(s *records.StoredGraph, graphs []Graph) (map[string]*records.StoredSession, error) {
 	if s == nil {
 		return nil, nil
 	}
-	isTraced, all := map[string]bool{}, map[string]*storedSession{}
+	isTraced, all := map[string]bool{}, map[string]*records.StoredSession{}
 	for _, g := range graphs {
 		for _, e := range g.events {
-			for _, id := range e.earlier {
-				isTraced[id] = e.call == nil
+			for _, id := range e.Earlier {
+				isTraced[id] = e.Call == nil
 			}
 		}
 	}
 	for ids := range slices.Chunk(slices.Collect(maps.Keys(isTraced)), mergeSessions) {
-		found, err := s.sessions(ids)
+		found, err := s.Sessions(ids)
 		maps.Copy(all, found)
-		maps.DeleteFunc(found, func(id string, _ *storedSession) bool { return !isTraced[id] })
-		if err = cmp.Or(err, s.load(found)); err != nil {
+		maps.DeleteFunc(found, func(id string, _ *records.StoredSession) bool { return !isTraced[id] })
+		if err = cmp.Or(err, s.Load(found)); err != nil {
 			return nil, err
 		}
 	}
@@ -134,21 +139,21 @@ func earlierSessions(s *storedGraph, graphs []Graph) (map[string]*storedSession,
 }
 
 // splitImported separates the events of the traces that earlier sessions have. It calls found for each such session.
-func splitImported(events []event, earlier map[string]*storedSession, found func(id string)) (fresh, known []event) {
+func splitImported(events []records.Event, earlier map[string]*records.StoredSession, found func(id string)) (fresh, known []records.Event) {
 	marks, imported, seen := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, e := range events {
-		for _, id := range e.earlier {
+		for _, id := range e.Earlier {
 			s := earlier[id]
-			if s != nil && len(s.nodes) == 0 { // it is archived, so its traces are unknown
-				imported[e.trace] = true
+			if s != nil && len(s.Nodes) == 0 { // it is archived, so its traces are unknown
+				imported[e.Trace] = true
 			}
 			if s == nil || seen[id] {
 				continue
 			}
 			seen[id] = true
 			found(id)
-			for _, n := range s.nodes {
-				marks[n.mark] = true
+			for _, n := range s.Nodes {
+				marks[n.Mark] = true
 			}
 		}
 	}
@@ -157,19 +162,20 @@ func splitImported(events []event, earlier map[string]*storedSession, found func
 	}
 	calls := map[string]*tracepb.Span{}
 	for _, e := range events {
-		if marks[e.mark] {
-			imported[e.trace], calls[otlp.CallID(e.span)] = true, e.span
+		if marks[e.Mark] {
+			imported[e.Trace], calls[otlp.CallID(e.Span)] = true, e.Span
 		}
 	}
 	delete(calls, "")
 	for _, e := range events { // a call that two traces report has the mark of only one
-		if !imported[e.trace] {
-			s := calls[otlp.CallID(e.span)]
-			imported[e.trace] = s != nil && s.StartTimeUnixNano <= e.span.EndTimeUnixNano && e.span.StartTimeUnixNano <= s.EndTimeUnixNano
+		if !imported[e.Trace] {
+			s := calls[otlp.CallID(e.Span)]
+			imported[e.Trace] = s != nil && s.StartTimeUnixNano <= e.Span.EndTimeUnixNano &&
+				e.Span.StartTimeUnixNano <= s.EndTimeUnixNano
 		}
 	}
 	for _, e := range events {
-		if imported[e.trace] {
+		if imported[e.Trace] {
 			known = append(known, e)
 		} else {
 			fresh = append(fresh, e)
@@ -180,37 +186,37 @@ func splitImported(events []event, earlier map[string]*storedSession, found func
 
 // misreadSessions returns the ids that release 6c8e0beb gave to the fragments that it made of the current item: an ADK
 // session without an application name, or a conversation whose messages are in envelopes (Grok, OpenCode).
-func misreadSessions(s *scribe, row formatRow, it *item) (ids []string) {
-	add := func(identity ...string) { ids = append(ids, derive("1", "session", identity...)) }
-	if row.name == FormatADK && it.fields.Either("appName") == nil {
-		add(contentIdentity(itemDigest(s.identities.text), 0, 0)...)
+func misreadSessions(s *records.Builder, row formatRow, it *input.Item) (ids []string) {
+	add := func(identity ...string) { ids = append(ids, records.DeriveID("1", "session", identity...)) }
+	if row.name == FormatADK && it.Fields.Either("appName") == nil {
+		add(records.ContentIdentity(records.ItemDigest(s.Identities.Text), 0, 0)...)
 	}
-	if _, isChat := row.format.(chatFormat); !isChat {
+	if _, isChat := row.format.(conversation.Format); !isChat {
 		return ids
 	}
-	if id := it.fields.Object("info").Value("id"); id != "" {
-		add("key", id, sum([]byte(jsonvalue.Compact(jsonvalue.FirstFields(it.fields["messages"])["info"]))))
+	if id := it.Fields.Object("info").Value("id"); id != "" {
+		add("key", id, records.Sum([]byte(jsonvalue.Compact(jsonvalue.FirstFields(it.Fields["messages"])["info"]))))
 	}
-	if envelopeKey(jsonvalue.FirstFields(it.fields["responses"])) != "" {
-		for _, raw := range jsonvalue.Elements(it.fields["responses"]) {
-			add(contentIdentity(itemDigest(raw), 0, 0)...)
+	if conversation.EnvelopeKey(jsonvalue.FirstFields(it.Fields["responses"])) != "" {
+		for _, raw := range jsonvalue.Elements(it.Fields["responses"]) {
+			add(records.ContentIdentity(records.ItemDigest(raw), 0, 0)...)
 		}
 	}
-	return ids[:min(len(ids), lookupBatch)]
+	return ids[:min(len(ids), records.LookupBatch)]
 }
 
 // skipMisread reports an item of which an earlier release has stored fragments, because importing it would double them.
-func (r *reader) skipMisread(row formatRow, it *item) (bool, error) {
+func (r *reader) skipMisread(row formatRow, it *input.Item) (bool, error) {
 	if r.stored == nil {
 		return false, nil
 	}
-	found, err := r.stored.sessions(misreadSessions(r.out, row, it))
+	found, err := r.stored.Sessions(misreadSessions(r.out, row, it))
 	if len(found) == 0 {
 		return false, err
 	}
 	first := found[slices.Min(slices.Collect(maps.Keys(found)))]
 	r.misread, r.unchecked = true, true
-	r.problem(it.where, "%s, although it was misread; to import it anew, first delete session %s and those whose %s is %.16s",
-		legacyNote, first.id, sourceKey, cmp.Or(first.source, r.out.fileDigest()))
+	r.problem(it.Where, "%s, although it was misread; to import it anew, first delete session %s and those whose %s is %.16s",
+		legacyNote, first.ID, records.SourceKey, cmp.Or(first.Source, r.out.FileDigest()))
 	return true, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // An action is what an import does with a node of a session that is stored.
@@ -28,10 +29,10 @@ const (
 // A matcher pairs the nodes that a file has for a session with the stored ones. Ids alone do not suffice: some formats
 // derive a node's id from all that the file says about it, which changes while a log grows.
 type matcher struct {
-	*storedSession
-	byID     map[string]*nodeFacts
-	byTime   map[timeKey][]*nodeFacts
-	byParent map[string][]*nodeFacts
+	*records.StoredSession
+	byID     map[string]*records.NodeFacts
+	byTime   map[timeKey][]*records.NodeFacts
+	byParent map[string][]*records.NodeFacts
 	claimed  map[string]bool
 	// renamed maps an id of the file to the id under which the node is stored, and storedAs holds the latter.
 	renamed  map[string]string
@@ -43,12 +44,13 @@ type timeKey struct {
 	time int64
 }
 
-func newMatcher(s *storedSession) *matcher {
-	m := &matcher{storedSession: s, byID: make(map[string]*nodeFacts), byTime: make(map[timeKey][]*nodeFacts), byParent: make(map[string][]*nodeFacts)}
-	for _, n := range s.nodes {
-		m.byID[n.id] = n
-		m.byTime[timeKey{n.kind, n.time}] = append(m.byTime[timeKey{n.kind, n.time}], n)
-		m.byParent[n.parent] = append(m.byParent[n.parent], n)
+func newMatcher(s *records.StoredSession) *matcher {
+	m := &matcher{StoredSession: s, byID: make(map[string]*records.NodeFacts),
+		byTime: make(map[timeKey][]*records.NodeFacts), byParent: make(map[string][]*records.NodeFacts)}
+	for _, n := range s.Nodes {
+		m.byID[n.ID] = n
+		m.byTime[timeKey{n.Kind, n.Time}] = append(m.byTime[timeKey{n.Kind, n.Time}], n)
+		m.byParent[n.Parent] = append(m.byParent[n.Parent], n)
 	}
 	return m
 }
@@ -59,11 +61,11 @@ func (m *matcher) match(g Graph) map[string]action {
 	for _, n := range g.Nodes {
 		m.claimed[n.Id] = true
 	}
-	actions := map[string]action{m.id: actionKeep}
+	actions := map[string]action{m.ID: actionKeep}
 	last := 0
 	for i, n := range g.Nodes {
 		m.rename(n)
-		given := factsOf(n)
+		given := records.FactsOf(n)
 		if given == nil {
 			continue
 		}
@@ -73,13 +75,13 @@ func (m *matcher) match(g Graph) map[string]action {
 			if stored == nil {
 				continue
 			}
-			m.claimed[stored.id], m.storedAs[stored.id], m.renamed[n.Id] = true, true, stored.id
+			m.claimed[stored.ID], m.storedAs[stored.ID], m.renamed[n.Id] = true, true, stored.ID
 			m.rename(n)
 		}
 		actions[n.Id], last = m.compare(stored, given), i
 		// An earlier release took a tool result for the prompt of this response. It must not get a second prompt.
-		if n.GetResponse() != nil && actions[n.Id] == actionKeep && stored.id == given.id && stored.parent != given.parent {
-			m.legacy = true
+		if n.GetResponse() != nil && actions[n.Id] == actionKeep && stored.ID == given.ID && stored.Parent != given.Parent {
+			m.Legacy = true
 		}
 		if actions[n.Id] == actionUpdate && proto.Size(n) > graph.MaxContentBytes {
 			actions[n.Id] = actionSend
@@ -91,10 +93,10 @@ func (m *matcher) match(g Graph) map[string]action {
 	for _, e := range g.Edges {
 		if m.renamed[e.FromNodeId] != "" || m.renamed[e.ToNodeId] != "" {
 			m.renameID(&e.FromNodeId, &e.ToNodeId)
-			e.Id = edgeSpec{kind: e.Type, from: ref{id: e.FromNodeId}, to: ref{id: e.ToNodeId}}.id()
+			e.Id = records.EdgeSpec{Kind: e.Type, From: records.Ref{ID: e.FromNodeId}, To: records.Ref{ID: e.ToNodeId}}.ID()
 		}
 	}
-	if m.legacy {
+	if m.Legacy {
 		omitBefore(g.Nodes, last, actions)
 	}
 	return actions
@@ -137,50 +139,52 @@ func (m *matcher) renameID(ids ...*string) {
 }
 
 // find returns the stored node that is the same message or call under another id, or nil.
-func (m *matcher) find(given *nodeFacts) *nodeFacts {
-	first := func(among []*nodeFacts, same func(*nodeFacts) bool) *nodeFacts {
+func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
+	first := func(among []*records.NodeFacts, same func(*records.NodeFacts) bool) *records.NodeFacts {
 		for _, stored := range among {
-			if !m.claimed[stored.id] && same(stored) {
+			if !m.claimed[stored.ID] && same(stored) {
 				return stored
 			}
 		}
 		return nil
 	}
-	simultaneous := m.byTime[timeKey{given.kind, given.time}]
+	simultaneous := m.byTime[timeKey{given.Kind, given.Time}]
 	candidates := simultaneous
-	if given.kind == pb.NodeType_NODE_TYPE_TOOL_INVOCATION {
-		candidates = m.byParent[given.parent]
+	if given.Kind == pb.NodeType_NODE_TYPE_TOOL_INVOCATION {
+		candidates = m.byParent[given.Parent]
 	}
-	found := first(candidates, func(stored *nodeFacts) bool {
-		if stored.origin != "" && given.origin != "" { // holds even if a plugin has masked the text
-			return stored.origin == given.origin
+	found := first(candidates, func(stored *records.NodeFacts) bool {
+		if stored.Origin != "" && given.Origin != "" { // holds even if a plugin has masked the text
+			return stored.Origin == given.Origin
 		}
-		return stored.parent == given.parent && stored.digest == given.digest &&
-			(strings.HasPrefix(given.text, stored.text) || strings.HasPrefix(stored.text, given.text))
+		return stored.Parent == given.Parent && stored.Digest == given.Digest &&
+			(strings.HasPrefix(given.Text, stored.Text) || strings.HasPrefix(stored.Text, given.Text))
 	})
-	if found != nil || !m.legacy {
+	if found != nil || !m.Legacy {
 		return found
 	}
 	// Release fab1516 read some texts and times differently.
-	if m.storedAs[given.parent] {
-		simultaneous = append(simultaneous[:len(simultaneous):len(simultaneous)], m.byParent[given.parent]...)
+	if m.storedAs[given.Parent] {
+		simultaneous = append(simultaneous[:len(simultaneous):len(simultaneous)], m.byParent[given.Parent]...)
 	}
-	return first(simultaneous, func(stored *nodeFacts) bool {
-		return stored.origin == "" || given.origin == "" || stored.origin == given.origin
+	return first(simultaneous, func(stored *records.NodeFacts) bool {
+		return stored.Origin == "" || given.Origin == "" || stored.Origin == given.Origin
 	})
 }
 
-func (m *matcher) compare(stored, given *nodeFacts) action {
-	extends := strings.HasPrefix(given.text, stored.text) || stored.id != given.id && stored.origin != "" && stored.origin == given.origin
+func (m *matcher) compare(stored, given *records.NodeFacts) action {
+	extends := strings.HasPrefix(given.Text, stored.Text) ||
+		stored.ID != given.ID && stored.Origin != "" && stored.Origin == given.Origin
 	switch {
-	case stored.kind != given.kind:
+	case stored.Kind != given.Kind:
 		return actionSend
-	case stored.result == "" && given.result != "" && stored.parent == given.parent,
-		extends && len(given.text) > len(stored.text) && stored.parent == given.parent,
-		!m.legacy && given.text == stored.text && given.tokens > stored.tokens && stored.parent == given.parent:
+	case stored.Result == "" && given.Result != "" && stored.Parent == given.Parent,
+		extends && len(given.Text) > len(stored.Text) && stored.Parent == given.Parent,
+		!m.Legacy && given.Text == stored.Text && given.Tokens > stored.Tokens && stored.Parent == given.Parent:
 		return actionUpdate
-	case m.legacy, stored.id != given.id,
-		stored.digest == given.digest && strings.HasPrefix(stored.text, given.text) && (given.result == "" || given.result == stored.result):
+	case m.Legacy, stored.ID != given.ID,
+		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) &&
+			(given.Result == "" || given.Result == stored.Result):
 		return actionKeep
 	}
 	return actionSend

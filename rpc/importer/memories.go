@@ -19,7 +19,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/mcp"
 )
 
@@ -31,11 +34,11 @@ type memoryFormat struct {
 	writer *memoryWriter
 }
 
-func (memoryFormat) claims(h head) claim {
-	f := h.first().fields
-	isMemory := f.FirstText("memory") != "" || memoryKey(f) != "" && !isMessage(f) &&
+func (memoryFormat) Claims(h input.Head) input.Claim {
+	f := h.First().Fields
+	isMemory := f.FirstText("memory") != "" || memoryKey(f) != "" && !conversation.IsMessage(f) &&
 		(f.Present("namespace") || f.Present("key") && (f.Present("text") || f.Present("json")))
-	return claimIf(knowledgeType(f) != "" || isMemory && conversationOf(h.first()) == nil)
+	return input.ClaimIf(knowledgeType(f) != "" || isMemory && conversation.Of(h.First()) == nil)
 }
 
 // memoryKey returns the member that has the value of a memory, or "".
@@ -58,27 +61,27 @@ func knowledgeType(f jsonvalue.Fields) string {
 	return ""
 }
 
-func (format memoryFormat) read(it *item, out *scribe) error {
-	f := it.fields
+func (format memoryFormat) Read(it *input.Item, out *records.Builder) error {
+	f := it.Fields
 	w := format.writer
-	m := pendingMemory{where: it.where}
+	m := pendingMemory{where: it.Where}
 	var err error
 	switch kind := knowledgeType(f); {
 	case kind != "":
 		m.knowledge = f.With("type", jsonvalue.Quote(kind)).Encode()
 		err = mcp.CheckRecord(m.knowledge)
 	case f.Filled("superseded_by"):
-		out.noteOnce("superseded", it.where, "superseded memories are not imported")
+		out.NoteOnce("superseded", it.Where, "superseded memories are not imported")
 		return nil
 	default:
 		m.put, err = readMemory(out, f, w.namespace)
 	}
 	if err != nil {
-		out.problem(it.where, "%v", err)
+		out.Problem(it.Where, "%v", err)
 		return nil
 	}
 	w.read++
-	w.batch, w.bytes = append(w.batch, m), w.bytes+len(it.raw)
+	w.batch, w.bytes = append(w.batch, m), w.bytes+len(it.Raw)
 	if len(w.batch) < memoryBatch && w.bytes < memoryBatchBytes {
 		return nil
 	}
@@ -86,11 +89,11 @@ func (format memoryFormat) read(it *item, out *scribe) error {
 }
 
 // readMemory returns the put that creates a memory. One without a key or an id gets a key from its content.
-func readMemory(s *scribe, f jsonvalue.Fields, prefix []string) (*pb.PutMemoryRequest, error) {
+func readMemory(s *records.Builder, f jsonvalue.Fields, prefix []string) (*pb.PutMemoryRequest, error) {
 	put := &pb.PutMemoryRequest{
 		Namespace: slices.Clone(prefix), IfVersion: proto.Int64(0), Metadata: map[string]string{},
-		Key:       cmp.Or(f.FirstValue("key", "id"), derive("memories/1", "key", jsonvalue.Compact(f.Encode()))),
-		ExpiresAt: s.time(f, "expires_at", "expiration_date"),
+		Key:       cmp.Or(f.FirstValue("key", "id"), records.DeriveID("memories/1", "key", jsonvalue.Compact(f.Encode()))),
+		ExpiresAt: s.Time(f, "expires_at", "expiration_date"),
 	}
 	list := jsonvalue.Elements(jsonvalue.Embedded(f["namespace"]))
 	for _, element := range list {
@@ -116,9 +119,9 @@ func readMemory(s *scribe, f jsonvalue.Fields, prefix []string) (*pb.PutMemoryRe
 	}
 	rest := f.Without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
 		"embedding", "vector")
-	for _, p := range slices.Concat(flatten(rest), flatten(f.EmbeddedObject("metadata"))) {
-		if p.value != "" && p.value != "[]" {
-			put.Metadata[p.key] = p.value
+	for _, p := range slices.Concat(records.Flatten(rest), records.Flatten(f.EmbeddedObject("metadata"))) {
+		if p.Value != "" && p.Value != "[]" {
+			put.Metadata[p.Key] = p.Value
 		}
 	}
 	return put, graph.CheckMemoryKey("", put.Namespace, put.Key)
@@ -167,7 +170,7 @@ func (w *memoryWriter) flush() error {
 		err = w.create(slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil }))
 	}
 	if err != nil {
-		return serverError{err}
+		return records.ServerError{Err: err}
 	}
 	return nil
 }
@@ -203,7 +206,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 		if stored.Text == m.put.Text && jsonvalue.Compact([]byte(stored.Json)) == jsonvalue.Compact([]byte(m.put.Json)) {
 			w.unchanged++
 		} else {
-			w.problem(m.where, "the memory %q is stored with another or a masked value, which stays", cutLong(m.put.Key))
+			w.problem(m.where, "the memory %q is stored with another or a masked value, which stays", records.CutLong(m.put.Key))
 		}
 	}
 	return nil

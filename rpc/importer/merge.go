@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // mergeSessions and mergeBytes bound the sessions that are looked up together.
@@ -20,7 +21,7 @@ const (
 // that are stored node by node.
 type merger struct {
 	sender  *sender
-	stored  *storedGraph // nil: everything is sent
+	stored  *records.StoredGraph // nil: everything is sent
 	problem func(Problem)
 	note    func(Note)
 
@@ -29,7 +30,7 @@ type merger struct {
 	// sources has the file of each session that the server may not have committed yet.
 	sources map[string]string
 	// handled are the agents, templates and records of keyed sessions that were sent or found stored.
-	handled idSet
+	handled records.IDSet
 	// noted is the last file that got the note about release fab1516.
 	noted              string
 	unchanged, updated int64
@@ -49,7 +50,7 @@ func (m *merger) add(g Graph, source string) error {
 		return m.write(sourcedGraph{g, source}, nil)
 	}
 	// A lookup must see what an earlier file has said about the same session.
-	if from, ok := m.sources[id]; ok && from != source || m.sources == nil || len(m.sources) >= maxShared {
+	if from, ok := m.sources[id]; ok && from != source || m.sources == nil || len(m.sources) >= records.MaxSetIDs {
 		if err := m.sync(); err != nil {
 			return err
 		}
@@ -83,9 +84,9 @@ func (m *merger) flush() error {
 	for i, g := range batch {
 		ids[i] = g.sessionID()
 	}
-	sessions, err := m.stored.sessions(ids)
+	sessions, err := m.stored.Sessions(ids)
 	if err == nil {
-		err = m.stored.load(sessions)
+		err = m.stored.Load(sessions)
 	}
 	if err != nil {
 		return err
@@ -107,16 +108,18 @@ func (m *merger) write(g sourcedGraph, stored *matcher) error {
 	var actions map[string]action
 	if stored != nil {
 		actions = stored.match(g.Graph)
-		if stored.legacy && m.noted != g.source {
+		if stored.Legacy && m.noted != g.source {
 			m.noted = g.source
-			m.note(Note{Source: g.source, Reason: fmt.Sprintf("session %s %s; only later messages are added", stored.id, legacyNote)})
+			m.note(Note{
+				Source: g.source, Reason: fmt.Sprintf("session %s %s; only later messages are added", stored.ID, legacyNote),
+			})
 		}
 	}
-	if stored != nil && stored.legacy {
+	if stored != nil && stored.Legacy {
 		g.Graph = withoutLegacyLinks(g.Graph, stored, actions)
 	}
 	for _, n := range g.Shared {
-		if m.handled.add(n.Id) {
+		if m.handled.Add(n.Id) {
 			if err := m.sender.node(n, origin{source: g.source, where: g.Where}); err != nil {
 				return err
 			}
@@ -130,8 +133,8 @@ func (m *merger) write(g sourcedGraph, stored *matcher) error {
 	for i, e := range g.Edges {
 		replaced := actions[e.FromNodeId] == actionReplace || actions[e.ToNodeId] == actionReplace
 		switch {
-		case g.Keyed && !m.handled.add(e.Id) && !replaced:
-		case stored != nil && stored.hasEdge(e) && !replaced:
+		case g.Keyed && !m.handled.Add(e.Id) && !replaced:
+		case stored != nil && stored.HasEdge(e) && !replaced:
 			m.unchanged++
 		default:
 			if err := m.sender.edge(e, g.origin(len(g.Nodes)+i)); err != nil {
@@ -151,7 +154,7 @@ func (g sourcedGraph) origin(i int) origin {
 }
 
 func (m *merger) node(g sourcedGraph, n *pb.Node, a action, from origin) error {
-	first := !g.Keyed || m.handled.add(n.Id)
+	first := !g.Keyed || m.handled.Add(n.Id)
 	switch {
 	case a == actionUpdate || a == actionReplace:
 		return m.complete(n, a, from)
@@ -169,7 +172,7 @@ func (m *merger) node(g sourcedGraph, n *pb.Node, a action, from origin) error {
 func markGrowth(n *pb.Node, grownTo string) {
 	for _, custom := range []map[string]string{n.GetPrompt().GetMetadata().GetCustom(), n.GetResponse().GetMetadata().GetCustom()} {
 		if grownTo != "" && custom != nil && len(custom) < graph.MaxMetadataEntries {
-			custom[sourceKey] = grownTo // addMetadata has reserved the bytes
+			custom[records.SourceKey] = grownTo // records.AddMetadata has reserved the bytes
 		}
 	}
 }
@@ -177,9 +180,9 @@ func markGrowth(n *pb.Node, grownTo string) {
 // complete updates or replaces a stored node.
 func (m *merger) complete(n *pb.Node, a action, from origin) (err error) {
 	if a == actionReplace {
-		_, err = m.stored.graph.DeleteNode(m.stored.ctx, &pb.DeleteNodeRequest{NodeId: n.Id})
+		_, err = m.stored.Graph.DeleteNode(m.stored.Ctx, &pb.DeleteNodeRequest{NodeId: n.Id})
 	} else {
-		_, err = m.stored.graph.UpdateNode(m.stored.ctx, &pb.UpdateNodeRequest{Node: withoutTime(n)})
+		_, err = m.stored.Graph.UpdateNode(m.stored.Ctx, &pb.UpdateNodeRequest{Node: withoutTime(n)})
 	}
 	switch {
 	case err == nil && a == actionReplace:
@@ -189,7 +192,7 @@ func (m *merger) complete(n *pb.Node, a action, from origin) (err error) {
 	case isRefusal(err) || hasReason(err, graph.ReasonHeld):
 		m.problem(Problem{Source: from.source, Where: from.position(), Reason: "cannot be completed: " + status.Convert(err).Message()})
 	default:
-		return serverError{err}
+		return records.ServerError{Err: err}
 	}
 	return nil
 }
@@ -217,7 +220,7 @@ func withoutLegacyLinks(g Graph, stored *matcher, actions map[string]action) Gra
 	g.Shared, g.Edges = nil, nil
 	for _, e := range edges {
 		omitted := actions[e.FromNodeId] == actionOmit || actions[e.ToNodeId] == actionOmit
-		if needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId]); needed || stored.hasEdge(e) {
+		if needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId]); needed || stored.HasEdge(e) {
 			g.Edges, linked[e.ToNodeId] = append(g.Edges, e), linked[e.ToNodeId] || needed
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // synopsis reads a text and returns its sessions, separated by "|", and its problems ("!") and notes ("~").
@@ -44,7 +45,7 @@ func synopsis(t *testing.T, name, text string) (sessions, reports string) {
 				words = append(words, v.ToolName+":"+v.Status+"="+v.GetResult()+v.GetError())
 			}
 		}
-		all = append(all, strings.ReplaceAll(strings.Join(words, " "), startText, "start"))
+		all = append(all, strings.ReplaceAll(strings.Join(words, " "), records.StartText, "start"))
 		return nil
 	})
 	if err != nil {

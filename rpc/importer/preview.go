@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -40,7 +41,9 @@ type preview struct {
 	records int64
 }
 
-func (p *preview) add(ctx context.Context, req *pb.ImportRequest, events []event, source string) (_ *pb.ImportResponse, err error) {
+func (p *preview) add(
+	ctx context.Context, req *pb.ImportRequest, events []records.Event, source string,
+) (_ *pb.ImportResponse, err error) {
 	if p.bytes >= maxPreviewBytes || p.events >= maxPreviewEvents {
 		err = p.close(ctx)
 	}
@@ -53,8 +56,8 @@ func (p *preview) add(ctx context.Context, req *pb.ImportRequest, events []event
 	}
 	p.bytes, p.events = p.bytes+proto.Size(req), p.events+len(events)
 	for _, e := range events {
-		if e.call == nil {
-			p.sources[e.trace] = cmp.Or(p.sources[e.trace], source)
+		if e.Call == nil {
+			p.sources[e.Trace] = cmp.Or(p.sources[e.Trace], source)
 		}
 	}
 	reply := &pb.ImportResponse{}
@@ -85,7 +88,7 @@ func (p *preview) close(ctx context.Context) (err error) {
 			return err
 		}
 		summary.count(n.Node)
-		if id := n.GetRecording().GetToolCallId(); n.GetToolInvocation() != nil && len(id) >= minUniqueIDBytes {
+		if id := n.GetRecording().GetToolCallId(); n.GetToolInvocation() != nil && len(id) >= records.MinUniqueIDBytes {
 			toolCalls[n.SessionId+id]++
 			if toolCalls[n.SessionId+id] > 1 {
 				repeated[n.SessionId] = id
@@ -183,7 +186,7 @@ func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
 	}
 	switch {
 	case fault != "":
-		fault = fmt.Sprintf("has no input or no output, and its attribute %q was not understood", cutText(fault, 100))
+		fault = fmt.Sprintf("has no input or no output, and its attribute %q was not understood", records.CutText(fault, 100))
 	case serializedMessage.MatchString(prompt.GetPrompt().GetContent()):
 		fault = "has an input in an unknown form, which is stored as text"
 	case serializedMessage.MatchString(response.GetResponse().GetContent()):

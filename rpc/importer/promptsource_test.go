@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/templates"
 )
 
 // TestPromptSourceTextsAreByteIdentical decodes the files into structs and looks each template up by its id.
@@ -81,7 +82,7 @@ func TestAliasesAreBounded(t *testing.T) {
 		{"many", many.String(), "aliases of the file stand for more than"},
 		{"in a circle", "dataset: d\ntemplates: &a\n  b: *a\n", "template b has no jinja text"},
 		{"of itself", "dataset: d\ntemplates:\n  b: &a [*a, *a]\n", "template b has no jinja text"},
-		{"too large", "dataset: d\ntemplates:\n" + strings.Repeat("#", maxTemplateFileBytes), "too large"},
+		{"too large", "dataset: d\ntemplates:\n" + strings.Repeat("#", templates.MaxTemplateFileBytes), "too large"},
 		{"deep", "dataset: d\ntemplates:\n  a: " + strings.Repeat("[", 100_000), "yaml:"},
 	}
 	for _, tt := range tests {

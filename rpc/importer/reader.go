@@ -10,7 +10,10 @@ import (
 	"io"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 // maxNesting is how deep lists of items may be nested.
@@ -18,7 +21,7 @@ const maxNesting = 4
 
 var errParquet = errors.New(`is a Parquet file; convert it first: duckdb -c "COPY (FROM 'in.parquet') TO 'out.jsonl'"`)
 
-func isParquetName(name string) bool { return hasSuffix(name, []string{".parquet"}) }
+func isParquetName(name string) bool { return input.HasSuffix(name, []string{".parquet"}) }
 
 // A reader finds the format of a source, or of each item in it, and yields the records that the formats build.
 type reader struct {
@@ -33,7 +36,7 @@ type reader struct {
 	// limit is how many bytes may be held in memory at a time; 0 means MaxConversationBytes.
 	limit int
 	// stored is nil without a server.
-	stored *storedGraph
+	stored *records.StoredGraph
 
 	// cursor is where reading begins, and afterwards where it ended.
 	cursor cursor
@@ -57,9 +60,9 @@ type reader struct {
 	emptyItems int64
 	memories   memoryWriter
 
-	out *scribe
+	out *records.Builder
 	// clock is that of the import; nil takes times without a zone as UTC.
-	clock     *clock
+	clock     *records.Clock
 	valueRows []formatRow
 	open      *openRequest
 	// parts are values that are read together at the end of the file; partsBytes is their size.
@@ -82,19 +85,19 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 	if err != nil || r.legacy.whole {
 		return err
 	}
-	if l.empty {
+	if l.Empty {
 		if !r.source.growing {
 			r.problem("", "is empty")
 		}
 		return nil
 	}
-	text, closer, err := r.source.input().text(r.progress)
+	text, closer, err := r.source.input().Text(r.progress)
 	if err != nil {
 		return err
 	}
 	err = r.file(ctx, text, l)
 	if err == nil {
-		err = r.out.finish()
+		err = r.out.Finish()
 		r.checkItem("")
 	}
 	err = cmp.Or(err, r.memories.flush())
@@ -105,43 +108,43 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 }
 
 // prepare finds the layout of the source and the offset where reading begins.
-func (r *reader) prepare(yield func(Graph) error) (l layout, err error) {
-	r.resumed = r.cursor.end.bytes > 0
+func (r *reader) prepare(yield func(Graph) error) (l input.Layout, err error) {
+	r.resumed = r.cursor.end.Bytes > 0
 	if r.resumed {
-		r.source = r.source.from(r.cursor.end.bytes)
-		l = layout{lines: true, json: true, cr: r.cursor.cr}
-	} else if l, err = inspect(r.source.input()); err != nil {
+		r.source = r.source.from(r.cursor.end.Bytes)
+		l = input.Layout{Lines: true, JSON: true, CR: r.cursor.cr}
+	} else if l, err = input.Inspect(r.source.input()); err != nil {
 		return l, err
 	}
 	r.limit = cmp.Or(r.limit, MaxConversationBytes)
-	r.out = newScribe(r.source.input(), r.problem, func(b recordBatch) error { return yield(graphOf(b)) })
-	r.out.noted, r.out.clock, r.out.index = r.note, cmp.Or(r.clock, &clock{}), r.cursor.index
-	r.out.identities.stored, r.out.identities.repeats = r.stored, r.cursor.repeats
-	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.json && !l.lines || l.export {
+	r.out = records.NewBuilder(r.source.input(), r.problem, func(b records.Batch) error { return yield(graphOf(b)) })
+	r.out.Noted, r.out.Clock, r.out.Index = r.note, cmp.Or(r.clock, &records.Clock{}), r.cursor.index
+	r.out.Identities.Stored, r.out.Identities.Repeats = r.stored, r.cursor.repeats
+	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.JSON && !l.Lines || l.Export {
 		return l, nil
 	}
-	r.legacy, r.out.digest, err = findLegacyImport(r.stored, r.source.input(), l)
+	r.legacy, r.out.Digest, err = findLegacyImport(r.stored, r.source.input(), l)
 	const advice = "; to import it anew, first delete the sessions whose %s is %s"
 	switch {
 	case r.legacy.whole:
-		r.out.note("", legacyNote+advice, sourceKey, r.legacy.source)
+		r.out.Note("", legacyNote+advice, records.SourceKey, r.legacy.source)
 	case r.legacy.source != "":
 		r.cursor.end = r.legacy.end
-		r.out.note("", "the part up to line %d "+legacyNote+advice, r.legacy.end.lines, sourceKey, r.legacy.source)
+		r.out.Note("", "the part up to line %d "+legacyNote+advice, r.legacy.end.Lines, records.SourceKey, r.legacy.source)
 	default:
 		r.cursor.noLegacy = true
 	}
 	return l, err
 }
 
-func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
+func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) error {
 	if r.format == FormatOpenAILines {
-		r.format, l.lines = FormatOpenAI, true
+		r.format, l.Lines = FormatOpenAI, true
 	}
-	if _, err := io.CopyN(io.Discard, text, r.legacy.end.bytes); err != nil {
+	if _, err := io.CopyN(io.Discard, text, r.legacy.end.Bytes); err != nil {
 		return err
 	}
-	begin, failed := text.Peek(headBytes)
+	begin, failed := text.Peek(input.HeadBytes)
 	if errors.Is(failed, io.EOF) {
 		failed = nil
 	}
@@ -152,37 +155,38 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l layout) error {
 		return errParquet
 	}
 	for _, row := range append(r.rows(unitStream), r.rows(unitText)...) {
-		if r.format == row.name || (!l.json || row.unit == unitStream) && row.format.claims(head{text: begin}) == claimWhole {
-			return r.read(row, &item{text: text, source: r.source.input()})
+		if r.format == row.name || (!l.JSON || row.unit == unitStream) &&
+			row.format.Claims(input.Head{Text: begin}) == input.ClaimWhole {
+			return r.read(row, &input.Item{Text: text, Source: r.source.input()})
 		}
 	}
-	var table *csvTable
-	if !l.json && !l.lines {
+	var table *split.Table
+	if !l.JSON && !l.Lines {
 		if failed != nil {
 			return failed
 		}
-		begin, _ = text.Peek(readBufferBytes) // an error comes again with the first row
-		header := findHeader(begin)
-		if header.known == 0 && (header.named < 2 || !hasSuffix(r.source.Name, []string{".csv", ".tsv"})) {
+		begin, _ = text.Peek(input.ReadBufferBytes) // an error comes again with the first row
+		header := split.FindHeader(begin)
+		if header.Known == 0 && (header.Named < 2 || !input.HasSuffix(r.source.Name, []string{".csv", ".tsv"})) {
 			r.problem("", "is neither JSON, nor a table (CSV) with a header, nor templates of promptsource (YAML): %s", beginning(begin))
 			return nil
 		}
-		table = newTable(text, header)
-		table.warn = func(column, where, text string) { r.addFinding(finding{kind: column, where: where, text: text}) }
+		table = split.NewTable(text, header)
+		table.Warn = func(column, where, text string) { r.addFinding(finding{kind: column, where: where, text: text}) }
 	}
-	in := newSplitter(text, splitter{
-		ctx: ctx, source: r.source.input(), problem: r.problem, limit: r.limit,
-		layout: l, csv: table, complete: r.cursor.end,
+	in := split.New(text, split.Splitter{
+		Ctx: ctx, Source: r.source.input(), Problem: r.problem, Limit: r.limit,
+		Layout: l, CSV: table, Complete: r.cursor.end,
 	})
 	err := r.values(in)
-	if !l.lines || r.wholeFile || err != nil {
-		r.cursor.end = lineOffset{}
+	if !l.Lines || r.wholeFile || err != nil {
+		r.cursor.end = input.LineOffset{}
 	}
-	if in.nullText != "" {
-		r.out.note(in.nullText, "a cell of text is only a word such as NULL or NaN; it is read as empty if the table has used that word in another column, and else as text")
+	if in.NullText != "" {
+		r.out.Note(in.NullText, "a cell of text is only a word such as NULL or NaN; it is read as empty if the table has used that word in another column, and else as text")
 	}
-	if in.nonFinite != "" {
-		r.out.note(in.nonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
+	if in.NonFinite != "" {
+		r.out.Note(in.NonFinite, "NaN is read as null, and Infinity as a string, here and in the rest of the file")
 	}
 	return err
 }
@@ -207,7 +211,7 @@ func rowsOf(u unit) []formatRow {
 }
 
 // values reads a file of JSON values: by a format of whole files when one claims its beginning, else item by item.
-func (r *reader) values(in *splitter) error {
+func (r *reader) values(in *split.Splitter) error {
 	first := &lookahead{in: in, problem: r.problem}
 	begin, err := first.peek(r.limit)
 	if err != nil {
@@ -215,8 +219,8 @@ func (r *reader) values(in *splitter) error {
 	}
 	if len(begin) > 0 {
 		for _, row := range r.rows(unitFile) {
-			if r.format == row.name || row.format.claims(head{values: begin}) == claimWhole {
-				return r.read(row, &item{next: r.bounded(first.next), source: r.source.input()})
+			if r.format == row.name || row.format.Claims(input.Head{Values: begin}) == input.ClaimWhole {
+				return r.read(row, &input.Item{Next: r.bounded(first.next), Source: r.source.input()})
 			}
 		}
 	}
@@ -227,7 +231,7 @@ func (r *reader) values(in *splitter) error {
 			return r.flush()
 		}
 		if err == nil {
-			r.out.identities.top = it
+			r.out.Identities.Top = it
 			r.observe(it)
 			err = r.value(it, 0)
 		}
@@ -235,29 +239,30 @@ func (r *reader) values(in *splitter) error {
 			return err
 		}
 		if r.parts == nil && r.open == nil {
-			r.checkItem(it.where)
+			r.checkItem(it.Where)
 		}
 	}
 }
 
 // advance moves the cursor to the end of the file, or to a request at its end whose answer may follow.
-func (r *reader) advance(in *splitter) {
-	r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.complete, in.layout.cr, r.out.index, r.out.identities.repeats
+func (r *reader) advance(in *split.Splitter) {
+	r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.Complete, in.Layout.CR, r.out.Index,
+		r.out.Identities.Repeats
 	if r.open != nil && r.source.cursor != nil {
-		r.cursor.end, r.cursor.repeats = r.open.item.start, r.cursor.repeats.clone()
+		r.cursor.end, r.cursor.repeats = r.open.item.Start, r.cursor.repeats.Clone()
 	}
 }
 
 // bounded ends a file when more of it was read than may be held, without a release between.
-func (r *reader) bounded(next func() (*item, error)) func() (*item, error) {
-	return func() (*item, error) {
+func (r *reader) bounded(next func() (*input.Item, error)) func() (*input.Item, error) {
+	return func() (*input.Item, error) {
 		it, err := next()
 		if err != nil {
 			return nil, err
 		}
-		r.out.held += len(it.raw)
-		if r.out.held > r.limit {
-			r.problem(it.where, "the session is larger than %d bytes; nothing from here on is read", r.limit)
+		r.out.Held += len(it.Raw)
+		if r.out.Held > r.limit {
+			r.problem(it.Where, "the session is larger than %d bytes; nothing from here on is read", r.limit)
 			return nil, io.EOF
 		}
 		r.observe(it)
@@ -267,32 +272,32 @@ func (r *reader) bounded(next func() (*item, error)) func() (*item, error) {
 
 // A lookahead shows the first values of a file before they are read. Problems with them are reported in file order.
 type lookahead struct {
-	in      *splitter
+	in      *split.Splitter
 	problem func(where, format string, args ...any)
-	queue   []func() *item // nil is a problem, which the call reports
+	queue   []func() *input.Item // nil is a problem, which the call reports
 }
 
 // peek returns as many values as formats of whole files may look at, and not much more than fits the limit.
-func (l *lookahead) peek(limit int) (begin []*item, err error) {
-	l.in.problem = func(where, format string, args ...any) {
-		l.queue = append(l.queue, func() *item { l.problem(where, format, args...); return nil })
+func (l *lookahead) peek(limit int) (begin []*input.Item, err error) {
+	l.in.Problem = func(where, format string, args ...any) {
+		l.queue = append(l.queue, func() *input.Item { l.problem(where, format, args...); return nil })
 	}
-	defer func() { l.in.problem = l.problem }()
-	for size := 0; len(begin) < headValues && size < limit/headValues; {
-		it, err := l.in.next()
+	defer func() { l.in.Problem = l.problem }()
+	for size := 0; len(begin) < input.HeadValues && size < limit/input.HeadValues; {
+		it, err := l.in.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		begin, size = append(begin, it), size+len(it.raw)
-		l.queue = append(l.queue, func() *item { return it })
+		begin, size = append(begin, it), size+len(it.Raw)
+		l.queue = append(l.queue, func() *input.Item { return it })
 	}
 	return begin, nil
 }
 
-func (l *lookahead) next() (*item, error) {
+func (l *lookahead) next() (*input.Item, error) {
 	for len(l.queue) > 0 {
 		it := l.queue[0]()
 		l.queue = l.queue[1:]
@@ -300,11 +305,11 @@ func (l *lookahead) next() (*item, error) {
 			return it, nil
 		}
 	}
-	return l.in.next()
+	return l.in.Next()
 }
 
-func (r *reader) read(row formatRow, it *item) error {
-	if it.raw == nil {
+func (r *reader) read(row formatRow, it *input.Item) error {
+	if it.Raw == nil {
 		r.wholeFile = true
 		if r.resumed {
 			return errReadWhole
@@ -313,19 +318,19 @@ func (r *reader) read(row formatRow, it *item) error {
 	if r.reads != nil {
 		r.reads(row.name)
 	}
-	_, isSpans := row.format.(interface{ readsSpans() })
-	r.unchecked = r.unchecked || isSpans || it.text != nil
+	_, isSpans := row.format.(interface{ ReadsSpans() })
+	r.unchecked = r.unchecked || isSpans || it.Text != nil
 	if row.name == FormatMemories {
 		row.format = memoryFormat{writer: &r.memories}
 	}
 	r.inventory.format = row.name
 	r.inventory.items++
-	r.out.begin(string(row.name), row.mapping, it)
+	r.out.Begin(string(row.name), row.mapping, it)
 	if skipped, err := r.skipMisread(row, it); skipped || err != nil {
 		return err
 	}
-	if err := row.format.read(it, r.out); err != nil {
+	if err := row.format.Read(it, r.out); err != nil {
 		return err
 	}
-	return r.out.end()
+	return r.out.End()
 }

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 func TestReaderReports(t *testing.T) {
-	long := strings.Repeat("x", maxTextBytes+1)
+	long := strings.Repeat("x", records.MaxTextBytes+1)
 	name := strings.Repeat("n", 257)
 	nest := strings.Repeat("[", 8) + `{"role":"user","content":"deep"}` + strings.Repeat("]", 8)
 	tests := []struct {
@@ -38,7 +40,7 @@ func TestReaderReports(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			got := story(t, textSource(tt.file, tt.text), tt.format)
 			if !strings.Contains(got, "! "+tt.file) || !strings.Contains(got, tt.want) {
-				t.Errorf("got\n%s\nwant a problem with %q", cutText(got, 2000), tt.want)
+				t.Errorf("got\n%s\nwant a problem with %q", records.CutText(got, 2000), tt.want)
 			}
 		})
 	}
@@ -61,9 +63,9 @@ func TestLayouts(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			l, err := inspect(textSource(tt.file, tt.text).input())
-			if err != nil || l.lines != tt.lines {
-				t.Errorf("lines %v, %v; want %v", l.lines, err, tt.lines)
+			l, err := input.Inspect(textSource(tt.file, tt.text).input())
+			if err != nil || l.Lines != tt.lines {
+				t.Errorf("lines %v, %v; want %v", l.Lines, err, tt.lines)
 			}
 			got := story(t, textSource(tt.file, tt.text), FormatAuto)
 			if n := strings.Count(got, "session "); n != tt.sessions || strings.Contains(got, "!") {
@@ -146,11 +148,11 @@ func TestTimes(t *testing.T) {
 		{`0`, ""}, {`-5`, ""}, {`1e30`, ""}, {`"yesterday"`, ""}, {`"9999-01-01T00:00:00Z"`, ""}, {`null`, ""}, {`[]`, ""},
 	}
 	for _, tt := range tests {
-		if got := at(timeIn((jsonvalue.Fields{"timestamp": []byte(tt.text)}), "timestamp")); got != tt.want {
+		if got := at(records.TimeIn((jsonvalue.Fields{"timestamp": []byte(tt.text)}), "timestamp")); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.text, got, tt.want)
 		}
 	}
-	if got := at(timeIn((jsonvalue.Fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}), timeKeys()...)); got != "@1772355600.000000000" {
+	if got := at(records.TimeIn((jsonvalue.Fields{"created": []byte("1772355600"), "timestamp": []byte(`"?"`)}), records.TimeKeys()...)); got != "@1772355600.000000000" {
 		t.Errorf("the second key: got %q", got)
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 // TestSamplesOfJoinedAndTextFormatsAreTheirOwn reads samples under FormatAuto and names the formats that read them.
@@ -44,19 +47,20 @@ func TestFormatsOfWholeFilesDoNotContend(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range samples {
-		if hasSuffix(s.Name, []string{".csv", ".yaml", ".yml"}) {
+		if input.HasSuffix(s.Name, []string{".csv", ".yaml", ".yml"}) {
 			continue
 		}
-		text, closer, err := s.input().text(nil)
+		text, closer, err := s.input().Text(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := inspect(s.input())
+		l, err := input.Inspect(s.input())
 		if err != nil {
 			t.Fatal(err)
 		}
 		ignore := func(string, string, ...any) {}
-		first := &lookahead{in: newSplitter(text, splitter{ctx: t.Context(), source: s.input(), problem: ignore, limit: MaxConversationBytes, layout: l}), problem: ignore}
+		first := &lookahead{in: split.New(text, split.Splitter{Ctx: t.Context(), Source: s.input(), Problem: ignore,
+			Limit: MaxConversationBytes, Layout: l}), problem: ignore}
 		begin, err := first.peek(MaxConversationBytes)
 		if err := closer.Close(); err != nil {
 			t.Fatal(err)
@@ -66,7 +70,7 @@ func TestFormatsOfWholeFilesDoNotContend(t *testing.T) {
 		}
 		var claimed []string
 		for _, row := range rowsOf(unitFile) {
-			if row.format.claims(head{values: begin}) == claimWhole {
+			if row.format.Claims(input.Head{Values: begin}) == input.ClaimWhole {
 				claimed = append(claimed, string(row.name))
 			}
 		}

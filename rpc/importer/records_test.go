@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 func nodesIn(t *testing.T, s Source) (nodes []*pb.Node) {
@@ -146,7 +147,7 @@ func TestCases(t *testing.T) {
 				}
 			}
 			for _, n := range fake.nodes {
-				stored += n.String() + n.GetPrompt().GetTimestamp().AsTime().Format(timeLayout) + n.GetResponse().GetTimestamp().AsTime().Format(timeLayout)
+				stored += n.String() + n.GetPrompt().GetTimestamp().AsTime().Format(records.TimeLayout) + n.GetResponse().GetTimestamp().AsTime().Format(records.TimeLayout)
 			}
 			for _, want := range c.Contains {
 				if !strings.Contains(stored, want) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // isRefusal says that the server refuses a record and would take others: it breaks a rule, refers to what is not there,
@@ -136,7 +137,8 @@ func (d *delivery) refuse(c *chunk, refusal error) {
 	message := status.Convert(refusal).Message()
 	for i, n := range c.req.Nodes {
 		// A session that is identified by its content differs only in the file that it was first read from.
-		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 && n.GetSession().GetMetadata()[indexKey] != "" {
+		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 &&
+			n.GetSession().GetMetadata()[records.IndexKey] != "" {
 			d.sum.unchanged++
 			continue
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// export is an export of these records, which says how many there are.
-func export(nodes ...string) Source {
+// exportText is an export of these records, which says how many there are.
+func exportText(nodes ...string) Source {
 	var b strings.Builder
 	b.WriteString(`{"memory_graph_export":{"version":1,"lineage":"","revision":1}}` + "\n")
 	for _, n := range nodes {
@@ -46,7 +46,7 @@ func TestNobodyIsBlamedForAnother(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			fake, client := serve(t)
 			var blamed []string
-			got, err := Import(t.Context(), client, []Source{export(tt.records...)}, Options{Problem: func(p Problem) { blamed = append(blamed, p.Where) }})
+			got, err := Import(t.Context(), client, []Source{exportText(tt.records...)}, Options{Problem: func(p Problem) { blamed = append(blamed, p.Where) }})
 			if err != nil || got.Created != int64(len(tt.stored)) || got.Skipped != int64(len(tt.blamed)) {
 				t.Errorf("%+v, %v", got, err)
 			}
@@ -72,7 +72,7 @@ func TestALateParentIsNotLost(t *testing.T) {
 	}
 	records = append(records, fmt.Sprintf(`{"id":%q,"session":{"is_active":true}}`, late), promptOf(late, "p"))
 	fake, client := serve(t)
-	got, err := Import(t.Context(), client, []Source{export(records...)}, Options{})
+	got, err := Import(t.Context(), client, []Source{exportText(records...)}, Options{})
 	if err != nil || got.Skipped != 1 || got.Created != int64(len(records)-1) || fake.nodes["p"] == nil {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -84,7 +84,7 @@ func TestWhatAPluginRefusesIsSkipped(t *testing.T) {
 	for without, skipped := range map[bool]int64{false: 2, true: 1} {
 		fake, client := serve(t)
 		records := []string{agent("a"), agent(forbidden), promptOf(absent, "p"), agent("b")}
-		got, err := Import(t.Context(), client, []Source{export(records...)}, Options{WithoutPlugins: without})
+		got, err := Import(t.Context(), client, []Source{exportText(records...)}, Options{WithoutPlugins: without})
 		if err != nil || got.Skipped != skipped || fake.nodes["b"] == nil || (fake.nodes[forbidden] != nil) != without {
 			t.Errorf("without plugins %v: %+v, %v", without, got, err)
 		}
@@ -101,12 +101,12 @@ func TestAnArchivedSessionHoldsUpNoOther(t *testing.T) {
 	}
 	records = append(records, session(recent), promptOf(recent, "new"))
 	fake, client := serve(t)
-	if _, err := Import(t.Context(), client, []Source{export(records[0])}, Options{}); err != nil {
+	if _, err := Import(t.Context(), client, []Source{exportText(records[0])}, Options{}); err != nil {
 		t.Fatal(err)
 	}
 	fake.archived, fake.chunks = map[string]bool{old: true}, 0
 	var told string
-	got, err := Import(t.Context(), client, []Source{export(records...)}, Options{Problem: func(p Problem) { told = fmt.Sprint(p) }})
+	got, err := Import(t.Context(), client, []Source{exportText(records...)}, Options{Problem: func(p Problem) { told = fmt.Sprint(p) }})
 	if err != nil || got.Skipped != 100 || got.Created != 2 || fake.nodes["new"] == nil || !strings.Contains(told, "restore it first") {
 		t.Errorf("%+v, %v, told %q", got, err, told)
 	}

@@ -22,7 +22,8 @@ func TestALogThatRepeatsAToolCallStoresItOnce(t *testing.T) {
 	} {
 		text := ""
 		for i, m := range messages {
-			text += fmt.Sprintf(`{"type":%q,"sessionId":"s","uuid":"u%d","message":%s}`+"\n", jsonvalue.FieldsIn(m).Value("role"), i, m)
+			text += fmt.Sprintf(`{"type":%q,"sessionId":"s","uuid":"u%d","message":%s}`+"\n",
+				jsonvalue.FieldsIn(m).Value("role"), i, m)
 		}
 		got, reports := synopsis(t, "a.jsonl", text)
 		if reports += warningsOf(t, "a.jsonl", text); got != want || reports != "" {

@@ -121,7 +121,8 @@ func TestDamageIsLocated(t *testing.T) {
 		{"nested object is no record", "x.jsonl", a[:len(a)-2] + "\n", "!line 1: is not JSON", "end of JSON input"},
 		{"half-written line", "x.jsonl", a + "\n" + b[:20], "a | !line 2: is not JSON", "import it again later"},
 		{"header only", "x.csv", "role,content\n", "!line 1: is the header of a table", ""},
-		{"long array", "x.jsonl", `{"messages":[` + strings.Repeat("{},", jsonsyntax.MaxListObjects) + "{}]}\n" + b, "!line 1: has an array of 100001 objects", " | b"},
+		{"long array", "x.jsonl", `{"messages":[` + strings.Repeat("{},", jsonsyntax.MaxListObjects) + "{}]}\n" + b,
+			"!line 1: has an array of 100001 objects", " | b"},
 	} {
 		if got := promptsIn(t, textSource(tt.file, tt.text)); !strings.HasPrefix(got, tt.begins) || !strings.HasSuffix(got, tt.ends) {
 			t.Errorf("%s: got %s\nwant %s … %s", tt.name, got, tt.begins, tt.ends)

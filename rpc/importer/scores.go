@@ -8,20 +8,21 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 // sendScores stores the scores of events. A stored score stays, because it may have been changed since the export.
-func (r *recorder) sendScores(events []event) error {
+func (r *recorder) sendScores(events []records.Event) error {
 	for _, e := range events {
-		r.run.summary.Scores += int64(len(e.scores))
-		if len(e.scores) == 0 || r.run.options.DryRun {
+		r.run.summary.Scores += int64(len(e.Scores))
+		if len(e.Scores) == 0 || r.run.options.DryRun {
 			continue
 		}
 		if r.run.options.Memories == nil {
-			r.run.note(Note{r.source, e.where, "its scores are not imported without Options.Memories"})
+			r.run.note(Note{r.source, e.Where, "its scores are not imported without Options.Memories"})
 			continue
 		}
-		for _, s := range e.scores {
+		for _, s := range e.Scores {
 			refusal, err := r.sendScore(s)
 			if isRefusal(err) {
 				refusal = status.Convert(err).Message()
@@ -29,7 +30,7 @@ func (r *recorder) sendScores(events []event) error {
 				return err
 			}
 			if refusal != "" {
-				r.run.problem(Problem{r.source, e.where, "a score was not stored: " + refusal})
+				r.run.problem(Problem{r.source, e.Where, "a score was not stored: " + refusal})
 			}
 		}
 	}

@@ -13,7 +13,9 @@ import (
 	"unicode"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -106,7 +108,7 @@ func (v *inventory) addValue(path []byte, raw json.RawMessage, depth int) {
 		}
 	case raw[0] == '"':
 		text, _ := rawjson.String(raw)
-		if inner, ok := structureIn(text); ok {
+		if inner, ok := conversation.StructureIn(text); ok {
 			v.texts[maphash.String(textSeed, text)] = &sourceText{path: v.path(path), stored: true}
 			v.addValue(path, inner, depth+1)
 		} else {
@@ -120,7 +122,7 @@ func (v *inventory) addText(path []byte, text string) {
 	if text == "" || v.texts[digest] != nil || len(v.texts) >= maxChecked {
 		return
 	}
-	text = cutText(text, sampleBytes)
+	text = records.CutText(text, sampleBytes)
 	t := &sourceText{path: v.path(path), weight: len(text)}
 	v.texts[digest] = t
 	isProse := strings.Count(text, " ") >= 2 || strings.ContainsFunc(text, isUnspaced)
@@ -203,7 +205,7 @@ func (v *inventory) addRecords(g Graph) {
 			texts = append(texts, d.Prompt.Content)
 			if custom := d.Prompt.Metadata.GetCustom(); custom["synthetic"] == "" {
 				messages++
-			} else if d.Prompt.Content == emptyText && custom["content_parts"] == "" {
+			} else if d.Prompt.Content == records.EmptyText && custom["content_parts"] == "" {
 				v.blank++
 			}
 		case *pb.Node_Response:
@@ -223,8 +225,8 @@ func (v *inventory) addRecords(g Graph) {
 			t := d.ToolInvocation
 			texts, callers[t.ResponseId] = append(texts, t.Parameters, t.GetResult(), t.GetError()), true
 			v.calls++
-			if id := t.Metadata["tool_call_id"]; len(id) >= minUniqueIDBytes {
-				call, isPending := [3]string{id, t.ToolName, t.Parameters}, t.Status == statusPending
+			if id := t.Metadata["tool_call_id"]; len(id) >= records.MinUniqueIDBytes {
+				call, isPending := [3]string{id, t.ToolName, t.Parameters}, t.Status == records.StatusPending
 				if other, seen := pending[call]; seen && other != isPending {
 					v.repeated = id
 				}
@@ -242,7 +244,7 @@ func (v *inventory) markTexts(texts []string, depth int) {
 		if t := v.texts[maphash.String(textSeed, text)]; t != nil && !t.stored {
 			t.stored = true
 			v.unmatched -= min(1, len(t.samples))
-		} else if inner, ok := structureIn(text); ok && depth < maxEnvelopes {
+		} else if inner, ok := conversation.StructureIn(text); ok && depth < conversation.MaxEnvelopes {
 			nested = slices.AppendSeq(nested, rawjson.Strings(inner))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -153,7 +154,7 @@ func at(ts interface {
 func attributes(m map[string]string) string {
 	var all []string
 	for k, v := range m {
-		if k != sourceKey && k != versionKey {
+		if k != records.SourceKey && k != records.VersionKey {
 			all = append(all, fmt.Sprintf("%s=%q", k, v))
 		}
 	}

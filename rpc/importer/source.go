@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/text/encoding"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 )
 
 // Source is one file to read.
@@ -44,17 +46,17 @@ type Source struct {
 }
 
 // input returns the source in the form that splitters and formats read.
-func (s Source) input() inputFile {
-	f := inputFile{
+func (s Source) input() input.File {
+	f := input.File{
 		Name:        s.Name,
 		Open:        s.Open,
-		encoding:    s.encoding,
-		interrupted: s.interrupted,
-		growing:     s.growing,
-		resumable:   s.cursor != nil,
+		Encoding:    s.encoding,
+		Interrupted: s.interrupted,
+		Growing:     s.growing,
+		Resumable:   s.cursor != nil,
 	}
 	if s.Beside != nil {
-		f.Beside = func(path string) (inputFile, error) {
+		f.Beside = func(path string) (input.File, error) {
 			other, err := s.Beside(path)
 			return other.input(), err
 		}
@@ -64,7 +66,7 @@ func (s Source) input() inputFile {
 
 // MaxConversationBytes (64 MiB) bounds what is held in memory at a time: a line, an element of an array, a document
 // that is an object, or the values of a file that make one session.
-const MaxConversationBytes = maxItemBytes
+const MaxConversationBytes = input.MaxItemBytes
 
 // Stdin is the path that stands for standard input.
 const Stdin = "-"
@@ -100,7 +102,7 @@ func selectFiles(names []string) (wanted, others []string) {
 			dir = path.Dir(dir)
 		}
 		side := hasConversations[dir] && hasAccount[dir] && path.Ext(name) == ".json" && !conversations(name)
-		if side || !hasSuffix(name, suffixes()) || strings.HasPrefix(path.Base(name), "._") { // macOS keeps attributes in ._NAME
+		if side || !input.HasSuffix(name, suffixes()) || strings.HasPrefix(path.Base(name), "._") { // macOS keeps attributes in ._NAME
 			others = append(others, name)
 		} else {
 			wanted = append(wanted, name)
@@ -231,7 +233,7 @@ func withoutSideFiles(root string, found []Source, names []string) []Source {
 
 // below returns an entry of a directory as a source. ok is false for files of other kinds than those that are picked up.
 func below(path string, d fs.DirEntry) (s Source, ok bool) {
-	wanted := hasSuffix(path, suffixes())
+	wanted := input.HasSuffix(path, suffixes())
 	if d.Type()&fs.ModeSymlink != 0 {
 		switch info, err := os.Stat(path); {
 		case err != nil:

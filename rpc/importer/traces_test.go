@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/datasets"
 )
 
 // TestInspectTextsAreByteIdentical compares the messages of the samples, which are each stored once.
@@ -105,7 +107,7 @@ func TestWhoAndWhenTextsAreByteIdentical(t *testing.T) {
 		}
 		said := ""
 		for _, m := range file.History {
-			if m.Name == terminal {
+			if m.Name == datasets.Terminal {
 				want.Parameters, want.Results = append(want.Parameters, said), append(want.Results, m.Content)
 				continue
 			}

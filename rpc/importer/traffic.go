@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 )
 
 const (
@@ -27,8 +28,8 @@ const (
 	maxEventBytes = graph.MaxCallBytes - 64<<10
 )
 
-func eventSize(e event) int {
-	return proto.Size(e.call) + proto.Size(e.span) + proto.Size(e.resource) + proto.Size(e.logs) + 4*recordOverhead
+func eventSize(e records.Event) int {
+	return proto.Size(e.Call) + proto.Size(e.Span) + proto.Size(e.Resource) + proto.Size(e.Logs) + 4*recordOverhead
 }
 
 // A recorder sends events, and counts what they give in a preview.
@@ -43,9 +44,9 @@ type recorder struct {
 	// placeholders wait for the end of the import, because another file may have the observations of their traces.
 	placeholders     []sourcedGraph
 	placeholderBytes int
-	observed         idSet
+	observed         records.IDSet
 	// reported has the sessions and the warnings that the caller has got.
-	reported idSet
+	reported records.IDSet
 	preview  preview
 	created  int64
 }
@@ -71,7 +72,7 @@ func (r *recorder) flush() error {
 	if err != nil {
 		return err
 	}
-	var fresh, known []event
+	var fresh, known []records.Event
 	for _, g := range queue {
 		if earlier[g.sessionID()] != nil { // a request log continues in the form in which it is stored
 			g.events = nil
@@ -82,7 +83,7 @@ func (r *recorder) flush() error {
 		}
 		added, old := splitImported(g.events, earlier, func(session string) {
 			r.session(session)
-			if r.reported.add(r.source + legacyNote) {
+			if r.reported.Add(r.source + legacyNote) {
 				r.run.note(Note{Source: r.source, Reason: fmt.Sprintf("session %s %s; only new traces are added", session, legacyNote)})
 			}
 		})
@@ -101,11 +102,11 @@ func (r *recorder) flush() error {
 }
 
 // postpone reports whether an event is a placeholder, and keeps it if so.
-func (r *recorder) postpone(e event) bool {
-	if e.observation {
-		r.observed.add(e.trace)
+func (r *recorder) postpone(e records.Event) bool {
+	if e.Observation {
+		r.observed.Add(e.Trace)
 	}
-	if !e.placeholder {
+	if !e.Placeholder {
 		return false
 	}
 	if n := len(r.placeholders); n == 0 || r.placeholders[n-1].source != r.source {
@@ -118,7 +119,7 @@ func (r *recorder) postpone(e event) bool {
 
 func (r *recorder) sendPlaceholders() error {
 	for _, g := range r.placeholders {
-		needed := slices.DeleteFunc(g.events, func(e event) bool { return r.observed.ids[e.trace] })
+		needed := slices.DeleteFunc(g.events, func(e records.Event) bool { return r.observed.IDs[e.Trace] })
 		if err := r.record(needed, g.source, true); err != nil {
 			return err
 		}
@@ -136,11 +137,11 @@ func (r *recorder) finish() error {
 }
 
 // record passes events to the preview in batches and, if they are new, to the server.
-func (r *recorder) record(events []event, source string, isNew bool) error {
+func (r *recorder) record(events []records.Event, source string, isNew bool) error {
 	for len(events) > 0 {
 		n, size := nextBatch(events)
 		if size > maxEventBytes {
-			r.run.problem(Problem{source, events[0].where, fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)})
+			r.run.problem(Problem{source, events[0].Where, fmt.Sprintf("has %d bytes, at most %d", size, maxEventBytes)})
 		} else if err := r.batch(events[:n], source, isNew); err != nil {
 			return err
 		}
@@ -150,10 +151,10 @@ func (r *recorder) record(events []event, source string, isNew bool) error {
 }
 
 // nextBatch returns the number and the size of the first events that fit one message, at least one.
-func nextBatch(events []event) (n, size int) {
+func nextBatch(events []records.Event) (n, size int) {
 	for _, e := range events {
 		grown := size + eventSize(e)
-		if n > 0 && (e.request != events[0].request || n == maxBatchEvents || grown > maxChunkBytes) {
+		if n > 0 && (e.Request != events[0].Request || n == maxBatchEvents || grown > maxChunkBytes) {
 			break
 		}
 		n, size = n+1, grown
@@ -161,7 +162,7 @@ func nextBatch(events []event) (n, size int) {
 	return n, size
 }
 
-func (r *recorder) batch(events []event, source string, isNew bool) error {
+func (r *recorder) batch(events []records.Event, source string, isNew bool) error {
 	traffic, positions, err := encodeEvents(events)
 	if err != nil {
 		return err
@@ -198,7 +199,7 @@ func (r *recorder) report(p Problem, refused bool) {
 	case refused:
 		r.run.problem(p)
 	case strings.Contains(p.Reason, "a call keeps"): // the span has the entries of metadata that its call lacks
-	case !r.reported.add(p.Source + spanPrefix.ReplaceAllString(p.Reason, "")):
+	case !r.reported.Add(p.Source + spanPrefix.ReplaceAllString(p.Reason, "")):
 	case strings.HasSuffix(p.Reason, "(unreadable)"), strings.HasSuffix(p.Reason, "(tokens)"):
 		r.run.warn(p)
 	default:
@@ -207,7 +208,7 @@ func (r *recorder) report(p Problem, refused bool) {
 }
 
 func (r *recorder) session(id string) {
-	if r.run.options.Session != nil && r.reported.add(id) {
+	if r.run.options.Session != nil && r.reported.Add(id) {
 		r.run.options.Session(id)
 	}
 }
@@ -228,22 +229,22 @@ func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
 }
 
 // encodeEvents returns events as one message, and the position of each call.
-func encodeEvents(events []event) (t *pb.ImportTraffic, positions []string, err error) {
+func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []string, err error) {
 	t, logs := &pb.ImportTraffic{}, &logspb.LogsData{}
 	traces, scopes := &tracepb.TracesData{}, map[*resourcepb.Resource]*tracepb.ScopeSpans{}
 	for _, e := range events {
 		switch {
-		case e.call != nil:
-			t.Calls, positions = append(t.Calls, e.call), append(positions, e.where)
-		case e.logs != nil:
-			logs.ResourceLogs = append(logs.ResourceLogs, e.logs)
-		case scopes[e.resource] == nil:
-			scopes[e.resource] = &tracepb.ScopeSpans{}
+		case e.Call != nil:
+			t.Calls, positions = append(t.Calls, e.Call), append(positions, e.Where)
+		case e.Logs != nil:
+			logs.ResourceLogs = append(logs.ResourceLogs, e.Logs)
+		case scopes[e.Resource] == nil:
+			scopes[e.Resource] = &tracepb.ScopeSpans{}
 			traces.ResourceSpans = append(traces.ResourceSpans,
-				&tracepb.ResourceSpans{Resource: e.resource, ScopeSpans: []*tracepb.ScopeSpans{scopes[e.resource]}})
+				&tracepb.ResourceSpans{Resource: e.Resource, ScopeSpans: []*tracepb.ScopeSpans{scopes[e.Resource]}})
 			fallthrough
 		default:
-			scopes[e.resource].Spans = append(scopes[e.resource].Spans, e.span)
+			scopes[e.Resource].Spans = append(scopes[e.Resource].Spans, e.Span)
 		}
 	}
 	if t.Logs, err = proto.Marshal(logs); err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -69,7 +70,7 @@ func sessionsOf(t *testing.T, g *txntest.Graph) (sessions []Graph) {
 
 // eachStored is each, but yields spans and calls at the end, as the sessions that a server makes of them.
 func (r *reader) eachStored(t *testing.T, yield func(Graph) error) error {
-	var events []event
+	var events []records.Event
 	err := r.each(t.Context(), func(g Graph) error {
 		if g.events == nil {
 			return yield(g)

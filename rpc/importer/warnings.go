@@ -10,7 +10,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 const (
@@ -30,7 +34,7 @@ var (
 	// annotationKeys do too, except in members that are named like the text of a message or a tool call.
 	annotationKeys = strings.Fields(`name topic subject category url path summary metadata meta info tools function functions
 		availabletools toolconfig tooldefinitions`)
-	messageKeys = slices.Concat(contentKeys, answerKeys, callKeys)
+	messageKeys = slices.Concat(conversation.ContentKeys, conversation.AnswerKeys, callKeys)
 	// dataKeys hold what a user or a tool wrote. Token counts and tool calls in there are data.
 	dataKeys = strings.Fields(`content text value parts tools functions observation tooluseresult`)
 	// keepsEmptySessions are the formats of programs that also save a session in which nothing was said.
@@ -61,7 +65,7 @@ func (p *keyPath) has(keys []string) bool {
 
 func (p *keyPath) isDescriptive() bool {
 	_, key := jsonvalue.LastKeys(p.name)
-	return p.has(descriptiveKeys) || p.has(annotationKeys) && !inColumns(key, messageKeys)
+	return p.has(descriptiveKeys) || p.has(annotationKeys) && !split.InColumns(key, messageKeys)
 }
 
 // A finding is a warning about an item. Those of a file with the same kind are reported once.
@@ -110,7 +114,7 @@ func (v *inventory) findings() (all []finding) {
 		add(keys, "no tool call was stored; keys that were not understood: %s", keys)
 	}
 	if v.repeated != "" {
-		add("", "tool call %q is stored twice, once without its result: two messages state it", cutLong(v.repeated))
+		add("", "tool call %q is stored twice, once without its result: two messages state it", records.CutLong(v.repeated))
 	}
 	return all
 }
@@ -136,7 +140,7 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 	maps.DeleteFunc(short, func(p *keyPath, _ int) bool {
 		_, key := jsonvalue.LastKeys(p.name)
 		isID := jsonvalue.ContainsAny(p.name+".", ".id.", "_id.", "Id.", "ID.", "uuid.")
-		return isKnown(p, 0) || isID || usualKeys[key] != "" || inColumns(key, roleKeys) ||
+		return isKnown(p, 0) || isID || conversation.UsualKeys[key] != "" || split.InColumns(key, conversation.RoleKeys) ||
 			jsonvalue.ContainsAny(key, "object", "status", "reason", "version", "fingerprint", "time", "updated")
 	})
 	for _, weight := range lost {
@@ -149,7 +153,8 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 // input nor output may be a share of those, so it matters only if no count was stored.
 func (v *inventory) isUnused(p *keyPath) bool {
 	parent, key := jsonvalue.LastKeys(p.name)
-	isMain := jsonvalue.ContainsAny(key, "input", "output", "prompt", "completion", "response", "generated", "tokensin", "tokensout") &&
+	isMain := jsonvalue.ContainsAny(key, "input", "output", "prompt", "completion", "response", "generated",
+		"tokensin", "tokensout") &&
 		!jsonvalue.ContainsAny(parent+key, "cache", "reasoning", "detail", "audio", "tool")
 	var all, unused float64
 	for n := range p.counts {
@@ -179,9 +184,9 @@ func heaviest(weights map[*keyPath]int) string {
 }
 
 // observe adds a top-level value of the file to the inventory.
-func (r *reader) observe(it *item) {
+func (r *reader) observe(it *input.Item) {
 	if !r.unchecked {
-		r.inventory.addValue(make([]byte, 0, 256), it.raw, 0)
+		r.inventory.addValue(make([]byte, 0, 256), it.Raw, 0)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 )
@@ -65,7 +66,7 @@ func zipSources(name string, file io.ReaderAt, size int64) ([]Source, error) {
 	if len(z.File) > maxZipEntries {
 		return nil, fmt.Errorf("is a zip archive of %d entries, and the limit is %d", len(z.File), maxZipEntries)
 	}
-	z.RegisterDecompressor(zstd.ZipMethodWinZip, newZstdReader)
+	z.RegisterDecompressor(zstd.ZipMethodWinZip, input.NewZstdReader)
 	a := zipArchive{name: name, entries: make(map[string]*zip.File)}
 	var names []string
 	for _, f := range z.File {
@@ -134,7 +135,7 @@ func (a zipArchive) source(name string) Source {
 	switch {
 	case f.Flags&1 != 0:
 		s.Fault = errors.New("is encrypted; unpack the archive to import it")
-	case hasSuffix(name, archiveSuffixes()) || name != withoutCompression(name):
+	case input.HasSuffix(name, archiveSuffixes()) || name != input.WithoutCompression(name):
 		s.Fault = errors.New("is an archive inside an archive; unpack the outer one to import it") // its size is not declared
 	default:
 		s.Fault = checkExpansion(float64(f.CompressedSize64), float64(f.UncompressedSize64))
@@ -147,7 +148,8 @@ func (a zipArchive) source(name string) Source {
 func (a zipArchive) inspectHeader() string {
 	const header, start = "header.json", "_journal/start.json"
 	switch {
-	case a.entries[header] != nil && (a.entries[start] != nil || a.entries["summaries.json"] != nil || hasSuffix(a.name, []string{".eval"})):
+	case a.entries[header] != nil && (a.entries[start] != nil || a.entries["summaries.json"] != nil ||
+		input.HasSuffix(a.name, []string{".eval"})):
 		return header
 	case a.entries[start] != nil:
 		return start
@@ -192,7 +194,7 @@ func readEval(header Source) ([]byte, error) {
 		return nil, fmt.Errorf("is larger than %d bytes", MaxConversationBytes)
 	}
 	var text bytes.Buffer
-	if err := header.input().copyTo(&text); err != nil {
+	if err := header.input().CopyTo(&text); err != nil {
 		return nil, err
 	}
 	f, err := jsonvalue.ParseFields(jsonsyntax.Valid(text.Bytes()))

@@ -46,7 +46,8 @@ func TestCSVRecords(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := (&Reader{In: bufio.NewReader(iotest.ErrReader(io.ErrClosedPipe))}).Next(); err == nil || errors.Is(err, io.EOF) {
+	if _, _, err := (&Reader{In: bufio.NewReader(iotest.ErrReader(io.ErrClosedPipe))}).Next(); err == nil ||
+		errors.Is(err, io.EOF) {
 		t.Errorf("a disk that fails: %v", err)
 	}
 }

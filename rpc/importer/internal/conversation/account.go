@@ -1,0 +1,173 @@
+package conversation
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// This file reports text that looks like a message and is in no record.
+
+const (
+	// maxAccountDepth is how deep the members of an item are searched.
+	maxAccountDepth = 8
+	// maxUnaccounted is how many texts of one item are reported one by one.
+	maxUnaccounted = 5
+)
+
+// accountParts reports the parts of an unknown kind that have text.
+func accountParts(s *records.Builder, where string, m message.Message) {
+	for _, p := range m.Parts {
+		if p.Kind != message.Other {
+			continue
+		}
+		f := jsonvalue.FieldsIn(p.Text)
+		if text := proseIn(f, 0); text != "" {
+			s.Problem(where, "a part of unknown kind is in no record%s: %q", KeysSeen(f), records.CutLong(text))
+		}
+	}
+}
+
+// proseIn returns a text of an object that has several words, or stands under a name that contents have.
+func proseIn(f jsonvalue.Fields, depth int) string {
+	for _, key := range f.Keys() {
+		if text := f.FirstText(key); key != "title" &&
+			(strings.Contains(strings.TrimSpace(text), " ") || text != "" && slices.Contains(ContentKeys, key)) {
+			return text
+		}
+		if text := joinLines(jsonvalue.Elements(f[key])); strings.Contains(text, " ") {
+			return text
+		}
+		if inner, _ := jsonvalue.ParseFields(append(jsonvalue.Elements(f[key]), f[key])[0]); inner != nil &&
+			depth < MaxEnvelopes {
+			if text := proseIn(inner, depth+1); text != "" {
+				return text
+			}
+		}
+	}
+	return ""
+}
+
+// ReportUnused reports the messages and answers among the members of an item whose text is in no record of the sessions that
+// are being written. They may be in metadata, which does not count.
+func ReportUnused(s *records.Builder, where string, rest jsonvalue.Fields) {
+	if len(rest) == 0 {
+		return
+	}
+	a := &audit{Builder: s, where: where}
+	for _, key := range rest.Keys() {
+		if !slices.Contains(SystemKeys, key) && key != "tools" && key != "functions" {
+			a.walk(key, key, rest[key], 0)
+		}
+	}
+	if a.found > maxUnaccounted {
+		s.Problem(where, "%d more texts look like messages and are in no record", a.found-maxUnaccounted)
+	}
+}
+
+type audit struct {
+	*records.Builder
+	where string
+	found int
+}
+
+func (a *audit) walk(path, key string, raw json.RawMessage, depth int) {
+	raw = jsonvalue.Embedded(raw)
+	if depth > maxAccountDepth || len(raw) == 0 {
+		return
+	}
+	switch raw[0] {
+	case '"':
+		if text, _ := rawjson.String(raw); looksLikeAnswer(key) && strings.Contains(strings.TrimSpace(text), " ") {
+			a.check(path, text)
+		}
+	case '[':
+		for i, element := range jsonvalue.Elements(raw) {
+			if element[0] == '{' || element[0] == '[' || looksLikeAnswer(key) {
+				a.walk(path+"["+strconv.Itoa(i)+"]", key, element, depth+1)
+			}
+		}
+	case '{':
+		f, _ := jsonvalue.ParseFields(raw)
+		if role, _, _ := speakerOf(f); role != "" && contentKey(f) != "" || key == "delta" {
+			content := f[contentKey(f)]
+			a.check(path, cmp.Or(joinLines([]json.RawMessage{content}), jsonvalue.FirstFields(content).FirstText("text", "content")))
+			return
+		}
+		for _, name := range f.Keys() {
+			a.walk(path+"."+name, name, f[name], depth+1)
+		}
+	}
+}
+
+// looksLikeAnswer recognizes the names under which logs keep what a model wrote.
+func looksLikeAnswer(key string) bool {
+	key = jsonvalue.PlainKey(key)
+	for _, other := range []string{"expected", "reference", "gold", "true", "correct", "ideal", "target"} {
+		if strings.HasPrefix(key, other) {
+			return false
+		}
+	}
+	return slices.ContainsFunc([]string{"response", "completion", "reply", "answer", "generatedtext", "modeloutput", "llmoutput", "outputtext"},
+		func(word string) bool { return strings.HasSuffix(key, word) }) || key == "output"
+}
+
+func (a *audit) check(path, text string) {
+	text = strings.TrimSpace(text)
+	if text == "" || HasText(a.Builder, text) {
+		return
+	}
+	a.found++
+	if a.found <= maxUnaccounted {
+		a.Problem(strings.TrimPrefix(a.where+", "+records.CutText(path, 200), ", "),
+			"looks like a message and is in no prompt, response or tool result: %q", records.CutLong(text))
+	}
+}
+
+// HasText reports whether a record of the latest session begins with the first line of a text.
+func HasText(s *records.Builder, text string) bool {
+	if len(s.Sessions) == 0 {
+		return false
+	}
+	one := s.Sessions[len(s.Sessions)-1]
+	if one.Texts == nil {
+		one.Texts = map[string]bool{}
+	}
+	for _, n := range slices.Concat(one.Graph.Nodes[one.Indexed[0]:], one.Graph.Shared[one.Indexed[1]:]) {
+		t := n.GetToolInvocation()
+		for _, known := range []string{n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetTemplate().GetTemplateText(), t.GetResult(), t.GetError()} {
+			one.Texts[firstLine(known)] = true
+		}
+	}
+	one.Indexed = [2]int{len(one.Graph.Nodes), len(one.Graph.Shared)}
+	return one.Texts[firstLine(text)]
+}
+
+func firstLine(text string) string {
+	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	return strings.TrimSpace(line)
+}
+
+// KeysSeen names the keys of an object for a report.
+func KeysSeen(f jsonvalue.Fields) string {
+	const maxKeys = 12
+	if f == nil {
+		return ""
+	}
+	var names []string
+	for _, key := range f.Keys()[:min(len(f), maxKeys)] {
+		names = append(names, strconv.Quote(records.CutLong(key)))
+	}
+	if len(f) > maxKeys {
+		names = append(names, fmt.Sprintf("and %d more", len(f)-maxKeys))
+	}
+	return " (keys: " + cmp.Or(strings.Join(names, ", "), "none") + ")"
+}

@@ -1,0 +1,217 @@
+package conversation
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// This file reads what a model returned, in whatever a log wraps it.
+
+var (
+	// bodyKeys are the members under which a log or an SDK keeps a response body or its message.
+	bodyKeys = []string{"body", "json", "data", "response", "result", "output", "outputBodyJson", "message", "messages", "chunks", "events"}
+	textKeys = []string{"content", "text", "response", "completion", "output_text", "generated_text", "generation", "outputText", "output", "answer", "body", "result"}
+)
+
+// IsBody recognizes a response body, an error body, a stream, or a model's messages.
+func IsBody(raw json.RawMessage, depth int) bool {
+	if len(raw) == 0 || depth > MaxEnvelopes {
+		return false
+	}
+	if raw[0] == '[' {
+		return MessagesIn(jsonvalue.Elements(raw)) != nil || streamOf(raw) != nil
+	}
+	f, _ := jsonvalue.ParseFields(raw)
+	return f != nil && (IsBodyObject(f) || IsMessage(Unwrapped(f)) || f.Object("error") != nil ||
+		f.Object("content").Present("parts") ||
+		slices.ContainsFunc(bodyKeys, func(key string) bool { return IsBody(jsonvalue.Embedded(f[key]), depth+1) }))
+}
+
+// streamOf assembles a streamed response from a list of events, server-sent events or JSON lines. It is nil for anything else.
+func streamOf(raw json.RawMessage) *message.Response {
+	var events []any
+	add := func(text string) {
+		for line := range strings.Lines(text) {
+			if event, ok := jsonvalue.InText(strings.TrimPrefix(line, "data:")); ok {
+				events = append(events, event)
+			}
+		}
+	}
+	if text, ok := rawjson.String(raw); ok {
+		// Prose that quotes a stream is not one.
+		if start := strings.TrimSpace(text); !slices.ContainsFunc([]string{"data:", "event:", "id:", ":", "{"}, func(p string) bool { return strings.HasPrefix(start, p) }) {
+			return nil
+		}
+		add(text)
+	}
+	for element := range rawjson.Elements(raw) {
+		if text, ok := rawjson.String(element); ok {
+			add(text)
+		} else {
+			events = append(events, element)
+		}
+	}
+	if r, ok := message.Assemble(events); ok {
+		return &r
+	}
+	return nil
+}
+
+// readAnswer reads the messages of an answer. It returns nil for an object or a list of no known shape.
+func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int) []*Message {
+	if len(raw) == 0 || string(raw) == "null" || depth > MaxEnvelopes {
+		return nil
+	}
+	if inner := jsonvalue.Embedded(raw); raw[0] == '"' && IsBody(inner, depth) && !isModelJSON(inner) {
+		raw = inner
+	}
+	if raw[0] == '{' {
+		f, _ := jsonvalue.ParseFields(raw)
+		return readBody(s, f, where, depth)
+	}
+	if r := streamOf(raw); r != nil {
+		list := fromParsed(where, r.Messages)
+		return withDetails(list, Details{Model: r.Model, Usage: records.UsageFrom(r.Usage), failure: r.Error,
+			Time: s.Time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)
+	}
+	if raw[0] != '[' {
+		return []*Message{NewMessage(where, message.Assistant, jsonvalue.Fields{"": raw}.Value(""))}
+	}
+	var list []*Message
+	for _, f := range MessagesIn(jsonvalue.Elements(raw)) {
+		list = append(list, ReadMessage(s, f, where, message.Assistant))
+	}
+	if list != nil {
+		return MergeItems(list)
+	}
+	if jsonvalue.FirstFields(raw).Present("type") && !jsonvalue.FirstFields(raw).Present("message") { // the blocks of one message
+		return []*Message{ReadMessage(s, jsonvalue.Fields{"content": raw}, where, message.Assistant)}
+	}
+	for element := range rawjson.Elements(raw) { // alternatives
+		one := readAnswer(s, element, where, depth+1)
+		if one == nil {
+			return nil
+		}
+		list = append(list, one...)
+	}
+	return list
+}
+
+// isModelJSON reports whether JSON in an answer's text is more likely what the model wrote than a provider's message.
+func isModelJSON(raw json.RawMessage) bool {
+	f, _ := jsonvalue.ParseFields(raw)
+	role, _, name := speakerOf(f)
+	return name != "" && role != message.Assistant && role != message.Tool
+}
+
+// readBody reads an answer that is an object.
+func readBody(s *records.Builder, f jsonvalue.Fields, where string, depth int) []*Message {
+	if jsonvalue.FirstFields(f["answer_details"]).Present("next") {
+		return toolEvalSteps(s, f, where)
+	}
+	if m := Unwrapped(f); IsMessage(m) && !IsBodyObject(f) &&
+		(EnvelopeKey(f) == "" || slices.Contains(wrapperKeys, EnvelopeKey(f))) {
+		return []*Message{ReadMessage(s, m.Without("index"), where, message.Assistant)}
+	}
+	d := detailsIn(f)
+	d.Time, d.failure = s.Time(f, "created", "created_at", "createTime", "create_time", "timestamp"), ErrorIn(f)
+	d.finish = cmp.Or(d.finish, f.Object("incomplete_details").FirstText("reason"))
+	var list []*Message
+	for _, choice := range slices.Concat(jsonvalue.Elements(f["choices"]), jsonvalue.Elements(f["candidates"]), jsonvalue.Elements(f["generations"])) {
+		list = append(list, readAnswer(s, choice, where, depth+1)...)
+	}
+	for _, m := range list {
+		if id := f.FirstText("responseId", "id"); id != "" {
+			m.custom = append(m.custom, records.Entry("response_id", id))
+		}
+		if f.Present("candidates") {
+			m.custom = append(m.custom, records.Entry("provider", "google"))
+		}
+	}
+	if content := f.Object("content"); list == nil && (content.Present("parts") || content.Present("role")) {
+		list = []*Message{ReadMessage(s, content, where, message.Assistant)}
+	}
+	for _, key := range bodyKeys {
+		if list == nil && (IsBody(jsonvalue.Embedded(f[key]), depth+1) || f.Object(key) != nil ||
+			f.Filled(key) && streamOf(f[key]) != nil) {
+			list = readAnswer(s, f[key], where, depth+1)
+		}
+	}
+	if id := f.FirstText("id"); len(list) > 0 && id != "" && f.FirstText("object") == "response" {
+		list[0].custom = append(list[0].custom, records.Entry("response_id", id))
+	}
+	if list == nil && (f.Filled("tool_calls") || jsonvalue.FirstFields(f["content"]) != nil) {
+		list = []*Message{ReadMessage(s, f, where, message.Assistant)}
+	}
+	// A text under a usual name is the answer if the object has nothing else, or is recognizably a provider's.
+	if text := f.FirstText(textKeys...); list == nil && text != "" &&
+		(len(f) == 1 || d.Model != "" || d.finish != "" || d.Usage.Stated() ||
+			slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.Present)) {
+		list = []*Message{NewMessage(where, message.Assistant, text)}
+	}
+	if status := cmp.Or(f.Whole("status_code"), f.Whole("status")); status >= 400 &&
+		(len(list) == 0 || list[0].failure == "") {
+		list, d.failure = nil, cmp.Or(d.failure, f.FirstValue("body", "message", "detail", "text"),
+			"HTTP status "+strconv.FormatInt(status, 10))
+	}
+	if list == nil && d.failure == "" && d.finish == "" {
+		return nil
+	}
+	return withDetails(list, d, where)
+}
+
+// withDetails completes the messages of one call. The first that the model wrote gets the tokens, so they count once.
+func withDetails(list []*Message, d Details, where string) []*Message {
+	if len(list) == 0 {
+		list = []*Message{NewMessage(where, message.Assistant, "")}
+	}
+	if slices.ContainsFunc(list, func(m *Message) bool { return m.Usage.Stated() }) {
+		d.Usage = records.Usage{}
+	}
+	for _, m := range list {
+		if m.Role == message.Assistant || m.isItem {
+			m.fill(d)
+			d.Usage, d.latencyMs = records.Usage{}, 0
+		}
+	}
+	return list
+}
+
+// MergeItems joins the items of one reply, and drops what is left of an item that was only a result.
+func MergeItems(list []*Message) []*Message {
+	merged := list[:0]
+	for _, m := range list {
+		m.Parsed = slices.DeleteFunc(m.Parsed, func(p message.Message) bool { return p.Role == "" })
+		if n := len(merged); n == 0 || !merged[n-1].absorb(m) {
+			merged = append(merged, m)
+		}
+	}
+	return merged
+}
+
+func (m *Message) absorb(next *Message) bool {
+	if !m.isItem && !next.isItem || len(m.Parsed) == 0 || len(m.Parsed) > 1 && !m.isItem || len(next.Parsed) == 0 ||
+		m.Usage.Stated() || next.parent != "" && !slices.Contains(m.ids, next.parent) {
+		return false
+	}
+	joined := message.Merge([]message.Message{m.Parsed[0], next.Parsed[0]})
+	if len(joined) != 1 || m.Parsed[0].Has(message.Text) && next.Parsed[0].Has(message.Text) {
+		return false
+	}
+	m.Parsed, m.ids, m.isItem = slices.Concat(joined, m.Parsed[1:], next.Parsed[1:]), append(m.ids, next.ids...),
+		m.isItem && next.isItem
+	m.custom, m.faults, m.agent = append(m.custom, next.custom...), append(m.faults, next.faults...), cmp.Or(m.agent, next.agent)
+	if !next.isItem {
+		m.rest = next.rest
+	}
+	m.fill(next.Details)
+	return true
+}

@@ -1,0 +1,234 @@
+package conversation
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// Blocks are what the content of a message says, for formats whose messages are made of blocks: texts, tool calls and
+// tool results side by side.
+type Blocks struct {
+	Texts    []string
+	Thoughts []string
+	// other lists the blocks that are none of these, as "2:image".
+	other   []string
+	Calls   []CallBlock
+	Results []ResultBlock
+	// Faults say what in it cannot be read.
+	Faults []string
+}
+
+// A CallBlock is a tool call in a message.
+type CallBlock struct {
+	ID, Name, Parameters string
+	// Result is the digest of its result, which is part of its node id. It may be empty.
+	Result string
+	// Repeated marks a copy of an earlier call. It is not stored, but keeps its index, which is part of the ids after it.
+	Repeated bool
+}
+
+// A ResultBlock is the result of a tool call in a message.
+type ResultBlock struct {
+	ID, Name, Text string
+	Failed         bool
+	Metadata       []records.Pair
+}
+
+// Text are the texts, joined by line breaks.
+func (b *Blocks) Text() string { return strings.Join(b.Texts, "\n") }
+
+// Says is false for content that holds nothing but tool results.
+func (b *Blocks) Says() bool {
+	return len(b.Texts)+len(b.Thoughts)+len(b.other)+len(b.Calls) > 0 || len(b.Results)+len(b.Faults) == 0
+}
+
+// Custom is what the blocks say besides texts, calls and results.
+func (b *Blocks) Custom() []records.Pair {
+	var pairs []records.Pair
+	if len(b.other) > 0 {
+		pairs = append(pairs, records.Entry("content_parts", strings.Join(b.other, ",")))
+	}
+	if len(b.Thoughts) > 0 {
+		pairs = append(pairs, records.Entry("thinking", strings.Join(b.Thoughts, "\n")))
+	}
+	return pairs
+}
+
+// ReadBlocks reads a text or a list of blocks with the parser of RecordCall. A null or missing content is a fault.
+func ReadBlocks(raw json.RawMessage) *Blocks {
+	b := &Blocks{}
+	switch {
+	case len(raw) == 0 || string(raw) == "null":
+		b.Faults = append(b.Faults, "the message has no content")
+	case raw[0] == '"':
+		b.element(0, raw)
+	case raw[0] != '[':
+		b.Faults = append(b.Faults, "the content is neither text nor a list of blocks")
+	}
+	for i, part := range jsonvalue.Elements(raw) {
+		b.element(i, part)
+	}
+	return b
+}
+
+// element reads one block, so that an invalid one loses no other.
+func (b *Blocks) element(i int, raw json.RawMessage) {
+	f, _ := jsonvalue.ParseFields(raw)
+	parsed, err := message.Parse(map[string]any{"role": "assistant", "content": rawjson.Value(raw)}, "")
+	if bad, ok := errors.AsType[*message.Error](err); ok {
+		b.Faults = append(b.Faults, fmt.Sprintf("content[%d]: %s", i, bad.Problem))
+		return
+	}
+	if string(raw) == `""` || string(f["text"]) == `""` { // stored texts have a line break for it
+		b.Texts = append(b.Texts, "")
+	}
+	hosted := new(Message).readOtherParts(&parsed[0])
+	for _, m := range answerAll(append(parsed, hosted...), jsonvalue.Fields{}.With("parts", f.Either("functionResponse")), "") {
+		for _, c := range m.ToolCalls {
+			b.Calls = append(b.Calls, CallBlock{ID: c.ID, Name: c.Name, Parameters: c.Arguments})
+		}
+		if m.Role == message.Tool {
+			b.addResult(m, f)
+			continue
+		}
+		for _, p := range m.Parts {
+			b.addPart(i, p, f)
+		}
+	}
+}
+
+func (b *Blocks) addResult(m message.Message, block jsonvalue.Fields) {
+	r := ResultBlock{ID: m.ToolCallID, Name: m.Name, Text: m.Text(), Failed: m.IsError}
+	if labels := partLabels(block["content"], nil); labels != "" && r.Text == "" {
+		r.Text = block.Value("content") // only media
+	} else if labels != "" && len(m.Parts) > 1 {
+		r.Metadata = []records.Pair{records.Entry("content_parts", labels)}
+	}
+	b.Results = append(b.Results, r)
+}
+
+func (b *Blocks) addPart(i int, p message.Part, block jsonvalue.Fields) {
+	switch p.Kind {
+	case "":
+	case message.Text:
+		b.Texts = append(b.Texts, p.Text)
+	case message.Reasoning:
+		b.Thoughts = append(b.Thoughts, p.Text)
+	default:
+		keys := slices.DeleteFunc(block.Keys(), func(key string) bool { return !block.Present(key) })
+		kind := records.CutLong(cmp.Or(block.FirstText("type"), cmp.Or(keys...)))
+		b.other = append(b.other, fmt.Sprintf("%d:%s", i, kind))
+		if text := proseIn(block, 0); text != "" && p.Kind == message.Other {
+			b.Faults = append(b.Faults, fmt.Sprintf("content[%d], of the unknown kind %q, is in no record: %q", i, kind,
+				records.CutLong(text)))
+		}
+	}
+}
+
+// OpenCalls are the calls of a session that wait for their results.
+type OpenCalls struct{ turns [][]*records.CallRef }
+
+// maxLookBack is how many turns back a result may find its call.
+const maxLookBack = 1000
+
+// ErrNoCall is the error for a tool result that matches no call.
+var ErrNoCall = errors.New("answers no tool call of this conversation")
+
+// AddCalls writes the calls of a response, in order. Parts of the key come before the index of the call in it.
+func (o *OpenCalls) AddCalls(
+	s *records.Session, of *records.ResponseRef, calls []CallBlock, spec records.CallSpec,
+) []*records.CallRef {
+	var made []*records.CallRef
+	for i, c := range calls {
+		if c.Repeated {
+			continue
+		}
+		one := spec
+		one.Where = fmt.Sprintf("%s, tool call %d", spec.Where, i+1)
+		one.CallID, one.Name, one.Parameters = c.ID, c.Name, c.Parameters
+		if spec.Key != nil {
+			one.Key = append(slices.Clone(spec.Key), strconv.Itoa(i), c.Result)
+		}
+		if added := s.Call(of, one); added.OK {
+			made = append(made, added)
+		}
+	}
+	if len(made) > 0 {
+		o.turns = append(o.turns, made)
+	}
+	return made
+}
+
+// Find returns the open call with that id, or without one with that name: of the latest response that has one, in it
+// the earliest. Ids repeat inside real sessions.
+func (o *OpenCalls) Find(id, name string) *records.CallRef {
+	return o.LookBack(func(c *records.CallRef) bool { return !c.Settled && setResult(c, id, name) })
+}
+
+func setResult(c *records.CallRef, id, name string) bool {
+	return id != "" && c.CallID == id || id == "" && (name == "" || c.Node.ToolName == name)
+}
+
+// LookBack returns the first matching call of the latest response that has one, or nil.
+func (o *OpenCalls) LookBack(matches func(*records.CallRef) bool) *records.CallRef {
+	for _, calls := range slices.Backward(o.turns[max(0, len(o.turns)-maxLookBack):]) {
+		if at := slices.IndexFunc(calls, matches); at >= 0 {
+			return calls[at]
+		}
+	}
+	return nil
+}
+
+// AnyMessage reports whether an object of the list is such.
+func AnyMessage(list []json.RawMessage, such func(jsonvalue.Fields) bool) bool {
+	return slices.ContainsFunc(list, func(raw json.RawMessage) bool {
+		f, err := jsonvalue.ParseFields(raw)
+		return err == nil && such(f)
+	})
+}
+
+// AddResults writes the results of a message. One that answers no call is reported.
+func (o *OpenCalls) AddResults(s *records.Session, where string, results []ResultBlock, time *timestamppb.Timestamp) {
+	for _, r := range results {
+		call := o.Find(r.ID, r.Name)
+		if call == nil {
+			s.Problem(s.Position(where), "tool call %q: %v", records.CutLong(cmp.Or(r.ID, r.Name)), ErrNoCall)
+			continue
+		}
+		s.Result(call, records.ResultSpec{Where: where, Text: r.Text, Failed: r.Failed, Time: time, Metadata: r.Metadata})
+	}
+}
+
+// Fresh is an id of the file, or nothing when it was there before: then it says no more which session is meant.
+func Fresh(s *records.Builder, id string) string {
+	if lower, ok := records.UUIDText(id); ok && s.Given[lower] {
+		return ""
+	}
+	return id
+}
+
+// ReportFaults reports what could not be read in the blocks of a message.
+func ReportFaults(s *records.Builder, where string, b *Blocks) {
+	for _, fault := range b.Faults {
+		s.Problem(where, "%s", fault)
+	}
+}
+
+// Add appends the blocks of another part of the same message.
+func (b *Blocks) Add(more *Blocks) {
+	b.Texts, b.Thoughts, b.other = append(b.Texts, more.Texts...), append(b.Thoughts, more.Thoughts...),
+		append(b.other, more.other...)
+	b.Calls, b.Results = append(b.Calls, more.Calls...), append(b.Results, more.Results...)
+}

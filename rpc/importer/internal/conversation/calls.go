@@ -1,0 +1,182 @@
+package conversation
+
+// This file translates the entries of a request log into RecordCall requests.
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// isLoggedCall reports whether a conversation is one request to a model with its result. It is not if it is a row of a
+// data set, or has more than a call can keep: messages with their own times, or the steps of an agent as its answer.
+func isLoggedCall(s *records.Builder, c *Conversation, call modelCall) bool {
+	if !slices.Contains([]string{dialectOpenAI, dialectAnthropic, dialectGemini}, s.FormatName) ||
+		c == nil || !c.hasRequest() || len(c.answers) > 1 || len(call.output) == 0 || call.isState {
+		return false
+	}
+	if slices.ContainsFunc(call.input, func(m *Message) bool {
+		return m.problem != nil || m.Time != nil || m.parent != "" || m.Usage.Stated()
+	}) {
+		return false
+	}
+	if c.answerID != "" && s.Source.Resumable && s.Identities.Stored == nil {
+		return false // Follow may have stored the request before its answer came, and cannot look that up
+	}
+	body, _ := providerBody(c, call)
+	first := call.output[0]
+	return body != nil || len(call.output) == 1 && first.problem == nil && first.Role == message.Assistant &&
+		call.settings.Model+first.Model != ""
+}
+
+// logCall adds a call to the events of a session. id identifies the call if its provider gave it no id.
+func logCall(s *records.Session, where string, c *Conversation, call modelCall, id string) *pb.RecordCallRequest {
+	answer := &Message{}
+	if len(call.output) > 0 {
+		answer = call.output[0]
+	}
+	body, parsed := providerBody(c, call)
+	req := &pb.RecordCallRequest{
+		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(requestBody(c, call)), Output: jsonValue(body),
+		Model:        records.CutText(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
+		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
+		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
+		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, s.Spec.Metadata...)),
+		Metadata:        callMetadata(records.Flatten(c.metadata().Without("model", "error"))),
+	}
+	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.
+	if given := cmp.Or(call.id, parsed.ID); given != "" && len(given) <= graph.MaxNameBytes && (c.answered == nil || call.id != "") {
+		content := given + records.Sum([]byte(textOfAll(messagesOf(call.input))), []byte(textOfAll(messagesOf(call.output))))
+		if s.CallIDs.Add(given) {
+			s.CallIDs.Add(content)
+		}
+		if s.CallIDs.IDs[content] { // else a mock or a local server has given the id to another call before
+			req.CallId = given
+		}
+	}
+	if body == nil && (answer.failure == "" || answer.Parsed[0].Size() > 0) {
+		req.Output = jsonValue(chatForm(call.output))
+	} else if len(parsed.Messages) > 1 {
+		req.FinishReason = "" // each choice has its own
+	}
+	if u := answer.Usage; parsed.Usage == nil && u.Prompt+u.Completion > 0 {
+		req.Usage, _ = structpb.NewStruct(map[string]any{ // numbers always convert
+			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion,
+			"prompt_tokens_details":     map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation},
+			"completion_tokens_details": map[string]any{"reasoning_tokens": u.Reasoning},
+		})
+	}
+	req.StartTime = call.start
+	if latency := time.Duration(answer.latencyMs) * time.Millisecond; latency > 0 {
+		req.StartTime = cmp.Or(call.start, timestamppb.New(time.Now().Add(-latency)))
+		req.EndTime = timestamppb.New(req.StartTime.AsTime().Add(latency))
+	}
+	s.Graph.Events = append(s.Graph.Events, records.Event{Where: where, Call: req, Earlier: []string{s.Record.Id}})
+	return req
+}
+
+// logCalls adds the rows of a conversation to the events of its session, if all of them are calls.
+func logCalls(s *records.Session, name string, steps []step) {
+	if !isLoggedCall(s.Builder, steps[0].row.call, steps[0].call) || slices.ContainsFunc(steps, func(st step) bool {
+		return st.row.call == nil || len(st.call.output) > 0 && st.row.call.hasRequest() &&
+			!isLoggedCall(s.Builder, st.row.call, st.call)
+	}) {
+		return
+	}
+	const maxCounterDigits = 4
+	key, occurrences := IDIn(steps[0].fields), map[string]int{}
+	if _, err := strconv.Atoi(key); err == nil && len(key) <= maxCounterDigits { // such ids recur in unrelated files
+		key += "@" + s.Record.Id
+	}
+	for _, st := range steps {
+		id := records.Sum([]byte(jsonvalue.Compact(st.raw)))
+		occurrences[id]++
+		where := name + ", call " + strconv.Itoa(st.place+1)
+		logCall(s, where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id])).SessionKey = key
+	}
+}
+
+// requestBody returns the request as it was logged if RecordCall finds the same text in it, and else in OpenAI chat form.
+func requestBody(c *Conversation, call modelCall) json.RawMessage {
+	body := c.rest.Without(secretKeys...).Without("role", "type", "messages", "contents", "input")
+	body = body.With("tools", body.Object("toolConfig")["tools"]).With("tools", jsonvalue.Embedded(body["tools"]))
+	logged := body.With("messages", jsonvalue.Embedded(c.request[c.key])).Encode()
+	parsed, err := message.ParseRequest(logged)
+	if err == nil && c.hasRequest() && textOfAll(parsed.Messages) == textOfAll(messagesOf(call.input)) {
+		return logged
+	}
+	return body.Without(SystemKeys...).With("messages", chatForm(call.input)).Encode()
+}
+
+// providerBody returns the response body in an answer, if RecordCall finds the same text in it as the importer.
+func providerBody(c *Conversation, call modelCall) (json.RawMessage, message.Response) {
+	for _, a := range c.answers {
+		outer, _ := jsonvalue.ParseFields(jsonvalue.Embedded(a.raw))
+		for _, f := range []jsonvalue.Fields{outer, outer.EmbeddedObject("body"), outer.EmbeddedObject("json"), outer.Object("outputBodyJson")} {
+			if !IsBodyObject(f) && !isAnthropicReply(f) {
+				continue
+			}
+			body := f.Encode()
+			if parsed, err := message.ParseResponse(body); err == nil && textOfAll(parsed.Messages) == textOfAll(messagesOf(call.output)) {
+				return body, parsed
+			}
+		}
+	}
+	return nil, message.Response{}
+}
+
+func messagesOf(list []*Message) (all []message.Message) {
+	for _, m := range list {
+		all = append(all, m.Parsed...)
+	}
+	return all
+}
+
+// textOfAll returns the roles and texts of messages, without tool results.
+func textOfAll(messages []message.Message) string {
+	var b strings.Builder
+	for _, m := range messages {
+		if text := m.Text(); text != "" && m.Role != message.Tool {
+			b.WriteString(string(m.Role) + ":" + text)
+		}
+	}
+	return b.String()
+}
+
+func chatForm(list []*Message) json.RawMessage {
+	messages := []any{}
+	for _, m := range messagesOf(list) {
+		m.Parts = slices.DeleteFunc(slices.Clone(m.Parts), func(p message.Part) bool { return p.Kind == "" })
+		messages = append(messages, m.Chat())
+	}
+	return json.RawMessage(message.JSONText(messages))
+}
+
+// jsonValue converts JSON as the HTTP gateway does: an integer that a float64 cannot hold becomes a string.
+func jsonValue(raw json.RawMessage) *structpb.Value {
+	var decoded any
+	_ = json.Unmarshal(textfile.QuoteLargeIntegers(raw), &decoded) // nil, and a number out of range, become null
+	v, _ := structpb.NewValue(decoded)                             // decoded JSON always converts
+	return v
+}
+
+// callMetadata returns pairs within the limits of RecordCall.
+func callMetadata(pairs []records.Pair) map[string]string {
+	const maxEntries, maxBytes = 60, 8 << 10
+	m := map[string]string{}
+	records.FitMetadata(m, pairs, maxEntries, maxBytes)
+	return m
+}

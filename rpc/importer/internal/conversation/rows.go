@@ -1,0 +1,281 @@
+package conversation
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// This file reads conversations whose messages or calls are the rows of a table or the lines of a log.
+
+// A row is a message, a call, or a chunk of a stream.
+type row struct {
+	place int
+	raw   json.RawMessage
+	// fields is the unwrapped message; of a call, the members beside its messages.
+	fields jsonvalue.Fields
+	call   *Conversation
+	// group is the conversation that a call belongs to, and depth the number of responses before it in its chain.
+	group string
+	depth int
+	// serial is the row's id, if that is an integer.
+	serial *int64
+}
+
+// A rowGroup is the rows of one conversation. id is empty if they name none.
+type rowGroup struct {
+	id   string
+	rows []row
+}
+
+func rowsOfMessages(messages []jsonvalue.Fields) []row {
+	rows := make([]row, len(messages))
+	for i, f := range messages {
+		rows[i] = row{place: i, fields: f, serial: serialIn(f)}
+	}
+	return rows
+}
+
+// rowsOfValues reads the values of a file as rows. The chunks of a stream become one: those with the same request id, or
+// else adjacent ones.
+func rowsOfValues(list []json.RawMessage) (rows []row) {
+	streams, open := map[int][]json.RawMessage{}, map[string]int{} // the chunks by row, and the rows by request id
+	for i, raw := range list {
+		f, _ := jsonvalue.ParseFields(raw)
+		it := &input.Item{Raw: raw, Fields: f}
+		c := Of(it)
+		chunk, rest := ChunkOf(it)
+		if chunk == nil {
+			delete(open, "")
+			if c != nil {
+				if c.hasRequest() {
+					delete(open, RequestID(c.rest))
+				}
+				rows = append(rows, row{place: i, raw: raw, fields: c.rest, call: c, group: c.groupID(), serial: serialIn(f)})
+			} else if messages := updateIn(f); messages != nil {
+				for _, m := range messages {
+					rows = append(rows, row{place: i, fields: m})
+				}
+			} else {
+				rows = append(rows, row{place: i, raw: raw, fields: Unwrapped(f), serial: serialIn(f)})
+			}
+			continue
+		}
+		id := RequestID(f)
+		event, _ := jsonvalue.ParseFields(chunk)
+		at, known := open[id]
+		if !known || id == "" && beginsStream(event, streams[at][0]) {
+			at, open[id] = len(rows), len(rows)
+			rows = append(rows, row{place: at, fields: f, call: &Conversation{rest: rest}, group: cmp.Or(IDIn(f), id)})
+		}
+		streams[at] = append(streams[at], chunk)
+		if string(event["done"]) == "true" {
+			delete(open, id)
+		}
+	}
+	for at, chunks := range streams {
+		answer := streamAnswer(chunks)
+		rows[at].raw, rows[at].call.answers = answer.raw, []member{answer}
+	}
+	return rows
+}
+
+// beginsStream reports whether an event does not belong to the stream that began with first.
+func beginsStream(event jsonvalue.Fields, first json.RawMessage) bool {
+	before, _ := jsonvalue.ParseFields(first)
+	kind, id := event.FirstText("type"), event.FirstText("id")
+	return kind == "message_start" || kind == "response.created" || id != "" && id != before.FirstText("id")
+}
+
+// readRows reads the values of a file that are parts of conversations.
+func readRows(list []json.RawMessage, out *records.Builder) error {
+	rows := joinAnswers(rowsOfValues(list))
+	joinChains(rows)
+	groups := groupRows(rows, true)
+	for i := range groups { // one at a time, because records take several times the memory of their rows
+		readGroups(out, groups[i:i+1])
+		groups[i] = rowGroup{}
+		if err := out.Release(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// groupRows splits rows by the conversation that they name; one that names none stays with the row before. In a table,
+// rows that name no conversation are split by a column such as user_id if each part then has a question.
+func groupRows(rows []row, isTable bool) []rowGroup {
+	groups := groupBy(rows, func(r row) string {
+		if r.call != nil {
+			return cmp.Or(r.group, IDIn(r.fields))
+		}
+		return IDIn(r.fields)
+	})
+	if !isTable || len(groups) != 1 || groups[0].id != "" {
+		return groups
+	}
+	owners := []string{"channel_id", "channel", "room_id", "case_id", "customer_id", "user_id", "userId"}
+	for _, key := range append(owners, rows[0].fields.Keys()...) {
+		if !slices.Contains(owners, key) && !strings.HasSuffix(jsonvalue.PlainKey(key), "id") {
+			continue
+		}
+		split := groupBy(rows, func(r row) string { return r.fields.Value(key) })
+		asked := !slices.ContainsFunc(split, func(g rowGroup) bool {
+			return !slices.ContainsFunc(g.rows, func(r row) bool { return HasRole(r.fields, message.User) })
+		})
+		// Any other id may be that of a turn, unless the rows of its values are interleaved.
+		interleaved := slices.ContainsFunc(split, func(g rowGroup) bool { return g.rows[len(g.rows)-1].place-g.rows[0].place >= len(g.rows) })
+		if len(split) > 1 && asked && (interleaved || slices.Contains(owners, key)) {
+			return split
+		}
+	}
+	return groups
+}
+
+func groupBy(rows []row, idOf func(row) string) (groups []rowGroup) {
+	index, at := map[string]int{}, 0
+	for i, r := range rows {
+		id := idOf(r)
+		// A stream or a call that names no conversation continues only a message.
+		continues := i > 0 && rows[i-1].call == nil
+		if known, ok := index[id]; ok && id != "" {
+			at = known
+		} else if continues && len(groups) == 1 && groups[0].id == "" {
+			groups[0].id, index[id] = id, 0
+		} else if id != "" || i == 0 || r.call != nil && !continues {
+			at, index[id], groups = len(groups), len(groups), append(groups, rowGroup{id: id})
+		}
+		groups[at].rows = append(groups[at].rows, r)
+	}
+	return groups
+}
+
+// A step is a row that was read: a message, or else a call.
+type step struct {
+	row
+	message *Message
+	call    modelCall
+	time    *timestamppb.Timestamp
+}
+
+func readGroups(s *records.Builder, groups []rowGroup) {
+	for _, g := range groups {
+		name := fmt.Sprintf("conversation %d", s.Index+1)
+		if g.id != "" {
+			name = fmt.Sprintf("conversation %q", records.CutLong(g.id))
+		}
+		if !slices.ContainsFunc(g.rows, func(r row) bool { return !isNamed(r.fields) }) {
+			s.Problem(name, "has only speakers with names, and none is known as the assistant%s", KeysSeen(g.rows[0].fields))
+			continue
+		}
+		steps := readSteps(s, g.rows, name)
+		spec := records.SessionSpec{Where: name, Created: steps[0].time}
+		if g.rows[0].call != nil {
+			spec.Content = g.rows[0].raw
+		}
+		if g.id != "" {
+			// Ids such as "1" recur in unrelated files, so the first row is part of the key. It stays when the log grows.
+			first := steps[0].raw
+			if first == nil {
+				first = steps[0].fields.Encode()
+			}
+			spec.Key, spec.Metadata = []string{g.id, records.Sum([]byte(jsonvalue.Compact(first)))},
+				[]records.Pair{records.Entry("conversation_id", g.id)}
+			spec.Metadata = append(spec.Metadata, records.Flatten(steps[0].fields.Only("user_id", "userId", "customer_id"))...)
+		}
+		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || isCheckpoint(c.rest)) {
+			spec.Metadata = append(spec.Metadata, records.Flatten(c.metadata().Without("user_id", "userId", "customer_id",
+				"conversation_id", "tasks"))...)
+		}
+		t := NewTranscript(s.NewSession(spec))
+		t.countsKeys = s.FormatName == dialectGemini
+		logCalls(t.Session, name, steps)
+		var messages []*Message
+		for i, st := range steps {
+			if st.message != nil {
+				st.message.Key, messages = strconv.Itoa(i), append(messages, st.message)
+				continue
+			}
+			t.addAll(messages)
+			for _, m := range st.call.output[:min(1, len(st.call.output))] {
+				m.custom = append(m.custom, records.Flatten(st.row.call.metadata().Without("model"))...)
+			}
+			messages, st.call.key = nil, strconv.Itoa(i)
+			if st.call.previous != "" && t.responses[st.call.previous] == nil {
+				notePrevious(s, name, st.call.previous)
+				t.adoptsResults = true
+			}
+			if st.depth > 0 { // its position changes when an earlier response gets another branch
+				st.call.key = cmp.Or(st.call.id, st.call.key)
+			}
+			t.addCall(st.call)
+		}
+		t.addAll(messages)
+		for _, st := range steps {
+			if st.row.call != nil {
+				ReportUnused(t.Session.Builder, fmt.Sprintf("%s, call %d", name, st.place+1), st.row.call.rest)
+			}
+		}
+		s.Err = s.Release()
+		if s.Err != nil {
+			return
+		}
+	}
+}
+
+// readSteps reads the rows of a conversation and orders them.
+func readSteps(s *records.Builder, rows []row, name string) []step {
+	steps, all := make([]step, len(rows)), make([]jsonvalue.Fields, len(rows))
+	for i, r := range rows {
+		all[i] = r.fields
+	}
+	all = withNamedUsers(s, all, name)
+	for i, r := range rows {
+		st := &steps[i]
+		st.row = r
+		if r.call != nil {
+			st.call = readCall(s, r.call, fmt.Sprintf("%s, call %d", name, r.place+1))
+			st.time = st.call.start
+		} else {
+			st.message = ReadMessage(s, all[i], fmt.Sprintf("%s, message %d", name, r.place+1), "")
+			st.time = st.message.Time
+		}
+	}
+	orderRows(s, steps, name)
+	return steps
+}
+
+// isNamed recognizes a message whose speaker has a name in place of a role.
+func isNamed(f jsonvalue.Fields) bool {
+	role, key, name := speakerOf(f)
+	return role == "" && key == "" && name != "" && contentKey(f) != ""
+}
+
+// withNamedUsers makes users of the speakers with names, in a conversation that has an assistant and no other user.
+func withNamedUsers(s *records.Builder, messages []jsonvalue.Fields, where string) []jsonvalue.Fields {
+	messages = withImpliedRoles(s, messages, where)
+	has := func(role message.Role) bool {
+		return slices.ContainsFunc(messages, func(f jsonvalue.Fields) bool { return HasRole(f, role) })
+	}
+	if has(message.User) || !has(message.Assistant) {
+		return messages
+	}
+	messages = slices.Clone(messages)
+	for i, f := range messages {
+		if _, _, name := speakerOf(f); isNamed(f) {
+			s.NoteOnce("named", where, "speakers with a name and no role, such as %q, are taken as users", records.CutLong(name))
+			messages[i] = f.With("role", jsonvalue.Quote("user")).With("name", jsonvalue.Quote(name))
+		}
+	}
+	return messages
+}

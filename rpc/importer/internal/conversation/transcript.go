@@ -1,0 +1,265 @@
+package conversation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Transcript writes messages into a session.
+type Transcript struct {
+	*records.Session
+	OpenCalls
+	// Settings has the model and the parameters of the prompts that come next.
+	Settings records.PromptSpec
+	// at is the prompt that the next response answers and the next prompt follows.
+	at *records.PromptRef
+	// lost says that the last user message could not be read, so at is not what the next response answers.
+	lost bool
+	// Now is the latest time seen; a message that has none gets it.
+	Now  *timestamppb.Timestamp
+	last *answered
+	// adoptsResults makes a result without a call a tool invocation of its own, instead of a problem.
+	adoptsResults bool
+	// countsKeys and callSuffix keep the node ids of formats whose first readers derived them differently.
+	countsKeys bool
+	callSuffix []string
+	keys       map[string]int
+	written
+}
+
+// answered is a response with its tool calls.
+type answered struct {
+	*records.ResponseRef
+	prompt *records.PromptRef
+	calls  []*records.CallRef
+}
+
+// NewTranscript returns a transcript that writes to s.
+func NewTranscript(s *records.Session) *Transcript {
+	return &Transcript{Session: s, Now: s.Record.CreatedAt, keys: map[string]int{}}
+}
+
+// key returns the key of a message's node. A key that comes again is numbered.
+func (t *Transcript) key(m *Message) []string {
+	if t.countsKeys {
+		return nil
+	}
+	t.keys[m.Key]++
+	if t.keys[m.Key] > 1 {
+		return []string{m.Key, "#" + strconv.Itoa(t.keys[m.Key])}
+	}
+	return []string{m.Key}
+}
+
+// Add writes a message.
+func (t *Transcript) Add(m *Message) {
+	m.Time = cmp.Or(m.Time, t.Now)
+	t.Now = m.Time
+	if t.Record.CreatedAt == nil {
+		t.Record.CreatedAt = m.Time
+	}
+	for _, fault := range m.faults {
+		t.Problem(m.Where, "%s", fault)
+	}
+	if m.problem != nil {
+		t.Problem(m.Where, "%v", m.problem)
+		turnEnded := t.at == nil || t.last != nil && t.last.prompt == t.at && len(t.last.calls) == 0
+		t.lost = t.lost || m.Role == message.User || m.named && turnEnded
+		return
+	}
+	for _, p := range m.Parsed {
+		switch p.Role {
+		case message.System, message.Developer:
+			t.System(m.Where, p.Text())
+		case message.User:
+			t.addPrompt(m, p)
+		case message.Assistant:
+			t.addResponse(m, p)
+		case message.Tool:
+			t.addResult(m, p, t.Find(p.ToolCallID, p.Name))
+		}
+		accountParts(t.Session.Builder, m.Where, p)
+	}
+}
+
+// custom returns the members of a message that map to no record field.
+func (m *Message) customFor(p message.Message) []records.Pair {
+	pairs := slices.Clone(m.custom)
+	var thoughts []string
+	for _, part := range p.Parts {
+		if part.Kind == message.Reasoning {
+			thoughts = append(thoughts, part.Text)
+		}
+	}
+	if thoughts != nil {
+		pairs = append(pairs, records.Entry("thinking", strings.Join(thoughts, "\n")))
+	}
+	if p.Role == message.User && p.Name != "" {
+		pairs = append(pairs, records.Entry("name", p.Name))
+	}
+	return append(pairs, records.Flatten(m.rest)...)
+}
+
+func (t *Transcript) addPrompt(m *Message, p message.Message) {
+	spec := t.Settings
+	spec.Where, spec.Key, spec.Text, spec.Time, spec.Root = m.Where, t.key(m), p.Text(), m.Time, t.at == nil
+	spec.Custom = append(m.customFor(p), spec.Custom...)
+	if t.at != nil {
+		spec.Follows = []*records.PromptRef{t.at}
+	}
+	t.at, t.lost = t.Prompt(spec), false
+}
+
+func (t *Transcript) addResponse(m *Message, p message.Message) {
+	if t.lost {
+		t.addPrompt(&Message{Where: m.Where, Key: "before " + m.Key,
+			custom: []records.Pair{records.Entry("synthetic", "true")}, Details: Details{Time: m.Time}},
+			message.NewText(message.User, records.UnreadableText))
+	}
+	if t.at == nil {
+		t.at = t.Opening()
+	}
+	key := t.key(m)
+	spec := records.ResponseSpec{Where: m.Where, Key: key, Text: p.Text(), Time: m.Time,
+		Model: cmp.Or(m.Model, t.Settings.Model), Usage: m.Usage,
+		LatencyMs: m.latencyMs, FinishReason: m.finish, Custom: m.customFor(p)}
+	if m.failure != "" {
+		spec.FinishReason = cmp.Or(m.finish, "error")
+		spec.Custom = append([]records.Pair{records.Entry("error", m.failure)}, slices.DeleteFunc(spec.Custom, func(p records.Pair) bool { return p.Key == "error" })...)
+	}
+	t.last = &answered{ResponseRef: t.Response(t.at, spec), prompt: t.at}
+	if a := t.Agent(records.AgentSpec{Name: m.agent}); a.OK {
+		t.HandledBy(t.at.Ref, a)
+		t.HandledBy(t.last.Ref, a)
+	}
+	for i, c := range p.ToolCalls {
+		spec := records.CallSpec{Where: fmt.Sprintf("%s, tool call %d", m.Where, i+1), CallID: c.ID, Name: c.Name,
+			Parameters: c.Arguments, Time: m.Time}
+		if key != nil {
+			spec.Key = slices.Concat(key, []string{strconv.Itoa(i)}, t.callSuffix)
+		}
+		if call := t.Call(t.last.ResponseRef, spec); call.OK {
+			t.last.calls = append(t.last.calls, call)
+		}
+		if c.Name == "transfer_to_agent" {
+			t.TransfersTo(t.last.ResponseRef, t.Agent(records.AgentSpec{Name: jsonvalue.FieldsIn(c.Arguments).FirstText("agent_name", "agentName")}), records.Handoff{Reason: c.Name})
+		}
+	}
+	if len(t.last.calls) > 0 {
+		t.turns = append(t.turns, t.last.calls)
+	}
+}
+
+// addResult completes a call. If there is none, it reports the result or adopts it.
+func (t *Transcript) addResult(m *Message, p message.Message, call *records.CallRef) {
+	if call == nil && p.ToolCallID != "" { // the call may have no id
+		if open := t.Find("", p.Name); open != nil && open.CallID == "" {
+			call = open
+		}
+	}
+	if call == nil && t.adoptsResults {
+		call = t.extraCall(m, records.CallSpec{Name: cmp.Or(p.Name, "tool"), CallID: p.ToolCallID})
+	}
+	switch {
+	case call == nil && p.ToolCallID == "":
+		t.Problem(m.Where, "%v", ErrNoCall)
+	case call == nil:
+		t.Problem(m.Where, "tool call %q: %v", records.CutLong(p.ToolCallID), ErrNoCall)
+	default:
+		spec := records.ResultSpec{Where: m.Where, Text: p.Text(), Failed: p.IsError, Time: m.Time}
+		if len(m.Parsed) == 1 || m.Role == message.Tool {
+			spec.DurationMs, spec.Metadata = m.latencyMs,
+				append(slices.Clone(m.custom), records.Flatten(m.rest.Without("is_error", "status"))...)
+		}
+		t.Result(call, spec)
+	}
+}
+
+// extraCall adds a call that no message made to the last response, or to an empty one if the prompt has none.
+func (t *Transcript) extraCall(m *Message, spec records.CallSpec) *records.CallRef {
+	if t.last == nil || t.last.prompt != t.at {
+		t.addResponse(&Message{Where: m.Where, Key: "before " + m.Key,
+			custom: []records.Pair{records.Entry("synthetic", "true")}, Details: Details{Time: m.Time}}, message.Message{})
+	}
+	spec.Where, spec.Key, spec.Time = m.Where, t.key(m), m.Time
+	return t.Call(t.last.ResponseRef, spec)
+}
+
+// addAll writes a list of messages, or a tree of them if they name each other as parents.
+func (t *Transcript) addAll(list []*Message) {
+	list, isTree := inTreeOrder(list)
+	after := map[string]*records.PromptRef{}
+	list = MergeItems(list)
+	for _, m := range list {
+		if at, known := after[m.parent]; isTree && (known || m.parent == "" || m.Role == message.User) {
+			t.at = at
+		}
+		t.Add(m)
+		for _, id := range m.ids {
+			after[id] = t.at
+		}
+	}
+	for _, m := range list {
+		ReportUnused(t.Session.Builder, m.Where, m.rest)
+	}
+}
+
+// inTreeOrder puts messages in depth-first order if any names another as its parent. Siblings are ordered by time.
+func inTreeOrder(list []*Message) (ordered []*Message, isTree bool) {
+	if !slices.ContainsFunc(list, func(m *Message) bool { return m.parent != "" }) {
+		return list, false
+	}
+	children, known := map[string][]*Message{}, map[string]bool{}
+	for _, m := range list {
+		for _, id := range m.ids {
+			known[id] = true
+		}
+	}
+	for _, m := range list {
+		if known[m.parent] {
+			children[m.parent], isTree = append(children[m.parent], m), true
+		} else {
+			children[""] = append(children[""], m)
+		}
+	}
+	if !isTree {
+		return list, false
+	}
+	visited := map[*Message]bool{}
+	stack := slices.Clone(list) // what no root leads to, in a cycle, comes last
+	slices.Reverse(stack)
+	push := func(id string) {
+		siblings := children[id]
+		delete(children, id)
+		slices.SortStableFunc(siblings, func(a, b *Message) int { return records.CompareTimes(a.Time, b.Time) })
+		slices.Reverse(siblings)
+		stack = append(stack, siblings...)
+	}
+	for push(""); len(stack) > 0; {
+		m := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		if !visited[m] {
+			visited[m], ordered = true, append(ordered, m)
+			for _, id := range m.ids {
+				push(id)
+			}
+		}
+	}
+	return ordered, true
+}
+
+// isNewestFirst reports whether the times of a list fall and never rise.
+func isNewestFirst(times []*timestamppb.Timestamp) bool {
+	times = slices.DeleteFunc(times, func(t *timestamppb.Timestamp) bool { return t == nil })
+	return len(times) > 1 && records.CompareTimes(times[0], times[len(times)-1]) > 0 &&
+		slices.IsSortedFunc(times, func(a, b *timestamppb.Timestamp) int { return records.CompareTimes(b, a) })
+}

@@ -1,0 +1,129 @@
+package datasets
+
+import (
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+)
+
+// OASST reads trees of OpenAssistant messages: {"message_tree_id": …, "prompt": {"message_id": …, "text": …, "role":
+// "prompter", "replies": […]}}, one a line. A prompter's message is a prompt, an assistant's a response to the prompt
+// above it. A prompt follows the one that the message above it answers, and references that message, so that branches
+// stay apart.
+type OASST struct{}
+
+// Claims reports whether the head begins an item of this format.
+func (OASST) Claims(h input.Head) input.Claim {
+	f := h.First().Fields
+	return input.ClaimIf(f["message_tree_id"] != nil && len(f["prompt"]) > 0 && f["prompt"][0] == '{')
+}
+
+// Read writes what the item holds to the builder.
+func (OASST) Read(it *input.Item, out *records.Builder) error {
+	report := func(where, format string, args ...any) { out.Problem(it.Where+", message "+where, format, args...) }
+	root, err := jsonvalue.ReadTree(it.Fields["prompt"], "replies", report)
+	if err != nil {
+		report("0", "%v", err)
+	}
+	tellTree(it.Where, it.Fields.Without("prompt"), root, out)
+	return nil
+}
+
+// tellTree tells a tree, of which rest says what its messages do not; root is nil when it has none.
+func tellTree(where string, rest jsonvalue.Fields, root *jsonvalue.Branch, out *records.Builder) {
+	id, _ := rest.Text("message_tree_id")
+	spec := records.SessionSpec{Where: where, ID: id, Metadata: records.Flatten(rest)}
+	if lower, ok := records.UUIDText(id); ok && out.Given[lower] {
+		spec.ID = "" // the tree stands in the file once more: another session
+	}
+	t := &oasstTree{Session: out.NewSession(spec), tree: where}
+	if root != nil {
+		t.message(root, nil, nil)
+	}
+}
+
+// An oasstTree is a tree that is being read.
+type oasstTree struct {
+	*records.Session
+	tree string // for reports
+}
+
+func (t *oasstTree) at(where string) string { return fmt.Sprintf("%s, message %s", t.tree, where) }
+
+func (t *oasstTree) report(where, format string, args ...any) {
+	t.Problem(t.at(where), format, args...)
+}
+
+// message tells a message and those below it. asked is the prompt of the branch so far, answered the message right above
+// when it is an assistant's.
+func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef, answered *records.ResponseRef) {
+	switch role := b.Fields.FirstText("role"); role {
+	case "prompter":
+		asked, answered = t.prompter(b, asked, answered), nil
+	case "assistant":
+		if asked == nil {
+			asked = t.Opening()
+		}
+		answered = t.assistant(b, asked)
+	default:
+		t.report(b.Where, "role %q is unknown; it is left out with the %d messages below it", records.CutLong(role), b.Size()-1)
+		return
+	}
+	for _, one := range b.Below {
+		t.message(one, asked, answered)
+	}
+}
+
+func (t *oasstTree) prompter(
+	b *jsonvalue.Branch, asked *records.PromptRef, answered *records.ResponseRef,
+) *records.PromptRef {
+	spec := records.PromptSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
+		Text: t.text(b),
+		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"),
+		Custom: oasstCustom(b.Fields), Root: asked == nil}
+	if asked != nil {
+		spec.Follows = []*records.PromptRef{asked}
+	}
+	p := t.Prompt(spec)
+	if p.ID != spec.ID {
+		records.AddMetadata(p.Node.Metadata.Custom, records.Flatten(jsonvalue.Fields{"message_id": b.Fields["message_id"]}))
+	}
+	if answered != nil {
+		t.References(p.Ref, answered.Ref, records.Reference{Kind: "memory"})
+	}
+	return p
+}
+
+func (t *oasstTree) assistant(b *jsonvalue.Branch, asked *records.PromptRef) *records.ResponseRef {
+	spec := records.ResponseSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
+		Text: t.text(b),
+		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"), Custom: oasstCustom(b.Fields)}
+	r := t.Response(asked, spec)
+	if r.OK && r.ID != spec.ID {
+		records.AddMetadata(r.Node.Metadata.Custom, records.Flatten(jsonvalue.Fields{"message_id": b.Fields["message_id"]}))
+	}
+	return r
+}
+
+// text is what a message says. One without text is told, since others may hang below it.
+func (t *oasstTree) text(b *jsonvalue.Branch) string {
+	text, ok := b.Fields.Text("text")
+	if !ok {
+		t.report(b.Where, "has no text")
+	}
+	return text
+}
+
+// oasstCustom is what a message says besides. Its mark of messages that a model wrote gets another name, since synthetic
+// is ours for texts that stand in none's place.
+func oasstCustom(f jsonvalue.Fields) []records.Pair {
+	pairs := records.Flatten(f.Without("message_id", "text", "role", "model_name", "created_date"))
+	for i := range pairs {
+		if pairs[i].Key == "synthetic" {
+			pairs[i].Key = "model_written"
+		}
+	}
+	return pairs
+}

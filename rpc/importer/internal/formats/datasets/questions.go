@@ -1,0 +1,382 @@
+package datasets
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
+)
+
+// A lineKind is what a line of a benchmark says.
+type lineKind int
+
+const (
+	lineOther lineKind = iota
+	lineQuestion
+	lineAnswer
+	lineTemplate
+	// lineModel describes a model. What it says goes to the answers of that model, wherever the file is.
+	lineModel
+	// lineFunction describes a function, likewise.
+	lineFunction
+)
+
+// A benchmark tells the lines of one shape apart, and reads its answers. Benchmarks keep their questions in one file and the
+// answers of each model in others, which name the questions by their id. A question is a session, known by all that it
+// says, with a prompt for each turn; an answer adds responses to it, in whatever file it stands. An answer whose question
+// is in no file beside it is a session of its own.
+type benchmark interface {
+	kind(jsonvalue.Fields) lineKind
+	// idKey is the member that has the id of the question.
+	idKey() string
+	answer(jsonvalue.Fields) answer
+}
+
+// A question is what a line asks.
+type question struct {
+	raw   json.RawMessage
+	id    string
+	turns []string
+	rest  jsonvalue.Fields
+}
+
+// An answer is what a line answers.
+type answer struct {
+	// asked are the turns that the line repeats, when it does; system is a text before them.
+	asked   []string
+	replies []replyTo
+	system  string
+	model   string
+	time    *timestamppb.Timestamp
+	rest    jsonvalue.Fields
+	// faults are what could not be read.
+	faults []string
+}
+
+// A replyTo is a response to a turn.
+type replyTo struct {
+	turn   int
+	text   string
+	tokens int64
+	rest   jsonvalue.Fields
+}
+
+// claimsKind looks at the first value that is an object.
+func claimsKind(h input.Head, kind func(jsonvalue.Fields) lineKind) input.Claim {
+	for _, it := range h.Values {
+		if it.Fields != nil {
+			return input.ClaimIf(kind(it.Fields) != lineOther)
+		}
+	}
+	return input.ClaimNone
+}
+
+// readBenchmark reads a file of a benchmark.
+func readBenchmark(b benchmark, it *input.Item, out *records.Builder) error {
+	f := &benchmarkFile{benchmark: b, Builder: out, source: it.Source, parents: make(map[string]*records.TemplateRef)}
+	for line, err := range it.Values() {
+		if err == nil {
+			err = f.line(line)
+		}
+		if err == nil {
+			err = out.Release()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A benchmarkFile is a file that is being read.
+type benchmarkFile struct {
+	benchmark
+	*records.Builder
+	source input.File
+	// asked are the questions of the file beside this one, models the lines that describe models; nil until one is needed.
+	asked, models map[string]json.RawMessage
+	// parents are the templates so far, by name.
+	parents map[string]*records.TemplateRef
+}
+
+func (b *benchmarkFile) line(line *input.Item) error {
+	switch b.kind(line.Fields) {
+	case lineQuestion:
+		q, err := b.question(line.Raw)
+		if err != nil {
+			b.Problem(line.Where, "%v", err)
+			return nil
+		}
+		b.ask(line.Where, q)
+	case lineAnswer:
+		return b.reply(line)
+	case lineTemplate:
+		b.judge(line)
+	case lineModel:
+	default:
+		b.Problem(line.Where, "is neither a question nor an answer")
+	}
+	return nil
+}
+
+func (b *benchmarkFile) question(raw json.RawMessage) (question, error) {
+	f, err := jsonvalue.ParseFields(raw)
+	if err != nil {
+		return question{}, err
+	}
+	id, _ := f.TextOrRaw(b.idKey())
+	q := question{raw: raw, id: id, rest: f.Without("prompt", "text", "turns")}
+	if text, ok := f.TextOrRaw("prompt"); ok {
+		q.turns = []string{text}
+	} else if text, ok := f.TextOrRaw("text"); ok {
+		q.turns = []string{text}
+	}
+	for _, turn := range jsonvalue.Elements(f["turns"]) {
+		text, _ := turnText(turn)
+		q.turns = append(q.turns, text)
+	}
+	if len(q.turns) == 0 {
+		return question{}, fmt.Errorf("question %s asks nothing", records.CutLong(id))
+	}
+	return q, nil
+}
+
+// turnText is the text of a turn: a string, or an object with content.
+func turnText(raw json.RawMessage) (string, jsonvalue.Fields) {
+	f, err := jsonvalue.ParseFields(raw)
+	if err != nil {
+		text, _ := jsonvalue.Fields{"text": raw}.TextOrRaw("text")
+		return text, nil
+	}
+	text, _ := f.TextOrRaw("content")
+	return text, f.Without("content")
+}
+
+// ask tells the session of a question. Every file that tells of it tells the same.
+func (b *benchmarkFile) ask(where string, q question) (*records.Session, []*records.PromptRef) {
+	s := b.NewSession(records.SessionSpec{Where: where, Key: []string{records.Sum(q.raw)}, Metadata: records.Flatten(q.rest)})
+	return s, promptsOf(s, q.turns)
+}
+
+func promptsOf(s *records.Session, turns []string) []*records.PromptRef {
+	var prompts []*records.PromptRef
+	for i, text := range turns {
+		prompts = append(prompts, s.Prompt(records.PromptSpec{Key: []string{"turn", strconv.Itoa(i)}, Text: text}))
+	}
+	return prompts
+}
+
+// reply tells an answer: the session of its question once more, and the responses.
+func (b *benchmarkFile) reply(line *input.Item) error {
+	a := b.answer(line.Fields)
+	for _, fault := range a.faults {
+		b.Problem(line.Where, "%s", fault)
+	}
+	if len(a.replies) == 0 {
+		b.Problem(line.Where, "has no answer")
+		return nil
+	}
+	q, err := b.questionOf(line)
+	if err != nil {
+		return err
+	}
+	model, err := b.modelOf(a.model)
+	if err != nil {
+		return err
+	}
+	var s *records.Session
+	var prompts []*records.PromptRef
+	switch {
+	case q != nil && (a.asked == nil || equalTurns(a.asked, q.turns)):
+		s, prompts = b.ask(line.Where, *q)
+	default:
+		turns := a.asked
+		for _, r := range a.replies {
+			for len(turns) <= r.turn {
+				turns = append(turns, "")
+			}
+		}
+		id, _ := line.Fields.TextOrRaw(b.idKey())
+		s = b.NewSession(records.SessionSpec{Where: line.Where, Key: []string{"alone", records.Sum(line.Raw)},
+			Metadata: []records.Pair{records.Entry(b.idKey(), id)}})
+		prompts = promptsOf(s, turns)
+	}
+	s.System(line.Where, a.system)
+	s.InstantiateWaiting(prompts[0])
+	known := records.Flatten(jsonvalue.Fields{"model": model}.Object("model").Without("model_id"))
+	for i, r := range a.replies {
+		if r.turn >= len(prompts) {
+			b.Problem(line.Where, "answers turn %d, and the question has %d", r.turn+1, len(prompts))
+			continue
+		}
+		custom := append(append(records.Flatten(a.rest), records.Flatten(r.rest)...), known...)
+		s.Response(prompts[r.turn], records.ResponseSpec{Key: []string{"answer", records.Sum(line.Raw, model),
+			strconv.Itoa(i)}, Text: r.text, Time: a.time,
+			Model: a.model, Usage: records.Usage{Completion: r.tokens}, Custom: custom})
+	}
+	return nil
+}
+
+func equalTurns(asked, turns []string) bool {
+	return len(asked) <= len(turns) && slices.Equal(asked, turns[:len(asked)])
+}
+
+// questionOf finds the question of an answer in the file beside this one; nil when there is none.
+func (b *benchmarkFile) questionOf(line *input.Item) (*question, error) {
+	if b.asked == nil {
+		var err error
+		if b.asked, err = besideByID(b.source, b.idKey(), "../question.jsonl", "question.jsonl"); err != nil {
+			return nil, err
+		}
+	}
+	// What is no question there is reported with that file.
+	if f, bad := jsonvalue.ParseFields(b.asked[string(line.Fields[b.idKey()])]); bad == nil && b.kind(f) == lineQuestion {
+		if q, bad := b.question(b.asked[string(line.Fields[b.idKey()])]); bad == nil {
+			return &q, nil
+		}
+	}
+	return nil, nil
+}
+
+// modelOf finds the line that describes a model; nil when there is none.
+func (b *benchmarkFile) modelOf(model string) (json.RawMessage, error) {
+	if b.models == nil {
+		var err error
+		if b.models, err = besideByID(b.source, "model_id", "../model.jsonl", "model.jsonl"); err != nil {
+			return nil, err
+		}
+	}
+	return b.models[string(jsonvalue.Quote(model))], nil
+}
+
+// besideByID reads the first of the files that is there and returns its lines by the value of a member, as it stands in the
+// file; of equal values the first. Lines that are none are reported when that file is imported itself. It reads no more than
+// may be held in memory.
+func besideByID(source input.File, key string, names ...string) (map[string]json.RawMessage, error) {
+	lines := make(map[string]json.RawMessage)
+	err := besideLines(source, func(raw json.RawMessage, f jsonvalue.Fields) {
+		if id := string(f[key]); id != "" && lines[id] == nil {
+			lines[id] = raw
+		}
+	}, names...)
+	return lines, err
+}
+
+// besideLines tells the objects in the lines of the first of the files that is there.
+func besideLines(source input.File, tell func(json.RawMessage, jsonvalue.Fields), names ...string) error {
+	if source.Beside == nil {
+		return nil
+	}
+	for _, name := range names {
+		for _, name := range []string{name, name + ".gz"} {
+			beside, err := source.Beside(name)
+			if errors.Is(err, fs.ErrNotExist) {
+				continue
+			}
+			if err != nil {
+				return err
+			}
+			return eachLine(beside, tell)
+		}
+	}
+	return nil
+}
+
+func eachLine(source input.File, tell func(json.RawMessage, jsonvalue.Fields)) error {
+	text, closer, err := source.Text(nil)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", source.Name, err)
+	}
+	err = linesOf(text, tell)
+	if closed := closer.Close(); err == nil {
+		err = closed
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", source.Name, err)
+	}
+	return nil
+}
+
+func linesOf(text *bufio.Reader, tell func(json.RawMessage, jsonvalue.Fields)) error {
+	for left := input.MaxItemBytes; left > 0; {
+		line, _, err := split.ReadLine(text, left)
+		left -= len(line)
+		line = bytes.TrimSpace(line)
+		if f, bad := jsonvalue.ParseFields(line); bad == nil {
+			tell(line, f)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// judge tells a template. A variant for several turns inherits from the one for a single turn.
+func (b *benchmarkFile) judge(line *input.Item) {
+	f := line.Fields
+	text, _ := f.TextOrRaw("prompt_template")
+	name := f.FirstText("name", "description")
+	if id, ok := f.TextOrRaw("prompt_id"); ok && name == "" {
+		name = "prompt-" + id
+	}
+	spec := records.TemplateSpec{Where: line.Where, Name: name, Text: text,
+		Metadata: records.Flatten(f.Without("prompt_template", "name", "defaults"))}
+	spec.Variables = b.Variables(line.Where, bracedNames(text, f.Object("defaults")))
+	if single, ok := singleTurn(name); ok {
+		spec.Parent = b.parents[single]
+	}
+	if told := b.Template(spec); told.OK && len(b.parents) < maxParents {
+		b.parents[name] = &records.TemplateRef{Ref: told.Ref, Depth: told.Depth}
+	}
+}
+
+// maxParents bounds the templates of a file that others may inherit from.
+const maxParents = 10_000
+
+// bracedNames are the variables of a text in the manner of Python's format: {name}, while {{ and }} are braces.
+func bracedNames(text string, defaults jsonvalue.Fields) []*pb.VariableSpec {
+	var all []*pb.VariableSpec
+	seen := make(map[string]bool)
+	for i := 0; i < len(text); i++ {
+		if text[i] != '{' {
+			continue
+		}
+		if i+1 < len(text) && text[i+1] == '{' {
+			i++
+			continue
+		}
+		end := i + 1
+		for end < len(text) && python.IsWordByte(text[end]) {
+			end++
+		}
+		if name := text[i+1 : end]; name != "" && end < len(text) && text[end] == '}' && !seen[name] && (name[0] < '0' || name[0] > '9') {
+			seen[name] = true
+			v := &pb.VariableSpec{Name: name, Required: true}
+			if value, ok := defaults.TextOrRaw(name); ok {
+				v.DefaultValue, v.Required = proto.String(value), false
+			}
+			all = append(all, v)
+		}
+		i = end - 1
+	}
+	return all
+}

@@ -1,0 +1,137 @@
+package datasets
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+)
+
+// ToolBench reads ToolBench's answers: the search tree of a model over tools. Its nodes are thoughts, which are responses
+// to the query; actions, which name a tool; and below each of them the action's input, with what came of it. A call
+// belongs to the nearest thought above it, and calls above any thought to a placeholder response. What
+// branched where is kept in tree_path; a thought references the call whose result it evaluates.
+type ToolBench struct{}
+
+// Claims reports whether the head begins an item of this format.
+func (ToolBench) Claims(h input.Head) input.Claim {
+	f := h.First().Fields
+	return input.ClaimIf(f["answer_generation"] != nil && f.Object("tree").Object("tree") != nil)
+}
+
+// Read writes what the item holds to the builder.
+func (ToolBench) Read(it *input.Item, out *records.Builder) error {
+	answer, tree := it.Fields.Object("answer_generation"), it.Fields.Object("tree")
+	metadata := append(records.Flatten(it.Fields.Without("tree", "answer_generation")),
+		records.Flatten(tree.Without("tree"))...)
+	metadata = append(metadata, records.Flatten(answer.Without("query"))...)
+	s := &toolSearch{file: it.Where, Session: out.NewSession(records.SessionSpec{Metadata: metadata,
+		Tools: conversation.ToolsIn(answer["function"])})}
+	query, _ := answer.Text("query")
+	s.query = s.Prompt(records.PromptSpec{Text: query})
+	root, err := jsonvalue.ReadTree(tree["tree"], "children", s.report)
+	if err != nil {
+		s.report("0", "%v", err)
+		return nil
+	}
+	s.step(root, nil, 0, place{})
+	if s.latest != nil {
+		s.latest.SetUsage(records.Usage{Total: answer.Whole("total_tokens")})
+	}
+	return nil
+}
+
+// A toolSearch is a search tree that is being read.
+type toolSearch struct {
+	*records.Session
+	file   string // for reports
+	query  *records.PromptRef
+	before *records.ResponseRef // the response for calls above any thought
+	latest *records.ResponseRef
+}
+
+func (s *toolSearch) report(where, format string, args ...any) {
+	s.Problem(s.at(where), format, args...)
+}
+
+func (s *toolSearch) at(where string) string { return fmt.Sprintf("%s, node %s", s.file, where) }
+
+// A place is the position of a node in the tree.
+type place struct {
+	thought *records.ResponseRef // the nearest thought above
+	call    *records.CallRef     // the nearest call above
+	retry   int                  // how many siblings came before what this node belongs to
+}
+
+// step writes a node and those below it. action is the node above when that is an action, nth its index among its siblings.
+func (s *toolSearch) step(b, action *jsonvalue.Branch, nth int, at place) {
+	at.retry += nth
+	switch kind := b.Fields.FirstText("node_type"); kind {
+	case "Thought":
+		s.think(b, &at)
+		action = nil
+	case "Action":
+		if !slices.ContainsFunc(b.Below, func(one *jsonvalue.Branch) bool { return one.Fields.FirstText("node_type") == "Action Input" }) {
+			s.run(b, &jsonvalue.Branch{Where: b.Where}, &at) // it was never given an input
+		}
+		action = b
+	case "Action Input":
+		switch {
+		case action != nil:
+			s.run(action, b, &at)
+		case b.Where != "0":
+			s.report(b.Where, "is the input of no action")
+		}
+		action, at.retry = nil, 0
+	default:
+		s.report(b.Where, "node_type %q is unknown; it is left out with the %d nodes below it", records.CutLong(kind), b.Size()-1)
+		return
+	}
+	for i, one := range b.Below {
+		s.step(one, action, i, at)
+	}
+}
+
+func (s *toolSearch) think(b *jsonvalue.Branch, at *place) {
+	text, ok := b.Fields.TextOrRaw("description")
+	if !ok {
+		s.report(b.Where, "has no description")
+	}
+	at.thought = s.Response(s.query, records.ResponseSpec{
+		Where: s.at(b.Where), Key: []string{b.Where}, Text: text, Custom: treeCustom(b),
+	})
+	s.latest = at.thought
+	if at.call != nil {
+		s.References(at.thought.Ref, at.call.Ref, records.Reference{Kind: "memory"})
+	}
+}
+
+// run writes the call that an action and its input are.
+func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
+	if at.thought == nil {
+		if s.before == nil {
+			s.before = s.Response(s.query, records.ResponseSpec{Key: []string{"before"}, FinishReason: "tool_calls",
+				Custom: []records.Pair{records.Entry("synthetic", "true")}})
+			s.latest = s.before
+		}
+		at.thought = s.before
+	}
+	parameters, _ := input.Fields.TextOrRaw("description")
+	c := s.Call(at.thought, records.CallSpec{Where: s.at(input.Where), Key: []string{input.Where},
+		Name:       action.Fields.FirstText("description"),
+		Parameters: parameters, Retry: at.retry, Metadata: treeCustom(input)})
+	if observation, ok := input.Fields.TextOrRaw("observation"); ok && c.OK {
+		failed := input.Fields.Present("observation_code") && string(input.Fields["observation_code"]) != "0"
+		s.Result(c, records.ResultSpec{Where: s.at(input.Where), Text: observation, Failed: failed})
+	}
+	at.call = c
+}
+
+// treeCustom returns the custom metadata of a node, its position in the tree first.
+func treeCustom(b *jsonvalue.Branch) []records.Pair {
+	return append([]records.Pair{records.Entry("tree_path", b.Where)},
+		records.Flatten(b.Fields.Without("description", "observation", "node_type", "io_state"))...)
+}

@@ -1,0 +1,160 @@
+package datasets
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// WhoAndWhen reads logs of agents that talk with each other about a question, with the mistake labelled:
+// the data set Who&When. Who speaks is the name; the role says nothing. What a terminal puts out is the result of the code
+// in the message before.
+type WhoAndWhen struct{}
+
+// Claims reports whether the head begins an item of this format.
+func (WhoAndWhen) Claims(h input.Head) input.Claim {
+	f := h.First().Fields
+	_, asked := f.Text("question")
+	return input.ClaimIf(asked && (f.Present("mistake_agent") || f.Present("mistake_step")) &&
+		jsonvalue.Elements(f["history"]) != nil)
+}
+
+// Terminal is the speaker that runs code.
+const Terminal = "Computer_terminal"
+
+// A groupWriter is a conversation of agents that is being written.
+type groupWriter struct {
+	*records.Session
+	agents  map[string]*records.AgentRef
+	prompts jsonvalue.Fields // the system texts of the agents
+	speaker string
+	answer  *records.ResponseRef
+	said    string // by the speaker
+}
+
+// Read writes what the item holds to the builder.
+func (WhoAndWhen) Read(it *input.Item, out *records.Builder) error {
+	f := it.Fields
+	name := fmt.Sprintf("conversation %d", out.Index+1)
+	t := &groupWriter{agents: make(map[string]*records.AgentRef), prompts: f.Object("system_prompt")}
+	t.Session = out.NewSession(records.SessionSpec{
+		Where: name, Metadata: records.Flatten(f.Without("history", "system_prompt", "question")),
+	})
+	for _, agent := range t.prompts.Keys() {
+		t.System(name+", system_prompt", t.prompts.Value(agent))
+	}
+	if text := f.Value("system_prompt"); t.prompts == nil {
+		t.System(name+", system_prompt", text)
+	}
+	question, _ := f.Text("question")
+	p := t.Prompt(records.PromptSpec{Where: name, Text: question})
+	mistake := strings.TrimSpace(f.Value("mistake_step"))
+	for i, raw := range jsonvalue.Elements(f["history"]) {
+		where := fmt.Sprintf("%s, message %d", name, i+1)
+		m, err := jsonvalue.ParseFields(raw)
+		if err != nil {
+			t.Problem(where, "%v", err)
+			continue
+		}
+		var custom []records.Pair
+		if strconv.Itoa(i) == mistake {
+			custom = []records.Pair{records.Entry("mistake", "true"), records.Entry("mistake_reason", f.Value("mistake_reason"))}
+		}
+		if role, _ := conversation.RoleOf(m.FirstText("name", "role")); role == message.User {
+			// A human's message is a prompt. The first one usually repeats the question.
+			if text := m.Value("content"); i > 0 || strings.TrimSpace(text) != strings.TrimSpace(question) {
+				p = t.Prompt(records.PromptSpec{Where: where, Text: text, Custom: custom})
+			}
+			continue
+		}
+		t.message(where, p, m, custom)
+	}
+	return nil
+}
+
+func (t *groupWriter) message(where string, p *records.PromptRef, m jsonvalue.Fields, custom []records.Pair) {
+	b := conversation.ReadBlocks(m["content"])
+	conversation.ReportFaults(t.Session.Builder, where, b)
+	if len(b.Faults) > 0 && !b.Says() {
+		return
+	}
+	name := m.FirstText("name")
+	if name == "" {
+		name = m.FirstText("role") // the logs that were made by hand have the speaker there
+	}
+	custom = append(custom, records.Flatten(m.Without("content", "name"))...)
+	switch {
+	case name == "":
+		t.Problem(where, "says not who speaks")
+	case name == Terminal && t.answer != nil && t.answer.OK:
+		text := b.Text()
+		call := t.Call(t.answer, records.CallSpec{Where: where, Name: Terminal, Parameters: codeBlocks(t.said), Metadata: custom})
+		t.Result(call, records.ResultSpec{
+			Where: where, Text: text, Failed: strings.HasPrefix(text, "exitcode: ") && !strings.HasPrefix(text, "exitcode: 0"),
+		})
+	default:
+		a := t.who(name)
+		if t.speaker != "" && t.speaker != name {
+			t.TransfersTo(t.answer, a, records.Handoff{})
+		}
+		t.answer = t.Response(p, records.ResponseSpec{Where: where, Text: b.Text(), Custom: append(custom, b.Custom()...)})
+		t.HandledBy(p.Ref, a)
+		t.HandledBy(t.answer.Ref, a)
+		t.speaker, t.said = name, b.Text()
+	}
+}
+
+// who is the agent of that name, with its role from its system text.
+func (t *groupWriter) who(name string) *records.AgentRef {
+	if a := t.agents[name]; a != nil {
+		return a
+	}
+	spec := records.AgentSpec{Name: name}
+	if text := t.prompts.Value(name); text != "" {
+		spec.Role, spec.Metadata = roleIn(text), []records.Pair{records.Entry("system_prompt", text)}
+	}
+	t.agents[name] = t.Agent(spec)
+	return t.agents[name]
+}
+
+// roleIn is the first line of a system text that is no heading.
+func roleIn(text string) string {
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "#") {
+			return records.CutText(line, graph.MaxNameBytes)
+		}
+	}
+	return ""
+}
+
+// codeBlocks are the blocks of code in a text, joined by line breaks; empty when it has none.
+func codeBlocks(text string) string {
+	const fence = "```"
+	var blocks []string
+	for {
+		_, rest, ok := strings.Cut(text, fence)
+		if !ok {
+			break
+		}
+		_, rest, ok = strings.Cut(rest, "\n") // the language
+		if !ok {
+			break
+		}
+		var code string
+		code, text, ok = strings.Cut(rest, fence)
+		if !ok {
+			blocks = append(blocks, rest)
+			break
+		}
+		blocks = append(blocks, strings.TrimSuffix(code, "\n"))
+	}
+	return strings.Join(blocks, "\n")
+}

@@ -1,0 +1,37 @@
+package records
+
+import (
+	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
+	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// An Event is a call, a span, or the log records that one export request has of one trace.
+type Event struct {
+	Where    string
+	Call     *pb.RecordCallRequest
+	Span     *tracepb.Span
+	Resource *resourcepb.Resource
+	Logs     *logspb.ResourceLogs
+	Trace    string
+	// Scores are those of the trace, on its first event.
+	Scores []*pb.Score
+	// Request is the position of its OTLP request. Two are never joined, because the first report of a call sets its times.
+	Request string
+	// Earlier are the ids that an earlier release may have given to the session of the event, and Mark is the id of the
+	// trace or observation that it noted on the nodes.
+	Earlier []string
+	Mark    string
+	// Placeholder marks the model call that stands for a trace without observations. Observation marks any of those.
+	Placeholder, Observation bool
+}
+
+// Emit yields events that have no session in the record builder.
+func (s *Builder) Emit(events []Event) error {
+	if len(events) == 0 {
+		return nil
+	}
+	return s.yield(Batch{Events: events})
+}

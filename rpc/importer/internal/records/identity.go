@@ -1,0 +1,258 @@
+package records
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"hash"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+)
+
+// Metadata that an import adds.
+const (
+	FormatKey = "import_format"
+	IndexKey  = "import_index"
+	// SourceKey is, on a session, the digest of the file that it was first read from. On a prompt or response it is the
+	// digest of the longer file that added the node to its session.
+	SourceKey = "import_source"
+	// VersionKey distinguishes the sessions of this importer from those of release fab1516, which lack it.
+	VersionKey      = "import_version"
+	importerVersion = "2"
+)
+
+const (
+	// repeatWindow is how many distinct items are remembered at least, to number the repetitions of an item in a file.
+	repeatWindow = 100_000
+	// maxPrefixes bounds the earlier states of one file that are looked up on the server.
+	maxPrefixes = 500_000
+	// closers end a JSON text. The digest of a text leaves them out, so that it is the digest of a prefix of the same
+	// text with more elements.
+	closers = "}] \t\r\n"
+)
+
+// A ContentDigest is the first half of a SHA-256.
+type ContentDigest [16]byte
+
+// ItemDigest hashes the text of an item without its closing brackets.
+func ItemDigest(text []byte) ContentDigest {
+	sum := sha256.Sum256(bytes.TrimRight(text, closers))
+	return ContentDigest(sum[:])
+}
+
+func (d ContentDigest) String() string { return hex.EncodeToString(d[:]) }
+
+// short is the form in metadata.
+func (d ContentDigest) short() string { return hex.EncodeToString(d[:8]) }
+
+// Repeats counts how often each recent item has occurred in a file, in bounded memory.
+type Repeats struct{ recent, older map[uint64]int }
+
+// next returns how often the item occurred before.
+func (r *Repeats) next(d ContentDigest) int {
+	key := binary.BigEndian.Uint64(d[:])
+	n, ok := r.recent[key]
+	if !ok {
+		n = r.older[key]
+		if r.recent == nil || len(r.recent) >= repeatWindow {
+			r.recent, r.older = make(map[uint64]int), r.recent
+		}
+	}
+	r.recent[key] = n + 1
+	return n
+}
+
+// Clone shares older, which is never written.
+func (r *Repeats) Clone() Repeats { return Repeats{recent: maps.Clone(r.recent), older: r.older} }
+
+// An Identifier derives the identity of the sessions of one file that have no id or key. A session is identified by the
+// text of its item, so it keeps its id when the file grows, is rotated or is reordered.
+type Identifier struct {
+	source  input.File
+	Stored  *StoredGraph // nil without a server
+	Repeats Repeats
+
+	// Top is the value of the file that is being read, of which the current item may be a part.
+	Top *input.Item
+	// Text identifies the current item; nil if the item is the whole file.
+	Text []byte
+	// document says that the current item is a JSON document, which may have been saved before with fewer messages.
+	document bool
+	digest   ContentDigest
+	repeat   int
+	ordinal  int // of the session in the current item
+
+	filePrefixes []ContentDigest
+	fileOrdinal  int
+	lookups      int
+}
+
+// begin prepares for an item. An element of a list is identified by its own text, a message in an envelope by the
+// envelope's.
+func (i *Identifier) begin(it *input.Item) {
+	i.Text, i.ordinal, i.document = it.Raw, 0, false
+	if it.Raw != nil && i.Top != nil && it.Where == i.Top.Where {
+		i.Text, i.document = i.Top.Raw, it.Where == "document 1"
+	}
+}
+
+// Next returns the identity of the next session. grownTo is set if the session is stored under the identity of a shorter
+// version of the text, and is then the digest of the present one.
+func (i *Identifier) Next(mapping string, content []byte) (identity []string, grownTo string, err error) {
+	if i.Text == nil && content != nil {
+		d := ItemDigest(content)
+		return ContentIdentity(d, i.Repeats.next(d), 0), "", nil
+	}
+	if i.Text == nil {
+		if i.filePrefixes == nil {
+			if i.filePrefixes, err = prefixesOf(i.source); err != nil {
+				return nil, "", err
+			}
+		}
+		i.fileOrdinal++
+		return i.adopt(mapping, i.filePrefixes, 0, i.fileOrdinal-1)
+	}
+	i.ordinal++
+	if i.ordinal == 1 {
+		i.digest = ItemDigest(i.Text)
+		i.repeat = i.Repeats.next(i.digest)
+		if i.document && i.Stored != nil {
+			p := newPrefixScanner(true)
+			_, _ = p.Write(i.Text) // never fails
+			return i.adopt(mapping, p.finish(), i.repeat, 0)
+		}
+	}
+	return ContentIdentity(i.digest, i.repeat, i.ordinal-1), "", nil
+}
+
+// ContentIdentity identifies a session by its item's digest, the number of equal items before that, and its position in
+// the item.
+func ContentIdentity(d ContentDigest, repeat, ordinal int) []string {
+	return []string{"content", d.String(), strconv.Itoa(repeat), strconv.Itoa(ordinal)}
+}
+
+// adopt returns the identity of the longest prefix whose session is stored and has grown only along this text. Without
+// such a session it is that of the last prefix, the whole text.
+func (i *Identifier) adopt(
+	mapping string, prefixes []ContentDigest, repeat, ordinal int,
+) (identity []string, grownTo string, err error) {
+	whole := prefixes[len(prefixes)-1]
+	own := ContentIdentity(whole, repeat, ordinal)
+	if i.Stored == nil || i.lookups > maxPrefixes {
+		return own, "", nil
+	}
+	i.lookups += len(prefixes)
+	// Two files of one import exist side by side, so neither is a later state of the other.
+	i.Stored.present.Add(DeriveID(mapping, "session", own...))
+	for end := len(prefixes); end > 0; end -= LookupBatch {
+		batch := prefixes[max(0, end-LookupBatch):end]
+		ids := make([]string, len(batch))
+		for n, d := range batch {
+			ids[n] = DeriveID(mapping, "session", ContentIdentity(d, repeat, ordinal)...)
+		}
+		found, err := i.Stored.Sessions(ids)
+		if err != nil {
+			return nil, "", err
+		}
+		for n, id := range slices.Backward(ids) {
+			if found[id] != nil && batch[n] == whole {
+				return own, "", nil
+			}
+			if found[id] == nil || i.Stored.present.IDs[id] {
+				continue
+			}
+			if ok, err := i.grewAlong(found[id], prefixes); ok || err != nil {
+				return ContentIdentity(batch[n], repeat, ordinal), whole.short(), err
+			}
+		}
+	}
+	return own, "", nil
+}
+
+// grewAlong reports whether all that was added to a stored session came from prefixes of this text. Otherwise the session
+// is another conversation that began the same way.
+func (i *Identifier) grewAlong(s *StoredSession, prefixes []ContentDigest) (bool, error) {
+	if err := i.Stored.Load(map[string]*StoredSession{s.ID: s}); err != nil {
+		return false, err
+	}
+	foreign := make(map[string]bool)
+	for _, n := range s.Nodes {
+		foreign[n.source] = true
+	}
+	delete(foreign, "")
+	for _, d := range prefixes {
+		delete(foreign, d.short())
+	}
+	return len(foreign) == 0, nil
+}
+
+func prefixesOf(s input.File) ([]ContentDigest, error) {
+	l, err := input.Inspect(s)
+	if err != nil {
+		return nil, err
+	}
+	p := newPrefixScanner(l.JSON || l.Lines)
+	if err := s.CopyTo(p); err != nil {
+		return nil, err
+	}
+	return p.finish(), nil
+}
+
+// A prefixScanner takes the digest of a text at each place where an earlier version of it may have ended: in JSON before
+// closing brackets, in other text before a line break.
+type prefixScanner struct {
+	json     bool
+	sum      hash.Hash
+	before   ContentDigest // the digest up to the current run of closers
+	inRun    bool
+	pending  bool // the current run has not been recorded
+	prefixes []ContentDigest
+}
+
+func newPrefixScanner(json bool) *prefixScanner { return &prefixScanner{json: json, sum: sha256.New()} }
+
+func (p *prefixScanner) current() ContentDigest {
+	var sum [sha256.Size]byte
+	return ContentDigest(p.sum.Sum(sum[:0]))
+}
+
+func (p *prefixScanner) Write(text []byte) (int, error) {
+	written := 0
+	for i, b := range text {
+		ends := p.json && (b == '}' || b == ']') || !p.json && (b == '\n' || b == '\r')
+		// A blank between words starts no run, which saves a digest for each word.
+		if !ends && (b > ' ' || !p.json || strings.IndexByte(closers, b) < 0 ||
+			!p.inRun && i+1 < len(text) && strings.IndexByte(closers, text[i+1]) < 0) {
+			p.inRun = false
+			continue
+		}
+		if !p.inRun {
+			p.sum.Write(text[written:i])
+			written, p.before, p.inRun, p.pending = i, p.current(), true, true
+		}
+		if ends && p.pending {
+			p.pending = false
+			p.record(p.before)
+		}
+	}
+	p.sum.Write(text[written:])
+	return len(text), nil
+}
+
+// record keeps the first maxPrefixes digests and the last.
+func (p *prefixScanner) record(d ContentDigest) {
+	p.prefixes = append(p.prefixes[:min(len(p.prefixes), maxPrefixes)], d)
+}
+
+// finish returns the digests; the last one identifies the text. A half-written end of JSON is not part of it.
+func (p *prefixScanner) finish() []ContentDigest {
+	if len(p.prefixes) == 0 || !p.json && !p.inRun {
+		p.record(p.current())
+	}
+	return p.prefixes
+}

@@ -1,0 +1,154 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// LookupBatch is the most ids that one lookup takes.
+const LookupBatch = graph.MaxBatchGet
+
+// A ServerError is a failed call made while a file is read. It ends the import, unlike an error of the file.
+type ServerError struct{ Err error }
+
+// Error returns the message of the failed call.
+func (e ServerError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the error of the failed call.
+func (e ServerError) Unwrap() error { return e.Err }
+
+// A StoredGraph reads what the server already has.
+type StoredGraph struct {
+	Ctx      context.Context
+	Graph    graphgrpc.MemoryGraphServiceClient
+	Transfer graphgrpc.GraphTransferServiceClient
+	// present has the sessions that the files of this import are identified with as a whole.
+	present IDSet
+}
+
+// A StoredSession is a session that an import created.
+type StoredSession struct {
+	ID string
+	// Source is the value of SourceKey.
+	Source string
+	// Legacy says that release fab1516 imported it.
+	Legacy bool
+	// Nodes and edges are set by Load.
+	Nodes []*NodeFacts
+	edges map[edgeEnds]bool
+}
+
+type edgeEnds struct {
+	kind     pb.EdgeType
+	from, to string
+}
+
+// HasEdge reports whether an edge of the same type and ends is stored.
+func (s *StoredSession) HasEdge(e *pb.Edge) bool {
+	return s.edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}]
+}
+
+// NodeFacts are what is compared of a prompt, response or tool invocation.
+type NodeFacts struct {
+	ID, Parent string
+	Kind       pb.NodeType
+	Time       int64 // in nanoseconds; 0 if the file has none
+	// Digest is that of a prompt's text, or of a call's name and parameters. Text is that of a response.
+	Digest, Text string
+	// Origin is the producer's id of the message or tool call.
+	Origin string
+	// source is the value of SourceKey.
+	source string
+	// Mark is the id of the observation or trace that an earlier release read the node from.
+	Mark   string
+	Tokens int64
+	// Result is the digest of a call's result; empty while it has none.
+	Result string
+}
+
+// FactsOf returns nil for other types of node.
+func FactsOf(n *pb.Node) *NodeFacts {
+	f := &NodeFacts{ID: n.Id, Kind: n.Type}
+	var at *timestamppb.Timestamp
+	var custom map[string]string
+	switch d := n.NodeData.(type) {
+	case *pb.Node_Prompt:
+		at, custom, f.Digest = d.Prompt.Timestamp, d.Prompt.Metadata.GetCustom(), Sum([]byte(d.Prompt.Content))
+	case *pb.Node_Response:
+		r := d.Response
+		at, custom, f.Parent, f.Text, f.Tokens = r.Timestamp, r.Metadata.GetCustom(), r.PromptId, r.Content,
+			r.TokenUsage.GetTotalTokens()
+	case *pb.Node_ToolInvocation:
+		t := d.ToolInvocation
+		at, f.Parent, f.Origin, f.Digest = t.Timestamp, t.ResponseId, t.Metadata["tool_call_id"],
+			Sum([]byte(t.ToolName), []byte(t.Parameters))
+		if t.Status != StatusPending && t.Status != statusRunning {
+			f.Result = Sum([]byte(t.GetResult()), []byte(t.GetError()))
+		}
+	default:
+		return nil
+	}
+	if at != nil {
+		f.Time = at.AsTime().UnixNano()
+	}
+	f.Origin, f.source = cmp.Or(f.Origin, custom["uuid"], custom["id"]), custom[SourceKey]
+	f.Mark = cmp.Or(custom["observation_id"], custom["trace_id"])
+	return f
+}
+
+// Sessions returns the imported sessions among at most LookupBatch ids.
+func (s *StoredGraph) Sessions(ids []string) (map[string]*StoredSession, error) {
+	found := make(map[string]*StoredSession)
+	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: LookupBatch}
+	for more := len(ids) > 0; more; more = req.PageToken != "" {
+		page, err := s.Graph.BatchGetNodes(s.Ctx, req)
+		if err != nil {
+			return nil, ServerError{Err: err}
+		}
+		for _, n := range page.Nodes {
+			if m := n.GetSession().GetMetadata(); m[FormatKey] != "" {
+				found[n.Id] = &StoredSession{ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == ""}
+			}
+		}
+		req.PageToken = page.NextPageToken
+	}
+	return found, nil
+}
+
+// Load reads the nodes and edges of sessions.
+func (s *StoredGraph) Load(sessions map[string]*StoredSession) error {
+	if len(sessions) == 0 {
+		return nil
+	}
+	stream, err := s.Transfer.Export(s.Ctx, &pb.ExportRequest{SessionIds: slices.Collect(maps.Keys(sessions))})
+	edges := make(map[edgeEnds]bool) // shared, because an edge may join two of the sessions
+	for _, one := range sessions {
+		one.edges = edges
+	}
+	for err == nil {
+		var part *pb.ExportResponse
+		part, err = stream.Recv()
+		for _, n := range part.GetNodes() {
+			if one, f := sessions[n.SessionId], FactsOf(n); one != nil && f != nil {
+				one.Nodes = append(one.Nodes, f)
+			}
+		}
+		for _, e := range part.GetEdges() {
+			edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}] = true
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return ServerError{Err: err}
+}

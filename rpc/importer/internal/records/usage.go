@@ -1,0 +1,109 @@
+package records
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Usage counts tokens as [message.Usage] does. The zero value is a usage that the file does not state.
+type Usage struct {
+	// Total is the file's own; the record has the sum if that is larger.
+	Prompt, Completion, Total        int64
+	Cached, CacheCreation, Reasoning int64
+	// Details has the file's other counts, for custom metadata.
+	Details jsonvalue.Fields
+}
+
+// UsageFrom converts the token counts of a parsed message; u may be nil.
+func UsageFrom(u *message.Usage) Usage {
+	if u == nil {
+		return Usage{}
+	}
+	return Usage{Prompt: u.Prompt, Completion: u.Completion, Cached: u.Cached, CacheCreation: u.CacheCreation,
+		Reasoning: u.Reasoning}
+}
+
+// BaseCounts are the names of the input, output and total counts.
+func BaseCounts() []string {
+	return []string{"prompt_tokens", "completion_tokens", "input_tokens", "output_tokens", "promptTokens", "completionTokens", "inputTokens", "outputTokens",
+		"prompt_eval_count", "eval_count", "total_tokens", "totalTokens", "tokens_in", "tokens_out", "tokensIn", "tokensOut",
+		"tokens_input", "tokens_output", "tokens_prompt", "tokens_completion"}
+}
+
+// ReadUsage reads the usage object of any provider. It ignores what is not a count.
+func ReadUsage(f jsonvalue.Fields) Usage {
+	if len(f) == 0 {
+		return Usage{}
+	}
+	counts := make(map[string]any, len(f))
+	for key, raw := range f {
+		if raw[0] == '{' {
+			counts[key] = raw
+		} else if n := f.Whole(key); n <= message.MaxTokens {
+			counts[key] = n
+		}
+	}
+	parsed, err := message.ParseUsage(counts)
+	if err != nil { // a nested count is invalid
+		maps.DeleteFunc(counts, func(key string, _ any) bool { return f[key][0] == '{' })
+		parsed, _ = message.ParseUsage(counts)
+	}
+	u := UsageFrom(parsed)
+	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
+		f.Whole("total_token_count"))
+	u.Details = f.Without(append(BaseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count",
+		"candidatesTokenCount",
+		"candidates_token_count", "totalTokenCount", "total_token_count")...)
+	return u
+}
+
+// usageKeys are the members that hold a usage object.
+func usageKeys() []string {
+	return []string{"usageDetails", "usage_metadata", "usage", "usageMetadata", "token_usage", "tokenUsage", "tokens"}
+}
+
+// UsageIn reads the usage of a message or a call: an object in it, or counts among its own members.
+func UsageIn(f jsonvalue.Fields) Usage {
+	for _, key := range usageKeys() {
+		if u := ReadUsage(f.EmbeddedObject(key)); u.Stated() {
+			return u
+		}
+	}
+	if string(f["isCreatedByUser"]) == "false" && f.Present("tokenCount") { // LibreChat counts each message by itself
+		return ReadUsage(jsonvalue.Fields{"output_tokens": f["tokenCount"]})
+	}
+	if !slices.ContainsFunc(BaseCounts(), f.Present) {
+		return Usage{}
+	}
+	counts := jsonvalue.Fields{}
+	for key, raw := range f {
+		if strings.HasSuffix(key, "_tokens") && key != "max_tokens" || slices.Contains(BaseCounts(), key) {
+			counts[key] = raw
+		}
+	}
+	return ReadUsage(counts)
+}
+
+// Stated reports whether the file gives any token count.
+func (u Usage) Stated() bool { return u.Prompt > 0 || u.Completion > 0 || u.Total > 0 }
+
+// Or returns other unless u is stated.
+func (u Usage) Or(other Usage) Usage {
+	if u.Stated() {
+		return u
+	}
+	return other
+}
+
+func (u Usage) record() *pb.TokenUsage {
+	r := &pb.TokenUsage{PromptTokens: max(0, u.Prompt), CompletionTokens: max(0, u.Completion),
+		CachedTokens: u.Cached, CacheCreationTokens: u.CacheCreation, ReasoningTokens: u.Reasoning}
+	r.TotalTokens = max(0, u.Total, r.PromptTokens+r.CompletionTokens)
+	return r
+}

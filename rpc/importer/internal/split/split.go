@@ -1,0 +1,94 @@
+// Package split cuts a file into items: lines, documents, array elements or table rows. Each item is valid JSON of
+// bounded size, and what cannot be read is reported. It does not choose a format.
+package split
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+)
+
+// CutOff is the report of a file that cannot be read to its end.
+const CutOff = "%v; nothing from here on can be read"
+
+// NotUTF8 is the report of text in an encoding that cannot be detected.
+const NotUTF8 = "is not valid UTF-8; if the file has another encoding, name it with --encoding (such as windows-1252)"
+
+// A Splitter yields the JSON values of one text, one after the other: those on its lines, its documents, the elements of
+// a top-level array, or the rows of a table. It knows nothing of formats, and reports what it cannot read.
+type Splitter struct {
+	Ctx     context.Context
+	Source  input.File
+	Problem func(where, format string, args ...any)
+	Limit   int // of one value, in bytes
+	Layout  input.Layout
+	// CSV is set for a table.
+	CSV *Table
+
+	// read returns the next valid value and its position, nil for one that it has reported, and io.EOF at the end.
+	read func() (raw json.RawMessage, where string, err error)
+	// Complete is how far lines have been read, without a half-written record at the end of a growing file.
+	Complete input.LineOffset
+	// start is that of the item that was read last.
+	start input.LineOffset
+	// NonFinite is the position of the first value in which NaN or Infinity was replaced.
+	NonFinite string
+	// NullText is the position of the first cell of text that may stand for no value.
+	NullText string
+}
+
+// New returns a splitter of text with the settings of s.
+func New(text *bufio.Reader, s Splitter) *Splitter {
+	switch {
+	case s.CSV != nil:
+		s.read = (&rowSplitter{Splitter: &s, table: s.CSV}).next
+	case s.Layout.Lines:
+		s.read = (&lineSplitter{Splitter: &s, text: text}).next
+	default:
+		s.read = (&documentSplitter{Splitter: &s, text: text}).next
+	}
+	return &s
+}
+
+// Next returns the next value, io.EOF after the last one.
+func (s *Splitter) Next() (*input.Item, error) {
+	for {
+		if err := s.Ctx.Err(); err != nil {
+			return nil, err
+		}
+		raw, where, err := s.read()
+		switch {
+		case err != nil:
+			return nil, err
+		case raw == nil:
+			continue
+		case !utf8.Valid(raw):
+			s.Problem(where, NotUTF8)
+			continue
+		}
+		if err := jsonsyntax.CheckComplexity(raw); err != nil {
+			s.Problem(where, "%v", err)
+			continue
+		}
+		it, err := input.NewItem(raw, where, s.Source)
+		if err != nil {
+			s.Problem(where, "%v", err)
+			continue
+		}
+		it.Start = s.start
+		return it, nil
+	}
+}
+
+// valid is jsonsyntax.Valid, and remembers where it first replaced a number.
+func (s *Splitter) valid(text []byte, where string) json.RawMessage {
+	raw := jsonsyntax.Valid(text)
+	if raw != nil && len(raw) != len(text) && s.NonFinite == "" {
+		s.NonFinite = where
+	}
+	return raw
+}

@@ -1,0 +1,171 @@
+package split
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
+)
+
+// maxTitleRows is how many rows may precede the header of a table.
+const maxTitleRows = 20
+
+// A TableHeader says how a CSV file is written and where its header is.
+type TableHeader struct {
+	comma   byte
+	cr      bool // lines end with CR alone
+	spaced  bool // a space follows the delimiter
+	line    int
+	Columns []string
+	// Known counts the columns with a usual name, Named those with any name.
+	Known, Named int
+}
+
+// usualColumns are column names by which a header is distinguished from the title rows above it. They are in lower case
+// and without separators.
+func usualColumns() []string {
+	return strings.Fields(`act title prompt id role content text message messages conversation conversations conversationid
+		sessionid threadid chatid traceid timestamp createdat input inputs output outputs request response completion question
+		answer instruction model user assistant speaker sender`)
+}
+
+// FindHeader finds the delimiter and the header in the beginning of a file: the row with the most usual column names,
+// and without any the first of the widest rows.
+func FindHeader(begin []byte) (best TableHeader) {
+	end := bytes.IndexAny(begin, "\r\n")
+	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
+	usual, plain := usualColumns(), strings.NewReplacer("_", "", " ", "", "-", "")
+	for _, comma := range []byte(",;\t|") {
+		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr}
+		for range maxTitleRows + 1 {
+			record, line, err := in.Next()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			h, seen := TableHeader{comma: comma, cr: cr, line: line}, map[string]bool{"": true}
+			h.spaced = len(record) > 1 && strings.HasPrefix(record[1], " ")
+			for _, name := range record {
+				name = strings.Trim(strings.TrimSpace(name), jsonsyntax.ByteOrderMark)
+				h.Columns = append(h.Columns, name)
+				name = plain.Replace(strings.ToLower(name))
+				if !seen[name] {
+					seen[name] = true
+					h.Named++
+					if slices.Contains(usual, name) {
+						h.Known++
+					}
+				}
+			}
+			if h.better(best) {
+				best = h
+			}
+		}
+	}
+	return best
+}
+
+func (h TableHeader) better(other TableHeader) bool {
+	score := func(h TableHeader) int { return h.Known * min(h.Named, 2) } // a title may be a usual name: "Messages"
+	switch a, b := score(h), score(other); {
+	case a != b:
+		return a > b
+	case a == 0:
+		return h.Named > other.Named
+	}
+	return len(h.Columns) > len(other.Columns)
+}
+
+// A Table reads the rows below a header.
+type Table struct {
+	TableHeader
+	in *csv.Reader
+	// Warn receives the warnings about ambiguous cells.
+	Warn func(column, where, text string)
+}
+
+// NewTable returns the table of a text that begins with the header h.
+func NewTable(text *bufio.Reader, h TableHeader) *Table {
+	return &Table{TableHeader: h, in: &csv.Reader{In: text, Comma: h.comma, CR: h.cr}}
+}
+
+// Next returns the next row, with one field for each column, and io.EOF after the last. It reports the rows that it cannot
+// read, and skips empty rows and repetitions of the header.
+func (t *Table) Next(problem func(where, format string, args ...any)) (record []string, where string, err error) {
+	blank := func(field string) bool { return strings.TrimSpace(field) == "" }
+	filled := func(fields []string) bool {
+		return slices.ContainsFunc(fields, func(f string) bool { return !blank(f) })
+	}
+	same := func(field, name string) bool {
+		return strings.Trim(strings.TrimSpace(field), jsonsyntax.ByteOrderMark) == name
+	}
+	for {
+		record, line, err := t.in.Next()
+		where, shared := "line "+strconv.Itoa(line), min(len(record), len(t.Columns))
+		var fault csv.Fault
+		switch {
+		case err != nil && !errors.As(err, &fault):
+			return nil, "", err
+		case line <= t.line:
+		case err != nil:
+			problem(where, "%v", fault)
+		case !filled(record), slices.EqualFunc(record, t.Columns, same):
+		case filled(record[shared:]) || filled(t.Columns[shared:]):
+			problem(where, "has %d fields, and the table %d columns", len(record), len(t.Columns))
+		default:
+			return append(record[:shared], make([]string, len(t.Columns)-shared)...), where, nil
+		}
+	}
+}
+
+// A rowSplitter yields each row of a table as a JSON object of strings, without the empty cells. An empty answer is null.
+type rowSplitter struct {
+	*Splitter
+	table *Table
+	rows  int
+	kinds []columnKind
+	// nulls are the words that the table uses for a missing value.
+	nulls map[string]bool
+}
+
+func (s *rowSplitter) next() (json.RawMessage, string, error) {
+	record, where, err := s.table.Next(s.Problem)
+	s.rows++
+	if s.rows == 1 && errors.Is(err, io.EOF) && !s.Source.Growing {
+		s.Problem("line "+strconv.Itoa(s.table.line), "is the header of a table, and no readable row follows it")
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	s.readCells(record, where)
+	row := make(map[string]any, len(record))
+	for i, cell := range record {
+		name := cmp.Or(s.table.Columns[i], fmt.Sprintf("column %d", i+1))
+		if !utf8.ValidString(cell) || !utf8.ValidString(name) {
+			s.Problem(where, NotUTF8)
+			return nil, "", nil
+		}
+		if _, taken := row[name]; taken {
+			name = fmt.Sprintf("%s (column %d)", name, i+1)
+		}
+		if cell != "" {
+			row[name] = cell
+		} else if s.kinds[i].answer {
+			row[name] = nil
+		}
+	}
+	var raw bytes.Buffer
+	encoder := json.NewEncoder(&raw)
+	encoder.SetEscapeHTML(false)
+	err = encoder.Encode(row)
+	return bytes.TrimSpace(raw.Bytes()), where, err
+}
