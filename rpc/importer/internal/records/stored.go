@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // LookupBatch is the most ids that one lookup takes.
@@ -109,9 +110,11 @@ func FactsOf(n *pb.Node) *NodeFacts {
 // Sessions returns the imported sessions among at most LookupBatch ids.
 func (s *StoredGraph) Sessions(ids []string) (map[string]*StoredSession, error) {
 	found := make(map[string]*StoredSession)
+	if len(ids) == 0 {
+		return found, nil
+	}
 	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: LookupBatch}
-	for more := len(ids) > 0; more; more = req.PageToken != "" {
-		page, err := s.Graph.BatchGetNodes(s.Ctx, req)
+	for page, err := range paging.Pages(s.Ctx, s.Graph.BatchGetNodes, req) {
 		if err != nil {
 			return nil, ServerError{Err: err}
 		}
@@ -120,7 +123,6 @@ func (s *StoredGraph) Sessions(ids []string) (map[string]*StoredSession, error) 
 				found[n.Id] = &StoredSession{ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == ""}
 			}
 		}
-		req.PageToken = page.NextPageToken
 	}
 	return found, nil
 }
