@@ -22,7 +22,7 @@ func TestAPhraseOfCommonWordsReadsABoundedNumberOfNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer rows.Close()
-		options := search.Options{Effort: &search.Effort{}, Accept: func(*pb.Node) bool { count++; return true }}
+		options := search.Options{Bounded: true, Accept: func(*pb.Node) bool { count++; return true }}
 		if _, _, err := search.Search(t.Context(), rows, request, options); err != nil {
 			t.Fatal(err)
 		}
