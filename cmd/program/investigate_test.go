@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
 // incidentCalls returns calls of which release v2 fails from 09:15 on a day, and a slower one of the day before.
@@ -36,7 +34,7 @@ func incidentCalls(midnight time.Time) string {
 
 // TestEachQuestionTakesOneCommandAndOnePage runs the table of docs/INVESTIGATE.md.
 func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
-	s, today := startDev(t, on(t.TempDir(), "--in-memory")...), time.Now().UTC().Truncate(cli.Day)
+	s, today := startDev(t, on(t.TempDir(), "--in-memory")...), time.Now().UTC().Truncate(day)
 	command := func(stdin, line string) string {
 		r := execute(t, stdin, append(strings.Fields(line), "--address", s.api)...)
 		if r.code != exitOK {
@@ -55,7 +53,7 @@ func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 	}
 	check := func(got, want, unwanted string) {
 		t.Helper()
-		if time.Since(today) >= cli.Day {
+		if time.Since(today) >= day {
 			t.Skip("the date changed during the test")
 		}
 		got = strings.Join(strings.Fields(got), " ")
@@ -64,7 +62,7 @@ func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 		}
 	}
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	command(incidentCalls(today.Add(-cli.Day)), "record")
+	command(incidentCalls(today.Add(-day)), "record")
 	answers := [][2]string{
 		{`sluggish.*quick.*third`, "older"},
 		{`timeout after \* \(\*\) 2 2 .*overloaded 1 1 `, "req_"},

@@ -83,7 +83,8 @@ func TestQueryRequest(t *testing.T) {
 		t.Errorf("request (-want +got):\n%s", diff)
 	}
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	at, err := cli.ParseTime("after", "90m", now)
+	p := &cli.Program{Now: func() time.Time { return now }}
+	at, err := p.ParseTime("after", "90m")
 	if err != nil || !at.AsTime().Equal(now.Add(-90*time.Minute)) {
 		t.Errorf("90m: %v, %v", at, err)
 	}

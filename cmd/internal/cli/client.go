@@ -108,6 +108,8 @@ type Call struct {
 	Keys       graphgrpc.KeyServiceClient
 	Encryption graphgrpc.EncryptionServiceClient
 	Out        *render.Printer
+	// addresses are the servers behind Conn.
+	addresses []string
 }
 
 // Client makes a command of a verb: it reads the flags, connects, runs and closes.
@@ -146,6 +148,7 @@ func (p *Program) Client(v Verb) *cobra.Command {
 		if err := p.CheckSameCluster(cmd.Context(), address); err != nil {
 			return err
 		}
+		addresses, _ := client.ParseAddresses(address) // Dial has checked them
 		ctx, cancel := c.Context(cmd.Context())
 		defer cancel()
 		return v.Run(ctx, &Call{
@@ -156,13 +159,13 @@ func (p *Program) Client(v Verb) *cobra.Command {
 			Audit:    graphgrpc.NewAuditServiceClient(conn),
 			Archives: graphgrpc.NewArchiveServiceClient(conn), Erasures: graphgrpc.NewErasureServiceClient(conn),
 			Calls: graphgrpc.NewCallServiceClient(conn), Tenants: graphgrpc.NewTenantServiceClient(conn), Keys: graphgrpc.NewKeyServiceClient(conn),
-			Encryption: graphgrpc.NewEncryptionServiceClient(conn),
+			Encryption: graphgrpc.NewEncryptionServiceClient(conn), addresses: addresses,
 		}, args)
 	}
 	return cmd
 }
 
-// TopLevelClient is client for a command that the root lists directly.
+// TopLevelClient is Client for a command that the root lists directly.
 func (p *Program) TopLevelClient(v Verb) *cobra.Command {
 	cmd := p.Client(v)
 	cmd.GroupID = GroupClient

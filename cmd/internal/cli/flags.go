@@ -4,9 +4,12 @@ import (
 	"errors"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 // pathArguments matches the usage line of a command whose arguments are paths.
@@ -28,13 +31,20 @@ func (p *Program) NormalizeInput(cmd *cobra.Command) {
 			convertFlag(f, p.expandFileURL)
 		case f.Value.Type() == "duration":
 			convertFlag(f, func(s string) (string, error) {
-				d, err := ParseDuration(s)
+				d, err := client.ParseDuration(s)
 				return d.String(), err
 			})
 		case strings.Contains(f.Name, "days"):
 			convertFlag(f, func(s string) (string, error) { return strings.TrimSuffix(s, "d"), nil })
+		case f.Name == "user":
+			convertFlag(f, func(user string) (string, error) {
+				if f.Changed && f.Value.String() != user { // else an erasure would skip all users but the last
+					return "", errors.New("a command takes one user")
+				}
+				return checkID(user)
+			})
 		case f.Name == "session":
-			convertFlag(f, refuseEmptyID)
+			convertFlag(f, checkID)
 		}
 	})
 	if run := cmd.RunE; run != nil && pathArguments.MatchString(cmd.Use) {
@@ -55,10 +65,13 @@ func (p *Program) NormalizeInput(cmd *cobra.Command) {
 	}
 }
 
-// refuseEmptyID keeps an unset shell variable from turning a filter off.
-func refuseEmptyID(id string) (string, error) {
+// checkID refuses an id that cannot be sent, and an empty one: an unset shell variable must not turn a filter off.
+func checkID(id string) (string, error) {
 	if id == "" {
 		return "", errors.New("the id is empty")
+	}
+	if !utf8.ValidString(id) {
+		return "", errors.New("the id is not valid UTF-8")
 	}
 	return id, nil
 }

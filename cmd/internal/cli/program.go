@@ -41,7 +41,8 @@ type Program struct {
 	// Started is set when a command's own work begins: errors before are errors of usage.
 	Started bool
 	// TLS holds the TLS settings of a command that connects.
-	TLS clientTLS
+	TLS  clientTLS
+	zone zoneFlag
 }
 
 // Groups of commands in the help.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -15,29 +16,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// clusterIDTimeout is how long a server may take to report its cluster id. It may itself wait two seconds for a member.
-const clusterIDTimeout = 3 * time.Second
+// askTimeout is how long a server may take to answer askEach. It may itself wait two seconds for a member.
+const askTimeout = 3 * time.Second
 
 // CheckSameCluster fails if the addresses lead to different clusters, of which a command would use an arbitrary one.
 // It skips servers that do not answer or have no cluster yet, and sends nothing if there is only one address.
 func (p *Program) CheckSameCluster(ctx context.Context, addresses string) error {
 	list, err := client.ParseAddresses(addresses)
-	if err != nil || len(list) < 2 {
+	if err != nil {
 		return err
 	}
-	list = list[:min(len(list), client.MaxNodes)]
-	ctx, cancel := context.WithTimeout(ctx, clusterIDTimeout)
-	defer cancel()
-	ids := make([]string, len(list))
-	var asking sync.WaitGroup
-	for i, address := range list {
-		asking.Go(func() { ids[i] = p.clusterIDAt(ctx, address) })
-	}
-	asking.Wait()
-
 	distinct := map[string]bool{}
 	var found []string
-	for i, id := range ids {
+	for i, id := range askEach(ctx, p, list, clusterIDAt) {
 		if id != "" {
 			distinct[id] = true
 			found = append(found, fmt.Sprintf("%s is in cluster %s", list[i], render.Sanitize(id)))
@@ -51,13 +42,31 @@ func (p *Program) CheckSameCluster(ctx context.Context, addresses string) error 
 		strings.Join(found, ", "))
 }
 
-// clusterIDAt returns the cluster id of a server, or "". The command itself reports a server that it cannot use.
-func (p *Program) clusterIDAt(ctx context.Context, address string) string {
-	conn, err := p.Dial(address, false)
-	if err != nil {
-		return ""
+// askEach asks each of several servers concurrently, and returns their answers in order. It does not ask a single server.
+func askEach[T any](ctx context.Context, p *Program, addresses []string, ask func(context.Context, grpc.ClientConnInterface) T) []T {
+	if len(addresses) < 2 {
+		return nil
 	}
-	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	answers := make([]T, min(len(addresses), client.MaxNodes))
+	var asking sync.WaitGroup
+	for i := range answers {
+		asking.Go(func() {
+			conn, err := p.Dial(addresses[i], false)
+			if err != nil {
+				return // the command itself reports a server that it cannot use
+			}
+			defer conn.Close()
+			answers[i] = ask(ctx, conn)
+		})
+	}
+	asking.Wait()
+	return answers
+}
+
+// clusterIDAt returns the cluster id of a server, or "".
+func clusterIDAt(ctx context.Context, conn grpc.ClientConnInterface) string {
 	who, err := graphgrpc.NewKeyServiceClient(conn).WhoAmI(ctx, &pb.WhoAmIRequest{}) // every role may ask
 	if s, _, _ := Remote(err); s.Code() != codes.Unimplemented {
 		return who.GetClusterId()

@@ -201,7 +201,7 @@ func nextSteps(opts Options, nodes []*node) string {
 	text := fmt.Sprintf("ready grpc=%s data=%s\n\ntry, in another terminal:\n", addresses, render.QuoteValue(opts.Dir))
 	for _, step := range [][2]string{
 		{"show the leader", "cluster status --address " + nodes[0].grpc},
-		{"write on one node", "session create --metadata user=ada --address " + nodes[0].grpc},
+		{"write on one node", "session create --metadata user_id=ada --address " + nodes[0].grpc},
 		{"read it on another", "session list --address " + last.grpc},
 		{"follow events from any node", "events --follow --address " + addresses},
 		{"write while you kill one", "session create --address " + addresses},

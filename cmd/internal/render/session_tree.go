@@ -15,6 +15,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 const (
@@ -133,17 +134,13 @@ func (s *SessionTree) fetchRelated(ctx context.Context, graph graphgrpc.MemoryGr
 func BatchGetNodes(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, ids []string) ([]*pb.Node, error) {
 	var nodes []*pb.Node
 	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: int32(len(ids))}
-	for {
-		page, err := graph.BatchGetNodes(ctx, req)
+	for page, err := range client.Pages(ctx, graph.BatchGetNodes, req) {
 		if err != nil {
 			return nil, err
 		}
 		nodes = append(nodes, page.GetNodes()...)
-		req.PageToken = page.GetNextPageToken()
-		if req.PageToken == "" {
-			return nodes, nil
-		}
 	}
+	return nodes, nil
 }
 
 // Totals summarize a session.

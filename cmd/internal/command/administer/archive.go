@@ -160,7 +160,13 @@ func newArchiveShowCommand(p *cli.Program) *cobra.Command {
 		Use: "show SESSION", Short: "Show the archive state of a session", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Example: "  memory-graph archive show 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			return cli.ShowReply(ctx, c, c.Archives.Show, &pb.ShowArchiveRequest{SessionId: args[0]}, archiveText)
+			a, err := cli.ReadSession(ctx, c, args[0], func(id string) (*pb.SessionArchive, error) {
+				return c.Archives.Show(ctx, &pb.ShowArchiveRequest{SessionId: id})
+			})
+			if err != nil {
+				return err
+			}
+			return c.Out.Show(a, func() string { return archiveText(a) })
 		},
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 func newAuditCommand(p *cli.Program) *cobra.Command {
@@ -47,6 +48,7 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 			f.StringVar(&req.Id, "id", "", "only calls that acted on this id or name")
 			f.StringVar(&after, "after", "", "only records at or after this time: RFC 3339, a date, or a duration ago such as 7d")
 			f.StringVar(&before, "before", "", "only records at or before this time")
+			p.AddTimeZoneFlag(f)
 			f.IntVar(&limit, "limit", 100, "number of records, 1 to 100000")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
@@ -54,20 +56,23 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 			if limit < 1 || limit > 100*auditPage {
 				return cli.Usagef("--limit is %d, must be 1 to %d", limit, 100*auditPage)
 			}
-			if req.After, req.Before, err = cli.ParseTimeRange(after, before, c.Now()); err != nil {
+			if req.After, req.Before, err = c.ParseInclusiveRange(after, before); err != nil {
 				return err
 			}
 			// --tenant is a filter here. As a header it would be refused for a tenant that has been deleted.
 			ctx, req.Tenant = withoutTenant(ctx), c.Tenant
 			all := &pb.ListAuditRecordsResponse{}
-			for more := true; more; more = req.PageToken != "" && len(all.Records) < limit {
-				req.Limit = int32(min(limit-len(all.Records), auditPage))
-				page, err := c.Audit.List(ctx, req)
+			req.Limit = int32(min(limit, auditPage))
+			for page, err := range client.Pages(ctx, c.Audit.List, req) {
 				if err != nil {
 					return err
 				}
-				all.Records, all.NextPageToken = append(all.Records, page.GetRecords()...), page.GetNextPageToken()
-				req.PageToken = page.GetNextPageToken()
+				all.Records = append(all.Records, page.Records...)
+				all.NextPageToken = page.NextPageToken
+				req.Limit = int32(min(limit-len(all.Records), auditPage))
+				if req.Limit <= 0 {
+					break
+				}
 			}
 			return c.Out.Show(all, func() string { return auditRows(all) })
 		},

@@ -2,6 +2,7 @@ package administer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,18 +23,55 @@ import (
 )
 
 func newEraseCommand(p *cli.Program) *cobra.Command {
-	cmd := p.Group("erase", "Permanently erase sessions, including from the disks of all members",
-		`  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
-  memory-graph erase subject user=ada@example.com --receipt receipt.json
+	req := &pb.EraseRequest{}
+	cmd := newErasingCommand(p, req, cli.Verb{
+		Use: "erase", Short: "Permanently erase sessions, including from the disks of all members", Args: suggestEraseCommand,
+		Example: `  memory-graph erase --user ada@example.com --receipt receipt.json
+  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
   memory-graph erase verify receipt.json`,
-		newEraseOneCommand(p, "session SESSION", "Erase one session",
-			"  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json",
-			func(what string) (*pb.EraseRequest, error) { return &pb.EraseRequest{SessionId: what}, nil }),
-		newEraseOneCommand(p, "subject KEY=VALUE", "Erase all sessions with a metadata value",
-			"  memory-graph erase subject user=ada@example.com --receipt receipt.json", subjectRequest),
-		newEraseListCommand(p), newEraseShowCommand(p), newEraseVerifyCommand(p))
-	cmd.Args = suggestEraseCommand
-	cmd.FParseErrWhitelist.UnknownFlags = true // those of the command that was meant
+	})
+	cmd.GroupID = cli.GroupClient
+	cmd.Flags().StringVar(&req.User, "user", "", eraseUserHelp)
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if req.User == "" {
+			return p.ChooseSubcommand(cmd, args)
+		}
+		return nil
+	}
+	cmd.AddCommand(newEraseSessionCommand(p), newEraseSubjectCommand(p), newEraseListCommand(p), newEraseShowCommand(p),
+		newEraseVerifyCommand(p))
+	return cmd
+}
+
+const eraseUserHelp = "erase all sessions and memories that have this value in the metadata user_id or user"
+
+func newEraseSessionCommand(p *cli.Program) *cobra.Command {
+	req := &pb.EraseRequest{}
+	cmd := newErasingCommand(p, req, cli.Verb{
+		Use: "session SESSION", Short: "Erase one session", Args: cobra.ExactArgs(1),
+		Example: "  memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json",
+	})
+	cmd.PreRun = func(_ *cobra.Command, args []string) { req.SessionId = args[0] }
+	return cmd
+}
+
+func newEraseSubjectCommand(p *cli.Program) *cobra.Command {
+	req := &pb.EraseRequest{}
+	cmd := newErasingCommand(p, req, cli.Verb{
+		Use: "subject [KEY=VALUE]", Short: "Erase all sessions of a user, or with a metadata value", Args: cobra.MaximumNArgs(1),
+		Example: `  memory-graph erase subject --user ada@example.com --receipt receipt.json
+  memory-graph erase subject customer=4711 --receipt receipt.json`,
+	})
+	cmd.Flags().StringVar(&req.User, "user", "", eraseUserHelp)
+	cmd.PreRunE = func(_ *cobra.Command, args []string) (err error) {
+		if (req.User == "") == (len(args) == 0) {
+			return cli.Usagef("give either KEY=VALUE or --user")
+		}
+		if len(args) > 0 {
+			req.MetadataKey, req.MetadataValue, err = parseSubject(args[0])
+		}
+		return err
+	}
 	return cmd
 }
 
@@ -49,40 +87,38 @@ func suggestEraseCommand(cmd *cobra.Command, args []string) error {
 	return cobra.NoArgs(cmd, args)
 }
 
-func subjectRequest(what string) (*pb.EraseRequest, error) {
-	key, value, ok := strings.Cut(what, "=")
+func parseSubject(text string) (key, value string, err error) {
+	key, value, ok := strings.Cut(text, "=")
 	if !ok || key == "" {
-		return nil, cli.Usagef("%q: want KEY=VALUE", what)
+		return "", "", cli.Usagef("%q: want KEY=VALUE", text)
 	}
-	return &pb.EraseRequest{MetadataKey: key, MetadataValue: value}, nil
+	return key, value, nil
 }
 
 // erasurePause is how often the command looks how far an erasure is.
 const erasurePause = 500 * time.Millisecond
 
-func newEraseOneCommand(p *cli.Program, use, short, example string, request func(string) (*pb.EraseRequest, error)) *cobra.Command {
+// newErasingCommand returns a command that sends req, with the usage of v. The caller fills in what req erases.
+func newErasingCommand(p *cli.Program, req *pb.EraseRequest, v cli.Verb) *cobra.Command {
 	var f erasureFlags
-	var deleted bool
 	return p.Client(cli.Verb{
-		Use: use, Short: short, Args: cobra.ExactArgs(1), Kind: cli.Streaming, Example: example,
-		Long: short + `.
+		Use: v.Use, Short: v.Short, Args: v.Args, Kind: cli.Streaming, Example: v.Example,
+		Long: v.Short + `.
 
 The data is removed from the graph, its indexes, the event feed, the idempotency records, the archives and the
 disks of all members. This cannot be undone. The command waits until every member has purged the data,
 including members that are down now. If you interrupt it, the erasure continues in the cluster.`,
 		Flags: func(cmd *cobra.Command) {
 			f.add(cmd)
-			cmd.Flags().BoolVar(&deleted, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
+			cmd.Flags().BoolVar(&req.DeletedBefore, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
 		},
-		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req, err := request(args[0])
-			if err != nil {
-				return err
-			}
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
 				return err
 			}
-			req.DeletedBefore = deleted
+			if err := c.CheckFilters(ctx, req); err != nil {
+				return err
+			}
 			e, err := c.Erasures.Erase(ctx, req)
 			if status.Code(err) == codes.NotFound && cli.ReasonOf(status.Convert(err)) != "SUBJECT_MASKED" {
 				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
@@ -201,14 +237,16 @@ func newEraseShowCommand(p *cli.Program) *cobra.Command {
 }
 
 func newEraseVerifyCommand(p *cli.Program) *cobra.Command {
-	subject := ""
+	var subject, user string
 	return p.Client(cli.Verb{
 		Use: "verify FILE", Short: "Verify a receipt", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Long: `verify checks a receipt's signature, that it was signed with this cluster's key, and that none of its sessions
 exists in the graph.`,
-		Example: `  memory-graph erase verify receipt.json --subject user=ada@example.com`,
+		Example: `  memory-graph erase verify receipt.json --user ada@example.com`,
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&subject, "subject", "", "also verify that the receipt is for this subject (KEY=VALUE), session id or deleted tenant")
+			cmd.Flags().StringVar(&user, "user", "", "also verify that the receipt is for this user")
+			cmd.MarkFlagsMutuallyExclusive("user", "subject")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			text, err := os.ReadFile(args[0])
@@ -233,7 +271,14 @@ exists in the graph.`,
 			if subject != "" && !isSubject(r, subject) {
 				return fmt.Errorf("%s is a valid receipt, but not for %s", args[0], subject)
 			}
-			unmatched, err := verifySubject(ctx, c, r, subject)
+			if user != "" && !isSubject(r, "user_id="+user) && !isSubject(r, "user="+user) {
+				return fmt.Errorf("%s is a valid receipt, but not for the user %s", args[0], user)
+			}
+			remains := &pb.ExportRequest{User: user, SelfContained: true}
+			if key, value, ok := strings.Cut(subject, "="); ok {
+				remains.MetadataKey, remains.MetadataValue = key, value
+			}
+			unmatched, err := verifySubject(ctx, c, r, remains)
 			if err != nil {
 				return err
 			}
@@ -242,7 +287,7 @@ exists in the graph.`,
 				e.DeletedTenant = r.Tenant
 			}
 			if unmatched > 0 { // receipts of earlier releases do not report them
-				e.UnmatchedKey, _, _ = strings.Cut(subject, "=")
+				e.UnmatchedKey = subjectKey(remains)
 				e.SessionsUnmatched = unmatched
 			} else if r.Unmatched != nil {
 				e.UnmatchedKey, e.SessionsUnmatched = r.Unmatched.Key, r.Unmatched.Sessions
@@ -258,14 +303,17 @@ exists in the graph.`,
 
 // verifySubject fails if a session of the subject predates its erasure, as after a restore. It returns how many sessions
 // cannot be compared with the subject. Only an export matches the values that plugins have masked.
-func verifySubject(ctx context.Context, c *cli.Call, r erasure.Receipt, subject string) (unmatched int64, err error) {
-	key, value, ok := strings.Cut(subject, "=")
-	if !ok {
+func verifySubject(ctx context.Context, c *cli.Call, r erasure.Receipt, req *pb.ExportRequest) (unmatched int64, err error) {
+	if subjectKey(req) == "" {
 		return 0, nil
 	}
+	if err := c.CheckFilters(ctx, req); err != nil {
+		return 0, err
+	}
+	subject := subjectKey(req) + "=" + cmp.Or(req.User, req.MetadataValue)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := c.Transfer.Export(ctx, &pb.ExportRequest{MetadataKey: key, MetadataValue: value, SelfContained: true})
+	stream, err := c.Transfer.Export(ctx, req)
 	for err == nil {
 		var m *pb.ExportResponse
 		m, err = stream.Recv()

@@ -24,6 +24,7 @@ type ExportFlags struct {
 	sessions []string
 	since    string
 	subject  string
+	user     string
 	file     string
 	// includeArchives restores archived sessions first. omitArchives accepts an export without their contents.
 	includeArchives, omitArchives bool
@@ -35,45 +36,67 @@ func newExportCommand(p *cli.Program) *cobra.Command {
 		Use: "export", Short: "Export the graph as JSON Lines", Args: cobra.NoArgs, Kind: cli.Download,
 		Long: `Export sessions, nodes and edges with their ids, timestamps and counters, one JSON value per line: a header,
 agents and templates, each session, and a trailer with totals. memory-graph import recreates the same graph
-from it. The export is a consistent snapshot, even while writes continue.
+from it. The export is a consistent snapshot, even while writes continue. Selected sessions come with the agents
+and templates that they use.
 
 An archived session is exported without its contents, unless --include-archives restores it first. An export of a
---subject or --session that lacks such contents is written, but exits with 1.
+--user, --subject or --session that lacks such contents is written, but exits with 1.
 
 A file whose name ends in .gz is compressed. A file appears only when it is complete. Output to a pipe or a
 terminal is first buffered in a temporary file, so a slow reader cannot time out; TMPDIR needs space for the
 whole export.`,
 		Example: `  memory-graph export -o graph.jsonl.gz
   memory-graph export --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
-  memory-graph export --subject user=ada@example.com --include-archives -o ada.jsonl
+  memory-graph export --user ada@example.com --include-archives -o ada.jsonl
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'`,
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, "only this session, with the agents and templates that it uses; repeat for several")
+			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, cli.SessionFlagHelp+"; may be repeated")
+			cmd.Flags().StringVar(&f.user, "user", "", cli.UserFlagHelp)
+			p.AddTimeZoneFlag(cmd.Flags())
 			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 7d")
-			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`, for example all data about one person")
+			cmd.Flags().StringVar(&f.subject, "subject", "", "only sessions whose metadata contain `KEY=VALUE`")
 			cmd.Flags().StringVarP(&f.file, "output", "o", "", "write to this file (default: standard output)")
 			cmd.Flags().BoolVar(&f.includeArchives, "include-archives", false, "first restore the selected sessions that are archived")
 			cmd.Flags().BoolVar(&f.omitArchives, "omit-archives", false, "succeed although the contents of archived sessions are missing")
 			cmd.MarkFlagsMutuallyExclusive("include-archives", "omit-archives")
+			cmd.MarkFlagsMutuallyExclusive("user", "subject")
 			_ = cmd.MarkFlagFilename("output")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error { return Export(ctx, c, f) },
 	})
 }
 
-func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
-	since, err := cli.ParseTime("since", f.since, c.Now())
+func (f ExportFlags) request(ctx context.Context, c *cli.Call) (*pb.ExportRequest, error) {
+	since, err := c.ParseTime("since", f.since)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	c.WarnIfFuture("since", since)
-	req := &pb.ExportRequest{SessionIds: f.sessions, UpdatedSince: since, SelfContained: true}
+	req := &pb.ExportRequest{User: f.user, UpdatedSince: since, SelfContained: true}
 	if f.subject != "" {
-		about, err := subjectRequest(f.subject)
-		if err != nil {
-			return err
+		if req.MetadataKey, req.MetadataValue, err = parseSubject(f.subject); err != nil {
+			return nil, err
 		}
-		req.MetadataKey, req.MetadataValue = about.MetadataKey, about.MetadataValue
+	}
+	for _, ref := range f.sessions {
+		id, key, err := c.SelectSessions(ctx, ref)
+		switch {
+		case err != nil:
+			return nil, err
+		case key != "":
+			req.SessionKeys = append(req.SessionKeys, key)
+		default:
+			req.SessionIds = append(req.SessionIds, id)
+		}
+	}
+	return req, c.CheckFilters(ctx, req)
+}
+
+// Export writes the export that the flags select.
+func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
+	req, err := f.request(ctx, c)
+	if err != nil {
+		return err
 	}
 	if f.includeArchives {
 		if err := restoreSelected(ctx, c, req); err != nil {
@@ -95,10 +118,18 @@ func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
 		return err
 	case f.includeArchives:
 		return errors.New("the export is incomplete, because sessions were archived meanwhile: run it again")
-	case f.subject != "" || len(f.sessions) > 0:
+	case subjectKey(req) != "" || len(f.sessions) > 0:
 		return errors.New("the export is incomplete: add --include-archives, or accept it with --omit-archives")
 	}
 	return nil
+}
+
+// subjectKey names the metadata by which an export selects, or is "".
+func subjectKey(req *pb.ExportRequest) string {
+	if req.User != "" {
+		return "user_id or user"
+	}
+	return req.MetadataKey
 }
 
 // exportTotals are the counts of the trailer, and the sessions whose contents are in their archives.
@@ -217,13 +248,13 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 		if m.EdgesLeftOut > 0 {
 			fmt.Fprintf(c.Stderr, "omitted: %d edges to nodes outside the export\n", m.EdgesLeftOut)
 		}
-		warnUnmatched(c, req.MetadataKey, m.SessionsUnmatched)
+		warnUnmatched(c, subjectKey(req), m.SessionsUnmatched)
 		if m.SessionsArchived > 0 {
 			done.archived = m.SessionsArchived
 			fmt.Fprintf(c.Stderr, "omitted: the contents of %d archived sessions; restore one with `memory-graph archive restore SESSION`\n", m.SessionsArchived)
 		}
 	}
-	if done.Nodes == 0 && (req.MetadataKey != "" || req.UpdatedSince != nil) {
+	if done.Nodes == 0 && (subjectKey(req) != "" || req.UpdatedSince != nil) {
 		fmt.Fprintln(c.Stderr, "warning: no session matches; the export is empty")
 	}
 	if _, err := out.Write(jsonl.AppendTrailer(line[:0], done.Trailer)); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 func newEdgeCommand(p *cli.Program) *cobra.Command {
@@ -88,10 +89,7 @@ func newEdgeListCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := c.ResolveNodeIDs(ctx, &args[0]); err != nil {
-				return err
-			}
-			req := &pb.GetEdgesRequest{NodeId: args[0], Direction: &d, PageSize: render.PageSize}
+			req := &pb.GetEdgesRequest{Direction: &d, PageSize: render.PageSize}
 			if edgeType != "" {
 				t, err := parseEdgeType(edgeType)
 				if err != nil {
@@ -99,21 +97,28 @@ func newEdgeListCommand(p *cli.Program) *cobra.Command {
 				}
 				req.Type = &t
 			}
-			all := &pb.GetEdgesResponse{}
-			for {
-				page, err := c.Graph.GetEdges(ctx, req)
-				if err != nil {
-					return err
-				}
-				all.Edges = append(all.Edges, page.GetEdges()...)
-				req.PageToken = page.GetNextPageToken()
-				if req.PageToken == "" {
-					break
-				}
+			all, err := cli.ReadReference(ctx, c, args[0], cli.NodeTarget, func(id string) (*pb.GetEdgesResponse, error) {
+				req.NodeId = id
+				return readEdges(ctx, c, req)
+			})
+			if err != nil {
+				return err
 			}
 			return c.Out.Show(all, func() string { return edgeRows(all.GetEdges()) })
 		},
 	})
+}
+
+// readEdges returns all pages of edges as one.
+func readEdges(ctx context.Context, c *cli.Call, req *pb.GetEdgesRequest) (*pb.GetEdgesResponse, error) {
+	all := &pb.GetEdgesResponse{}
+	for page, err := range client.Pages(ctx, c.Graph.GetEdges, req) {
+		if err != nil {
+			return nil, err
+		}
+		all.Edges = append(all.Edges, page.Edges...)
+	}
+	return all, nil
 }
 
 func newEdgeDeleteCommand(p *cli.Program) *cobra.Command {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -39,13 +38,14 @@ as 7d.`,
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "print new events as they occur")
 			cmd.Flags().BoolVar(&f.fromBeginning, "from-beginning", false, "with --follow, start from the oldest retained event")
-			cmd.Flags().StringVar(&f.session, "session", "", "only events of this session")
+			cmd.Flags().StringVar(&f.session, "session", "", cli.SessionFlagHelp)
+			p.AddTimeZoneFlag(cmd.Flags())
 			cmd.Flags().StringVar(&f.after, "after", "", "only events after the one with this id, or at or after this time")
 			cmd.Flags().StringArrayVar(&f.types, "type", nil, "only events of this type, such as node-created; may be repeated")
 			cmd.MarkFlagsMutuallyExclusive("from-beginning", "after")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			req, err := f.request(p.Now())
+			req, err := f.request(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -57,25 +57,23 @@ as 7d.`,
 	})
 }
 
-// An eventQuery is a request, and the time before which the client drops events; the API has no such filter.
+// An eventQuery is a request, and the filters that the client applies because the API lacks them.
 type eventQuery struct {
 	*pb.StreamEventsRequest
 	since time.Time
+	// sessions has the selected ids, or is nil for all. With a sessionKey, otherSessions has those that were found to lack it.
+	sessions, otherSessions map[string]bool
+	sessionKey              string
+	// sessionErr is set if no session has the selected id. A deleted session still has events.
+	sessionErr error
 }
 
-func (f *eventFlags) request(now time.Time) (*eventQuery, error) {
+func (f *eventFlags) request(ctx context.Context, c *cli.Call) (*eventQuery, error) {
 	req := &eventQuery{StreamEventsRequest: &pb.StreamEventsRequest{FromBeginning: f.fromBeginning || !f.follow}}
-	if since, err := cli.ParseTime("after", f.after, now); err != nil {
+	if since, err := c.ParseTime("after", f.after); err != nil {
 		req.AfterEventId, req.FromBeginning = strings.ToLower(f.after), false
 	} else if since != nil {
 		req.since, req.FromBeginning = since.AsTime(), true
-	}
-	if f.session != "" {
-		id, err := graph.CheckSessionID("--session", f.session)
-		if err != nil {
-			return nil, cli.UsageError{Err: err}
-		}
-		req.SessionId = &id
 	}
 	for _, name := range f.types {
 		t, err := cli.ParseEnum[pb.EventType]("event type", "EVENT_TYPE_", pb.EventType_name, name)
@@ -84,7 +82,10 @@ func (f *eventFlags) request(now time.Time) (*eventQuery, error) {
 		}
 		req.EventTypes = append(req.EventTypes, t)
 	}
-	return req, nil
+	if f.session == "" {
+		return req, nil
+	}
+	return req, req.selectSessions(ctx, c, f.session)
 }
 
 // pastEvents prints events up to the one that was the newest at the call. The stream itself never ends, and a filter could
@@ -108,8 +109,7 @@ func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
 		}
 		return errors.New("the server did not report its latest event; use --follow")
 	}
-	// A deleted session still has events, so a session is unknown only if it has no event and does not exist.
-	known := req.SessionId == nil || req.GetAfterEventId() != ""
+	known := req.sessionErr == nil
 	// Ids of one history sort as text.
 	for at := req.GetAfterEventId(); at < last[0]; {
 		e, err := stream.Recv()
@@ -125,15 +125,19 @@ func pastEvents(ctx context.Context, c *cli.Call, req *eventQuery) error {
 		}
 		known = known || payloadOf(e).SessionID == req.GetSessionId()
 		if wanted(e, req) {
-			if err := event(c, e); err != nil {
+			if err := printEvent(c, e); err != nil {
 				return err
 			}
 		}
 	}
-	if !known {
-		_, err = c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: req.GetSessionId()})
+	if known {
+		return nil
 	}
-	return err
+	if req.GetAfterEventId() == "" {
+		return req.sessionErr
+	}
+	req.warnIfUnknown(c)
+	return nil
 }
 
 // tooEarly reports whether an event is before the time of --after.
@@ -144,11 +148,12 @@ func wanted(e *pb.Event, req *eventQuery) bool {
 	if req.tooEarly(e) || len(req.GetEventTypes()) > 0 && !slices.Contains(req.GetEventTypes(), e.GetType()) {
 		return false
 	}
-	return req.SessionId == nil || payloadOf(e).SessionID == req.GetSessionId()
+	return req.sessions == nil || req.sessions[payloadOf(e).SessionID]
 }
 
 // follow prints events as they happen, across restarts of the servers, until it is interrupted or time is up.
 func follow(ctx context.Context, c *cli.Call, req *eventQuery) error {
+	req.warnIfUnknown(c)
 	stream, err := c.Graph.StreamEvents(ctx, req.StreamEventsRequest)
 	if err != nil {
 		return err
@@ -167,10 +172,13 @@ func follow(ctx context.Context, c *cli.Call, req *eventQuery) error {
 		if err != nil {
 			return err
 		}
-		if req.tooEarly(e) {
+		if err := req.testNewSession(ctx, c, e); err != nil && ctx.Err() == nil {
+			return err
+		}
+		if req.tooEarly(e) || req.sessionKey != "" && !wanted(e, req) {
 			continue
 		}
-		if err := event(c, e); err != nil {
+		if err := printEvent(c, e); err != nil {
 			return err
 		}
 	}
@@ -194,8 +202,8 @@ func payloadOf(e *pb.Event) eventPayload {
 	return p
 }
 
-// event prints one event.
-func event(c *cli.Call, e *pb.Event) error {
+// printEvent prints one event.
+func printEvent(c *cli.Call, e *pb.Event) error {
 	return c.Out.Item(func() ([]byte, error) { return render.EventJSON(e) }, func() string {
 		p := payloadOf(e)
 		about := ""

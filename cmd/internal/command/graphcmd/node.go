@@ -50,19 +50,23 @@ func newNodeGetCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "get ID…", Short: "Show nodes of any type", Args: cobra.MinimumNArgs(1),
 		Long: `Show nodes of any type. With one id, show all fields, and fail if the node does not exist. With several ids,
-list the nodes that exist.`,
+list the nodes that exist. A single ID may also be a call_id, a session's prefix or key, or a name.`,
 		Example: `  memory-graph node get 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph node get one two three -o json`,
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if len(args) == 1 {
+				n, err := readNode(ctx, c, args[0])
+				if err != nil {
+					return err
+				}
+				return c.Out.Show(n, func() string { return render.NodeFields(n) })
+			}
 			ids := make([]*string, len(args))
 			for i := range args {
 				ids[i] = &args[i]
 			}
 			if err := c.ResolveNodeIDs(ctx, ids...); err != nil {
 				return err
-			}
-			if len(args) == 1 {
-				return cli.ShowReply(ctx, c, c.Graph.GetNode, &pb.GetNodeRequest{NodeId: args[0]}, render.NodeFields)
 			}
 			found := &pb.BatchGetNodesResponse{}
 			for some := range slices.Chunk(args, render.PageSize) {
@@ -75,6 +79,13 @@ list the nodes that exist.`,
 			reportMissing(c, args, found.Nodes)
 			return c.Out.Show(found, func() string { return render.NodeTable(found.GetNodes()) })
 		},
+	})
+}
+
+// readNode returns the node that a reference names.
+func readNode(ctx context.Context, c *cli.Call, ref string) (*pb.Node, error) {
+	return cli.ReadReference(ctx, c, ref, cli.NodeTarget, func(id string) (*pb.Node, error) {
+		return c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -14,14 +13,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// queryFlags are what a query is made of.
+// queryFlags are the flags of `query`. Those that need no conversion are read into request.
 type queryFlags struct {
-	session, nodeType, after, before, pageToken string
-	limit, offset                               int32
-	filters                                     []string
-	stream, all, skipTotal                      bool
+	request     pb.QueryRequest
+	selection   *cli.Selection
+	nodeType    string
+	filters     []string
+	stream, all bool
 }
 
 func newQueryCommand(p *cli.Program) *cobra.Command {
@@ -37,18 +38,17 @@ Filter keys:
   latency_ms, duration_ms, total_tokens                          key=N, key>N or key<N
 
 A time is RFC 3339, the form that tables print ("2026-03-01 09:00:00Z"), a date, or a duration ago such as 90m
-or 7d. Without a zone it is UTC. A date is the start of that day; the same date for --after and --before selects
-the whole day. Conditions that no node could match are a usage error.`,
+or 7d. Without a zone it is in --time-zone. A date is the start of that day; the same date for --after and --before
+selects the whole day. Conditions that no node could match are a usage error.`,
 		Example: `  memory-graph query --type tool --filter status=failed
   memory-graph query --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11 --all -o json
   memory-graph query --type response --after 24h --filter 'total_tokens>1000' --stream`,
-		Flags: q.add,
+		Flags: func(cmd *cobra.Command) { q.add(p, cmd) },
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			req, err := q.request(p.Now())
-			if err != nil {
+			if err := q.complete(ctx, c); err != nil {
 				return err
 			}
-			p.WarnIfFuture("after", req.After)
+			req := &q.request
 			switch {
 			case q.stream && q.all:
 				return cli.Usagef("--stream and --all are mutually exclusive: each prints all matches")
@@ -63,42 +63,37 @@ the whole day. Conditions that no node could match are a usage error.`,
 	})
 }
 
-func (q *queryFlags) add(cmd *cobra.Command) {
+func (q *queryFlags) add(p *cli.Program, cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&q.session, "session", "", "only nodes of this session")
+	q.selection = p.AddSelectionFlags(f, &q.request)
 	f.StringVar(&q.nodeType, "type", "", "session, prompt, response, tool, agent or template")
-	f.StringVar(&q.after, "after", "", "only nodes at or after this time")
-	f.StringVar(&q.before, "before", "", "only nodes at or before this time")
-	f.Int32Var(&q.limit, "limit", 0, "maximum number of nodes, up to 10000; 0 means the server's default")
-	f.Int32Var(&q.offset, "offset", 0, "number of nodes to skip; --page-token is faster")
-	f.StringVar(&q.pageToken, "page-token", "", "continue from the token that the previous page returned")
+	f.Int32Var(&q.request.Limit, "limit", 0, "maximum number of nodes, up to 10000; 0 means the server's default")
+	f.Int32Var(&q.request.Offset, "offset", 0, "number of nodes to skip; --page-token is faster")
+	f.StringVar(&q.request.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.StringArrayVar(&q.filters, "filter", nil, "key=value, may be repeated")
-	f.BoolVar(&q.skipTotal, "skip-total", false, "do not count all matches")
+	f.BoolVar(&q.request.SkipTotal, "skip-total", false, "do not count all matches")
 	f.BoolVar(&q.stream, "stream", false, "stream all matches from one consistent snapshot")
 	f.BoolVar(&q.all, "all", false, "fetch and print all pages")
 	config.SetChoices(cmd, "type", "session", "prompt", "response", "tool", "agent", "template")
 }
 
-func (q *queryFlags) request(now time.Time) (*pb.QueryRequest, error) {
-	req := &pb.QueryRequest{Limit: q.limit, Offset: q.offset, PageToken: q.pageToken, SkipTotal: q.skipTotal}
-	if q.session != "" {
-		req.SessionId = &q.session
-	}
+// complete fills in the fields of the request that need conversion.
+func (q *queryFlags) complete(ctx context.Context, c *cli.Call) (err error) {
+	req := &q.request
 	if q.nodeType != "" {
 		t, err := cli.ParseEnum[pb.NodeType]("node type", "NODE_TYPE_", pb.NodeType_name, q.nodeType)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		req.NodeType = &t
 	}
-	var err error
-	if req.After, req.Before, err = cli.ParseTimeRange(q.after, q.before, now); err != nil {
-		return nil, err
-	}
 	if req.Filters, err = parseFilters(q.filters); err != nil {
-		return nil, err
+		return err
 	}
-	return req, checkSatisfiable(req)
+	if err := checkSatisfiable(req, q.selection); err != nil {
+		return err
+	}
+	return q.selection.Fill(ctx, c)
 }
 
 func queryPage(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {
@@ -118,8 +113,8 @@ func queryPage(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {
 
 func queryAll(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {
 	req.SkipTotal = true
-	for warned := false; ; {
-		got, err := c.Graph.Query(ctx, req)
+	warned := false
+	for got, err := range client.Pages(ctx, c.Graph.Query, req) {
 		if err != nil {
 			return err
 		}
@@ -128,19 +123,16 @@ func queryAll(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {
 			warned = len(got.GetWarnings()) > 0
 		}
 		for _, n := range got.GetNodes() {
-			if err := node(c, n); err != nil {
+			if err := printNode(c, n); err != nil {
 				return err
 			}
 		}
-		req.PageToken = got.GetNextPageToken()
-		if req.PageToken == "" {
-			return nil
-		}
 	}
+	return nil
 }
 
-// node prints a node of a stream.
-func node(c *cli.Call, n *pb.Node) error {
+// printNode prints a node of a stream.
+func printNode(c *cli.Call, n *pb.Node) error {
 	return c.Out.Item(func() ([]byte, error) { return render.Marshal(n) }, func() string { return render.NodeLine(n, c.Out.Width) })
 }
 
@@ -160,7 +152,7 @@ func streamQuery(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := node(c, n); err != nil {
+		if err := printNode(c, n); err != nil {
 			return err
 		}
 	}

@@ -60,7 +60,7 @@ var (
 
 // checkSatisfiable refuses a query that no node can match, whatever the graph holds. The API answers such a query with an
 // empty page, which a person would read as "there are none". Unknown keys and malformed numbers are left to the server.
-func checkSatisfiable(req *pb.QueryRequest) error {
+func checkSatisfiable(req *pb.QueryRequest, selection *cli.Selection) error {
 	possible := []pb.NodeType{sessionNode, promptNode, responseNode, toolNode, agentNode, templateNode}
 	if req.NodeType != nil {
 		possible = []pb.NodeType{req.GetNodeType()}
@@ -74,8 +74,9 @@ func checkSatisfiable(req *pb.QueryRequest) error {
 		possible = both
 		return nil
 	}
-	if req.SessionId != nil {
-		if err := narrow("--session", []pb.NodeType{sessionNode, promptNode, responseNode, toolNode}); err != nil {
+	// The types after template, such as message and span, are left to the server.
+	if (selection.Session != "" || selection.User != "") && req.GetNodeType() <= templateNode {
+		if err := narrow("--session or --user", []pb.NodeType{sessionNode, promptNode, responseNode, toolNode}); err != nil {
 			return err
 		}
 	}

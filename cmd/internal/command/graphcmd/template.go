@@ -66,19 +66,15 @@ func newTemplateCreateCommand(p *cli.Program) *cobra.Command {
 }
 
 func newTemplateListCommand(p *cli.Program) *cobra.Command {
-	q := queryFlags{nodeType: "template"}
+	req := &pb.QueryRequest{NodeType: templateNode.Enum()}
 	return p.Client(cli.Verb{
 		Use: "list", Short: "List templates, newest first", Args: cobra.NoArgs,
 		Example: "  memory-graph template list --limit 20",
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().Int32Var(&q.limit, "limit", 0, "maximum number of templates, up to 10000; 0 means the server's default")
-			cmd.Flags().StringVar(&q.pageToken, "page-token", "", "continue from the token that the previous page returned")
+			cmd.Flags().Int32Var(&req.Limit, "limit", 0, "maximum number of templates, up to 10000; 0 means the server's default")
+			cmd.Flags().StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			req, err := q.request(p.Now())
-			if err != nil {
-				return err
-			}
 			return queryPage(ctx, c, req)
 		},
 	})
@@ -89,10 +85,7 @@ func newTemplateGetCommand(p *cli.Program) *cobra.Command {
 		Use: "get ID", Short: "Show a template", Args: cobra.ExactArgs(1),
 		Example: "  memory-graph template get 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			if err := c.ResolveNodeIDs(ctx, &args[0]); err != nil {
-				return err
-			}
-			n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: args[0]})
+			n, err := readNode(ctx, c, args[0])
 			if err != nil {
 				return err
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 func newDatasetCommand(p *cli.Program) *cobra.Command {
@@ -30,24 +31,31 @@ func datasets(c *cli.Call) graphgrpc.DatasetServiceClient {
 	return graphgrpc.NewDatasetServiceClient(c.Conn)
 }
 
+type pagedRequest interface {
+	proto.Message
+	GetPageToken() string
+}
+
 type pagedReply interface {
 	proto.Message
 	GetNextPageToken() string
 }
 
-// showAllPages prints the merged pages of a list. token is the page token in req.
-func showAllPages[Q any, A pagedReply](
-	ctx context.Context, c *cli.Call, method func(context.Context, Q, ...grpc.CallOption) (A, error), req Q, token *string,
+// showAllPages prints the merged pages of a list.
+func showAllPages[Q pagedRequest, A pagedReply](
+	ctx context.Context, c *cli.Call, method func(context.Context, Q, ...grpc.CallOption) (A, error), req Q,
 	sheet func(A) render.Sheet,
 ) error {
-	all, err := method(ctx, req)
-	for last := all; err == nil && last.GetNextPageToken() != ""; {
-		*token = last.GetNextPageToken()
-		last, err = method(ctx, req)
-		proto.Merge(all, last)
-	}
-	if err != nil {
-		return err
+	var all A
+	for page, err := range client.Pages(ctx, method, req) {
+		switch {
+		case err != nil:
+			return err
+		case all.ProtoReflect().IsValid():
+			proto.Merge(all, page)
+		default:
+			all = page
+		}
 	}
 	merged := all.ProtoReflect()
 	merged.Clear(merged.Descriptor().Fields().ByName("next_page_token"))
@@ -80,7 +88,7 @@ func newDatasetListCommand(p *cli.Program) *cobra.Command {
 		Example: "  memory-graph dataset list",
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			req := &pb.ListDatasetsRequest{}
-			return showAllPages(ctx, c, datasets(c).ListDatasets, req, &req.PageToken, render.Datasets)
+			return showAllPages(ctx, c, datasets(c).ListDatasets, req, render.Datasets)
 		},
 	})
 }
@@ -138,7 +146,7 @@ func newDatasetItemsCommand(p *cli.Program) *cobra.Command {
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req.Dataset, req.AsJson = args[0], c.Out.Format == render.FormatCSV
-			return showAllPages(ctx, c, datasets(c).ListItems, req, &req.PageToken, render.DatasetItems)
+			return showAllPages(ctx, c, datasets(c).ListItems, req, render.DatasetItems)
 		},
 	})
 }
@@ -151,10 +159,10 @@ func newDatasetRunsCommand(p *cli.Program) *cobra.Command {
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if len(args) == 2 {
 				req := &pb.GetDatasetRunRequest{Dataset: args[0], Run: args[1], Limit: itemsPerPage}
-				return showAllPages(ctx, c, datasets(c).GetRun, req, &req.PageToken, render.RunResults)
+				return showAllPages(ctx, c, datasets(c).GetRun, req, render.RunResults)
 			}
 			req := &pb.ListDatasetRunsRequest{Dataset: cmp.Or(args...)}
-			return showAllPages(ctx, c, datasets(c).ListRuns, req, &req.PageToken, render.Runs)
+			return showAllPages(ctx, c, datasets(c).ListRuns, req, render.Runs)
 		},
 	})
 }
@@ -165,7 +173,7 @@ func newDatasetCompareCommand(p *cli.Program) *cobra.Command {
 		Formats: []render.Format{render.FormatCSV}, Example: "  memory-graph dataset compare support v1 v2",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req := &pb.CompareDatasetRunsRequest{Dataset: args[0], Baseline: args[1], Candidate: args[2], Limit: itemsPerPage}
-			return showAllPages(ctx, c, datasets(c).CompareRuns, req, &req.PageToken, render.RunComparison)
+			return showAllPages(ctx, c, datasets(c).CompareRuns, req, render.RunComparison)
 		},
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 const (
@@ -90,6 +91,7 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items for the id, input, expected_output and metadata")
 			cmd.Flags().StringVar(&asOf, "as-of", "", "export the items as they were at this time, or this long ago")
+			p.AddTimeZoneFlag(cmd.Flags())
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if format != "chat" && format != "items" {
@@ -98,7 +100,7 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 			if args[0] == "" {
 				return cli.Usagef("the name of the dataset is empty")
 			}
-			at, err := cli.ParseTime("as-of", asOf, c.Now())
+			at, err := c.ParseTime("as-of", asOf)
 			if err != nil {
 				return err
 			}
@@ -110,8 +112,10 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 func exportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
 	out := json.NewEncoder(c.Stdout)
 	out.SetEscapeHTML(false)
-	for {
-		reply, err := datasets(c).ListItems(ctx, req)
+	for reply, err := range client.Pages(ctx, datasets(c).ListItems, req) {
+		if err != nil {
+			return err
+		}
 		for _, item := range reply.GetItems() {
 			if item.Incomplete {
 				fmt.Fprintf(c.Stderr, "warning: item %q lacks a part of what the model saw\n", item.Id)
@@ -120,11 +124,8 @@ func exportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsReque
 				return fmt.Errorf("write item %q: %w", item.Id, err)
 			}
 		}
-		req.PageToken = reply.GetNextPageToken()
-		if req.PageToken == "" {
-			return err
-		}
 	}
+	return nil
 }
 
 // parseItemLine reads a line in either format. Without an id, its content and its dataset decide the id.

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 func newMemoryCommand(p *cli.Program) *cobra.Command {
@@ -52,7 +53,7 @@ func newMemoryPutCommand(p *cli.Program) *cobra.Command {
 		Use: "put VALUE", Short: "Create or replace a memory", Kind: cli.Write, Args: cobra.ExactArgs(1),
 		Long: `Create a memory, or replace the one with the same namespace and key. VALUE - reads standard input. Without --key,
 a value that the namespace has already is not stored again.`,
-		Example: `  memory-graph memory put "Prefers green tea" -n users/ada --metadata user=ada --source "$SESSION"
+		Example: `  memory-graph memory put "Prefers green tea" -n users/ada --metadata user_id=ada --source "$SESSION"
   memory-graph memory put '{"theme": "dark"}' --json -n users/ada --key settings --if-absent --expires 30d
   memory-graph memory put "Prefers coffee now" -n users/ada --supersedes "$MEMORY"`,
 		Flags: func(cmd *cobra.Command) {
@@ -84,7 +85,7 @@ a value that the namespace has already is not stored again.`,
 			if ifAbsent {
 				req.IfVersion = new(int64)
 			}
-			if lifetime, err := cli.ParseDuration(expires); err == nil && lifetime > 0 {
+			if lifetime, err := client.ParseDuration(expires); err == nil && lifetime > 0 {
 				req.TtlSeconds = lifetime.Seconds()
 			} else if req.ExpiresAt, err = cli.ParseExpiry(expires, c.Now()); err != nil {
 				return err
@@ -169,7 +170,7 @@ func newMemoryPinCommand(p *cli.Program, pin bool) *cobra.Command {
 // newMemoryListCommand returns `list`, or `search`, which is a list with words.
 func newMemoryListCommand(p *cli.Program, byWords bool) *cobra.Command {
 	req := &pb.ListMemoriesRequest{}
-	var metadata []string
+	var selection *cli.Selection
 	v := cli.Verb{
 		Use: "list", Short: "List the memories under a namespace, oldest first", Args: cobra.NoArgs,
 		Example: `  memory-graph memory list -n users --filter '{"stars": {"$gte": 4}}'`,
@@ -177,7 +178,8 @@ func newMemoryListCommand(p *cli.Program, byWords bool) *cobra.Command {
 			f := cmd.Flags()
 			cli.AddNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix")
 			f.StringVar(&req.Filter, "filter", "", "JSON object that the JSON value must match")
-			f.StringArrayVar(&metadata, "metadata", nil, "only memories with this key=value; may be repeated")
+			selection = p.AddSelectionFlags(f, req)
+			f.Lookup("metadata").Usage = "only memories with this key=value; may be repeated"
 			f.BoolVar(&req.IncludeSuperseded, "superseded", false, "include superseded memories")
 			f.BoolVar(&req.IncludeQuarantined, "quarantined", false, "include memories that a source quarantine withholds")
 			f.BoolVar(&req.PinnedOnly, "pinned", false, "only pinned memories")
@@ -189,7 +191,7 @@ func newMemoryListCommand(p *cli.Program, byWords bool) *cobra.Command {
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
 			req.Q = strings.ToValidUTF8(strings.Join(args, " "), " ")
-			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
+			if err := selection.Fill(ctx, c); err != nil {
 				return err
 			}
 			reply, err := memories(c).List(ctx, req)
@@ -228,18 +230,19 @@ func newMemoryNamespacesCommand(p *cli.Program) *cobra.Command {
 
 func newRecallCommand(p *cli.Program) *cobra.Command {
 	req := &pb.RecallRequest{MinRelevance: new(float64)}
-	var metadata []string
+	var selection *cli.Selection
 	var sources bool
 	return p.TopLevelClient(cli.Verb{
 		Use: "recall TEXT...", Short: "Print the memories and past turns that matter for a question", Args: cobra.MinimumNArgs(1),
 		Long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is pinned or
 relevant, the output is empty. TEXT - reads standard input.`,
-		Example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --metadata user=ada
+		Example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --user ada
   memory-graph recall deploy checklist --max-chars 1000 --sources`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			cli.AddNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --metadata")
-			f.StringArrayVar(&metadata, "metadata", nil, "only sessions and memories with this key=value, and under --namespace those without the key; may be repeated")
+			cli.AddNamespaceFlag(cmd, &req.Namespace, "only memories under this prefix, and no turns without --user or --metadata")
+			selection = p.AddSelectionFlags(f, req)
+			f.Lookup("metadata").Usage = "only sessions and memories with this key=value, and under --namespace those without the key; may be repeated"
 			f.StringVar(&req.ExcludeSession, "exclude-session", "", "id or session_key of a session to leave out")
 			f.BoolVar(&req.MemoriesOnly, "memories-only", false, "leave out past turns")
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
@@ -252,7 +255,7 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			if req.Q, err = c.TextOrInput(strings.Join(args, " ")); err != nil {
 				return err
 			}
-			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
+			if err := selection.Fill(ctx, c); err != nil {
 				return err
 			}
 			reply, err := memories(c).Recall(ctx, req)

@@ -1,7 +1,9 @@
 package improve
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,7 +32,6 @@ func addScoreTargetFlags(cmd *cobra.Command, s *pb.Score) {
 	f := cmd.Flags()
 	f.StringVar(&s.ResponseId, "response", "", "id of a response")
 	f.StringVar(&s.CallId, "call-id", "", "call_id that a response was recorded with")
-	f.StringVar(&s.SessionId, "session", "", "id of a session")
 	f.StringVar(&s.SessionKey, "session-key", "", "session_key of a session")
 	f.StringVar(&s.TraceId, "trace", "", "id of a trace")
 	f.StringVar(&s.SpanId, "span", "", "id of a span of that trace")
@@ -61,6 +62,7 @@ a negative number. A score whose target has not been recorded waits for it for 2
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			addScoreTargetFlags(cmd, req)
+			f.StringVar(&req.SessionId, "session", "", "id of a session")
 			f.StringVar(&req.Id, "id", "", "id of the score; a known id replaces that score (default: a new id)")
 			f.StringVar(&req.Comment, "comment", "", "the reason for the score")
 			f.StringVar(&req.DataType, "type", "", "numeric, boolean, categorical, text or correction (default: by the value)")
@@ -98,36 +100,30 @@ func newScoreDeleteCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-func addScoreRangeFlags(cmd *cobra.Command, after, before *string) {
-	cmd.Flags().StringVar(after, "after", "", "scores from this time on: a date, yesterday, RFC 3339, or a duration ago such as 7d")
-	cmd.Flags().StringVar(before, "before", "", "scores up to this time, which is not included")
-}
-
 func newScoreListCommand(p *cli.Program) *cobra.Command {
 	req, of := &pb.ListScoresRequest{}, &pb.Score{}
-	var after, before string
+	var selection *cli.Selection
 	return p.Client(cli.Verb{
 		Use: "list", Short: "List scores, newest first", Args: cobra.NoArgs, Formats: []render.Format{render.FormatCSV},
-		Example: "  memory-graph score list --name helpful --after yesterday -o csv",
+		Example: "  memory-graph score list --name helpful --user ada --after yesterday -o csv",
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			addScoreTargetFlags(cmd, of)
-			addScoreRangeFlags(cmd, &after, &before)
+			selection = p.AddSelectionFlags(f, req)
 			f.StringVar(&req.Name, "name", "", "only scores with this name")
 			f.Int32Var(&req.Limit, "limit", 0, "scores per page, up to 1000; 0 means 100")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
-		Run: func(ctx context.Context, c *cli.Call, _ []string) (err error) {
-			req.ResponseId, req.CallId, req.SessionId, req.SessionKey = of.ResponseId, of.CallId, of.SessionId, of.SessionKey
-			req.TraceId, req.SpanId, req.RunId, req.Source = of.TraceId, of.SpanId, of.RunId, of.Source
-			req.After, req.Before, err = cli.ParseHalfOpenRange("", after, before, "", c.Now())
-			if err != nil {
+		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			cli.CopyFields(req, of)
+			if err := selection.Fill(ctx, c); err != nil {
 				return err
 			}
 			reply, err := scores(c).List(ctx, req)
 			if err != nil {
 				return err
 			}
+			c.PrintWarnings(reply.Warnings)
 			if c.Out.Format != render.FormatCSV {
 				return c.Out.Show(reply, func() string { return render.Scores(reply) })
 			}
@@ -139,9 +135,12 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
+// defaultSources is the limit that the server applies to a request without one.
+const defaultSources = 20
+
 func newScoreSourcesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ScoreSourcesRequest{}
-	var after, before string
+	var selection *cli.Selection
 	bound := func(field **float64) func(string) error {
 		return func(text string) error {
 			number, err := strconv.ParseFloat(text, 64)
@@ -159,19 +158,26 @@ in the lower half of the scale.`,
   memory-graph score sources tone --label rude`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			addScoreRangeFlags(cmd, &after, &before)
+			selection = p.AddSelectionFlags(f, req)
 			f.Func("below", "an answer is low if its mean is below this `number`", bound(&req.Below))
 			f.Func("above", "an answer is low if its mean is above this `number`", bound(&req.Above))
 			f.StringArrayVar(&req.Labels, "label", nil, "an answer is low if it has this label; may be repeated")
 			f.Int32Var(&req.Limit, "limit", 0, "sources to show, up to 1000; 0 means 20")
 		},
-		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req.Name = args[0]
-			req.After, req.Before, err = cli.ParseHalfOpenRange("", after, before, "", c.Now())
+			if err := selection.Fill(ctx, c); err != nil {
+				return err
+			}
+			reply, err := scores(c).Sources(ctx, req)
 			if err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, scores(c).Sources, req, render.ScoreSources)
+			c.PrintWarnings(reply.Warnings)
+			if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) == limit {
+				c.PrintWarnings([]string{fmt.Sprintf("the list stops at %d sources; raise --limit to see any others", limit)})
+			}
+			return c.Out.Show(reply, func() string { return render.ScoreSources(reply) })
 		},
 	})
 }

@@ -24,11 +24,11 @@ func newCallsCommand(p *cli.Program) *cobra.Command {
 		Use: "calls", Short: "List model calls: the latest, slowest, most expensive or failed", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
 		Example: `  memory-graph calls --sort latency --after yesterday --before today --limit 20
-  memory-graph calls --failed --release v42
+  memory-graph calls --failed --release v42 --user ada
   memory-graph calls --score 'helpful<0.5' -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			filter.addFlags(f, "only calls that invoked this tool")
+			filter.addFlags(p, f, "only calls that invoked this tool")
 			f.Var(cli.OptionalText{Value: &req.CacheCause}, "cache-cause", cacheCauseHelp)
 			f.StringVar(&req.Kind, "kind", "", "chat (the default), embedding, rerank or all")
 			addSortFlag(f, &req.OrderBy, "time (the default), latency, cost, tokens or lost_tokens")
@@ -56,7 +56,7 @@ func newToolCallsCommand(p *cli.Program) *cobra.Command {
   memory-graph tool-calls --tool search --sort latency`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			filter.addFlags(f, "only invocations of this tool")
+			filter.addFlags(p, f, "only invocations of this tool")
 			f.StringVar(&req.Contains, "contains", "", "only those with this text in their parameters, result or error, in any case")
 			addSortFlag(f, &req.OrderBy, "time (the default) or latency")
 			addPageFlags(f, &req.Limit, &req.PageToken)

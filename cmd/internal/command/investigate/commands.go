@@ -1,5 +1,5 @@
-// Package investigate holds the commands that show what was recorded: session, calls, tool-calls, trace, context, why,
-// search, usage and cache.
+// Package investigate holds the commands that show what was recorded: session, calls, tool-calls, traces, trace,
+// context, why, search, usage and cache.
 package investigate
 
 import (
@@ -14,6 +14,7 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newContextCommand(p),
 		newCacheCommand(p),
 		newWhyCommand(p),
+		newTracesCommand(p),
 		newTraceCommand(p),
 		newSessionCommand(p),
 		newUsageCommand(p),

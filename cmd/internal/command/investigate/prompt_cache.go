@@ -2,7 +2,6 @@ package investigate
 
 import (
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -16,8 +15,7 @@ import (
 
 func newCacheCommand(p *cli.Program) *cobra.Command {
 	req := &pb.GetCacheReportRequest{}
-	var metadata []string
-	var after, before, zone string
+	var selection *cli.Selection
 	return p.TopLevelClient(cli.Verb{
 		Use: "cache [SESSION|RESPONSE]", Short: "Show why the prompt cache missed, and what that cost", Args: cobra.MaximumNArgs(1),
 		Long: `Show why the provider's prompt cache missed, and an estimate of what that cost. Without an argument, or with a
@@ -28,74 +26,53 @@ call_id, that call is compared with the earlier one that shares the longest pref
   memory-graph cache chatcmpl-9 -o json`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			f.StringVar(&after, "after", "", "from this time on: a date, RFC 3339, or a duration ago such as 7d")
-			f.StringVar(&before, "before", "", "up to this time, which is not included")
-			f.StringVar(&zone, "time-zone", "", "IANA zone of dates in --after and --before (default UTC)")
-			f.StringArrayVar(&metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
-			f.StringArrayVar(&req.Tags, "tag", nil, "only calls with this tag; may be repeated")
-			for name, value := range map[string]**string{
-				"model": &req.Model, "agent": &req.Agent, "environment": &req.Environment, "release": &req.Release,
-			} {
-				f.Var(cli.OptionalText{Value: value}, name, "only calls of this "+name)
-			}
+			selection = p.AddSelectionFlags(f, req)
+			f.Var(cli.OptionalText{Value: &req.Model}, "model", "only calls of this model")
+			f.Var(cli.OptionalText{Value: &req.Agent}, "agent", "only calls of this agent")
 		},
-		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
-			if req.After, req.Before, err = cli.ParseHalfOpenRange("", after, before, zone, p.Now()); err != nil {
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if len(args) == 0 {
+				return showCacheReport(ctx, c, selection, req)
+			}
+			if selection.Session != "" {
+				return cli.Usagef("give either an argument or --session")
+			}
+			if shown, err := showCacheDiagnosis(ctx, c, args[0]); shown || err != nil {
 				return err
 			}
-			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
-				return err
+			selection.Session = args[0]
+			err := showCacheReport(ctx, c, selection, req)
+			if status.Code(err) == codes.NotFound {
+				return status.Errorf(codes.NotFound, "no response, call or session has the id or key %q", args[0])
 			}
-			if len(args) > 0 {
-				return showCacheOf(ctx, c, args[0], req)
-			}
-			return showCacheReport(ctx, c, req)
+			return err
 		},
 	})
 }
 
-// showCacheOf shows the diagnosis of a response or, if the id names none, the report of a session.
-func showCacheOf(ctx context.Context, c *cli.Call, id string, req *pb.GetCacheReportRequest) error {
-	one := &pb.GetCacheDiagnosisRequest{ResponseId: id}
-	if err := c.ResolveNodeIDs(ctx, &one.ResponseId); err != nil {
-		return err
+// showCacheDiagnosis shows the diagnosis of a response. It returns false if the id names none.
+func showCacheDiagnosis(ctx context.Context, c *cli.Call, id string) (shown bool, err error) {
+	if err := c.ResolveNodeIDs(ctx, &id); err != nil {
+		return false, err
 	}
-	isUnknown := func(err error) bool {
-		return id != "" && slices.Contains([]codes.Code{codes.NotFound, codes.InvalidArgument}, status.Code(err))
+	diagnosis, err := graphgrpc.NewPromptCacheServiceClient(c.Conn).GetDiagnosis(ctx, &pb.GetCacheDiagnosisRequest{ResponseId: id})
+	if code := status.Code(err); id != "" && (code == codes.NotFound || code == codes.InvalidArgument) {
+		return false, nil
 	}
-	diagnosis, err := graphgrpc.NewPromptCacheServiceClient(c.Conn).GetDiagnosis(ctx, one)
-	if err == nil {
-		return c.Out.Show(diagnosis, func() string { return render.CacheDiagnosis(diagnosis) })
+	if err != nil {
+		return false, err
 	}
-	if isUnknown(err) {
-		req.SessionId, err = c.ResolveSession(ctx, id)
-	}
-	if isUnknown(err) {
-		return status.Errorf(codes.NotFound, "no response, call or session has the id or key %q", id)
-	} else if err != nil {
-		return err
-	}
-	return showCacheReport(ctx, c, req)
+	return true, c.Out.Show(diagnosis, func() string { return render.CacheDiagnosis(diagnosis) })
 }
 
-func showCacheReport(ctx context.Context, c *cli.Call, req *pb.GetCacheReportRequest) error {
+func showCacheReport(ctx context.Context, c *cli.Call, selection *cli.Selection, req *pb.GetCacheReportRequest) error {
+	if err := selection.Fill(ctx, c); err != nil {
+		return err
+	}
 	report, err := graphgrpc.NewPromptCacheServiceClient(c.Conn).GetReport(ctx, req)
 	if err != nil {
 		return err
 	}
 	c.PrintWarnings(report.GetWarnings())
 	return c.Out.Show(report, func() string { return render.CacheReport(report) })
-}
-
-func showContextDiff(ctx context.Context, c *cli.Call, id, otherID string) error {
-	req := &pb.DiffContextsRequest{ResponseId: id, OtherResponseId: otherID}
-	if err := c.ResolveNodeIDs(ctx, &req.ResponseId, &req.OtherResponseId); err != nil {
-		return err
-	}
-	diff, err := graphgrpc.NewPromptCacheServiceClient(c.Conn).DiffContexts(ctx, req)
-	if err != nil {
-		return err
-	}
-	c.PrintWarnings(diff.GetWarnings())
-	return c.Out.Show(diff, func() string { return render.ContextDiff(diff) })
 }

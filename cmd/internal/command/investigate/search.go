@@ -15,10 +15,10 @@ import (
 
 // searchFlags are the flags of `search`. Those that need no conversion are read into request.
 type searchFlags struct {
-	request         *pb.SearchRequest
-	types, metadata []string
-	after, before   string
-	explain, index  bool
+	request        *pb.SearchRequest
+	selection      *cli.Selection
+	types          []string
+	explain, index bool
 }
 
 func newSearchCommand(p *cli.Program) *cobra.Command {
@@ -34,11 +34,11 @@ finds what it names, and with --sessions a session is also found by its title or
 --after and --before take the same times as in query.`,
 		Example: `  memory-graph search refund policy
   memory-graph search '"connection reset" -staging' --type tool --status failed --after 7d
-  memory-graph search invoice --sessions --metadata user=ada
+  memory-graph search invoice --sessions --user ada
   memory-graph search 'timeout billing*' --order-by time
   memory-graph search refund --type document --environment production
   memory-graph search --index`,
-		Flags: f.add,
+		Flags: func(cmd *cobra.Command) { f.add(p, cmd) },
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			service := graphgrpc.NewSearchServiceClient(c.Conn)
 			if f.index != (len(args) == 0) {
@@ -63,19 +63,14 @@ finds what it names, and with --sessions a session is also found by its title or
 	})
 }
 
-func (s *searchFlags) add(cmd *cobra.Command) {
-	f, r := cmd.Flags(), s.request
-	f.StringVar(&r.SessionId, "session", "", "only nodes of this session")
-	f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
+func (s *searchFlags) add(p *cli.Program, cmd *cobra.Command) {
+	f := cmd.Flags()
+	r := s.request
+	s.selection = p.AddSelectionFlags(f, r)
 	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, document, session, or message for system prompts; may be repeated")
 	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
 	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
 	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
-	f.StringVar(&r.Environment, "environment", "", "only what belongs to a call in this environment")
-	f.StringVar(&r.Release, "release", "", "only what belongs to a call of this release")
-	f.StringArrayVar(&r.Tags, "tag", nil, "only what belongs to a call with this tag; may be repeated")
-	f.StringVar(&s.after, "after", "", "only nodes at or after this time")
-	f.StringVar(&s.before, "before", "", "only nodes at or before this time")
 	f.StringVar(&r.OrderBy, "order-by", "", "relevance (the default), time (newest first) or time_asc; by time, a hit needs every word")
 	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session, and match titles and keys too")
 	f.BoolVar(&r.WordsOnly, "words-only", false, "do not rank by vectors, even if the server has them")
@@ -89,7 +84,7 @@ func (s *searchFlags) add(cmd *cobra.Command) {
 }
 
 // complete fills in the fields of the request that need conversion.
-func (s *searchFlags) complete(ctx context.Context, c *cli.Call, text string) (err error) {
+func (s *searchFlags) complete(ctx context.Context, c *cli.Call, text string) error {
 	r := s.request
 	r.Q = strings.ToValidUTF8(text, " ")
 	for _, name := range s.types {
@@ -99,15 +94,5 @@ func (s *searchFlags) complete(ctx context.Context, c *cli.Call, text string) (e
 		}
 		r.Types = append(r.Types, t)
 	}
-	if r.SessionMetadata, err = cli.ParsePairs("metadata", s.metadata); err != nil {
-		return err
-	}
-	if r.After, r.Before, err = cli.ParseTimeRange(s.after, s.before, c.Now()); err != nil {
-		return err
-	}
-	c.WarnIfFuture("after", r.After)
-	if r.SessionId != "" {
-		r.SessionId, err = c.ResolveSession(ctx, r.SessionId)
-	}
-	return err
+	return s.selection.Fill(ctx, c)
 }

@@ -26,7 +26,7 @@ func newSessionCreateCommand(p *cli.Program) *cobra.Command {
 	var metadata []string
 	return p.Client(cli.Verb{
 		Use: "create", Short: "Create a session", Args: cobra.NoArgs, Kind: cli.Write,
-		Example: "  memory-graph session create --metadata user=ada --metadata app=support",
+		Example: "  memory-graph session create --metadata user_id=ada --metadata app=support",
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringArrayVar(&metadata, "metadata", nil, "key=value, may be repeated")
 		},

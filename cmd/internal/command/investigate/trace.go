@@ -1,7 +1,9 @@
 package investigate
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
 // spansPerPage is the most that GetTrace allows.
@@ -18,9 +21,12 @@ func newTraceCommand(p *cli.Program) *cobra.Command {
 	req := &pb.GetTraceRequest{PageSize: spansPerPage}
 	cmd := p.Client(cli.Verb{
 		Use: "trace ID", Short: "Show the spans of a trace", Args: cobra.ExactArgs(1),
-		Long: `Show the spans of a trace that arrived through OTLP, as a tree: the kind and name of each, its start within the
-trace, its duration, its id, and any error and warnings. --span shows the input, output and attributes of one span, and
--o json those of all. The messages of a model call are shown by the context command, with the span's response.`,
+		Long: `Show the spans of a trace as a tree: the kind and name of each, its start within the trace, its duration, its id,
+and any error and warnings. --span shows the input, output and attributes of one span, and -o json those of all. The
+messages of a model call are shown by the context command, with the span's response.
+
+ID is a trace id, which the traces command lists; the id or call_id of a step, for its trace; or a session's id, prefix or
+key, for its latest trace.`,
 		Example: `  memory-graph trace 4bf92f3577b34da6a3ce929d0e0e4736
   memory-graph trace 4bf92f3577b34da6a3ce929d0e0e4736 --span 00f067aa0ba902b7
   memory-graph trace 4bf92f3577b34da6a3ce929d0e0e4736 -o json`,
@@ -28,8 +34,11 @@ trace, its duration, its id, and any error and warnings. --span shows the input,
 			cmd.Flags().StringVar(&req.SpanId, "span", "", "show only the span with this id, with its content")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req.TraceId, req.WithoutContent = args[0], req.SpanId == "" && c.Out.Format == render.FormatTable
-			trace, err := readTrace(ctx, graphgrpc.NewTraceServiceClient(c.Conn), req)
+			req.WithoutContent = req.SpanId == "" && c.Out.Format == render.FormatTable
+			trace, err := cli.ReadReference(ctx, c, args[0], traceTarget, func(id string) (*pb.Trace, error) {
+				req.TraceId = id
+				return readTrace(ctx, graphgrpc.NewTraceServiceClient(c.Conn), req)
+			})
 			if err != nil {
 				return err
 			}
@@ -47,12 +56,61 @@ trace, its duration, its id, and any error and warnings. --span shows the input,
 
 // readTrace returns all pages of a trace as one.
 func readTrace(ctx context.Context, traces graphgrpc.TraceServiceClient, req *pb.GetTraceRequest) (*pb.Trace, error) {
-	trace, err := traces.GetTrace(ctx, req)
-	for err == nil && trace.NextPageToken != "" {
-		req.PageToken = trace.NextPageToken
-		var page *pb.Trace
-		page, err = traces.GetTrace(ctx, req)
-		trace.Spans, trace.NextPageToken = append(trace.Spans, page.GetSpans()...), page.GetNextPageToken()
+	var trace *pb.Trace
+	for page, err := range client.Pages(ctx, traces.GetTrace, req) {
+		switch {
+		case err != nil:
+			return nil, err
+		case trace == nil:
+			trace = page
+		default:
+			trace.Spans = append(trace.Spans, page.Spans...)
+		}
 	}
-	return trace, err
+	trace.NextPageToken = ""
+	return trace, nil
+}
+
+// traceTarget is the trace itself, the latest trace of a session, or the trace of a node.
+func traceTarget(ctx context.Context, c *cli.Call, r *pb.Reference) (string, error) {
+	switch r.Kind {
+	case cli.TraceKind:
+		return r.Id, nil
+	case cli.SessionKind:
+		return latestTrace(ctx, c, r.Id)
+	}
+	return traceOfNode(ctx, c, r.Id)
+}
+
+func latestTrace(ctx context.Context, c *cli.Call, sessionID string) (string, error) {
+	req := &pb.ListTracesRequest{SessionId: sessionID, Limit: 2, WithoutContent: true}
+	list, err := graphgrpc.NewTraceServiceClient(c.Conn).ListTraces(ctx, req)
+	if len(list.GetTraces()) == 0 {
+		return "", err
+	}
+	if len(list.Traces) > 1 {
+		c.PrintWarnings([]string{"only the session's latest trace is shown; list all with: memory-graph traces --session " + sessionID})
+	}
+	return list.Traces[0].TraceId, nil
+}
+
+// traceOfNode searches the steps of the node's session, because a call in a user turn stores no trace id.
+func traceOfNode(ctx context.Context, c *cli.Call, id string) (string, error) {
+	n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
+	stored := cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), n.GetRecording().GetSpan().GetTraceId())
+	if stored != "" || n.GetSessionId() == "" {
+		return stored, err
+	}
+	req := &pb.ListSpansRequest{SessionId: n.SessionId, OrderBy: "time", PageSize: render.PageSize}
+	for page, err := range client.Pages(ctx, graphgrpc.NewTraceServiceClient(c.Conn).ListSpans, req) {
+		if err != nil {
+			return "", err
+		}
+		for _, span := range page.Spans {
+			if span.TraceId == id || span.SpanId == id || span.ResponseId == id || slices.Contains(span.NodeIds, id) {
+				return span.TraceId, nil
+			}
+		}
+	}
+	return "", nil
 }

@@ -25,13 +25,13 @@ else from the built-in list prices.`,
 		Example: `  memory-graph usage --by model,day --after 30d
   memory-graph usage --by error --failed --sort failures --after yesterday
   memory-graph usage --by tool --sort tool_failures
-  memory-graph usage --by metadata.team,month --time-zone Europe/Berlin -o csv`,
+  memory-graph usage --by user,month --time-zone Europe/Berlin -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringSliceVar(&by, "by", []string{"model"},
-				"group by model, agent, tool, template, template_version, session, environment, release, tag, finish_reason, "+
+				"group by model, agent, tool, template, template_version, session, user, environment, release, tag, finish_reason, "+
 					"error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
-			filter.addFlags(f, "only invocations of this tool")
+			filter.addFlags(p, f, "only invocations of this tool")
 			f.Var(cli.OptionalText{Value: &req.CacheCause}, "cache-cause", cacheCauseHelp)
 			addSortFlag(f, &req.OrderBy, "calls, total_tokens, cost, failures, failed_calls, tool_calls, tool_failures, lost_tokens or lost_cost")
 			f.Int32Var(&req.Limit, "limit", 0, "rows, up to 100000; 0 means 10000")

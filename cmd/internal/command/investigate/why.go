@@ -18,9 +18,9 @@ func newWhyCommand(p *cli.Program) *cobra.Command {
 		Use: "why NODE", Short: "Show what is behind a node, or what came of it", Args: cobra.ExactArgs(1),
 		Long: `Show what is behind a node: the messages that the model saw, tool results, retrieved documents, templates,
 agents, hand-offs and references, across sessions. With --downstream, show what later saw the node or was made from it.
-NODE is the id of a node or a session, the call_id of a recorded response, or a trace id for its last response. A relation
-that was not recorded, but inferred from the order of events, has a question mark in the tree and a dashed line in a
-diagram.`,
+NODE is the id of a node, the call_id of a recorded response, a trace id for its last response, a session's id, prefix or
+key, or the name of an agent or a template. A relation that was not recorded, but inferred from the order of events, has
+a question mark in the tree and a dashed line in a diagram.`,
 		Example: `  memory-graph why chatcmpl-9
   memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
   memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,
@@ -34,14 +34,13 @@ diagram.`,
 			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req.NodeId = args[0]
 			if downstream {
 				req.Direction = "downstream"
 			}
-			if err := c.ResolveNodeIDs(ctx, &req.NodeId); err != nil {
-				return err
-			}
-			reply, err := graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, req)
+			reply, err := cli.ReadReference(ctx, c, args[0], cli.NodeTarget, func(id string) (*pb.ProvenanceResponse, error) {
+				req.NodeId = id
+				return graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, req)
+			})
 			if err != nil {
 				return err
 			}

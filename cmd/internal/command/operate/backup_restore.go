@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -80,11 +79,12 @@ interrupted, no server starts on the directory, and running the command again st
 		}
 		return pflag.NormalizedName(name)
 	})
+	p.AddTimeZoneFlag(cmd.Flags())
 	_ = cmd.MarkFlagRequired("data-dir")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("follow")
 	return p.Printing(cmd, func(args []string, out *render.Printer) error {
-		until, err := parseUntil(f.until, p.Now())
+		until, err := parseUntil(p, f.until)
 		if err != nil {
 			return err
 		}
@@ -131,11 +131,11 @@ func locateSource(ctx context.Context, arg string, r *backups.Restore) (schedule
 }
 
 // parseUntil reads a revision, a moment, or neither.
-func parseUntil(s string, now time.Time) (backup.Until, error) {
+func parseUntil(p *cli.Program, s string) (backup.Until, error) {
 	if n, err := strconv.ParseUint(s, 10, 64); err == nil && n > 0 {
 		return backup.Until{Revision: graph.Revision(n)}, nil
 	}
-	t, err := cli.ParseTime("until", s, now)
+	t, err := p.ParseTime("until", s)
 	if err != nil || t == nil {
 		return backup.Until{}, err
 	}

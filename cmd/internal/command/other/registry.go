@@ -59,8 +59,13 @@ func newRegistryUsageCommand(p *cli.Program) *cobra.Command {
 		Use: "usage SESSION", Short: "Show a session's token usage as recorded by the registry", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Example: "  memory-graph registry usage 0190f3c2-7e1a-7c3b-9d4e-5f6071829304",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req := &pb.RegistryUsageRequest{SessionId: args[0]}
-			return cli.ShowReply(ctx, c, c.Registry.Usage, req, func(u *pb.RegistryUsage) string {
+			u, err := cli.ReadSession(ctx, c, args[0], func(id string) (*pb.RegistryUsage, error) {
+				return c.Registry.Usage(ctx, &pb.RegistryUsageRequest{SessionId: id})
+			})
+			if err != nil {
+				return err
+			}
+			return c.Out.Show(u, func() string {
 				return render.Fields("session", u.GetSessionId(), "prompt tokens", integer(&u.PromptTokens), "completion tokens", integer(&u.CompletionTokens),
 					"total tokens", integer(&u.TotalTokens))
 			})
