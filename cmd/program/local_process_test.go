@@ -75,7 +75,7 @@ func clusterOnThisMachine(t *testing.T, binary string) {
 	c := startLocal(t, binary)
 	all := strings.Join(c.addresses, ",")
 	out := c.runPage(t, binary, "../../docs/CLUSTER.md", "Try a failover")
-	for _, want := range []string{"user=ada", "after=crash", "voters", "SESSION_CREATED", "leader"} {
+	for _, want := range []string{"user_id=ada", "after=crash", "voters", "SESSION_CREATED", "leader"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the failover commands do not print %q but\n%s", want, out)
 		}
@@ -87,7 +87,7 @@ func clusterOnThisMachine(t *testing.T, binary string) {
 	for i := range 3 {
 		mustAt(t, all, "session", "create", "--metadata", fmt.Sprintf("later=%d", i), "--timeout", "1m")
 	}
-	if out := mustAt(t, all, "session", "list"); strings.Count(out, "later=") != 3 || !strings.Contains(out, "after=crash") || !strings.Contains(out, "user=ada") {
+	if out := mustAt(t, all, "session", "list"); strings.Count(out, "later=") != 3 || !strings.Contains(out, "after=crash") || !strings.Contains(out, "user_id=ada") {
 		t.Errorf("writes are gone: %s", out)
 	}
 	mustAt(t, all, "cluster", "digest", "--timeout", "1m")
