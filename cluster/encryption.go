@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
@@ -43,24 +44,21 @@ func (n *Node) runReencryption(ctx context.Context) {
 	if len(used) > 1 {
 		n.logger.Info("re-encrypting the data directory", "to", used[0].String(), "from", fmt.Sprint(used[1:]))
 	}
-	for pause := n.config.TickInterval; ; pause = min(2*pause, maxReencryptPause) {
-		err := n.reencrypt(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		n.encryption.problem.Store(&err)
-		n.config.Events.maintained("re-encryption", err)
-		if err == nil {
-			break
-		}
-		n.logger.Warn("re-encryption is not finished and will be retried", "error", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-	}
-	if len(used) > 1 {
+	pending, finish := context.WithCancel(ctx)
+	defer finish()
+	jobs.Loop{
+		Step:    func(ctx context.Context) (bool, error) { return false, n.reencrypt(ctx) },
+		Backoff: n.config.TickInterval, MaxBackoff: maxReencryptPause,
+		Logger: n.logger, Message: "re-encryption is not finished and will be retried",
+		OnResult: func(err error) {
+			n.encryption.problem.Store(&err)
+			n.config.Events.maintained("re-encryption", err)
+			if err == nil {
+				finish()
+			}
+		},
+	}.Run(pending)
+	if len(used) > 1 && ctx.Err() == nil {
 		n.logger.Info("re-encrypted the data directory", "key", used[0].String(), "took", time.Since(began).Round(time.Millisecond))
 	}
 }

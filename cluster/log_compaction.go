@@ -24,16 +24,9 @@ func (c Config) snapshotBytes() uint64 { return min(c.SnapshotBytes, c.MaxLogByt
 // counts only entries). It also takes one at startup if the log is long: the byte count starts with the process, so a
 // node that crashes often would never reach the threshold.
 func (m *maintenance) runCompaction(ctx context.Context) {
-	tick := time.NewTicker(m.config.TickInterval)
-	defer tick.Stop()
 	started := false
 	m.lastDefrag = time.Now().Add(-rand.N(defragInterval))
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	m.tickLoop("snapshot", "snapshot failed", func(context.Context) (bool, error) {
 		m.machine.Store().Rest()
 		m.defragmentLog()
 		due := m.logs.AppendedBytes()-m.raftFSM.snapshotAt.Load() >= m.config.snapshotBytes()
@@ -42,15 +35,10 @@ func (m *maintenance) runCompaction(ctx context.Context) {
 			due = due || m.logs.RetainedBytes() > m.config.keepBytes()
 		}
 		if !due || m.life.failed() != nil {
-			m.config.Events.maintained("snapshot", nil)
-			continue
+			return false, nil
 		}
-		err := m.snapshot()
-		m.config.Events.maintained("snapshot", err)
-		if err != nil && ctx.Err() == nil {
-			m.logger.Warn("snapshot failed", "error", err)
-		}
-	}
+		return false, m.snapshot()
+	}).Run(ctx)
 }
 
 func (m *maintenance) snapshot() error {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
@@ -33,40 +34,32 @@ type maintenance struct {
 // Compaction is the result of [Node.Compact]: the bytes of the store and of the log's file, before and after.
 type Compaction struct{ StoreBefore, StoreAfter, LogBefore, LogAfter uint64 }
 
+// tickLoop returns a loop that runs a maintenance task once per tick.
+func (m *maintenance) tickLoop(task, message string, step func(context.Context) (bool, error)) jobs.Loop {
+	return jobs.Loop{
+		Step: step, Delay: m.config.TickInterval, Interval: m.config.TickInterval,
+		OnResult: func(err error) { m.config.Events.maintained(task, err) }, Logger: m.logger, Message: message,
+	}
+}
+
 // runGC proposes garbage collection while this node is the leader: sweeping tombstoned rows and trimming events.
 func (m *maintenance) runGC(ctx context.Context) {
-	tick := time.NewTicker(m.config.TickInterval)
-	defer tick.Stop()
 	var clean uint64 // nothing was due at this applied index
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+	// Garbage collection frees space in the end, so it may use part of the reserve while commands are refused.
+	allowed := func() bool { return m.reads.ready() == nil && m.health.space.RefusalOfChores() == nil }
+	loop := m.tickLoop("chores", "garbage collection failed", func(ctx context.Context) (bool, error) {
+		at := m.machine.Applied()
+		if !m.leaderReady.isReady() || !allowed() || at == clean {
+			return false, nil
 		}
-		if !m.leaderReady.isReady() {
-			m.config.Events.maintained("chores", nil)
+		due, err := m.proposeGC(ctx)
+		if err == nil && !due {
+			clean = at
 		}
-		// Garbage collection frees space in the end, so it may use part of the reserve while commands are refused.
-		for m.leaderReady.isReady() && m.reads.ready() == nil && m.health.space.RefusalOfChores() == nil {
-			at := m.machine.Applied()
-			if at == clean {
-				break
-			}
-			due, err := m.proposeGC(ctx)
-			m.config.Events.maintained("chores", err)
-			if err != nil {
-				if ctx.Err() == nil {
-					m.logger.Warn("garbage collection failed", "error", err)
-				}
-				break
-			}
-			if !due {
-				clean = at
-				break
-			}
-		}
-	}
+		return due, err
+	})
+	loop.Recovered = func(bool) bool { return !m.leaderReady.isReady() || allowed() }
+	loop.Run(ctx)
 }
 
 // proposeGC proposes one garbage collection command, and reports whether one was due.

@@ -1,6 +1,6 @@
-// Package jobs runs what the leader of a cluster does about the events of the graph, beside all requests.
+// Package jobs runs background jobs. A [Loop] owns the timing, the backoff and the failure reports of one job. A
+// [Runner] starts, pauses and lists the jobs of the leader.
 //
-// A job is given every event of the feed, in order and at least once, on the leader alone. How far it has come is replicated state, so the next
-// leader goes on there, and the feed keeps what a job has still to see. A job that fails is given the same events again, later and later, for as
-// long as it takes: that costs no memory. It does not know what a job does with them.
+// A [Job] consumes the event feed, in order and at least once. Its cursor is replicated, so the next leader resumes
+// there, and the feed retains the events that it has yet to consume. The package does not know what a job does.
 package jobs

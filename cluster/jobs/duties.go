@@ -7,14 +7,16 @@ import (
 	"time"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// A Duty is something that the leader does besides events, unless an operator has it wait.
+// A Duty is a job of the leader that consumes no events. An operator can pause it.
 type Duty struct {
-	// Name is like that of a job, and that of none.
+	// Name has the form of a [Job]'s, and is unique among both.
 	Name string
-	// Run is called when this node begins to lead, and returns soon when its context ends: then it no longer leads, or the duty is paused. It is nil
-	// for what is done on request, by those who ask [Runner.Paused] first.
+	// Run is usually that of a [Loop]. Its context ends when this node stops leading or the duty is paused. It is nil if
+	// the duty is not configured, or if requests do its work and check [Runner.Paused].
 	Run func(context.Context)
 	// Describe returns its state in words, without blocking. It may be nil.
 	Describe func() string
@@ -24,10 +26,13 @@ type Duty struct {
 // still run, and need them.
 const ArchiveDeletion = "archive-deletion"
 
-// look is how often it is looked whether a duty is paused.
-const look = time.Second
+// Erasure is the duty that advances erasures.
+const Erasure = "erasure"
 
-// attend does a duty until ctx ends.
+// pausePollInterval is how often the runner checks for a pause.
+const pausePollInterval = time.Second
+
+// attend runs a duty whenever it is not paused, until ctx is done.
 func (r *Runner) attend(ctx context.Context, d Duty) {
 	for d.Run != nil && r.await(ctx, d.Name, false) {
 		active, end := context.WithCancel(ctx)
@@ -42,21 +47,18 @@ func (r *Runner) attend(ctx context.Context, d Duty) {
 
 // await waits until a duty is paused, or is not, and reports whether it is so before ctx ends.
 func (r *Runner) await(ctx context.Context, name string, paused bool) bool {
-	tick := time.NewTicker(look)
-	defer tick.Stop()
-	for r.Paused(name) != paused {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return false
-		}
+	for ctx.Err() == nil && r.Paused(name) != paused {
+		sleep(ctx, pausePollInterval, nil, nil)
 	}
 	return ctx.Err() == nil
 }
 
-// Paused says that a duty is to wait. So it is while nobody can tell.
-func (r *Runner) Paused(name string) bool {
-	snap := r.config.Machine.Store().Snapshot()
+// Paused is [Paused] on the runner's store.
+func (r *Runner) Paused(name string) bool { return Paused(r.config.Machine.Store(), name) }
+
+// Paused reports whether a job is paused or off, or its state is unreadable.
+func Paused(rows *store.Store, name string) bool {
+	snap := rows.Snapshot()
 	defer snap.Close()
 	state, err := stateOf(snap, name)
 	return err != nil || state != nil && state.Mode != logpb.JobMode_JOB_MODE_RUNNING

@@ -2,6 +2,9 @@ package jobs
 
 import (
 	"context"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -24,24 +27,30 @@ func ErasureReplayPending(rows *store.Store) bool {
 // replayErasures runs Config.ReplayErasures until it succeeds, an operator turns the job off, or ctx ends.
 func (r *Runner) replayErasures(ctx context.Context) {
 	defer r.config.OnResult(ErasureReplay, nil)
-	rows := r.config.Machine.Store()
-	for pause := firstPause; ctx.Err() == nil && ErasureReplayPending(rows); pause = min(2*pause, maxReplayPause) {
-		var err error
-		if r.config.ReplayErasures != nil {
-			err = r.config.ReplayErasures(ctx)
-		}
-		if err != nil && ctx.Err() == nil {
-			r.config.OnResult(ErasureReplay, err)
-			r.config.Logger.Error("this restored cluster does not serve until it has applied the erasure receipts at --backup-to; "+
-				"fix the cause, or accept that erased data may reappear with `memory-graph cluster jobs off "+ErasureReplay+"`", "error", err)
-		}
-		if err == nil && r.SetMode(ctx, ErasureReplay, logpb.JobMode_JOB_MODE_OFF, false) == nil {
-			return
-		}
-		wait, cancel := context.WithTimeout(ctx, pause)
-		r.AwaitErasureReplay(wait)
-		cancel()
+	if !ErasureReplayPending(r.config.Machine.Store()) {
+		return
 	}
+	pending, finish := context.WithCancel(ctx)
+	loop := Loop{
+		Step: r.replayStep, Backoff: firstPause, MaxBackoff: maxReplayPause,
+		OnResult: func(err error) { r.config.OnResult(ErasureReplay, err) }, Logger: r.config.Logger, Level: hclog.Error,
+		Message: "this restored cluster does not serve until it has applied the erasure receipts at --backup-to; " +
+			"fix the cause, or accept that erased data may reappear with `memory-graph cluster jobs off " + ErasureReplay + "`",
+	}
+	var running sync.WaitGroup
+	running.Go(func() { loop.Run(pending) })
+	r.AwaitErasureReplay(ctx)
+	finish()
+	running.Wait()
+}
+
+func (r *Runner) replayStep(ctx context.Context) (more bool, err error) {
+	if r.config.ReplayErasures != nil {
+		if err := r.config.ReplayErasures(ctx); err != nil {
+			return false, err
+		}
+	}
+	return false, r.SetMode(ctx, ErasureReplay, logpb.JobMode_JOB_MODE_OFF, false)
 }
 
 // maxReplayPause bounds the delay between attempts, because the cluster is unavailable meanwhile.
@@ -54,10 +63,7 @@ func (r *Runner) AwaitErasureReplay(ctx context.Context) {
 		if !ErasureReplayPending(r.config.Machine.Store()) {
 			return
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		sleep(ctx, never, nil, changed)
 	}
 }
 

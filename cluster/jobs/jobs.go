@@ -83,10 +83,7 @@ func (r *Runner) Run(ctx context.Context) {
 			r.lead(ctx, changed)
 			continue
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		sleep(ctx, never, nil, changed)
 	}
 }
 
@@ -130,10 +127,7 @@ func (r *Runner) lead(ctx context.Context, changed <-chan struct{}) {
 			working.Go(func() { r.attend(leading, duty) })
 		}
 	})
-	select {
-	case <-changed:
-	case <-ctx.Done():
-	}
+	sleep(ctx, never, nil, changed)
 	end()
 	working.Wait()
 }

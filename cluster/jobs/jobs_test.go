@@ -398,7 +398,7 @@ func TestADutyLastsAsLongAsItsLeader(t *testing.T) {
 			if err := r.SetMode(t.Context(), "sweep", step.mode, false); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(2 * look)
+			time.Sleep(2 * pausePollInterval)
 			all, err := r.Status()
 			if got := at.Load(); got != step.want || err != nil || len(all) != 2 || all[1].Mode != step.mode || all[1].Behind != 0 || !all[1].Duty {
 				t.Errorf("%v: %d, want %d; %+v, %v", step.mode, got, step.want, all, err)

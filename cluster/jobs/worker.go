@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -64,46 +63,27 @@ type worker struct {
 func (w *worker) work(ctx context.Context) {
 	defer w.config.OnResult(w.job.Name, nil)
 	w.change, w.moved = 0, false
-	for ctx.Err() == nil {
-		changed := w.config.Machine.Changed()
-		more, err := w.step(ctx)
-		if ctx.Err() == nil {
-			w.config.OnResult(w.job.Name, err)
-		}
-		pause := time.Duration(math.MaxInt64)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err != nil:
-			pause, changed = w.fail(err), nil
-		case more:
-			continue
-		case w.moved:
-			pause = time.Until(w.saved.Add(saveEvery))
-		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-changed:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-		timer.Stop()
-	}
+	Loop{
+		Step: w.step, Changed: w.config.Machine.Changed, Backoff: firstPause, MaxBackoff: lastPause,
+		Reschedule: func(planned time.Duration, err error) time.Duration {
+			if err == nil && w.moved {
+				return time.Until(w.saved.Add(saveEvery))
+			}
+			return planned
+		},
+		OnResult: w.report, Logger: w.logger, Message: "job failed; retrying",
+	}.Run(ctx)
 }
 
-// fail notes an error, and says how long to wait after it.
-func (w *worker) fail(err error) time.Duration {
-	w.mu.Lock()
-	w.failed = err
-	w.tries++
-	tries := w.tries
-	w.mu.Unlock()
-	pause := min(firstPause<<min(tries-1, 16), lastPause)
-	pause = pause/2 + rand.N(pause/2)
-	if tries == 1 || pause > lastPause/2 {
-		w.logger.Warn("job failed; retrying", "tries", tries, "in", pause, "error", err)
+// report records the result of a step for [Runner.Status].
+func (w *worker) report(err error) {
+	w.config.OnResult(w.job.Name, err)
+	if err != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.failed = err
+		w.tries++
 	}
-	return pause
 }
 
 // step does the next thing: to enter the job, to take up its state, to deliver some events, or to save how far it is. It reports whether there may
