@@ -97,7 +97,7 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto, xtime},
 	},
 	{dir: "rpc/internal/infra/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
-	{dir: "rpc/internal/infra/derived", dirs: []string{"fsm", "graph", "proto"}, modules: []string{hclog}},
+	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{hclog}},
 	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/mask"},
 	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
@@ -191,16 +191,16 @@ var layers = []layer{
 		dir: "rpc/integration/archive", dirs: []string{"rpc/integration/archive", "rpc/integration/jsonstream"},
 		modules: []string{compress, tink}, forbidden: []string{"os", "net", "net/http"},
 	},
-	{dir: "rpc/integration/erasure", dirs: []string{"rpc/integration/erasure", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
+	{dir: "rpc/integration/erasure", dirs: []string{"cluster/jobs", "rpc/integration/erasure", "rpc/internal/infra/tenantctx", "graph", "proto"}, modules: []string{protobuf, hclog}},
 	{
-		dir: "rpc/integration/archival", dirs: []string{"rpc/integration", "rpc/internal/infra/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
+		dir: "rpc/integration/archival", dirs: []string{"cluster/jobs", "rpc/integration", "rpc/internal/infra/tenantctx", "rpc/importer/jsonl", "graph", "proto"}, modules: []string{protobuf, hclog},
 		forbidden: []string{"net", "net/http"},
 	},
 	{dir: "rpc/integration/shelf", dirs: []string{"rpc/integration/shelf"}, forbidden: []string{"net", "net/http"}},
 	{dir: "rpc/integration/vault", dirs: []string{"rpc/integration"}, modules: []string{minioS3}},
 	{dir: "rpc/integration/s3", dirs: []string{"rpc/integration/outbound"}, modules: []string{minioS3}},
 	// The backup repository treats backups as opaque bytes.
-	{dir: "rpc/integration/depot", dirs: []string{"rpc/integration/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
+	{dir: "rpc/integration/depot", dirs: []string{"cluster/jobs", "rpc/integration/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
 	{dir: "rpc/integration/vaultserver", dirs: []string{"rpc/integration"}, modules: []string{hclog}},
 	// The load generator speaks HTTP/2 directly, and also benchmarks the log store in isolation.
 	{dir: "rpc/load", dirs: []string{"rpc/load", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft}},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
@@ -19,21 +20,24 @@ func asFailure(err error) error {
 	return err
 }
 
-// runEvery calls pass shortly after it starts and then once per interval, and reports its failure to onResult, which may
-// be nil. It retries sooner if pass stopped early, and once after any other failure, which may be transient.
-func runEvery(ctx context.Context, interval time.Duration, onResult func(error), pass func() (stopped, failure error)) {
-	failedBefore := false
-	for pause := min(firstSweepDelay, interval); sleep(ctx, pause); {
-		stopped, failure := pass()
-		if onResult != nil && ctx.Err() == nil {
-			onResult(failure)
-		}
-		pause = interval
-		if stopped != nil || failure != nil && !failedBefore {
-			pause = min(retryDelay, interval)
-		}
+// runSweeps runs loop with sweep as its step, shortly after it starts and then once per interval. It retries sooner if
+// a sweep stopped early, and once after any other failure, which may be transient.
+func runSweeps(ctx context.Context, loop jobs.Loop, sweep func() (stopped, failure error)) {
+	var retry, failedBefore bool
+	loop.Delay = min(firstSweepDelay, loop.Interval)
+	loop.Step = func(context.Context) (bool, error) {
+		stopped, failure := sweep()
+		retry = stopped != nil || failure != nil && !failedBefore
 		failedBefore = failure != nil
+		return false, failure
 	}
+	loop.Reschedule = func(time.Duration, error) time.Duration {
+		if retry {
+			return min(retryDelay, loop.Interval)
+		}
+		return loop.Interval
+	}
+	loop.Run(ctx)
 }
 
 // sweepEach sweeps every tenant. sweep returns why it stopped early, and the first failure of a single session. failure

@@ -8,6 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
@@ -17,11 +20,11 @@ func TestAFailedSessionIsReportedAndRetriedEarlyOnce(t *testing.T) {
 		defer cancel()
 		var failedAt []time.Duration
 		began := time.Now()
-		runEvery(ctx, time.Hour, func(err error) {
+		runSweeps(ctx, jobs.Loop{Interval: time.Hour, Logger: hclog.NewNullLogger(), OnResult: func(err error) {
 			if errors.Is(err, errNoVault) {
 				failedAt = append(failedAt, time.Since(began))
 			}
-		}, func() (error, error) {
+		}}, func() (error, error) {
 			return sweepEach(ctx, nil, func(context.Context) (error, error) { return nil, errNoVault })
 		})
 		if want := []time.Duration{time.Minute, 11 * time.Minute, 71 * time.Minute}; !slices.Equal(failedAt, want) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
@@ -51,14 +52,18 @@ type Retention struct {
 }
 
 var (
-	errNoVault          = errors.New("it is archived, and this node has no vault configured: set --vault-url")
+	errNoVault = &graph.Error{
+		Kind: graph.Precondition, Reason: "NO_VAULT",
+		Message: "it is archived, and this node has no vault configured: set --vault-url",
+	}
 	errVaultUnavailable = errors.New("the vault failed repeatedly: archived sessions will be retried later")
 )
 
 // Run deletes the expired sessions of all tenants, shortly after it starts and then once per interval, until ctx is
 // done.
 func (r *Retention) Run(ctx context.Context) {
-	runEvery(ctx, r.Interval, r.OnResult, func() (err, failure error) {
+	loop := jobs.Loop{Interval: r.Interval, OnResult: r.OnResult, Logger: r.Logger, Message: "retention failed"}
+	runSweeps(ctx, loop, func() (err, failure error) {
 		began := time.Now()
 		deleted, failed := 0, 0
 		err, failure = sweepEach(ctx, r.Sessions, func(ctx context.Context) (stopped, ofSession error) {
@@ -69,8 +74,8 @@ func (r *Retention) Run(ctx context.Context) {
 		if ctx.Err() == nil {
 			r.Swept(deleted, time.Since(began), someFailed(err, failed))
 		}
-		if deleted+failed > 0 || err != nil && ctx.Err() == nil {
-			r.Logger.Info("deleted sessions past their retention period", "deleted", deleted, "failed", failed, "error", cmp.Or(failure, err))
+		if deleted+failed > 0 || err != nil && failure == nil {
+			r.Logger.Info("deleted sessions past their retention period", "deleted", deleted, "failed", failed, "error", err)
 		}
 		return err, failure
 	})
@@ -115,7 +120,7 @@ func (r *Retention) sweep(ctx context.Context, onFailure func(error)) (deleted, 
 			r.Logger.Warn("could not delete an expired session", "session", d.SessionID, "policy", d.Policy.Name, "error", err)
 			failed++
 			onFailure(err)
-			if isSessionError(err) || errors.Is(err, errNoVault) {
+			if isSessionError(err) {
 				continue
 			}
 			consecutive[evicted]++

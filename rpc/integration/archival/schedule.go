@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
@@ -24,21 +25,15 @@ const (
 // Run garbage-collects the vault and archives the idle sessions of all tenants, shortly after it starts and then once
 // per interval, until ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
-	runEvery(ctx, a.config.Interval, a.config.OnResult, func() (stopped, failure error) {
-		err, gcFailure := sweepEach(ctx, a.config.Graph, func(ctx context.Context) (error, error) { return a.Tidy(ctx), nil })
-		if err != nil && ctx.Err() == nil {
-			a.config.Logger.Warn("vault garbage collection failed", "error", cmp.Or(gcFailure, err))
-		}
+	loop := jobs.Loop{Interval: a.config.Interval, OnResult: a.config.OnResult, Logger: a.config.Logger, Message: "archival failed"}
+	runSweeps(ctx, loop, func() (stopped, failure error) {
+		_, gcFailure := sweepEach(ctx, a.config.Graph, func(ctx context.Context) (error, error) { return a.Tidy(ctx), nil })
 		var p Progress
 		if a.config.Idle > 0 {
 			p, stopped = a.sweepTenants(ctx)
 		}
 		if p.Archived+p.Failed > 0 {
 			a.config.Logger.Info("archived idle sessions", "archived", p.Archived, "failed", p.Failed)
-		}
-		if stopped != nil && ctx.Err() == nil {
-			a.config.Logger.Warn("archival of idle sessions stopped early",
-				"retry_in", min(retryDelay, a.config.Interval), "error", cmp.Or(p.failure, stopped))
 		}
 		return stopped, errors.Join(p.failure, gcFailure)
 	})
@@ -160,14 +155,4 @@ func isSessionError(err error) bool {
 	var refusal *graph.Error
 	return errors.As(err, &refusal) && refusal.Reason != graph.ReasonAwaited || errors.Is(err, errConcurrentArchival) || outbound.Refused(err) || errors.Is(err, archive.ErrDamaged) ||
 		errors.Is(err, vault.ErrConflict) || errors.Is(err, vault.ErrNotFound) || errors.Is(err, vault.ErrHeld)
-}
-
-// sleep waits for d, and reports false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 )
 
 // ErrFaulty is wrapped by the error of Config.Verify when the backup is not good. Any other error says nothing about the backup.
@@ -64,40 +66,27 @@ func New(c Config) *Keeper { return &Keeper{c} }
 
 // Run keeps backups until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for failures := 0; ; {
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			return
-		}
-		wait, err := k.round(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err == nil:
-			failures = 0
-		default:
-			wait = k.pause(failures, err)
-			failures++
-			k.config.Logger.Error("scheduled backup failed", "error", err, "next_try_in", wait.String())
-			k.config.Failed()
-		}
-		if k.config.OnResult != nil {
-			k.config.OnResult(err)
-		}
-		timer.Reset(wait)
-	}
-}
-
-// pause is how long to wait after a failure that so many came before.
-func (k *Keeper) pause(failures int, err error) time.Duration {
-	pause := firstPause << min(failures, 20)
-	if errors.Is(err, ErrFaulty) {
-		pause = max(pause, k.config.Interval/faultyShare)
-	}
-	return min(pause, k.config.Interval)
+	var untilDue time.Duration
+	jobs.Loop{
+		Step: func(ctx context.Context) (more bool, err error) {
+			untilDue, err = k.round(ctx)
+			if err != nil && ctx.Err() == nil {
+				k.config.Failed()
+			}
+			return false, err
+		},
+		Backoff: min(firstPause, k.config.Interval), MaxBackoff: k.config.Interval,
+		Reschedule: func(planned time.Duration, err error) time.Duration {
+			switch {
+			case err == nil:
+				return untilDue
+			case errors.Is(err, ErrFaulty):
+				return max(planned, k.config.Interval/faultyShare)
+			}
+			return planned
+		},
+		OnResult: k.config.OnResult, Logger: k.config.Logger, Level: hclog.Error, Message: "scheduled backup failed",
+	}.Run(ctx)
 }
 
 // round takes a backup when one is due, and says when the next will be.

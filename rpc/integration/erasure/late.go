@@ -3,6 +3,7 @@ package erasure
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -30,23 +31,16 @@ func (w *Worker) lacksMembers() bool {
 	return err == nil && slices.ContainsFunc(members, func(m Member) bool { return !hasPurged(w.newest, m) })
 }
 
-// catchUp has a member purge that was none when the newest erasure was done: the leader removes who is gone for long, and takes it in again with all that is on its disk.
-// A new one has nothing to drop and is asked once all the same, for nobody knows which it is. The receipt stays as it was signed. It reports a member that cannot purge.
-func (w *Worker) catchUp(ctx context.Context) (stuck bool) {
+// catchUp purges a member that joined after the newest erasure: a removed node may return with its old data. The signed
+// receipt does not change. If the member cannot purge, catchUp sets w.blocked.
+func (w *Worker) catchUp(ctx context.Context) {
 	next, err := w.nextLate(ctx, w.newest)
 	if err == nil && next != nil {
 		_, err = w.Graph.Save(ctx, next)
 	}
-	if err == nil || errors.Is(err, errWaits) || ctx.Err() != nil {
-		w.told = ""
-		return false
+	if err != nil && !errors.Is(err, errWaits) && ctx.Err() == nil {
+		w.blocked = fmt.Errorf("a member that joined after erasure %s may still hold erased data: %w", w.newest.Name, err)
 	}
-	w.blocked = err
-	if text := err.Error(); text != w.told {
-		w.told = text
-		w.Logger.Warn("a member that joined after the last erasure may still hold erased data", "erasure", w.newest.Name, "error", err)
-	}
-	return true
 }
 
 // nextLate is an erasure that is done, with one member more.

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 )
 
 // The steps of a [logpb.Erasure].
@@ -123,78 +125,77 @@ type Worker struct {
 	// repeated: what was erased before this graph was restored is erased again. Once per process is enough, and reads all sessions.
 	repeated bool
 	// newest is the erasure that is done and reaches furthest, as of the last look, so that it costs no read to see that all members are in it. Nil for none.
-	// told is what was last logged of one that is not.
 	newest *logpb.Erasure
-	told   string
 	// replayErr and blocked are the errors of the last replay and of the last pass.
 	replayErr, blocked error
+	// seen is the graph's version at the last pass, and waiting is true if that left an erasure unfinished.
+	seen    uint64
+	waiting bool
+	// nextReplay and nextPass defer the work that has failed. The loop's backoff would delay new erasures too.
+	nextReplay, nextPass time.Time
 }
 
-// Run carries erasures through for as long as ctx lasts.
+// Run advances erasures until ctx is done.
 func (w *Worker) Run(ctx context.Context) {
-	tick := time.NewTicker(w.Interval)
-	defer tick.Stop()
-	seen, waiting, next := w.Graph.Version()-1, false, time.Time{}
-	repeat := time.Now()
-	for {
-		if w.Depot != nil && !w.repeated && !time.Now().Before(repeat) {
-			err := w.Replay(ctx)
-			w.repeated, repeat = err == nil, time.Now().Add(repeatPause)
-			w.replayErr = err
-			w.report()
-			if err != nil && ctx.Err() == nil {
-				w.Logger.Warn("data that was erased before this graph was restored may be present again", "retry_in", repeatPause, "error", err)
-			}
-		}
-		if version := w.Graph.Version(); version != seen || !time.Now().Before(next) && (waiting || w.blocked != nil || w.lacksMembers()) {
-			stuck := false
-			waiting, stuck = w.look(ctx)
-			w.report()
-			seen, next = version, time.Time{}
-			if stuck {
-				next = time.Now().Add(stuckPauses * w.Interval)
-			}
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+	w.seen = w.Graph.Version() - 1
+	w.nextReplay = time.Time{}
+	jobs.Loop{
+		Step: w.step, Interval: w.Interval,
+		OnResult: w.OnResult, Recovered: func(bool) bool { return w.blocked == nil && w.replayErr == nil },
+		Logger: w.Logger, Message: "an erasure is blocked",
+	}.Run(ctx)
 }
 
-func (w *Worker) report() {
-	if w.OnResult != nil {
-		w.OnResult(errors.Join(w.blocked, w.replayErr))
+// step replays receipts and advances erasures, if either is due.
+func (w *Worker) step(ctx context.Context) (more bool, err error) {
+	if w.Depot != nil && !w.repeated && !time.Now().Before(w.nextReplay) {
+		w.replayErr = w.Replay(ctx)
+		w.repeated = w.replayErr == nil
+		w.nextReplay = time.Now().Add(repeatPause)
+		if !w.repeated {
+			err = fmt.Errorf("data that was erased before this graph was restored may be present again: %w", w.replayErr)
+		}
 	}
+	version := w.Graph.Version()
+	retry := !time.Now().Before(w.nextPass) && (w.waiting || w.blocked != nil || w.lacksMembers())
+	if version == w.seen && !retry {
+		return false, err
+	}
+	w.seen = version
+	w.waiting = w.look(ctx)
+	w.nextPass = time.Time{}
+	if w.blocked != nil {
+		w.nextPass = time.Now().Add(stuckPauses * w.Interval)
+	}
+	return false, errors.Join(w.blocked, err)
 }
 
-// look takes all erasures as far as they go now. It reports whether some wait, and one that cannot go on.
+// look advances all erasures as far as possible, sets w.blocked, and reports whether any was unfinished.
 //
 // All deletions come before any purge, and the purges start with the highest log index. A purge covers every earlier
 // index, so a backlog of erasures shares one padding of the log and one rewrite of each member's store.
-func (w *Worker) look(ctx context.Context) (waiting, stuck bool) {
+func (w *Worker) look(ctx context.Context) (waiting bool) {
 	busy := false
 	w.blocked = nil
 	for _, step := range []logpb.ErasureStep{deleting, purging} {
 		all, err := w.Graph.All()
 		if err != nil {
-			w.Logger.Warn("cannot read erasures", "error", err)
-			w.blocked = err
-			return true, true
+			w.blocked = fmt.Errorf("read erasures: %w", err)
+			return true
 		}
 		w.newest = newestOf(all, w.Graph.Now().Index)
 		for _, e := range slices.SortedStableFunc(slices.Values(all), highestIndexFirst) {
 			if e.Step == step {
 				held := w.advance(ctx, e)
-				waiting, stuck, busy = true, stuck || held, busy || !held
+				waiting = true
+				busy = busy || !held
 			}
 		}
 	}
 	if !busy && w.lacksMembers() { // one member after the other purges, and those of an open erasure come first
-		stuck = w.catchUp(ctx) || stuck
+		w.catchUp(ctx)
 	}
-	return waiting, stuck
+	return waiting
 }
 
 func highestIndexFirst(a, b *logpb.Erasure) int { return cmp.Compare(b.Index, a.Index) }
@@ -240,16 +241,14 @@ func (w *Worker) advance(ctx context.Context, e *logpb.Erasure) (stuck bool) {
 		return false
 	}
 	if err != nil {
-		w.blocked, problem = err, err.Error()
+		w.blocked = fmt.Errorf("erasure %s: %w", e.Name, err)
+		problem = err.Error()
 		if len(problem) > maxProblemBytes {
 			problem = strings.ToValidUTF8(problem[:maxProblemBytes], "")
 		}
 	}
 	if problem == e.Problem || e.Step == done {
 		return problem != ""
-	}
-	if problem != "" {
-		w.Logger.Warn("an erasure is blocked", "erasure", e.Name, "error", err)
 	}
 	e.Problem = problem
 	if _, err := w.Graph.Save(ctx, e); err != nil {

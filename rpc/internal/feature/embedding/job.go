@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -52,34 +53,19 @@ func NewJob(c JobConfig) *Job {
 // Run embeds existing and new text until ctx is done. Only the leader should run it, and only once at a time.
 func (j *Job) Run(ctx context.Context) {
 	defer j.backlogs.reset(nil)
-	for began, backoff := false, time.Duration(0); ctx.Err() == nil; {
-		var more bool
-		var err error
-		if began {
-			more, err = j.step(ctx)
-		} else {
+	began := false
+	jobs.Loop{
+		Step: func(ctx context.Context) (more bool, err error) {
+			if began {
+				return j.step(ctx)
+			}
 			began, err = j.begin()
-			more = began
-		}
-		if ctx.Err() == nil && (err != nil || j.embedded || !more) {
-			j.OnResult(err)
-		}
-		wake, pause := j.backlogs.wake, pollInterval
-		switch {
-		case err != nil && ctx.Err() == nil:
-			backoff = min(max(2*backoff, pollInterval), maxBackoff)
-			wake, pause = nil, backoff
-			j.Logger.Warn("embedding failed; new text is found only by its words meanwhile", "error", err, "retry_in", pause.String())
-		case more:
-			backoff = 0
-			continue
-		}
-		select {
-		case <-wake:
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-	}
+			return began, err
+		},
+		Interval: pollInterval, Wake: j.backlogs.wake, MaxBackoff: maxBackoff,
+		OnResult: j.OnResult, Recovered: func(more bool) bool { return j.embedded || !more },
+		Logger: j.Logger, Message: "embedding failed; new text is found only by its words meanwhile",
+	}.Run(ctx)
 }
 
 // begin starts to follow changes, and schedules a scan of every tenant. It returns false below feature level 2.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -47,31 +48,33 @@ type Job struct {
 
 // Run sweeps until ctx is done. It returns at once if there is no rule.
 func (j *Job) Run(ctx context.Context) {
-	interval := max(j.config.Idle/2, minPause)
-	for pause := interval; len(j.rules) > 0; {
-		start := time.Now()
-		facts, err := j.Sweep(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		j.OnSweep(facts, time.Since(start), err)
-		if j.OnResult != nil && (err != nil || len(j.failing) == 0) {
-			j.OnResult(err)
-		}
-		if txn.HasReason(err, reasonUnavailable) {
-			pause = max(min(2*pause, maxBackoff), interval)
-		} else {
-			pause = interval
-		}
-		if err != nil {
-			j.Logger.Warn("extraction failed", "error", err, "code", jobfailure.Code(err), "retry_in", pause.String())
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
+	if len(j.rules) == 0 {
+		return
 	}
+	interval := max(j.config.Idle/2, minPause)
+	jobs.Loop{
+		Step: j.step, Interval: interval, Backoff: min(2*interval, maxBackoff), MaxBackoff: maxBackoff,
+		Reschedule: func(planned time.Duration, err error) time.Duration {
+			if txn.HasReason(err, reasonUnavailable) {
+				return max(planned, interval)
+			}
+			return interval // the failure of one session or tenant must not delay the others
+		},
+		OnResult: j.OnResult, Recovered: func(bool) bool { return len(j.failing) == 0 },
+		Logger: j.Logger, Message: "extraction failed",
+	}.Run(ctx)
+}
+
+func (j *Job) step(ctx context.Context) (more bool, err error) {
+	start := time.Now()
+	facts, err := j.Sweep(ctx)
+	if ctx.Err() == nil {
+		j.OnSweep(facts, time.Since(start), err)
+	}
+	if err != nil {
+		return false, fmt.Errorf("%w (code: %s)", err, jobfailure.Code(err))
+	}
+	return false, nil
 }
 
 // Sweep extracts once from the idle sessions of all active tenants, oldest first. It returns the number of facts that it

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
@@ -82,42 +83,31 @@ func New(s *store.Store, logger hclog.Logger, consumers ...Consumer) *Indexer {
 
 // Run follows the store until ctx is done. changed returns a channel that is closed at the next apply or install.
 func (x *Indexer) Run(ctx context.Context, changed func() <-chan struct{}) {
-	for ctx.Err() == nil {
-		applied := changed()
-		more, err := x.Step()
-		if err != nil || !more && x.rebuildTimer() == nil {
+	jobs.Loop{
+		Step: func(context.Context) (bool, error) { return x.Step() },
+		Wake: x.wake, Changed: changed, Debounce: delay, Backoff: retryDelay,
+		Reschedule: func(planned time.Duration, _ error) time.Duration {
+			if x.anySuspended() {
+				return min(planned, rebuildDelay)
+			}
+			return planned
+		},
+		OnResult: func(err error) {
+			if err != nil {
+				x.Failures.Add(1)
+			}
 			x.OnResult(err)
-		}
-		if err != nil {
-			x.Failures.Add(1)
-			x.logger.Error("updating derived data failed", "error", err)
-			x.pause(ctx, nil, time.After(retryDelay), nil)
-		} else if !more && x.pause(ctx, applied, x.rebuildTimer(), x.wake) {
-			x.pause(ctx, nil, time.After(delay), x.wake)
-		}
-	}
+		},
+		Recovered: func(more bool) bool { return !more && !x.anySuspended() },
+		Logger:    x.logger, Level: hclog.Error, Message: "updating derived data failed",
+	}.Run(ctx)
 }
 
-// pause waits for one of its arguments, and reports whether that was applied.
-func (x *Indexer) pause(ctx context.Context, applied <-chan struct{}, timer <-chan time.Time, wake <-chan struct{}) bool {
-	select {
-	case <-applied:
-		return true
-	case <-timer:
-	case <-wake:
-	case <-ctx.Done():
-	}
-	return false
-}
-
-// rebuildTimer fires when suspended consumers can be rebuilt. It is nil if there are none.
-func (x *Indexer) rebuildTimer() <-chan time.Time {
+// anySuspended reports whether a consumer has failed and waits for its rebuild.
+func (x *Indexer) anySuspended() bool {
 	x.stepping.Lock()
 	defer x.stepping.Unlock()
-	if len(x.suspended) == 0 {
-		return nil
-	}
-	return time.After(rebuildDelay)
+	return len(x.suspended) > 0
 }
 
 // CatchUp runs steps until the rows are current.
