@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
 // Archiver archives sessions to a vault and restores them.
@@ -46,7 +47,7 @@ type Archiver interface {
 	Sought(ctx context.Context, sessionIDs map[string]bool) error
 }
 
-var errNoVault = errors.New("no vault is configured on this node; set --vault-url")
+var errNoVault = jobfailure.WithCode(errors.New("no vault is configured on this node; set --vault-url"), "NO_VAULT")
 
 // maxArchivesInReply bounds a page of List.
 const (

@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -114,37 +113,6 @@ func (s *Server) newIngestWarnings() func(reason, message string) {
 			s.logger.Warn("OTLP ingestion did not keep all that it was sent", "reason", reason, "example", message)
 		})
 	}
-}
-
-// expiryInterval is how often a node looks for memories and pending parts of traces that have expired.
-const expiryInterval = time.Minute
-
-// runExpiry deletes expired memories and parts of traces until ctx is done. Every node does, because deleting twice is harmless.
-func (s *Server) runExpiry(ctx context.Context) {
-	ticker := time.NewTicker(expiryInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		if err := s.expire(ctx); err != nil && ctx.Err() == nil {
-			s.logger.Debug("expired memories or parts of traces remain on disk until the next attempt", "error", err)
-		}
-	}
-}
-
-func (s *Server) expire(ctx context.Context) error {
-	if !s.engine.AtLevel2() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, expiryInterval)
-	defer cancel()
-	return s.engine.EachTenant(ctx, func(ctx context.Context) error {
-		return errors.Join(otlp.Expire(ctx, s.engine), s.memories.Expire(ctx), score.Expire(ctx, s.engine, s.cfg.Clock()),
-			s.memories.Quarantines.Refresh(ctx))
-	})
 }
 
 // derivedConsumers returns the derived data that this node maintains. It deletes any other.

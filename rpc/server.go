@@ -162,7 +162,8 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.tls.start(s.stop)
-	s.streams.Go(func() { s.runExpiry(s.stop) })
+	s.startTenantJob("expiry", s.expire)
+	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }

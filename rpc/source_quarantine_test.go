@@ -47,7 +47,7 @@ func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {
 	source.poison("bad.md")
 	r.importFrom(source)
 	r.quarantineSource("bad.md")
-	must[int](t)(0, r.server.expire(t.Context()))
+	must[int](t)(0, r.server.refreshQuarantines(t.Context()))
 	r.wantMemories(&pb.ListMemoriesRequest{})
 }
 

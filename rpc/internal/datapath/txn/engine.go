@@ -7,14 +7,12 @@ package txn
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
@@ -60,18 +58,6 @@ const HandlerGrace = time.Second
 
 // TimeRead measures a read until the returned function is called.
 func (e *Engine) TimeRead() func() { return e.Metrics.Read() }
-
-// EachTenant calls do with a context for each tenant, and joins the errors.
-func (e *Engine) EachTenant(ctx context.Context, do func(context.Context) error) error {
-	tenants, err := e.Tenants.Get()
-	if err != nil {
-		return err
-	}
-	for _, entry := range tenants.All() {
-		err = errors.Join(err, do(ForTenant(ctx, graph.Tenant(entry.Row.Id))))
-	}
-	return err
-}
 
 // digester returns the digester of a call's tenant.
 func (e *Engine) digester(ctx context.Context) subject.Digester {

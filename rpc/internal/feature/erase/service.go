@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -239,7 +240,11 @@ func (a *Service) erasures(ctx context.Context) (own []*logpb.Erasure, secret []
 	}
 	defer st.Close()
 	all, err := st.Erasures()
+	paused := jobs.Paused(a.Machine.Store(), jobs.Erasure)
 	for _, e := range all {
+		if paused && e.Finished == 0 {
+			e.Problem = "the erasure job is paused; an operator resumes it with `memory-graph cluster jobs resume erasure`"
+		}
 		if e.OfTenant == uint32(txn.TenantOf(ctx)) || e.WholeTenant && txn.CallOf(ctx).Identity.Role == auth.Operator {
 			own = append(own, e)
 		}

@@ -55,6 +55,9 @@ func Code(err error) string {
 	return codeUnknown
 }
 
+// WithCode returns err with a code.
+func WithCode(err error, code string) error { return codedError{err, code} }
+
 // WithCodeOf returns err with the code of a cause that it must not wrap, if that has one.
 func WithCodeOf(err, cause error) error {
 	if code := Code(cause); code != codeUnknown {

@@ -1,0 +1,66 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
+)
+
+// jobResults returns the function to which a background job of the service reports its attempts.
+func (s *Server) jobResults(job string) func(error) {
+	if c, ok := s.cfg.Cluster.(interface{ ReportJob(string, error) }); ok {
+		return func(err error) { c.ReportJob(job, err) }
+	}
+	return func(error) {}
+}
+
+// tenantJobInterval is the interval of the jobs that visit all tenants, and the time limit of a step.
+const tenantJobInterval = time.Minute
+
+// startTenantJob runs a job on this node until the server stops. Every node does, so step must be idempotent.
+func (s *Server) startTenantJob(name string, step func(context.Context) error) {
+	loop := jobs.Loop{
+		Step: func(ctx context.Context) (bool, error) {
+			if !s.engine.AtLevel2() {
+				return false, nil
+			}
+			ctx, cancel := context.WithTimeout(ctx, tenantJobInterval)
+			defer cancel()
+			return false, step(ctx)
+		},
+		Delay: tenantJobInterval, Interval: tenantJobInterval,
+		OnResult: s.jobResults(name), Logger: s.logger, Message: name + " failed",
+	}
+	s.streams.Go(func() { loop.Run(s.stop) })
+}
+
+// expire deletes the memories, pending parts of traces and waiting scores that have expired.
+func (s *Server) expire(ctx context.Context) error {
+	return s.eachTenant(ctx,
+		func(ctx context.Context) error { return otlp.Expire(ctx, s.engine) },
+		s.memories.Expire,
+		func(ctx context.Context) error { return score.Expire(ctx, s.engine, s.cfg.Clock()) })
+}
+
+// refreshQuarantines extends each quarantine to the records that were derived from its source since.
+func (s *Server) refreshQuarantines(ctx context.Context) error {
+	return s.eachTenant(ctx, s.memories.Quarantines.Refresh)
+}
+
+// eachTenant runs tasks for each tenant. A suspended tenant accepts only deletions: its other work waits, without failing.
+func (s *Server) eachTenant(ctx context.Context, tasks ...func(context.Context) error) error {
+	return s.Archives().EachTenant(ctx, func(ctx context.Context) (failure error) {
+		for _, task := range tasks {
+			if err := task(ctx); !txn.HasReason(err, tenancy.ReasonSuspended) {
+				failure = errors.Join(failure, err)
+			}
+		}
+		return failure
+	})
+}
