@@ -54,6 +54,17 @@ func TestFailingJobsAreSeenUntilTheyRecoverOrPause(t *testing.T) {
 	}, s)
 }
 
+func TestJobsThatCannotWorkSayWhy(t *testing.T) {
+	s := startHere(t, nil, "server", on(t.TempDir())...)
+	flags := []string{"--vault-url", "--backup-to", "--embedding-url", "--extraction-rules"}
+	wantAll(t, s.must(t, "cluster", "jobs"), flags...)
+	wantAll(t, execute(t, "", "server", "--help").out, flags...)
+	s.must(t, "cluster", "jobs", "pause", "embedding") // another node may be configured for it
+	for _, name := range []string{"index", "expiry", "quarantine-refresh", "chores", "snapshot"} {
+		wantAll(t, execute(t, "", "cluster", "jobs", "pause", name, "--address", s.api).err, "cannot be paused")
+	}
+}
+
 func TestDoctorSeesMissingVotersAndCausesNoErrorLog(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	writeFile(t, secret, goodSecret)

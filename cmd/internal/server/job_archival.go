@@ -46,17 +46,10 @@ func (j *leaderJobs) newArchiver(server *rpc.Server, dataDir string) (*archival.
 	return a, v, nil
 }
 
-// runArchival archives idle sessions until ctx is done, which is when this node stops leading or the job is paused.
-func (j *leaderJobs) runArchival(ctx context.Context) {
-	if a := j.archiver.Load(); a != nil {
-		a.Run(ctx)
-	}
-}
-
 // runRetention deletes sessions that are past their retention period, until ctx is done.
 func (j *leaderJobs) runRetention(ctx context.Context) {
 	(&archival.Retention{
-		Sessions: j.sessions, Archiver: j.archiver.Load(), Interval: j.config.Archive.Interval,
+		Sessions: j.sessions, Archiver: j.archiver, Interval: j.config.Archive.Interval,
 		Logger: j.logger.Named("retention"), OnResult: j.results("retention"),
 		Swept: func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },
 	}).Run(ctx)

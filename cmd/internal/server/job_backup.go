@@ -41,11 +41,10 @@ type backupJob struct {
 	onResult func(error)
 
 	// newest is the newest verified backup that this node knows of.
-	newest     atomic.Pointer[depot.Backup]
-	configured atomic.Bool
+	newest atomic.Pointer[depot.Backup]
 }
 
-// open connects to the backup repository and creates the scheduler. It must be called before run.
+// open connects to the backup repository and creates the scheduler.
 func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger hclog.Logger) (err error) {
 	d.version, d.keys = cfg.Version, cfg.Encryption.Keys
 	c := cfg.Backups
@@ -82,27 +81,16 @@ func (d *backupJob) open(cfg *config.Config, metrics *telemetry.Metrics, logger 
 		},
 		Failed: metrics.BackupFailed, OnResult: d.onResult,
 	})
-	d.configured.Store(true)
 	return nil
 }
 
 // describe returns the detail of the job, for ClusterService.Jobs.
 func (d *backupJob) describe() string {
-	if !d.configured.Load() {
-		return "no backup repository; set --backup-to"
-	}
 	text := "no verified backup yet"
 	if b := d.newest.Load(); b != nil {
 		text = "newest verified backup: " + b.Taken.UTC().Format(time.RFC3339)
 	}
 	return text
-}
-
-// run takes backups until ctx is done, which is when this node stops leading or the job is paused.
-func (d *backupJob) run(ctx context.Context) {
-	if d.scheduler != nil {
-		d.scheduler.Run(ctx)
-	}
 }
 
 func (d *backupJob) close() error {

@@ -20,9 +20,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
 )
 
-// runErasure advances pending erasures until ctx is done, which is when this node stops leading or the job is paused.
-func (j *leaderJobs) runErasure(ctx context.Context) { j.eraser.Run(ctx) }
-
 // replayErasures applies the receipts in the backup repository to a restored graph, once per process. Scheduled backups
 // call it too, because the cluster may have started without the repository at first.
 func (j *leaderJobs) replayErasures(ctx context.Context) error {

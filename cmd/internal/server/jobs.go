@@ -44,7 +44,7 @@ type leaderJobs struct {
 	server     *rpc.Server
 
 	// archiver and vault are nil unless a vault is configured.
-	archiver atomic.Pointer[archival.Archiver]
+	archiver *archival.Archiver
 	vault    vault.Vault
 	// sessions and eraser are set by start, before any job runs.
 	sessions archival.Sessions
@@ -100,27 +100,39 @@ func (j *leaderJobs) open(node *cluster.Node) {
 		if j.observatory != nil {
 			all = append(all, newObservatoryJob(node, j.observatory))
 		}
-		var optional []jobs.Duty
-		if j.embedding.URL != "" {
-			optional = append(optional, jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }})
-		}
-		if len(j.extraction.Rules) > 0 {
-			optional = append(optional, jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }})
-		}
 		j.Runner = jobs.New(jobs.Config{
 			Jobs: all, Machine: node.Machine(), Log: nodeapi.NewLog(node), LeadingTerm: node.LeadingTerm, Logger: j.logger,
-			Duties: append([]jobs.Duty{
-				{Name: "archival", Run: j.runArchival},
-				{Name: "retention", Run: j.runRetention},
-				{Name: "erasure", Run: j.runErasure},
-				{Name: "backups", Run: j.backups.run, Describe: j.backups.describe},
-				{Name: jobs.ArchiveDeletion},
-			}, optional...),
+			Duties:         j.duties(),
 			ReplayErasures: j.replayErasures,
 			OnResult:       j.admin.ReportJob,
 			Delivered:      func(job string, events int, took time.Duration, err error) { j.metrics.JobRan(job, events, took, err) },
 		})
 	})
+}
+
+// duties returns the leader's jobs that consume no events. Their names are replicated state: never change them.
+func (j *leaderJobs) duties() []jobs.Duty {
+	return []jobs.Duty{
+		optional(j.config.Archive.URL != "", "no vault on this node; set --vault-url",
+			jobs.Duty{Name: "archival", Run: func(ctx context.Context) { j.archiver.Run(ctx) }}),
+		optional(j.config.Backups.To != "", "no backup repository; set --backup-to",
+			jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
+		optional(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url",
+			jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
+		optional(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules",
+			jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
+		{Name: "retention", Run: j.runRetention},
+		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.eraser.Run(ctx) }},
+		{Name: jobs.ArchiveDeletion},
+	}
+}
+
+// optional returns d if it is configured, and otherwise a duty that only reports what is missing.
+func optional(configured bool, missing string, d jobs.Duty) jobs.Duty {
+	if configured {
+		return d
+	}
+	return jobs.Duty{Name: d.Name, Describe: func() string { return missing }}
 }
 
 // start opens the vault and the backup repository, and starts the runner. From then until stop, the jobs run whenever
@@ -138,9 +150,9 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 	j.vault, j.sessions = v, server.Archives()
 	j.eraser = &erasure.Worker{
 		Graph: server.Erasures(), Members: erasureMembers{j.node}, Interval: time.Second, Now: time.Now,
-		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"), OnResult: j.results("erasure"),
+		Listeners: j.erasureListeners(), Logger: j.logger.Named("erasure"), OnResult: j.results(jobs.Erasure),
 	}
-	j.archiver.Store(archiver)
+	j.archiver = archiver
 	j.backups.onResult = j.results("backups")
 	if err := j.backups.open(j.config, j.metrics, j.logger.Named("backups")); err != nil {
 		return err
