@@ -17,7 +17,8 @@ from ._errors import (
     Unavailable,
 )
 from ._prompts import Prompt
-from ._recorder import Recorder, flush
+from ._queue import flush
+from ._recorder import Recorder
 from ._wrap import wrap
 
 __all__ = [

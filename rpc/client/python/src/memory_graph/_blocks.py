@@ -21,50 +21,19 @@ from typing import Any, TypeVar
 
 from . import _decorate, _langchain_state, _scope
 from ._prompts import Prompt, template_of
+from ._session_block import Block
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
 _FIXTURE_MODULES = ("_pytest.", "pytest_asyncio.")
-_RESUME, _SEND = dis.opmap["RESUME"], dis.opmap["SEND"]
-_AFTER_AWAIT = 3  # the low two bits of the argument of RESUME
+_SEND = dis.opmap["SEND"]
 _Function = TypeVar("_Function", bound=Callable[..., Any])
-
-
-class Block:
-    """One `with session(…)`. Its fields include those of the blocks around it."""
-
-    def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
-        self.fields: _scope.Fields = _scope.nest(outer.fields if outer else {}, fields)
-        self.outer, self.generator, self.in_generator = outer, generator, generator is not None
-        self.thread = threading.get_ident()
-        self.revoked = False  # copies of the context no longer have it
-
-    def is_within(self, other: "Block") -> bool:
-        block: Block | None = self
-        while block is not None and block is not other:
-            block = block.outer
-        return block is not None
-
-    def applies_by_context(self) -> bool:
-        if not self.in_generator:
-            return not self.revoked
-        frame = self.generator
-        return frame is not None and self.thread != threading.get_ident() and _is_executing(frame)
 
 
 # The blocks that were entered in this context, or before it was copied, oldest first.
 _entered: ContextVar[tuple[Block, ...]] = ContextVar("memory_graph_session", default=())
 # The open blocks of each generator, oldest first.
 _in_generators: dict[FrameType, tuple[Block, ...]] = {}
-
-
-def _is_executing(generator: FrameType) -> bool:
-    """Report whether a generator is running or awaiting, as opposed to suspended at a `yield`."""
-    if generator.f_back is not None:
-        return True
-    code, at = generator.f_code.co_code, generator.f_lasti
-    at += 0 if code[at] == _RESUME else 2  # Python versions differ in which of the two instructions is the last
-    return code[at : at + 1] == bytes([_RESUME]) and code[at + 1] & 3 == _AFTER_AWAIT
 
 
 def _is_in_yield_from(frame: FrameType) -> bool:

@@ -14,7 +14,8 @@ from datetime import UTC, datetime
 from typing import Any, Literal, TypeVar
 
 from . import _assemble, _frameworks, _run, _scope, _sse
-from ._recorder import Entry, Recorder, unfinished
+from ._queue import Entry
+from ._recorder import Recorder, unfinished
 
 T = TypeVar("T")
 Kind = Literal["chat", "compaction", "embedding"]

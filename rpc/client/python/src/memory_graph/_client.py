@@ -14,9 +14,9 @@ from typing import Any
 import httpx2
 
 from . import _config, _json, _run
-from ._calls import Awaiting, Blocking, Calls
+from ._calls import Calls
 from ._errors import MemoryGraphError, Unavailable, error_from_reply
-from ._evaluation import EvaluationCalls
+from ._evaluation import AwaitingCalls, BlockingCalls, EvaluationCalls
 from ._events import Feed
 from ._experiments import Evaluators, Experiment, Task
 from ._prompts import Cache, Content, Lookup, Prompt
@@ -92,7 +92,7 @@ def _is_feed(response: httpx2.Response) -> bool:
     return response.status_code == 200 and response.headers.get("content-type", "").startswith("text/event-stream")
 
 
-class Client(_Base, Blocking):
+class Client(_Base, BlockingCalls):
     """A client for a cluster. Threads may share it, and it keeps working in the child of a fork."""
 
     def _http(self) -> httpx2.Client:
@@ -204,7 +204,7 @@ class _AsyncPool(httpx2.AsyncClient):
         self.refreshes: set[asyncio.Task[None]] = set()
 
 
-class AsyncClient(_Base, Awaiting):
+class AsyncClient(_Base, AwaitingCalls):
     """Client for asyncio: the same methods, awaitable. Several event loops may use it."""
 
     def _http(self) -> _AsyncPool:

@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from . import types
-from ._calls import _list, _post, returns
+from ._calls import Awaiting, Blocking, Calls, _list, _post, returns
 from ._json import encode, segment
 from ._prompts import Cache, Content
 from ._retry import Request
@@ -84,6 +84,14 @@ class EvaluationCalls:
     def get_run(self, /, dataset: str, run: str, **fields: Any) -> Request:
         """Return the run of an experiment with its summary, and a page of its results."""
         return Request("GET", f"/v1/dataset-runs/{segment('run', run)}", params={"dataset": dataset, **fields})
+
+
+class BlockingCalls(Calls, EvaluationCalls, Blocking):
+    """The unary calls of Client."""
+
+
+class AwaitingCalls(Calls, EvaluationCalls, Awaiting):
+    """The unary calls of AsyncClient."""
 
 
 def score_value(value: Any) -> Any:

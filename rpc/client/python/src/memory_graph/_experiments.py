@@ -10,14 +10,12 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _blocks, _json, types
 from ._errors import AlreadyExists, InvalidArgument, NotFound, ResourceExhausted
-from ._evaluation import score_value
-
-if TYPE_CHECKING:
-    from ._client import AsyncClient, Client
+from ._evaluation import AwaitingCalls, BlockingCalls, score_value
+from ._queue import flush
 
 Task = Callable[[types.DatasetItem], Any]
 Evaluators = Mapping[str, Callable[[Any, types.DatasetItem], Any]]
@@ -93,8 +91,6 @@ async def _awaited(value: Any) -> Any:
 
 
 def _flush() -> None:
-    from ._recorder import flush  # it imports the client
-
     if not flush():
         _log.warning("the summary of the experiment lacks the cost of calls that are still queued")
 
@@ -124,7 +120,7 @@ class Experiment:
             return
         raise AlreadyExists(f"the dataset {self.dataset!r} has a run {self.name!r}: choose another name")
 
-    def run(self, client: "Client") -> types.RunPage:
+    def run(self, client: BlockingCalls) -> types.RunPage:
         pages = [client.list_dataset_items(self.dataset)]
         while token := pages[-1]["next_page_token"]:
             pages.append(client.list_dataset_items(self.dataset, page_token=token))
@@ -137,7 +133,7 @@ class Experiment:
         _flush()
         return client.get_run(self.dataset, self.name)
 
-    def _run_item(self, client: "Client", item: types.DatasetItem) -> None:
+    def _run_item(self, client: BlockingCalls, item: types.DatasetItem) -> None:
         result = _Result(item)
         with result.step("task"), result.block():
             result.set_output(output := _blocking(self.task(item)))
@@ -148,7 +144,7 @@ class Experiment:
             with attempt:
                 client.request("POST", _RUNS, self._put(result))
 
-    async def arun(self, client: "AsyncClient") -> types.RunPage:
+    async def arun(self, client: AwaitingCalls) -> types.RunPage:
         pages = [await client.list_dataset_items(self.dataset)]
         while token := pages[-1]["next_page_token"]:
             pages.append(await client.list_dataset_items(self.dataset, page_token=token))
@@ -165,7 +161,7 @@ class Experiment:
         await asyncio.to_thread(_flush)
         return await client.get_run(self.dataset, self.name)
 
-    async def _arun_items(self, client: "AsyncClient", items: Iterator[types.DatasetItem]) -> None:
+    async def _arun_items(self, client: AwaitingCalls, items: Iterator[types.DatasetItem]) -> None:
         for item in items:
             result = _Result(item)
             with result.step("task"), result.block():

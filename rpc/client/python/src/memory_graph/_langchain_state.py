@@ -2,11 +2,10 @@
 
 import sys
 from types import FrameType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from ._blocks import Block
-    from ._run import Trail
+from ._session_block import Block
+from ._trail import Trail
 
 _CHAT_MODELS = "langchain_core.language_models.chat_models"
 
@@ -14,7 +13,7 @@ _CHAT_MODELS = "langchain_core.language_models.chat_models"
 class Observed:
     """The base of the callback handler that one run and all its descendants share."""
 
-    def __init__(self, block: "Block | None" = None) -> None:
+    def __init__(self, block: Block | None = None) -> None:
         self.block = block  # in which the run began; its threads cannot find that of a generator in their context
         self.trails: dict[object, Trail] = {}
         self.graph_names: dict[str, str] = {}  # by the checkpoint namespace of a running node

@@ -8,13 +8,12 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Callable
 
 from ._client import Client
 from ._continuation import Continuations, Conversation
 from ._errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, MemoryGraphError, Unavailable
+from ._queue import Entry, _recorders
 from ._scope import Fields
 from .types import RecordedCall
 
@@ -31,20 +30,6 @@ _MAX_LOGGED_SESSIONS = 10
 _OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs")
 
 
-@dataclass(frozen=True)
-class Entry:
-    """A queued report. `build` returns its fields, or None if there is nothing to send."""
-
-    label: str
-    size: int
-    build: Callable[[], Fields | None]
-    session_key: str | None = None
-    # Gets the fields and the reply, which is None if the report was dropped.
-    done: Callable[[Fields, Mapping[str, Any] | None], None] = lambda *_: None
-    is_call: bool = True  # otherwise it completes an earlier call
-
-
-_recorders: "weakref.WeakSet[Recorder]" = weakref.WeakSet()
 # What to call at exit for each model call that has not ended, so that it is recorded as far as it got.
 unfinished: "dict[int, weakref.WeakMethod[Callable[[], None]]]" = {}
 
@@ -218,15 +203,6 @@ def _is_about(error: MemoryGraphError, name: str) -> bool:
     if error.reason == "FEATURE_LEVEL":
         return name == "documents"
     return error.field.startswith(name)
-
-
-def flush(timeout: float | None = 30.0) -> bool:
-    """Wait until the finished calls of all wrapped clients are sent or dropped. Return False on timeout."""
-    began = time.monotonic()
-    return all(
-        recorder.flush(None if timeout is None else max(timeout - (time.monotonic() - began), 0))
-        for recorder in list(_recorders)
-    )
 
 
 @atexit.register

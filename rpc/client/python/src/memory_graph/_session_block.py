@@ -1,0 +1,41 @@
+"""One block of memory_graph.session. _blocks.py decides which block applies to the running code."""
+
+import dis
+import threading
+from types import FrameType
+
+from . import _scope
+
+_RESUME = dis.opmap["RESUME"]
+_AFTER_AWAIT = 3  # the low two bits of the argument of RESUME
+
+
+class Block:
+    """One `with session(…)`. Its fields include those of the blocks around it."""
+
+    def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
+        self.fields: _scope.Fields = _scope.nest(outer.fields if outer else {}, fields)
+        self.outer, self.generator, self.in_generator = outer, generator, generator is not None
+        self.thread = threading.get_ident()
+        self.revoked = False  # copies of the context no longer have it
+
+    def is_within(self, other: "Block") -> bool:
+        block: Block | None = self
+        while block is not None and block is not other:
+            block = block.outer
+        return block is not None
+
+    def applies_by_context(self) -> bool:
+        if not self.in_generator:
+            return not self.revoked
+        frame = self.generator
+        return frame is not None and self.thread != threading.get_ident() and _is_executing(frame)
+
+
+def _is_executing(generator: FrameType) -> bool:
+    """Report whether a generator is running or awaiting, as opposed to suspended at a `yield`."""
+    if generator.f_back is not None:
+        return True
+    code, at = generator.f_code.co_code, generator.f_lasti
+    at += 0 if code[at] == _RESUME else 2  # Python versions differ in which of the two instructions is the last
+    return code[at : at + 1] == bytes([_RESUME]) and code[at + 1] & 3 == _AFTER_AWAIT
