@@ -62,7 +62,7 @@ test-sdk-typescript: build sdk-typescript
 		$(NPM) install --offline $(SDK)/dist/*.tgz && \
 		ln -s $(addprefix $(SDK)/typescript/node_modules/,openai @anthropic-ai) node_modules && \
 		$(SDK)/typescript/node_modules/.bin/tsc --noEmit --strict --module nodenext --target es2022 types.ts && \
-		$(SDK_RUN) node --test *.test.mjs
+		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) node --test *.test.mjs
 
 bench-sdk: build $(SDK)/test/installed ## measure what memory_graph.wrap adds to a model call (ARGS='--calls 1000 --messages 100')
 	$(SDK_RUN) PYTHONPATH=$(PYTHON_SDK)/src $(SDK_PYTHON) $(PYTHON_SDK)/tests/benchmark.py $(ARGS)

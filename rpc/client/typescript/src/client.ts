@@ -1,12 +1,10 @@
+import type { AnyInput, Call, CallOptions, Method, Schemas } from "./api.js";
 import { fromReply, MemoryGraphError } from "./error.js";
 import { type Prompt, PromptCache, type PromptOptions } from "./prompts.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
 import { readRoutes, writeRoutes } from "./routes.js";
-import type { components, paths } from "./schema.js";
+import type { paths } from "./schema.js";
 import { frames } from "./sse.js";
-
-/** The messages of the API by name: `Schemas["RecordCallRequest"]`. */
-export type Schemas = components["schemas"];
 
 export interface ClientOptions {
   /** An API key or an OIDC token. */
@@ -21,34 +19,11 @@ export interface ClientOptions {
   fetch?: typeof fetch;
 }
 
-export interface CallOptions {
-  /** Makes repeats of a write within 24 hours take effect once. By default each call has a new key. */
-  idempotencyKey?: string;
-  headers?: Record<string, string>;
-  signal?: AbortSignal;
-  /** Replaces that of the client for this call. */
-  timeoutMs?: number;
-}
-
 export type EventOptions = NonNullable<paths["/v1/events"]["get"]["parameters"]["query"]> & {
   /** The stream fails if no node has served it for this long. The default is 5 minutes. */
   retryTimeoutMs?: number;
   signal?: AbortSignal;
 };
-
-type Method = "get" | "post" | "put" | "patch" | "delete";
-type Reply<Op> = Op extends { responses: { 200: { content: { "application/json": infer R } } } } ? R : never;
-/** The routes of a method that have one JSON reply. */
-type Route<M extends Method> = { [P in keyof paths]: [Reply<paths[P][M]>] extends [never] ? never : P }[keyof paths];
-type Body<Op> = Op extends { requestBody?: { content: { "application/json": infer B } } } ? B : never;
-type Input<Op> = CallOptions & { body?: Body<Op> } & (Op extends { parameters: infer P }
-    ? Omit<P, "header" | "cookie">
-    : never);
-type Call<M extends Method> = <P extends Route<M>>(
-  route: P,
-  ...input: P extends `${string}{${string}` ? [Input<paths[P][M]>] : [Input<paths[P][M]>?]
-) => Promise<Reply<paths[P][M]>>;
-type AnyInput = CallOptions & { body?: unknown; path?: Record<string, string>; query?: object };
 
 // Every GET is a read too. Other writes administer the cluster, and are repeated only if they surely did not happen.
 const read = pattern(readRoutes);

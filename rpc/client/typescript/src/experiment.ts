@@ -1,5 +1,6 @@
 // Runs a task and its evaluators on the items of a dataset, in the application's process.
-import type { Client, Schemas } from "./client.js";
+import type { Schemas } from "./api.js";
+import type { Client } from "./client.js";
 import { MemoryGraphError } from "./error.js";
 import { randomHex, repair, wellFormed } from "./json.js";
 import { withFields } from "./session.js";

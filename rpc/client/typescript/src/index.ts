@@ -1,4 +1,5 @@
-export { Client, type CallOptions, type ClientOptions, type EventOptions, type Schemas } from "./client.js";
+export type { CallOptions, Schemas } from "./api.js";
+export { Client, type ClientOptions, type EventOptions } from "./client.js";
 export { MemoryGraphError } from "./error.js";
 export { type Experiment, runExperiment } from "./experiment.js";
 export { Prompt, type PromptMessage, type PromptOptions } from "./prompts.js";

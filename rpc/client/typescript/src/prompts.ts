@@ -1,5 +1,5 @@
 // Managed prompts, and the cache that keeps them available while the server is down.
-import type { Client, Schemas } from "./client.js";
+import type { Call, Schemas } from "./api.js";
 import { MemoryGraphError } from "./error.js";
 import { isObject } from "./json.js";
 
@@ -99,7 +99,7 @@ interface Entry {
 export class PromptCache {
   readonly #entries = new Map<string, Entry>();
 
-  constructor(private readonly client: Client) {}
+  constructor(private readonly client: { get: Call<"get"> }) {}
 
   /** Replaces the entries, so that a fetch that began before a write cannot store its reply. */
   invalidate(): void {

@@ -1,5 +1,6 @@
 // The bounded queue from which recorded calls are sent, in order and in the background.
-import type { Client, Schemas } from "./client.js";
+import type { Schemas } from "./api.js";
+import type { Client } from "./client.js";
 import { Continuations } from "./continuation.js";
 import { MemoryGraphError } from "./error.js";
 import { backgroundTimer, nodeProcess } from "./runtime.js";

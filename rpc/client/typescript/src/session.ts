@@ -1,4 +1,4 @@
-import type { Schemas } from "./client.js";
+import type { Schemas } from "./api.js";
 import { repair } from "./json.js";
 import type { Prompt } from "./prompts.js";
 import { newStorage, type Storage } from "./runtime.js";
