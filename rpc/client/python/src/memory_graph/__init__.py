@@ -16,6 +16,7 @@ from ._errors import (
     Unauthenticated,
     Unavailable,
 )
+from ._pages import pages
 from ._prompts import Prompt
 from ._queue import flush
 from ._recorder import Recorder
@@ -39,6 +40,7 @@ __all__ = [
     "Unauthenticated",
     "Unavailable",
     "flush",
+    "pages",
     "session",
     "wrap",
 ]

@@ -69,16 +69,25 @@ class Calls:
     @returns(types.Json)
     def request(
         self,
+        /,
         method: str,
         path: str,
         body: Any = None,
         *,
         params: dict[str, Any] | None = None,
         idempotency_key: str | None = None,
+        **fields: Any,
     ) -> Request:
-        """Call any unary route of /openapi.json, with failover and retries. 64-bit integers stay strings."""
+        """Call any unary route of /openapi.json, with failover and retries. 64-bit integers stay strings.
+
+        `fields` are added to the `params` of a GET or DELETE, and to the `body` of other methods.
+        """
         if not path.startswith("/"):
             raise ValueError(f"path {path!r} must begin with /")
+        if fields and method.upper() in ("GET", "DELETE"):
+            params = {**(params or {}), **fields}
+        elif fields:
+            body = {**(body or {}), **fields}
         return Request(method.upper(), path, body, params, idempotency_key)
 
     @returns(types.RecordedCall)

@@ -15,6 +15,7 @@ from typing import Any
 from . import _blocks, _json, types
 from ._errors import AlreadyExists, InvalidArgument, NotFound, ResourceExhausted
 from ._evaluation import AwaitingCalls, BlockingCalls, score_value
+from ._pages import pages
 from ._queue import flush
 
 Task = Callable[[types.DatasetItem], Any]
@@ -121,13 +122,11 @@ class Experiment:
         raise AlreadyExists(f"the dataset {self.dataset!r} has a run {self.name!r}: choose another name")
 
     def run(self, client: BlockingCalls) -> types.RunPage:
-        pages = [client.list_dataset_items(self.dataset)]
-        while token := pages[-1]["next_page_token"]:
-            pages.append(client.list_dataset_items(self.dataset, page_token=token))
+        items = [item for page in pages(client.list_dataset_items, self.dataset) for item in page["items"]]
         with self._expecting_no_run():
             client.get_run(self.dataset, self.name, brief=True, limit=1)
         client.request("POST", _RUNS, self._put())
-        context, items = contextvars.copy_context(), (item for page in pages for item in page["items"])
+        context = contextvars.copy_context()
         with ThreadPoolExecutor(self.concurrency) as pool:
             list(pool.map(lambda item: context.copy().run(self._run_item, client, item), items))
         _flush()
@@ -145,14 +144,12 @@ class Experiment:
                 client.request("POST", _RUNS, self._put(result))
 
     async def arun(self, client: AwaitingCalls) -> types.RunPage:
-        pages = [await client.list_dataset_items(self.dataset)]
-        while token := pages[-1]["next_page_token"]:
-            pages.append(await client.list_dataset_items(self.dataset, page_token=token))
+        items = [item async for page in pages(client.list_dataset_items, self.dataset) for item in page["items"]]
         with self._expecting_no_run():
             await client.get_run(self.dataset, self.name, brief=True, limit=1)
         await client.request("POST", _RUNS, self._put())
-        items = (item for page in pages for item in page["items"])
-        workers = [asyncio.create_task(self._arun_items(client, items)) for _ in range(self.concurrency)]
+        remaining = iter(items)
+        workers = [asyncio.create_task(self._arun_items(client, remaining)) for _ in range(self.concurrency)]
         try:
             await asyncio.gather(*workers)
         finally:

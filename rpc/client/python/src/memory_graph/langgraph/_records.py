@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from .._calls import _post
 from .._errors import FailedPrecondition
+from .._pages import Cursor
 from ..types import Json
 from ._blobs import Blob, Prefix, Rope, Splitter, join, reachable
 from ._combine import PUT
@@ -161,15 +162,17 @@ def put(cache: Cache, fields: Json, run: Run, build: Callable[[Splitter, Known],
             return known
 
 
-def page(**fields: Any) -> Operation[tuple[list[list[Json]], str]]:
-    """Return each checkpoint of a page as a list of its record and those of its tasks, and the next page's token."""
-    reply = yield _post("/v1/checkpoints/list", **fields)
+def page(cursor: Cursor | None = None, /, **fields: Any) -> Operation[list[list[Json]]]:
+    """Return each checkpoint of the next page as a list of its record and those of its tasks."""
+    cursor = cursor or Cursor()
+    reply = yield _post("/v1/checkpoints/list", **fields, **cursor.fields)
+    cursor.advance(reply)
     groups: list[list[Json]] = []
     for record in reply["records"]:
         if not record["task_id"]:
             groups.append([])
         groups[-1].append(record)
-    return groups, reply["next_page_token"]
+    return groups
 
 
 def latest(**fields: Any) -> Operation[tuple[list[Json], Run]]:
@@ -180,10 +183,10 @@ def latest(**fields: Any) -> Operation[tuple[list[Json], Run]]:
 
 def copy(cache: Cache, source: str, fields: Json) -> Operation[None]:
     """Copy a thread, oldest checkpoint first and tasks before their checkpoint, so that what is visible is complete."""
-    groups, token = yield from page(thread=source, limit=1000)
-    while token:
-        more, token = yield from page(thread=source, limit=1000, page_token=token)
-        groups += more
+    groups: list[list[Json]] = []
+    cursor = Cursor()
+    while cursor.more:
+        groups += yield from page(cursor, thread=source, limit=1000)
     if records := [record for head, *tasks in reversed(groups) for record in (*tasks, head)]:
         blobs = yield from _fetch(cache, cache.of(source), records)
         for record in records:

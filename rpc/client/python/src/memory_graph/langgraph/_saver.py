@@ -23,6 +23,7 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 from .. import _frameworks, _scope
 from .._calls import _post
 from .._errors import FailedPrecondition
+from .._pages import Cursor
 from ..types import Json
 from . import _records
 from ._blobs import Splitter
@@ -203,7 +204,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         except FailedPrecondition as error:
             if not _records.is_missing(error):
                 raise
-        groups, _ = yield from _records.page(**{n: records[0][n] for n in ("thread", "namespace", "checkpoint_id")})
+        groups = yield from _records.page(**{n: records[0][n] for n in ("thread", "namespace", "checkpoint_id")})
         return _Stored(groups[0], (yield from _records.read(self._cache, groups[0]))) if groups else None
 
     def _tuple(self, stored: _Stored) -> CheckpointTuple:
@@ -235,15 +236,13 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
     ) -> Operation[Mapping[str, DeltaChannelHistory]]:
         histories: dict[str, DeltaChannelHistory] = {name: {"writes": []} for name in channels}
         address, remaining = _address(config), set(channels)
-        target, _ = yield from _records.page(
-            **address, checkpoint_id=config["configurable"].get("checkpoint_id"), limit=1
-        )
+        target = yield from _records.page(**address, checkpoint_id=config["configurable"].get("checkpoint_id"), limit=1)
         wanted, visited = target[0][0]["parent_id"] if target else "", set()
         listed: dict[str, list[Json]] = {}
         while wanted and remaining and wanted not in visited:
             visited.add(wanted)
             if wanted not in listed:  # its ancestors are usually the checkpoints just before it
-                groups, _ = yield from _records.page(**address, before=wanted + "\0", limit=_PAGE)
+                groups = yield from _records.page(**address, before=wanted + "\0", limit=_PAGE)
                 listed = {group[0]["checkpoint_id"]: group for group in groups}
             stored = (yield from self._load(listed[wanted])) if wanted in listed else None
             if stored is None:
@@ -393,13 +392,13 @@ class _Listing:
             "before": (before or {}).get("configurable", {}).get("checkpoint_id"),
         }
         self._groups: deque[list[Json]] = deque()
-        self._token: str | None = None
+        self._cursor = Cursor()
 
     def next(self) -> Operation[CheckpointTuple | None]:
-        while self._left > 0 and (self._groups or self._token != ""):
+        while self._left > 0 and (self._groups or self._cursor.more):
             if not self._groups:
                 limit = 1000 if self._filter else min(self._left, 1000)
-                groups, self._token = yield from _records.page(**self._fields, limit=limit, page_token=self._token)
+                groups = yield from _records.page(self._cursor, **self._fields, limit=limit)
                 self._groups.extend(groups)
             elif stored := (yield from self._saver._load(self._groups.popleft())):
                 metadata = self._saver.serde.loads_typed(stored.metadata)

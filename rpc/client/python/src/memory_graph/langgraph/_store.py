@@ -26,6 +26,7 @@ from .._calls import _post
 from .._client import unless_sources_refused
 from .._errors import InvalidArgument, MemoryGraphError, ResourceExhausted
 from .._json import encode
+from .._pages import Cursor
 from .._recorder import log
 from .._retry import Request
 from ..types import Json
@@ -92,14 +93,14 @@ def _get(ops: Sequence[GetOp]) -> Operation[dict[tuple[Namespace, str], Json]]:
 
 def _list(count: int, offset: int = 0, **fields: Any) -> Operation[list[Json]]:
     found: list[Json] = []
-    while len(found) < count:
-        reply = yield from _read("/v1/memories/search", limit=min(count, BATCH_ITEMS), offset=offset, **fields)
+    fields |= {"limit": min(count, BATCH_ITEMS), "offset": offset}
+    cursor = Cursor()
+    while cursor.more and len(found) < count:
+        reply = yield from _read("/v1/memories/search", **fields, **cursor.fields)
+        cursor.advance(reply)
         found += reply["memories"]
         for warning in reply["warnings"]:
             log.warning("memory_graph: %s", warning)
-        if not reply["next_page_token"]:
-            break
-        fields["page_token"] = reply["next_page_token"]
     return found[:count]
 
 
@@ -122,7 +123,7 @@ def _search(op: SearchOp) -> Operation[list[Json]]:
 def _namespaces(op: ListNamespacesOp) -> Operation[list[Namespace]]:
     if op.limit < 0 or op.offset < 0 or op.max_depth is not None and op.max_depth < 1:
         raise ValueError("limit and offset must not be negative, and max_depth must be positive")
-    params: Json = {"max_depth": op.max_depth, "offset": op.offset}
+    params: Json = {"max_depth": op.max_depth, "offset": op.offset, "limit": min(op.limit, BATCH_ITEMS)}
     for kind, step in (("prefix", 1), ("suffix", -1)):
         paths = [condition.path[::step] for condition in op.match_conditions or () if condition.match_type == kind]
         elements = [set(column) - {"*"} or {"*"} for column in zip_longest(*paths, fillvalue="*")]
@@ -130,12 +131,11 @@ def _namespaces(op: ListNamespacesOp) -> Operation[list[Namespace]]:
             return []
         params[kind] = [element.pop() for element in elements][::step]
     found: list[Namespace] = []
-    while len(found) < op.limit:
-        reply = yield Request("GET", "/v1/namespaces", params=params | {"limit": min(op.limit, BATCH_ITEMS)})
+    cursor = Cursor()
+    while cursor.more and len(found) < op.limit:
+        reply = yield Request("GET", "/v1/namespaces", params=params | cursor.fields)
+        cursor.advance(reply)
         found += [tuple(namespace["elements"]) for namespace in reply["namespaces"]]
-        if not reply["next_offset"]:
-            break
-        params["offset"] = reply["next_offset"]
     return found[: op.limit]
 
 
