@@ -1,5 +1,6 @@
-import type { AnyInput, Call, CallOptions, Method, Schemas } from "./api.js";
+import type { AnyInput, Arguments, Call, CallOptions, ListRoute, Method, Reply, Schemas } from "./api.js";
 import { fromReply, MemoryGraphError } from "./error.js";
+import { type Page, pages } from "./pages.js";
 import { type Prompt, PromptCache, type PromptOptions } from "./prompts.js";
 import { Attempts, Exchange, type Nodes } from "./retry.js";
 import { readRoutes, writeRoutes } from "./routes.js";
@@ -50,6 +51,22 @@ export class Client {
     if (list.length === 0) throw new TypeError("urls names no node");
     this.#nodes = { urls: list, current: Math.floor(Math.random() * list.length) };
     this.#options = options;
+  }
+
+  /** Yields the pages of any list. It takes the arguments of `get` or `post`; `limit` and `timeoutMs` apply to each page. */
+  pages<M extends "get" | "post", P extends ListRoute<M>>(
+    method: M,
+    route: P,
+    ...input: Arguments<M, P>
+  ): AsyncGenerator<Reply<paths[P][M]>, void>;
+  pages(method: string, route: string, input: object = {}): AsyncGenerator<unknown, void> {
+    if (method !== "get" && method !== "post") throw new TypeError(`the method of a list is "get" or "post", not "${method}"`);
+    const part = method === "get" ? "query" : "body";
+    const fields = (input as { query?: object; body?: object })[part];
+    return pages((cursor) => {
+      const next = { ...input, [part]: { ...fields, ...cursor } };
+      return this.#call(method.toUpperCase(), route, next) as Promise<Page>;
+    });
   }
 
   /** Yields the events after `after_event_id`, or from the first iteration on, whichever nodes fail meanwhile. */

@@ -59,14 +59,11 @@ function expect(error: unknown, ...statuses: string[]): undefined {
 async function readItems(client: Client, dataset: string): Promise<Item[]> {
   const items: Item[] = [];
   const value = (text?: string): unknown => JSON.parse(text || "null");
-  let page_token: string | undefined;
-  do {
-    const page = await client.get("/v1/dataset-items", { query: { dataset, page_token, as_json: true } });
+  for await (const page of client.pages("get", "/v1/dataset-items", { query: { dataset, as_json: true } })) {
     for (const { json, ...item } of page.items ?? []) {
       items.push({ ...item, input: value(json?.input), expected_output: value(json?.expected_output), metadata: value(json?.metadata) });
     }
-    page_token = page.next_page_token;
-  } while (page_token);
+  }
   return items;
 }
 

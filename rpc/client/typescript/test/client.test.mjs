@@ -105,3 +105,40 @@ test("a URL may have a path", async () => {
   assert.equal((await whoami("/tools/graph/")).role, "operator");
   await assert.rejects(whoami("/other"), /\/other\/v1\/whoami/);
 });
+
+async function collect(pages, member) {
+  const lists = [];
+  for await (const page of pages) lists.push(page[member]);
+  return lists;
+}
+
+test("every kind of list is paged", async () => {
+  for (const text of "abcde") {
+    await graph.post("/v1/calls", { body: { input: text, output: text, environment: "paged" } });
+    await graph.post("/v1/memories", { body: { text, namespace: ["paged", text] } });
+  }
+  for (const [member, method, route, part, fields] of [
+    ["calls", "get", "/v1/calls", "query", { environment: "paged", after: "1h" }],
+    ["memories", "post", "/v1/memories/search", "body", { namespace: ["paged"] }],
+    ["namespaces", "get", "/v1/namespaces", "query", { prefix: ["paged"] }],
+  ]) {
+    const whole = (await graph[method](route, { [part]: fields }))[member];
+    assert.equal(whole.length, 5);
+    const pages = graph.pages(method, route, { [part]: Object.freeze({ ...fields, limit: 2 }) });
+    assert.deepEqual(await collect(pages, member), [whole.slice(0, 2), whole.slice(2, 4), whole.slice(4)]);
+  }
+  await assert.rejects(graph.pages("get", "/v1/calls", { query: { page_token: "wrong" } }).next(), { status: "INVALID_ARGUMENT" });
+  await assert.rejects(graph.pages("get", "/v1/calls", { signal: AbortSignal.abort() }).next(), { name: "AbortError" });
+  assert.throws(() => graph.pages("/v1/calls"), /"get" or "post"/);
+});
+
+test("pages are lazy, and fail if the token repeats", async () => {
+  const tokens = ["a", "b", "b"];
+  const fetch = async () => globalThis.Response.json({ calls: [], next_page_token: tokens.shift() });
+  const pages = new Client(`http://127.0.0.1:${port}`, { fetch }).pages("get", "/v1/calls");
+  for (const left of [2, 1]) {
+    assert.deepEqual((await pages.next()).value.calls, []);
+    assert.equal(tokens.length, left);
+  }
+  await assert.rejects(pages.next(), /position that it was sent/);
+});

@@ -31,3 +31,13 @@ const prompt = await graph.getPrompt("greeting", { label: "staging", fallback: "
 export const text: string = session({ prompt }, () => prompt.compile({ name: "Ada" }));
 await graph.score({ name: "helpful", value: true, call_id: "c" });
 await runExperiment(graph, { dataset: "d", name: "v1", task: () => Promise.resolve(text), evaluators: { size: (output) => output.length } });
+
+for await (const page of graph.pages("get", "/v1/calls")) page.calls?.[0]?.model?.trim();
+for await (const page of graph.pages("post", "/v1/search", { body: { q: "rain" } })) page.hits?.[0]?.snippet?.trim();
+graph.pages("get", "/v1/namespaces");
+// @ts-expect-error: not a list
+graph.pages("post", "/v1/calls");
+// @ts-expect-error: no such field
+graph.pages("get", "/v1/calls", { query: { usr: "ada" } });
+// @ts-expect-error: the path is missing
+graph.pages("get", "/v1/traces/{trace_id}");
