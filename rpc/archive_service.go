@@ -270,21 +270,22 @@ func (a *archiveService) List(ctx context.Context, req *pb.ListArchivesRequest) 
 			return nil, err
 		}
 	}
-	reply, last, seen := &pb.ListArchivesResponse{}, graph.Position(0), 0
+	page := txn.NewPage[*pb.SessionArchive](ctx, limit)
 	for row, err := range st.Archives(txn.TenantOf(ctx), graph.Position(after)) {
 		if err != nil {
 			return nil, err
 		}
-		if len(reply.Archives) == limit || seen == maxSessionsSeen {
-			reply.NextPageToken = pages.Sign(uint64(last), 0)
+		cursor := graph.Place{Time: int64(row.Session)}
+		if req.GetHeld() && row.State.Hold == nil {
+			page.Skip(cursor)
+		} else if _, err := page.Add(archiveOf(row.State), cursor); err != nil {
+			return nil, err
+		}
+		if page.Next != nil {
 			break
 		}
-		last, seen = row.Session, seen+1
-		if !req.GetHeld() || row.State.Hold != nil {
-			reply.Archives = append(reply.Archives, archiveOf(row.State))
-		}
 	}
-	return reply, nil
+	return &pb.ListArchivesResponse{Archives: page.Items, NextPageToken: pages.Token(page.Next)}, nil
 }
 
 // A vaultError is a failure of the vault. It matches errVault and keeps the original message.

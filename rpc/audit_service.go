@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -20,14 +18,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
-)
-
-// Limits of a page of audit records.
-const (
-	defaultAuditPage  = 100
-	maxAuditPage      = 1000
-	maxAuditPageBytes = 1 << 20
-	maxAuditScan      = 100_000
 )
 
 // auditService implements AuditService.
@@ -52,7 +42,8 @@ func (a *auditService) beginAuditRead(ctx context.Context) (*txn.Snapshot, error
 }
 
 func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest) (*pb.ListAuditRecordsResponse, error) {
-	if err := checkAuditList(req); err != nil {
+	limit, err := txn.Limit(req.Limit)
+	if err := cmp.Or(err, checkAuditList(req)); err != nil {
 		return nil, err
 	}
 	matches, err := auditFilter(callOf(ctx), req)
@@ -64,15 +55,14 @@ func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest
 		return nil, err
 	}
 	defer st.Close()
-	selection := proto.CloneOf(req)
-	selection.Limit, selection.PageToken, selection.After, selection.Before = 0, "", nil, nil // times may be relative to now
-	tokens, below := st.PageTokens(selection), uint64(math.MaxUint64)
+	tokens := st.PageTokens(req)
+	below := uint64(math.MaxUint64)
 	if req.PageToken != "" {
 		if below, _, err = tokens.Verify(req.PageToken); err != nil {
 			return nil, err
 		}
 	}
-	reply, scanned, size := &pb.ListAuditRecordsResponse{}, 0, 0
+	page := txn.NewPage[*pb.AuditRecord](ctx, limit)
 	for r, err := range newestAuditRecords(st, req.Chain, below) {
 		if err != nil {
 			return nil, err
@@ -80,24 +70,20 @@ func (a *auditService) List(ctx context.Context, req *pb.ListAuditRecordsRequest
 		if req.After != nil && r.Time.AsTime().Before(req.After.AsTime()) {
 			break
 		}
-		match := matches(r)
-		full := len(reply.Records) == int(cmp.Or(req.Limit, defaultAuditPage)) || size >= maxAuditPageBytes
-		scanned++
-		if match && full || scanned > maxAuditScan {
-			reply.NextPageToken = tokens.Sign(r.Sequence+1, 0)
+		cursor := graph.Place{Time: int64(r.Sequence)}
+		if !matches(r) {
+			page.Skip(cursor)
+		} else if _, err := page.Add(r, cursor); err != nil {
+			return nil, err
+		}
+		if page.Next != nil {
 			break
 		}
-		if match {
-			reply.Records, size = append(reply.Records, r), size+proto.Size(r)
-		}
 	}
-	return reply, nil
+	return &pb.ListAuditRecordsResponse{Records: page.Items, NextPageToken: tokens.Token(page.Next)}, nil
 }
 
 func checkAuditList(req *pb.ListAuditRecordsRequest) error {
-	if req.Limit < 0 || req.Limit > maxAuditPage {
-		return graph.Invalidf("limit", "is %d, must be 0 to %d", req.Limit, maxAuditPage)
-	}
 	if req.Chain != "" && !slices.Contains(fsm.AuditChains(), req.Chain) {
 		return graph.Invalidf("chain", "%.40q is unknown; use one of %s", req.Chain, strings.Join(fsm.AuditChains(), ", "))
 	}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -43,45 +44,34 @@ func (s *Server) GetEdges(ctx context.Context, req *pb.GetEdgesRequest) (*pb.Get
 		return nil, err
 	}
 	defer st.Close()
-	pages := st.PageTokens(&pb.GetEdgesRequest{NodeId: req.GetNodeId(), Direction: req.Direction, Type: req.Type})
+	pages := st.PageTokens(req)
 	from, err := edgePlace(pages, req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	reply, sum := &pb.GetEdgesResponse{}, txn.NewPageBudget(ctx, size > 0)
-	var last graph.EdgePlace
+	page := txn.NewPage[*pb.Edge](ctx, size)
 	err = q.Each(st.Graph, from, func(place graph.EdgePlace, rec graph.EdgeRecord) (bool, error) {
 		e, err := rec.Edge()
-		if err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return false, err
 		}
-		full, err := sum.Add(e)
-		if err != nil {
-			return false, err
-		}
-		if full || (size > 0 && len(reply.Edges) == size) {
-			reply.NextPageToken = edgeToken(pages, last)
-			return false, nil
-		}
-		reply.Edges, last = append(reply.Edges, e), place
-		return true, ctx.Err()
+		return page.Add(e, edgeCursor(place))
 	})
 	if err != nil {
 		return nil, err
 	}
 	if seeded.EdgesOutOfOrder {
-		slices.Reverse(reply.Edges)
+		slices.Reverse(page.Items)
 	}
-	return reply, nil
+	return &pb.GetEdgesResponse{Edges: page.Items, NextPageToken: pages.Token(page.Next)}, nil
 }
 
-// edgeToken and edgePlace keep the direction in the first number of a token.
-func edgeToken(t txn.Tokens, p graph.EdgePlace) string {
-	incoming := uint64(0)
+// edgeCursor and edgePlace keep the direction in the first number of a token.
+func edgeCursor(p graph.EdgePlace) graph.Place {
 	if p.Incoming {
-		incoming = 1
+		return graph.Place{Time: 1, Position: p.Position}
 	}
-	return t.Sign(incoming, uint64(p.Position))
+	return graph.Place{Position: p.Position}
 }
 
 func edgePlace(t txn.Tokens, token string) (*graph.EdgePlace, error) {

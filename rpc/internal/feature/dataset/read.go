@@ -16,12 +16,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
-// Sizes of a page.
-const (
-	defaultLimit = 100
-	maxLimit     = 1000
-)
-
 // A list is a set of records that share a lookup key. The values are stored.
 type list string
 
@@ -139,11 +133,9 @@ type pageRequest interface {
 func page[T proto.Message](
 	r *reader, req pageRequest, all []graph.Position, newestFirst bool, show func(*pb.Node) T,
 ) (found []T, next string) {
-	selection := proto.Clone(req).ProtoReflect()
-	fields := selection.Descriptor().Fields()
-	selection.Clear(fields.ByName("limit"))
-	selection.Clear(fields.ByName("page_token"))
-	tokens := r.PageTokens(selection.Interface())
+	limit, err := txn.Limit(req.GetLimit())
+	r.ok(err)
+	tokens := r.PageTokens(req)
 	cursor, err := tokens.Cursor(req.GetPageToken())
 	r.ok(err)
 	order := func(a, b graph.Position) int {
@@ -153,17 +145,14 @@ func page[T proto.Message](
 		return cmp.Compare(a, b)
 	}
 	slices.SortFunc(all, order)
-	first, limit := 0, cmp.Or(int(req.GetLimit()), defaultLimit)
+	first := 0
 	if cursor != nil {
 		first, _ = slices.BinarySearchFunc(all, cursor.Position, order)
-	} else if offset := fields.ByName("offset"); offset != nil {
-		first = int(selection.Get(offset).Int())
+	} else if skips, ok := req.(interface{ GetOffset() int32 }); ok {
+		first = int(skips.GetOffset())
 	}
 	if first < 0 {
 		r.ok(graph.Invalidf("offset", "must not be negative"))
-	}
-	if limit < 0 || limit > maxLimit {
-		r.ok(graph.Invalidf("limit", "must be 0 to %d, got %d", maxLimit, limit))
 	}
 	for i := first; i < len(all) && r.err == nil; i++ {
 		if len(found) < limit {

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -107,16 +108,14 @@ func namespacePrefix(namespace []string) (key []byte) {
 
 // Limits of lists.
 const (
-	defaultLimit = 100
-	maxLimit     = 1000
 	// A page ends when it has read this much, however few memories matched.
 	maxPageRows  = 100_000
 	maxPageBytes = 256 << 20
 )
 
 func checkPaging(limit, offset int32) error {
-	if limit < 0 || limit > maxLimit {
-		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxLimit, limit)
+	if _, err := txn.Limit(limit); err != nil {
+		return err
 	}
 	if offset < 0 {
 		return graph.Invalidf("offset", "must not be negative, got %d", offset)
@@ -179,7 +178,7 @@ func (s *Selection) Page(rows *derived.Reader, v graph.View, from Cursor, fits f
 		j.require(memberPrefix(s.request.Namespace))
 	}
 	next.Skip = from.Skip
-	limit, read, bytes := cmp.Or(int(s.request.Limit), defaultLimit), 0, 0
+	limit, read, bytes := cmp.Or(int(s.request.Limit), txn.DefaultLimit), 0, 0
 	resume, err := j.each(from.At, func(at graph.Position) (bool, error) {
 		n, err := stored.Decode(v.NodeAt(at))
 		full := false
@@ -237,7 +236,7 @@ func ListNamespaces(rows *derived.Reader, req *pb.ListNamespacesRequest, now tim
 			namespace = namespace[:req.MaxDepth]
 			r.From = append(namespacePrefix(namespace), 0xff) // UTF-8 has no such byte
 		}
-		if len(reply.Namespaces) == cmp.Or(int(req.Limit), defaultLimit) || bytes > graph.MaxReplyBytes/2 {
+		if len(reply.Namespaces) == cmp.Or(int(req.Limit), txn.DefaultLimit) || bytes > graph.MaxReplyBytes/2 {
 			reply.NextOffset = seen
 			return reply, nil
 		}

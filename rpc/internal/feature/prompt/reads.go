@@ -13,13 +13,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// Limits of a page.
-const (
-	defaultLimit = 100
-	maxLimit     = 1000
-	maxPageBytes = 1 << 20
-)
-
 // GetPrompt returns one version, or a plain template.
 func (s *Service) GetPrompt(ctx context.Context, req *pb.PromptRequest) (*pb.Prompt, error) {
 	st, err := s.Graph.BeginRead(ctx)
@@ -71,15 +64,14 @@ func (s *Service) ListPromptVersions(ctx context.Context, req *pb.ListPromptVers
 	if err != nil {
 		return nil, err
 	}
-	p := page[*pb.Prompt]{view: st.Graph, tokens: st.PageTokens(&pb.ListPromptVersionsRequest{Name: req.Name})}
-	err = p.fill(req, []graph.Walk{templatesNamed(req.Name)}, func(n stored.Node) (*pb.Prompt, error) {
+	versions, next, err := readPage(ctx, st, req, []graph.Walk{templatesNamed(req.Name)}, func(n stored.Node) (*pb.Prompt, error) {
 		return describe(n.Node, h.PromptHead), nil
 	})
-	reply := &pb.ListPromptVersionsResponse{Versions: p.entries, NextPageToken: p.next}
+	reply := &pb.ListPromptVersionsResponse{Versions: versions, NextPageToken: next}
 	if err != nil || req.PageToken != "" {
 		return reply, err
 	}
-	if len(p.entries) == 0 {
+	if len(versions) == 0 {
 		return nil, h.notFound("versions")
 	}
 	reply.LabelMoves = h.Moves
@@ -97,10 +89,7 @@ func (s *Service) ListPrompts(ctx context.Context, req *pb.ListPromptsRequest) (
 	if req.IncludeTemplates && req.Label+req.Tag == "" {
 		walks = append(walks, graph.Walk{Type: stored.TemplateType})
 	}
-	selection := proto.CloneOf(req)
-	selection.Limit, selection.PageToken = 0, ""
-	p := page[*pb.PromptSummary]{view: st.Graph, tokens: st.PageTokens(selection)}
-	err = p.fill(req, walks, func(n stored.Node) (*pb.PromptSummary, error) {
+	prompts, next, err := readPage(ctx, st, req, walks, func(n stored.Node) (*pb.PromptSummary, error) {
 		switch h := n.GetRecording().GetPromptHead(); {
 		case req.Name != "" && req.Name != h.GetName()+n.GetTemplate().GetName():
 			return nil, nil
@@ -112,7 +101,7 @@ func (s *Service) ListPrompts(ctx context.Context, req *pb.ListPromptsRequest) (
 			return summarize(h), nil
 		}
 	})
-	return &pb.ListPromptsResponse{Prompts: p.entries, NextPageToken: p.next}, err
+	return &pb.ListPromptsResponse{Prompts: prompts, NextPageToken: next}, err
 }
 
 func summarize(h *pb.PromptHead) *pb.PromptSummary {
@@ -140,54 +129,42 @@ func summarizeTemplate(v stored.View, n stored.Node) (*pb.PromptSummary, error) 
 	return &pb.PromptSummary{Name: name, Type: "template", UpdatedAt: n.CreatedAt}, nil
 }
 
-// A page is a part of a list that consists of one or two walks. The lowest bit of a token says which one it continues.
-type page[T proto.Message] struct {
-	view    stored.View
-	tokens  txn.Tokens
-	entries []T
-	next    string
-}
-
 type pageRequest interface {
+	proto.Message
 	GetLimit() int32
 	GetPageToken() string
 }
 
-// fill collects the entries of a request. entryOf returns nil to skip a node.
-func (p *page[T]) fill(req pageRequest, walks []graph.Walk, entryOf func(stored.Node) (T, error)) error {
-	limit := cmp.Or(int(req.GetLimit()), defaultLimit)
-	if limit < 0 || limit > maxLimit {
-		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxLimit, limit)
+// readPage returns a page of a list that consists of one or two walks. The lowest bit of a token says which one it
+// continues. entryOf returns nil to skip a node.
+func readPage[T proto.Message](
+	ctx context.Context, st *txn.Snapshot, req pageRequest, walks []graph.Walk, entryOf func(stored.Node) (T, error),
+) (entries []T, next string, err error) {
+	tokens := st.PageTokens(req)
+	limit, limitErr := txn.Limit(req.GetLimit())
+	cursor, err := tokens.Cursor(req.GetPageToken())
+	if err := cmp.Or(limitErr, err); err != nil {
+		return nil, "", err
 	}
-	cursor, err := p.tokens.Cursor(req.GetPageToken())
-	if err != nil {
-		return err
-	}
-	first, size := 0, 0
+	first := 0
 	if cursor != nil {
 		first = int(cursor.Position & 1)
 		walks[first].From = &graph.Place{Time: cursor.Time, Position: cursor.Position >> 1}
 	}
+	page := txn.NewPage[T](ctx, limit)
 	for i := first; i < len(walks); i++ {
-		for n, err := range stored.Walk(p.view, walks[i]) {
-			if err != nil {
-				return err
+		for n, err := range stored.Walk(st.Graph, walks[i]) {
+			var entry T
+			if err == nil {
+				entry, err = entryOf(n)
 			}
-			entry, err := entryOf(n)
-			if err != nil {
-				return err
+			if err == nil && entry.ProtoReflect().IsValid() {
+				_, err = page.Add(entry, graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position<<1 | graph.Position(i)})
 			}
-			if !entry.ProtoReflect().IsValid() {
-				continue
+			if err != nil || page.Next != nil {
+				return page.Items, tokens.Token(page.Next), err
 			}
-			size += proto.Size(entry)
-			if len(p.entries) == limit || len(p.entries) > 0 && size > maxPageBytes {
-				p.next = p.tokens.Token(cursor)
-				return nil
-			}
-			p.entries = append(p.entries, entry)
-			cursor = &graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position<<1 | graph.Position(i)}
 		}
 	}
-	return nil
+	return page.Items, "", nil
 }

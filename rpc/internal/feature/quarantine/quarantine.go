@@ -201,7 +201,8 @@ func (w *walk) summary() *pb.Quarantine {
 
 // page is summary with a page of the affected nodes. The pages of one source share their tokens.
 func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token string) (*pb.Quarantine, error) {
-	reply, budget := w.summary(), txn.NewPageBudget(ctx, true)
+	reply := w.summary()
+	page := txn.NewPage[*pb.AffectedNode](ctx, cmp.Or(int(limit), defaultLimit))
 	pages := st.PageTokens(&pb.Quarantine{NodeId: reply.NodeId, Source: reply.Source})
 	from, err := pages.Cursor(token)
 	if err != nil {
@@ -216,12 +217,15 @@ func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token st
 			return nil, err
 		}
 		shown := &pb.AffectedNode{Node: provenance.Summarize(n.Node), ViaNodeId: r.ViaID, Relation: r.Relation, Inferred: r.Inferred}
-		full, err := budget.Add(shown)
-		if err != nil || full || len(reply.Nodes) == cmp.Or(int(limit), defaultLimit) {
-			reply.NextPageToken = pages.Token(&graph.Place{Position: r.Position})
-			return reply, err
+		added, err := page.Add(shown, graph.Place{Position: r.Position + 1})
+		if err != nil {
+			return nil, err
 		}
-		reply.Nodes = append(reply.Nodes, shown)
+		if !added {
+			break
+		}
 	}
+	reply.Nodes = page.Items
+	reply.NextPageToken = pages.Token(page.Next)
 	return reply, nil
 }

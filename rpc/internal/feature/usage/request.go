@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"time"
-	_ "time/tzdata" // the container image has no zone files
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
 // Limits of a request.
@@ -99,7 +99,7 @@ func NewQuery(req *pb.UsageRequest) (*Query, error) {
 	if q.span, err = spanOf("", q.selected.Time); err != nil {
 		return nil, err
 	}
-	if q.zone, err = time.LoadLocation(req.GetTimeZone()); err != nil || q.zone == time.Local {
+	if q.zone, err = timetext.LoadZone(req.GetTimeZone()); err != nil {
 		return nil, graph.Invalidf("time_zone", "%.64q is not an IANA time zone such as Europe/Berlin", req.GetTimeZone())
 	}
 	switch {
