@@ -7,6 +7,9 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -28,10 +31,14 @@ type filter struct {
 }
 
 func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*filter, error) {
-	selected, err := selection.Of(req)
+	// This list has always accepted a session_id that is no UUID, so that gets a warning instead of an error.
+	withoutID := proto.CloneOf(req)
+	withoutID.SessionId = ""
+	selected, err := selection.Of(withoutID)
 	if err != nil {
 		return nil, err
 	}
+	selected.SessionID = strings.ToLower(req.SessionId)
 	if err := s.Graph.AwaitConsistency(ctx); err != nil {
 		return nil, err
 	}
@@ -45,6 +52,14 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 		return nil, err
 	}
 	return f, nil
+}
+
+func (f *filter) warnings() []string {
+	all := f.Scope.Masked.Warnings()
+	if _, err := graph.CheckSessionID("session_id", f.req.SessionId); err != nil && f.req.SessionId != "" {
+		all = append(all, err.Error()+"; to select by a key, use session_key")
+	}
+	return all
 }
 
 func (f *filter) resolveTargets() error {

@@ -92,7 +92,7 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 			break
 		}
 	}
-	return &pb.ListScoresResponse{Scores: page.Items, NextPageToken: tokens.Token(page.Next), Warnings: f.Scope.Masked.Warnings()}, nil
+	return &pb.ListScoresResponse{Scores: page.Items, NextPageToken: tokens.Token(page.Next), Warnings: f.warnings()}, nil
 }
 
 // offer adds a score to a page if it matches.

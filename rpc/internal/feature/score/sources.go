@@ -47,7 +47,7 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ScoreSourcesResponse{Truncated: truncated, Below: req.Below, Warnings: f.Scope.Masked.Warnings()}
+	reply := &pb.ScoreSourcesResponse{Truncated: truncated, Below: req.Below, Warnings: f.warnings()}
 	if len(req.Labels) == 0 && len(answers) > 0 {
 		answers = slices.DeleteFunc(answers, func(a *answer) bool { return a.count == 0 })
 		if len(answers) == 0 {
