@@ -3,6 +3,7 @@ package usage
 // This file keeps apart the sessions whose metadata masks alike. Rows are filed under resolved metadata.
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,10 +65,20 @@ func (a *aggregation) groupValue(key, resolved string, filters map[string]string
 	return resolved
 }
 
+// userOf returns the group of a session's user, which is the selected one if there is one.
+func (a *aggregation) userOf(metadata subject.Resolved) string {
+	for _, key := range subject.UserKeys() {
+		if metadata[key] != "" {
+			return cmp.Or(a.req.User, a.groupValue(key, metadata[key], a.selected.Metadata))
+		}
+	}
+	return ""
+}
+
 // numberGroups replaces the digests in the values of groups. Values that mask alike get a number, which holds for one reply.
 func (a *aggregation) numberGroups() {
 	for i, dimension := range a.groupBy {
-		if !strings.HasPrefix(dimension, metadataPrefix) {
+		if dimension != "user" && !strings.HasPrefix(dimension, metadataPrefix) {
 			continue
 		}
 		digests := map[string][]string{}

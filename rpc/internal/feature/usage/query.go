@@ -279,7 +279,9 @@ func (a *aggregation) seriesOf(named, metadata map[string]string) *series {
 	var id []byte
 	for i, dimension := range a.groupBy {
 		values[i] = named[dimension]
-		if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
+		if dimension == "user" {
+			values[i] = a.userOf(metadata)
+		} else if key, ok := strings.CutPrefix(dimension, metadataPrefix); ok {
 			values[i] = a.groupValue(key, metadata[key], a.selected.Metadata)
 		} else if key, ok := strings.CutPrefix(dimension, callMetadataPrefix); ok {
 			values[i], _, _ = subject.Split(a.groupValue(key, a.callMetadata[key], a.req.CallMetadata))

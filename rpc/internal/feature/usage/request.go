@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
@@ -168,6 +169,8 @@ func (q *Query) addDimension(name string) error {
 		if !slices.Contains(q.metadataKeys, key) {
 			q.metadataKeys = append(q.metadataKeys, key)
 		}
+	case name == "user":
+		q.metadataKeys = append(q.metadataKeys, subject.User)
 	case slices.Contains(periods, name):
 		if q.period != "" {
 			return graph.Invalidf("group_by", "has both %s and %s; use one of them", q.period, name)
@@ -179,7 +182,7 @@ func (q *Query) addDimension(name string) error {
 		}
 		q.tag = name
 	case name != "session" && !slices.Contains(cellDimensions, name):
-		return graph.Invalidf("group_by", "%.64q is unknown; use %s, session, call_metadata.KEY, or metadata.KEY for a key of "+
+		return graph.Invalidf("group_by", "%.64q is unknown; use %s, session, user, call_metadata.KEY, or metadata.KEY for a key of "+
 			"the session's metadata", name, strings.Join(slices.Concat(cellDimensions, periods), ", "))
 	}
 	q.groupBy = append(q.groupBy, name)
