@@ -210,11 +210,14 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 	}
 	for _, other := range []*pb.QueryRequest{
 		{SessionId: &s.Id}, {Filters: map[string]string{"model": "x"}}, {NodeType: pb.NodeType_NODE_TYPE_PROMPT.Enum()},
-		{After: graph.Timestamp(1)}, {Before: graph.Timestamp(1)},
+		{SessionKey: "x"}, {User: "x"},
 	} {
 		other.PageToken = token
 		_, err := r.Query(r.ctx(), other)
 		refusedWith(t, err, codes.InvalidArgument, "page_token: belongs to another request", "page_token")
+	}
+	if rest := must[*pb.QueryResponse](t)(r.Query(r.ctx(), &pb.QueryRequest{After: graph.Timestamp(1), PageToken: token})); len(rest.Nodes) != 3 {
+		t.Errorf("with another time the token continues with %v, want the 3 other nodes", rest.Nodes)
 	}
 	_, err := r.ListSessions(r.ctx(), &pb.ListSessionsRequest{PageToken: token})
 	refusedWith(t, err, codes.InvalidArgument, "", "page_token")

@@ -35,6 +35,8 @@ func usageTotals(t *testing.T, e *Env) {
 	wantEqual(t, "tokens of the session", int64(1100), summary.GetUsage().GetTotalTokens())
 	list := must(usage.ListSessionSummaries(ctx, &graphpb.ListSessionSummariesRequest{SessionKey: "chat"}))(t)
 	wantEqual(t, "sessions", []*graphpb.SessionSummary{summary}, list.GetSessions())
+	wantEqual(t, "what the key refers to", []*graphpb.Reference{{Kind: "session", Id: summary.GetId(), MatchedBy: "session_key"}},
+		must(usage.Resolve(ctx, &graphpb.ResolveRequest{Ref: "chat"}))(t).GetMatches())
 	must(e.unchecked().AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
 		ResponseId: call.GetResponseId(), ToolName: "read", Parameters: `{"path": "notes\/a.txt"}`,
 	}}))(t)
@@ -53,6 +55,7 @@ func usageTotals(t *testing.T, e *Env) {
 	wantEqual(t, "rows after the deletion", 0, len(must(usage.Usage(ctx, byModel))(t).GetRows()))
 	wantEqual(t, "listed after the deletion", 0, len(listed()))
 	invalid(usage.ListCalls(ctx, &graphpb.ListCallsRequest{OrderBy: "color"}))(t, "order_by")
+	invalid(usage.Resolve(ctx, &graphpb.ResolveRequest{}))(t, "ref")
 	invalid(usage.ListToolInvocations(ctx, &graphpb.ListToolInvocationsRequest{Limit: -1}))(t, "limit")
 	invalid(usage.Usage(ctx, &graphpb.UsageRequest{GroupBy: []string{"color"}}))(t, "group_by")
 	refusal(usage.GetSessionSummary(ctx, &graphpb.GetSessionSummaryRequest{SessionId: uuid.NewString()}))(t, codes.NotFound)
