@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // releasedModule imports nothing from the standard library, so that loading it is fast.
@@ -90,6 +91,41 @@ func TestChanges(t *testing.T) {
 				t.Errorf("got %v, want an error with %q", err, c.want)
 			}
 		})
+	}
+}
+
+func TestAPackageBehindAliasesMayMove(t *testing.T) {
+	const source = `package x
+type Config struct{ Kind Kind; URL string }
+type Kind int
+func (Config) Validate() error { return nil }
+`
+	write := func(dir, source string) string {
+		root := t.TempDir()
+		err := os.CopyFS(root, fstest.MapFS{
+			"go.mod":      {Data: []byte(releasedModule["go.mod"])},
+			dir + "/x.go": {Data: []byte(source)},
+			"rpc/a.go": {Data: []byte(`package rpc; import "example.com/m/` + dir + `"
+				type EmbeddingConfig = x.Config; type Kind = x.Kind; func Open(x.Config) {}`)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return root
+	}
+	baseline := filepath.Join(t.TempDir(), "api.txt")
+	if err := run(write("internal/x", source), true, baseline); err != nil {
+		t.Fatal(err)
+	}
+	if err := run(write("internal/group/x", source), false, baseline, baseline); err != nil {
+		t.Errorf("got %v, want the move accepted", err)
+	}
+	broken := strings.NewReplacer("URL", "Address", "Validate", "Check", "Kind int", "Kind string").Replace(source)
+	err := run(write("internal/group/x", broken), false, baseline)
+	for _, want := range []string{"EmbeddingConfig.URL: removed", "Validate: removed", "Kind: changed"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
 	}
 }
 
