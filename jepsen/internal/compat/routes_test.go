@@ -24,7 +24,7 @@ var apiRoutes = []string{
 	"GET /ui/", "GET /ui/signin", "GET /ui/sessions", "GET /ui/search", "GET /ui/memories", "GET /ui/usage",
 	"GET /ui/cluster", "GET /ui/audit", "GET /ui/tenants", "GET /ui/t/default/sessions",
 	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
-	"GET /ui/datasets",
+	"GET /ui/datasets", "GET /ui/dataset-runs",
 }
 
 // langfuseRoutes are those below /api/public.
@@ -89,18 +89,21 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 	sendSpan(t, a, root, "gen_ai.operation.name", "chat", "gen_ai.prompt", "Is it cold?", "gen_ai.completion", "No.")
 	create := func(path, body string) any { return field(a.post(t, path, "%s", body), "id") }
 	dataset := create("/v1/datasets", `{"name": "cases"}`)
+	run := a.post(t, "/v1/dataset-runs", `{"run": {"dataset": "cases", "name": "v1"}}`)
 	for page, id := range map[string]any{
-		"/ui/sessions/ID":            field(call, "session_id"),
-		"/ui/nodes/ID":               response,
-		"/ui/context/ID":             response,
-		"/ui/why/ID":                 response,
-		"/ui/traces/ID":              root.traceID(),
-		"/project/default/traces/ID": root.traceID(),
-		"/ui/memories/ID":            create("/v1/memories", `{"namespace": ["a"], "text": "Prefers tea"}`),
-		"/ui/quarantines/ID":         create("/v1/quarantines", fmt.Sprintf(`{"node_id": %q, "reason": "wrong"}`, response)),
-		"/ui/datasets/ID":            dataset,
-		"/ui/dataset-items/ID":       create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`),
-		"/ui/prompt?name=ID":         field(a.post(t, "/v1/prompts", `{"name": "greet", "text": "Hello"}`), "name"),
+		"/ui/sessions/ID":                 field(call, "session_id"),
+		"/ui/nodes/ID":                    response,
+		"/ui/context/ID":                  response,
+		"/ui/context/ID/diff?with=ID":     response,
+		"/ui/dataset-results?baseline=ID": field(run, "run", "id"),
+		"/ui/why/ID":                      response,
+		"/ui/traces/ID":                   root.traceID(),
+		"/project/default/traces/ID":      root.traceID(),
+		"/ui/memories/ID":                 create("/v1/memories", `{"namespace": ["a"], "text": "Prefers tea"}`),
+		"/ui/quarantines/ID":              create("/v1/quarantines", fmt.Sprintf(`{"node_id": %q, "reason": "wrong"}`, response)),
+		"/ui/datasets/ID":                 dataset,
+		"/ui/dataset-items/ID":            create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`),
+		"/ui/prompt?name=ID":              field(a.post(t, "/v1/prompts", `{"name": "greet", "text": "Hello"}`), "name"),
 	} {
 		status, mediaType, _ := request(t, "GET", "http://"+address+strings.ReplaceAll(page, "ID", fmt.Sprint(id)), "")
 		observed = append(observed, fmt.Sprintf("api GET %s: %d %s", page, status, mediaType))
