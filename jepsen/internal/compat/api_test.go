@@ -42,6 +42,21 @@ func (a api) send(t *testing.T, method, path, body string) any {
 	return reply
 }
 
+// retry repeats a request that an election or the rebuild of an index has failed.
+func (a api) retry(t *testing.T, method, path, body string) (reply any) {
+	t.Helper()
+	var status int
+	eventually(t, stepTimeout, func() bool {
+		status, reply = a.try(t, method, path, body)
+		return status != http.StatusServiceUnavailable && status != http.StatusGatewayTimeout
+	})
+	alreadyDeleted := method == "DELETE" && status == http.StatusNotFound
+	if status != http.StatusOK && !alreadyDeleted {
+		t.Fatalf("%s %s: status %d: %v", method, path, status, reply)
+	}
+	return reply
+}
+
 func (a api) get(t *testing.T, format string, args ...any) any {
 	t.Helper()
 	return a.send(t, "GET", fmt.Sprintf(format, args...), "")

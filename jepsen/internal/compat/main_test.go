@@ -106,6 +106,21 @@ func (p program) retry(t *testing.T, args ...string) (out string) {
 	return out
 }
 
+// read runs a command of a transcript and decodes its output. "GET PATH" is an HTTP request to the client's node.
+func (p program) read(t *testing.T, command string) []any {
+	t.Helper()
+	path, isRequest := strings.CutPrefix(command, "GET ")
+	if !isRequest {
+		return values(t, p.retry(t, strings.Fields(command)...))
+	}
+	variables := map[string]string{}
+	for _, variable := range p.env {
+		name, value, _ := strings.Cut(variable, "=")
+		variables[name] = value
+	}
+	return []any{api{variables["MEMORY_GRAPH_ADDRESS"], variables["MEMORY_GRAPH_API_KEY"]}.retry(t, "GET", path, "")}
+}
+
 // at returns the program as a client of the given nodes.
 func (p program) at(addresses ...string) program {
 	return p.with("MEMORY_GRAPH_ADDRESS=" + strings.Join(addresses, ","))

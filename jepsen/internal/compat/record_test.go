@@ -31,6 +31,7 @@ func TestWriteFixtures(t *testing.T) {
 	recordNode(t, p, f)
 	recordCluster(t, p, f)
 	recordEncrypted(t, p, f)
+	recordPieces(t, p, f)
 	if slices.Contains(checksOf[*writeFixtures], "plugin") {
 		recordPlugin(t, p, f)
 	}
@@ -45,7 +46,7 @@ func TestWriteFixtures(t *testing.T) {
 func recordNode(t *testing.T, p program, f fixture) {
 	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
 	must(t, os.Mkdir(f.dir+"/vault", 0o700))
-	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), embeddingArgs(t, true))...)
+	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), embeddingArgs(t, true), extractionArgs(t))...)
 	client := p.at(node.Address())
 	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
 
@@ -55,7 +56,10 @@ func recordNode(t *testing.T, p program, f fixture) {
 	recordThread(t, application, "ada")
 	awaitVector(t, application, "ada")
 	client.run(t, "price", "set", "m-1", "2", "8")
+	recordPriceTiers(t, client)
+	paths := shop{t, application, "ada"}.record()
 	populate(t, node.Address(), "erased")
+	shop{t, application, "erased"}.recordSession()
 	recordUser(t, application, "erased")
 	client.run(t, "erase", "subject", erasedSubject, "--receipt", f.dir+"/receipt.json")
 	rust := readFile(t, "../../../rpc/plugin/module/testdata/rust/plugin.wasm")
@@ -66,19 +70,24 @@ func recordNode(t *testing.T, p program, f fixture) {
 
 	// From here on, writes reach the log and the increments, but not the store's files.
 	archived := populate(t, node.Address(), "archived")
-	f.record(t, client, "archived.txt", "export --session "+archived.session)
+	archivedPaths := shop{t, application, "archived"}.recordSession()
+	archivedShop := field(application.get(t, "/v1/responses/order-archived/context"), "session_id").(string)
+	f.record(t, client, "archived.txt", append(gets(archivedPaths), "export --session "+archived.session, "export --session "+archivedShop)...)
+	client.run(t, "archive", "now", archivedShop)
 	client.run(t, "archive", "now", archived.session)
 	backup()
 	last := populate(t, node.Address(), "last")
 	recordUser(t, application, "bob")
 	recordThread(t, application, "bob")
 	awaitVector(t, application, "bob")
+	paths = append(paths, shop{t, application, "bob"}.record()...)
 	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
 	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
 	backup()
 
 	client.run(t, "export", "-o", f.dir+"/export.jsonl")
-	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), []string{
+	expectEveryNodeType(t, readFile(t, f.dir+"/export.jsonl"))
+	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), gets(paths), []string{
 		"archive show " + archived.session + " -o json", "archive list --held -o json", "archive policy list -o json",
 		"erase list -o json", "price list -o json", "usage --session chat-ada -o json",
 	})...)
@@ -88,10 +97,27 @@ func recordNode(t *testing.T, p program, f fixture) {
 	}
 }
 
+// recordPriceTiers also turns the list prices off, which change from release to release.
+func recordPriceTiers(t *testing.T, client program) {
+	client.run(t, "price", "set", "m-2", "2", "8")
+	client.run(t, "price", "set", "m-2", "4", "12", "--above", "32000")
+	client.run(t, "price", "currency", "USD")
+	client.run(t, "price", "defaults", "off")
+}
+
+// recordPieces uses a directory of its own, which keeps the large item out of the transcripts.
+func recordPieces(t *testing.T, p program, f fixture) {
+	node := p.startNode(t, f.dir+"/pieces", timeless...)
+	runScript(t, *sdkCheckout, *python, "testdata/sdk/pieces.py", node.Address())
+	must(t, node.Kill())
+}
+
 func recordCluster(t *testing.T, p program, f fixture) {
-	c := p.newCluster(t, f.dir+"/cluster", timeless...)
+	c := p.newCluster(t, f.dir+"/cluster", slices.Concat(timeless, extractionArgs(t))...)
 	must(t, c.Found(bounded(t)))
 	first := populate(t, c.Nodes[0].Address(), "first")
+	recordPriceTiers(t, p.at(c.Addresses()...))
+	paths := shop{t, api{address: c.Nodes[0].Address()}, "ada"}.record()
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, node := range c.Nodes[:2] {
 		_, err := c.Snapshot(t.Context(), node)
@@ -99,7 +125,7 @@ func recordCluster(t *testing.T, p program, f fixture) {
 	}
 	last := populate(t, c.Nodes[1].Address(), "last")
 	recordUser(t, api{address: c.Nodes[1].Address()}, "ada")
-	f.record(t, p.at(c.Addresses()...), "cluster.txt", slices.Concat(reads(first, last), userReads("ada"))...)
+	f.record(t, p.at(c.Nodes[0].Address()), "cluster.txt", slices.Concat(reads(first, last), userReads("ada"), gets(paths))...)
 	must(t, c.Kill())
 	withSnapshot, _ := progress(t, p, c.Nodes[0])
 	if without, _ := progress(t, p, c.Nodes[2]); without >= withSnapshot {
@@ -109,7 +135,7 @@ func recordCluster(t *testing.T, p program, f fixture) {
 
 func recordEncrypted(t *testing.T, p program, f fixture) {
 	keyFile := writeFile(t, f.dir+"/data.key", p.run(t, "encryption", "keygen"))
-	node := p.startNode(t, f.dir+"/encrypted", slices.Concat(encryptedArgs(f.dir), embeddingArgs(t, true))...)
+	node := p.startNode(t, f.dir+"/encrypted", slices.Concat(encryptedArgs(f.dir), embeddingArgs(t, true), extractionArgs(t))...)
 	operator := p.at(node.Address())
 	backup := func() {
 		operator.run(t, "backup", "follow", "--once", "--dir", f.dir+"/encrypted-backup", "--encryption-key-file", keyFile)
@@ -119,6 +145,9 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	tenant := api{node.Address(), field(created, "key").(string)}
 	writeFile(t, f.dir+"/tenant.key", tenant.key)
 	recordUser(t, tenant, "ada")
+	admin := operator.with("MEMORY_GRAPH_API_KEY=" + tenant.key)
+	recordPriceTiers(t, admin)
+	paths := shop{t, tenant, "ada"}.record()
 	awaitVector(t, tenant, "ada")
 	operator.run(t, "cluster", "snapshot")
 	backup()
@@ -129,6 +158,7 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	for _, command := range append(userReads("ada"), "export", "key list -o json") {
 		commands = append(commands, command+" --tenant acme")
 	}
+	f.record(t, admin, "tenant.txt", gets(paths)...)
 	f.record(t, operator, "encrypted.txt", commands...)
 	must(t, node.Kill())
 }
@@ -160,11 +190,19 @@ func (f fixture) record(t *testing.T, client program, transcript string, command
 	var b strings.Builder
 	for _, command := range commands {
 		fmt.Fprintln(&b, "$", command)
-		for _, value := range values(t, client.run(t, strings.Fields(command)...)) {
+		for _, value := range client.read(t, command) {
 			must(t, json.NewEncoder(&b).Encode(value))
 		}
 	}
 	writeFile(t, filepath.Join(f.source, transcript), b.String())
+}
+
+// gets turns paths into the commands of a transcript.
+func gets(paths []string) (commands []string) {
+	for _, path := range paths {
+		commands = append(commands, "GET "+path)
+	}
+	return commands
 }
 
 // reads are commands that return every record and event, and that go through the secondary indexes.

@@ -20,12 +20,13 @@ import (
 //	stored.zip   node/       a data directory left by kill -9
 //	             cluster/    the directories of three nodes, left by kill -9
 //	             backup/     a full backup of node/ and two increments
-//	             vault/      an encrypted archive, which archive.key opens
+//	             vault/      encrypted archives, which archive.key opens
 //	             encrypted/  a data directory with a tenant, left by kill -9, which data.key opens
 //	             encrypted-backup/, tenant.key: a backup of it with one increment, and the tenant's API key
+//	             pieces/     a data directory with a large call and item of the Python package
 //	             plugins/    a signed Go plugin, which plugin.key.pub verifies
 //	             receipt.json, export.jsonl
-//	*.txt        transcripts: client commands, each followed by the JSON that the release printed
+//	*.txt        transcripts: client commands and GET requests, each followed by the JSON that the release printed
 const fixtures = "testdata/stored"
 
 // erasedSubject is the subject of the receipt.
@@ -42,7 +43,7 @@ func vaultArgs(dir string) []string {
 var checks = map[string]func(*testing.T, fixture){
 	"node": openNode, "node/encrypted": encryptNode, "node/continued": continueNode, "cluster": openCluster,
 	"backup": openBackup, "export": openExport, "plugin": openPlugin,
-	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup,
+	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup, "node/shop": continueShop,
 }
 
 // checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
@@ -50,6 +51,7 @@ var checks = map[string]func(*testing.T, fixture){
 var checksOf = map[string][]string{
 	"fab1516":  {"node", "node/encrypted", "cluster", "backup", "export", "plugin"},
 	"6c8e0beb": {"node", "node/continued", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
+	"c65036f9": {"node", "node/continued", "node/shop", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
 }
 
 // TestStoredDataOpens runs the current binary on the fixture of every release.
@@ -77,9 +79,13 @@ func openNode(t *testing.T, f fixture) {
 	client.run(t, "erase", "verify", f.dir+"/receipt.json", "--subject", erasedSubject)
 
 	archived := values(t, client.run(t, "archive", "list", "-o", "json"))[0]
-	session := field(archived, "archives").([]any)[0]
-	client.run(t, "archive", "verify", field(session, "session_id").(string))
-	client.run(t, "archive", "restore", field(session, "session_id").(string))
+	for _, session := range list(archived, "archives") {
+		if field(session, "archive_id") == "" { // it is listed for its hold
+			continue
+		}
+		client.run(t, "archive", "verify", field(session, "session_id").(string))
+		client.run(t, "archive", "restore", field(session, "session_id").(string))
+	}
 	f.expect(t, client, "archived.txt")
 
 	expectRefusal(t, client, "a secret", "holds a secret")
@@ -114,6 +120,7 @@ func openEncrypted(t *testing.T, f fixture) {
 	tenant, operator := api{node.Address(), key}, current.at(node.Address())
 	continueTraces(t, tenant, "ada")
 	f.expect(t, operator, "encrypted.txt", "tenant", "key", "memory", "context")
+	f.expectAsTenant(t, operator)
 	continueUser(t, tenant, "ada")
 	if sessions := list(api{address: node.Address()}.get(t, "/v1/sessions"), "sessions"); len(sessions) > 0 {
 		t.Errorf("the default tenant has the sessions %v, want none", sessions)
@@ -127,7 +134,16 @@ func openEncrypted(t *testing.T, f fixture) {
 func openEncryptedBackup(t *testing.T, f fixture) {
 	current.run(t, "backup", "restore", "--follow", f.dir+"/encrypted-backup", "--data-dir", f.dir+"/restored",
 		"--encryption-key-file", f.dir+"/data.key")
-	f.expect(t, current.at(current.startNode(t, f.dir+"/restored", encryptedArgs(f.dir)...).Address()), "encrypted.txt")
+	operator := current.at(current.startNode(t, f.dir+"/restored", encryptedArgs(f.dir)...).Address())
+	f.expect(t, operator, "encrypted.txt")
+	f.expectAsTenant(t, operator)
+}
+
+// expectAsTenant repeats the tenant's reads of its level 3 records.
+func (f fixture) expectAsTenant(t *testing.T, operator program) {
+	if slices.Contains(checksOf[filepath.Base(f.source)], "node/shop") {
+		f.expect(t, operator.with("MEMORY_GRAPH_API_KEY="+readFile(t, f.dir+"/tenant.key")), "tenant.txt")
+	}
 }
 
 func openCluster(t *testing.T, f fixture) {
@@ -147,7 +163,7 @@ func openBackup(t *testing.T, f fixture) {
 	current.run(t, "backup", "restore", "--follow", f.dir+"/backup", "--data-dir", f.dir+"/restored")
 	node := current.startNode(t, f.dir+"/restored", vaultArgs(f.dir)...)
 	f.expect(t, current.at(node.Address()), "node.txt", "export", "session", "query", "edge", "template", "archive",
-		"context", "why", "memory", "price", "usage")
+		"context", "why", "memory", "price", "usage", "GET")
 }
 
 func openExport(t *testing.T, f fixture) {
@@ -197,8 +213,9 @@ func unpack(t *testing.T, source, name string) fixture {
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
+	dataDirs := []string{"node", "cluster", "encrypted", "pieces"}
 	for _, file := range archive.File {
-		if top, _, _ := strings.Cut(file.Name, "/"); top != name && (top == "node" || top == "cluster" || top == "encrypted") {
+		if top, _, _ := strings.Cut(file.Name, "/"); top != name && slices.Contains(dataDirs, top) {
 			continue
 		}
 		path := filepath.Join(dir, file.Name)
@@ -226,7 +243,7 @@ func (f fixture) expect(t *testing.T, client program, transcript string, only ..
 			continue
 		}
 		compared++
-		for _, d := range differences("", values(t, output), values(t, client.retry(t, args...))) {
+		for _, d := range differences("", values(t, output), client.read(t, command)) {
 			t.Errorf("%s: %s: %s", transcript, command, d)
 		}
 	}
@@ -236,7 +253,7 @@ func (f fixture) expect(t *testing.T, client program, transcript string, only ..
 }
 
 // values decodes a stream of JSON values. It drops what describes the server and not the data: the header of an export,
-// and whether a usage report came from a scan.
+// the date of its list prices, and whether a usage report came from a scan.
 func values(t *testing.T, text string) (all []any) {
 	t.Helper()
 	decoder := json.NewDecoder(strings.NewReader(text))
@@ -249,6 +266,7 @@ func values(t *testing.T, text string) (all []any) {
 		}
 		must(t, err)
 		delete(object(value), "scanned")
+		delete(object(value), "default_prices_date")
 		if field(value, "memory_graph_export") == nil {
 			all = append(all, value)
 		}

@@ -103,11 +103,15 @@ func attributes(pairs []string) string {
 	return "[" + strings.Join(encoded, ",") + "]"
 }
 
+// export returns the OTLP request that holds the span, with the given attributes.
+func (s span) export(pairs ...string) string {
+	return fmt.Sprintf(`{"resourceSpans": [{"scopeSpans": [{"spans": [{%s, "parentSpanId": %q, "attributes": %s}]}]}]}`,
+		s.ids(), s.parent, attributes(pairs))
+}
+
 func sendSpan(t *testing.T, a api, s span, pairs ...string) {
 	t.Helper()
-	expectAccepted(t, a.post(t, "/v1/traces",
-		`{"resourceSpans": [{"scopeSpans": [{"spans": [{%s, "parentSpanId": %q, "attributes": %s}]}]}]}`,
-		s.ids(), s.parent, attributes(pairs)))
+	expectAccepted(t, a.send(t, "POST", "/v1/traces", s.export(pairs...)))
 }
 
 func sendLog(t *testing.T, a api, s span, event string, body ...string) {

@@ -1,9 +1,10 @@
-"""What the package of a release stored still opens. jepsen/internal/compat/testdata/sdk/thread.py wrote it."""
+"""What the package of a release stored still opens. The scripts in jepsen/internal/compat/testdata/sdk wrote it."""
 
 import asyncio
 import os
 import zipfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -11,20 +12,32 @@ import servers
 from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
 
-from memory_graph import AsyncClient
+from memory_graph import AsyncClient, Client
 from memory_graph.langgraph import MemoryGraphSaver, MemoryGraphStore
 from memory_graph.openai_agents import MemoryGraphSession
 
 
-@pytest.fixture(scope="module", params=["6c8e0beb"])
-def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+@contextmanager
+def serve(release: str, data: str, directory: Path) -> Iterator[str]:
     fixtures = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "jepsen/internal/compat/testdata/stored")
-    directory = tmp_path_factory.mktemp("released")
-    with zipfile.ZipFile(fixtures / request.param / "stored.zip") as archive:
-        archive.extractall(directory, [name for name in archive.namelist() if name.startswith("node/")])
+    with zipfile.ZipFile(fixtures / release / "stored.zip") as archive:
+        archive.extractall(directory, [name for name in archive.namelist() if name.startswith(f"{data}/")])
     options = ("--grpc-port", "0", "--metrics-port", "0", "--disk-reserve", "0", "--plugin-timeout", "30s")
-    with servers.memory_graph("dev", "--data-dir", str(directory / "node"), *options) as address:
+    with servers.memory_graph("dev", "--data-dir", str(directory / data), *options) as address:
         yield address
+
+
+@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9"])
+def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with serve(request.param, "node", tmp_path_factory.mktemp("released")) as address:
+        yield address
+
+
+def test_texts_in_pieces_are_read(tmp_path: Path) -> None:
+    with serve("c65036f9", "pieces", tmp_path) as address:
+        items = asyncio.run(MemoryGraphSession("large", address).get_items())
+        messages = Client(address).get_context("large")["messages"]
+    assert items == messages == [{"role": "user", "content": "東京. " * 150_000}]
 
 
 def test_a_thread_continues(released: str) -> None:
