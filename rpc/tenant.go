@@ -34,6 +34,7 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	}
 	switch {
 	case !isLoad(c.fullMethod): // reflection is not load
+	case txn.ContinuesRead(ctx): // the request has been counted
 	case c.stream == nil:
 		err = t.Admit(c.Caller(), time.Now())
 	default:

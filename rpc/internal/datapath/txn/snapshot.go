@@ -26,6 +26,15 @@ type Snapshot struct {
 	Revision graph.Revision
 	// Now is this node's time. It is set only in the snapshot of a [Txn].
 	Now time.Time
+	// borrowed is true if the state belongs to [ShareRead].
+	borrowed bool
+}
+
+// Close releases the state, unless other calls of the request share it.
+func (st *Snapshot) Close() {
+	if !st.borrowed {
+		st.Snapshot.Close()
+	}
 }
 
 // NewSnapshot restricts a state to a tenant.
@@ -63,6 +72,9 @@ func (e *Engine) BeginRead(ctx context.Context) (*Snapshot, error) {
 
 // OpenSnapshot opens the current state of this node and makes its revision that of the reply.
 func (e *Engine) OpenSnapshot(ctx context.Context) (*Snapshot, error) {
+	if shared := sharedReadOf(ctx); shared != nil {
+		return shared.borrow(ctx, e)
+	}
 	snap := e.Machine.Store().Snapshot()
 	st, err := e.bind(ctx, snap)
 	if err != nil {
@@ -85,6 +97,18 @@ func (e *Engine) bind(ctx context.Context, snap *store.Snapshot) (*Snapshot, err
 // AwaitConsistency waits until the state of this node satisfies the call's consistency level and minimum revision. A
 // linearizable read waits for a read index, a bounded read may use an earlier one, and a local read needs none.
 func (e *Engine) AwaitConsistency(ctx context.Context) error {
+	shared := sharedReadOf(ctx)
+	if shared != nil && shared.consistent {
+		return nil
+	}
+	err := e.awaitConsistency(ctx)
+	if shared != nil {
+		shared.consistent = err == nil
+	}
+	return err
+}
+
+func (e *Engine) awaitConsistency(ctx context.Context) error {
 	c := CallOf(ctx)
 	if err := e.AwaitBootstrap(ctx); err != nil {
 		return err
@@ -161,10 +185,11 @@ func (e *Engine) OpenDerived(ctx context.Context, consumer string) (*Snapshot, *
 	if err := e.RequireLevel2(ctx, consumer); err != nil {
 		return nil, nil, err
 	}
-	wait, cancel := context.WithTimeout(ctx, derivedWait)
-	defer cancel()
-	defer context.AfterFunc(e.Stop, cancel)()
-	rows, err := e.Indexer.Read(wait, consumer, TenantOf(ctx))
+	if shared := sharedReadOf(ctx); shared != nil && shared.consumer == consumer {
+		st, err := shared.borrow(ctx, e)
+		return st, shared.rows, err
+	}
+	rows, err := e.awaitDerived(ctx, consumer)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -174,6 +199,13 @@ func (e *Engine) OpenDerived(ctx context.Context, consumer string) (*Snapshot, *
 		return nil, nil, err
 	}
 	return st, rows, nil
+}
+
+func (e *Engine) awaitDerived(ctx context.Context, consumer string) (*derived.Reader, error) {
+	wait, cancel := context.WithTimeout(ctx, derivedWait)
+	defer cancel()
+	defer context.AfterFunc(e.Stop, cancel)()
+	return e.Indexer.Read(wait, consumer, TenantOf(ctx))
 }
 
 // recheckTenant refuses a read whose tenant was suspended or deleted while the call waited for its read index.

@@ -86,6 +86,9 @@ type Reader struct {
 
 	consumer Consumer
 	cursor   graph.Position
+	// excluded and excludeErr are the outcome of the first ExcludeHidden.
+	excluded   bool
+	excludeErr error
 }
 
 // Read waits until a consumer's rows reflect everything that this replica has applied so far. Run must be running.
@@ -174,8 +177,16 @@ func (x *Indexer) Progress(consumer string) (float64, error) {
 const hiddenBatch = 1024
 
 // ExcludeHidden applies, in memory, the removal of every node under a tombstone. The rows then reflect exactly the visible
-// nodes. It reads all those nodes, so it is slow while a large deletion is being swept. Call it at most once.
+// nodes. It reads all those nodes, so it is slow while a large deletion is being swept. Further calls do nothing.
 func (r *Reader) ExcludeHidden() error {
+	if !r.excluded {
+		r.excluded = true
+		r.excludeErr = r.removeHidden()
+	}
+	return r.excludeErr
+}
+
+func (r *Reader) removeHidden() error {
 	hidden := map[graph.Position]bool{}
 	for _, d := range r.Tombstones {
 		if !d.Archived {
