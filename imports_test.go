@@ -110,7 +110,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/datapath/selection", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
-	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
@@ -253,6 +253,7 @@ var (
 		"rpc/internal/protocol/mcp":   {"jepsen", "rpc/internal/feature/extract/extracttest"},
 		// The features that produce their input.
 		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
+		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},

@@ -79,6 +79,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
+	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals})
 	s.registerOTLP(services, cache)
 }
 
@@ -89,7 +90,6 @@ func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *record.Cach
 		Service:            &dataset.Service{Graph: s.engine},
 	})
 	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine, Options: options})
-	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: s.engine})
 	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's
 		s.gateway.HandleOTLP(prefix+"/v1/traces", exportTraces, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)

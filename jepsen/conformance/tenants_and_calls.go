@@ -71,6 +71,7 @@ func tenantAndCallCases() []Case {
 		{Name: "a_session_is_read_whole", Section: "sessions", Run: wholeSession, Calls: []string{readSession}},
 		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall,
 			Calls: []string{exportTraces, exportLogs, graphgrpc.TraceService_GetTrace_FullMethodName, graphgrpc.TraceService_ListSpans_FullMethodName,
+				graphgrpc.TraceService_ListTraces_FullMethodName,
 				graphgrpc.TraceService_PutMedia_FullMethodName, graphgrpc.TraceService_GetMedia_FullMethodName}},
 	}
 }
@@ -273,6 +274,10 @@ func otlpCall(t *testing.T, e *Env) {
 	spans := must(kept.GetTrace(t.Context(), &graphpb.GetTraceRequest{TraceId: got.GetTraceId()}))(t).GetSpans()
 	if len(spans) != 1 || spans[0].GetName() != "chat" || spans[0].GetResponseId() != got.GetResponseId() {
 		t.Errorf("spans of the trace: %v", spans)
+	}
+	listed := must(kept.ListTraces(t.Context(), &graphpb.ListTracesRequest{SessionKey: key}))(t).GetTraces()
+	if len(listed) != 1 || listed[0].GetTraceId() != got.GetTraceId() || listed[0].GetAnswer() != "answer" {
+		t.Errorf("traces of the session: %v", listed)
 	}
 	refusal(kept.GetTrace(t.Context(), &graphpb.GetTraceRequest{TraceId: unique("trace")}))(t, codes.NotFound)
 	e.wantSpanWithMedia(t, got.GetSessionId(), got.GetTraceId())

@@ -39,11 +39,12 @@ type Tokens struct {
 // now, as in "7d", sends other ones with each page.
 var unboundFields = []protoreflect.Name{"limit", "page_size", "page_token", "after", "before", "active_after", "active_before"}
 
-// PageTokens returns the codec for a request. Its tokens are valid for every request that differs only in unboundFields.
-func (st *Snapshot) PageTokens(req proto.Message) Tokens {
+// PageTokens returns the codec for a request. Its tokens are valid for every request that differs only in unboundFields,
+// or in those that the caller adds.
+func (st *Snapshot) PageTokens(req proto.Message, alsoUnbound ...protoreflect.Name) Tokens {
 	bound := req.ProtoReflect().New()
 	for field, value := range req.ProtoReflect().Range {
-		if !slices.Contains(unboundFields, field.Name()) {
+		if !slices.Contains(unboundFields, field.Name()) && !slices.Contains(alsoUnbound, field.Name()) {
 			bound.Set(field, value)
 		}
 	}

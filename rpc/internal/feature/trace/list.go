@@ -5,46 +5,96 @@ import (
 	"context"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
-const defaultListSize = 100
+// ListTraces returns a page of traces.
+func (s *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*pb.ListTracesResponse, error) {
+	return s.Index.ListTraces(ctx, req)
+}
 
 // ListSpans returns spans of any trace.
-func (s *Service) ListSpans(ctx context.Context, req *pb.ListSpansRequest) (*pb.ListSpansResponse, error) {
-	size, err := txn.PageSize(req.GetPageSize(), maxPageSize)
+func (s *Service) ListSpans(ctx context.Context, req *pb.ListSpansRequest) (reply *pb.ListSpansResponse, err error) {
+	byTime, err := checkList(req)
 	if err != nil {
 		return nil, err
 	}
-	if n := len(req.GetSessionId()); n > graph.MaxIDBytes {
-		return nil, graph.Invalidf("session_id", "is %d bytes, at most %d", n, graph.MaxIDBytes)
-	}
 	defer s.Graph.TimeRead()()
-	st, err := s.Graph.BeginRead(ctx)
+	if err := s.Graph.AwaitConsistency(ctx); err != nil {
+		return nil, err
+	}
+	if byTime && req.SpanId == "" {
+		err = s.Index.ReadLocal(ctx, func(st *txn.Snapshot, r *usage.Reader) (err error) {
+			reply, err = r.ListSteps(ctx, st, req, (&page{state: st}).listed)
+			return err
+		})
+		return reply, err
+	}
+	st, err := s.Graph.OpenSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	if req.GetSpanId() == "" {
-		return listSpans(ctx, st, req, cmp.Or(size, defaultListSize))
+	if req.SpanId == "" {
+		return listByArrival(ctx, st, req)
 	}
-	for n, err := range stored.Lookup(st.Graph, record.ObservationKey(req.SpanId)) {
+	span, err := s.findSpan(ctx, st, req.SpanId)
+	if span == nil {
+		return &pb.ListSpansResponse{}, err
+	}
+	return &pb.ListSpansResponse{Spans: []*pb.Span{span}}, err
+}
+
+// checkList validates a request, and reports whether it lists by start time.
+func checkList(req *pb.ListSpansRequest) (byTime bool, err error) {
+	if _, err := txn.PageSize(req.GetPageSize(), maxPageSize); err != nil {
+		return false, err
+	}
+	if n := len(req.GetSessionId()); n > graph.MaxIDBytes {
+		return false, graph.Invalidf("session_id", "is %d bytes, at most %d", n, graph.MaxIDBytes)
+	}
+	plain := &pb.ListSpansRequest{SessionId: req.SessionId, SpanId: req.SpanId, PageSize: req.PageSize, PageToken: req.PageToken, OrderBy: req.OrderBy}
+	byTime = req.OrderBy == "time" || !proto.Equal(req, plain)
+	switch {
+	case req.OrderBy == "arrival" && byTime:
+		err = graph.Invalidf("order_by", "must be time with an offset, a total or a filter other than session_id")
+	case req.OrderBy != "" && req.OrderBy != "arrival" && req.OrderBy != "time":
+		err = graph.Invalidf("order_by", "%.64q is unknown; use arrival or time", req.OrderBy)
+	}
+	return byTime, err
+}
+
+// findSpan returns the newest observation with an id, or else the derived span, or nil.
+func (s *Service) findSpan(ctx context.Context, st *txn.Snapshot, id string) (span *pb.Span, err error) {
+	for n, err := range stored.Lookup(st.Graph, record.ObservationKey(id)) {
 		if err != nil {
 			return nil, err
 		}
 		if n.Type == stored.SpanType {
-			span, err := listed(st, n.Node)
-			return &pb.ListSpansResponse{Spans: []*pb.Span{span}}, err
+			return (&page{state: st}).listed(n.Node)
 		}
 	}
-	return &pb.ListSpansResponse{}, nil
+	if !mayBeDerived(st, id) {
+		return nil, nil
+	}
+	err = s.Index.ReadLocal(ctx, func(st *txn.Snapshot, r *usage.Reader) error {
+		n, err := r.DerivedSpan(id)
+		if n != nil {
+			span, err = (&page{state: st}).listed(n)
+		}
+		return err
+	})
+	return span, err
 }
 
-func listSpans(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest, size int) (*pb.ListSpansResponse, error) {
+func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest) (*pb.ListSpansResponse, error) {
 	tokens := st.PageTokens(&pb.ListSpansRequest{SessionId: req.SessionId})
 	last, err := tokens.Cursor(req.PageToken)
 	var session graph.NodeRecord
@@ -54,27 +104,25 @@ func listSpans(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest, 
 	if err != nil {
 		return nil, err
 	}
-	reply, budget := &pb.ListSpansResponse{}, txn.NewPageBudget(ctx, true)
+	p := &page{state: st}
+	spans := txn.NewPage[*pb.Span](ctx, cmp.Or(int(req.PageSize), txn.DefaultLimit))
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Session: session.Position, Type: stored.SpanType, From: last}) {
 		if err != nil {
 			return nil, err
 		}
-		span, err := listed(st, n.Node)
+		span, err := p.listed(n.Node)
 		if err != nil {
 			return nil, err
 		}
-		if full, err := budget.Add(span); err != nil || full || len(reply.Spans) == size {
-			reply.NextPageToken = tokens.Token(last)
-			return reply, err
+		if added, err := spans.Add(span, graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}); !added {
+			return &pb.ListSpansResponse{Spans: spans.Items, NextPageToken: tokens.Token(spans.Next)}, err
 		}
-		reply.Spans, last = append(reply.Spans, span), &graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}
 	}
-	return reply, nil
+	return &pb.ListSpansResponse{Spans: spans.Items}, nil
 }
 
 // listed returns a span with its attributes, but without its input and output.
-func listed(st *txn.Snapshot, n *pb.Node) (*pb.Span, error) {
-	p := &page{trace: record.Trace{View: st.Graph, ID: stored.TraceID(n)}}
+func (p *page) listed(n *pb.Node) (*pb.Span, error) {
 	span, err := p.present(n)
 	if err == nil {
 		span.Attributes = attributes(stored.Span(n))

@@ -1,10 +1,11 @@
-// Package trace serves the traces that OTLP ingestion kept, and the files that they refer to.
+// Package trace serves traces, and the files that they refer to.
 package trace
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"iter"
 	"math"
 	"slices"
@@ -19,11 +20,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
 // Graph is what the service needs of a [txn.Engine].
 type Graph interface {
 	BeginRead(context.Context) (*txn.Snapshot, error)
+	AwaitConsistency(context.Context) error
+	OpenSnapshot(context.Context) (*txn.Snapshot, error)
 	TimeRead() func()
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	RequireLevel(ctx context.Context, level uint32, action string) error
@@ -33,6 +37,8 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedTraceServiceServer
 	Graph Graph
+	// Index has the rows of traces.
+	Index *usage.Service
 }
 
 const (
@@ -46,8 +52,7 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 	if n := len(req.GetTraceId()); n == 0 || n > graph.MaxNameBytes {
 		return nil, graph.Invalidf("trace_id", "is %d bytes, must be 1 to %d", n, graph.MaxNameBytes)
 	}
-	size, err := txn.PageSize(req.GetPageSize(), maxPageSize)
-	if err != nil {
+	if _, err := txn.PageSize(req.GetPageSize(), maxPageSize); err != nil {
 		return nil, err
 	}
 	defer s.Graph.TimeRead()()
@@ -56,22 +61,39 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 		return nil, err
 	}
 	defer st.Close()
-	t, span, err := find(st.Graph, req.TraceId, req.SpanId)
+	span, err := find(st.Graph, req.TraceId, req.SpanId)
+	if errors.Is(err, graph.NotFound) && mayBeDerived(st, req.SpanId) {
+		if reply, err := s.getDerived(ctx, req); reply != nil || err != nil {
+			return reply, err
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
-	tokens := st.PageTokens(&pb.GetTraceRequest{TraceId: t.ID, SpanId: req.SpanId})
+	return (&page{ctx: ctx, state: st}).get(req, span, func(id string, after *graph.Place) iter.Seq2[stored.Node, error] {
+		return record.SpansByStart(st.Graph, id, after)
+	})
+}
+
+// A spanSource yields the spans of a trace by their start, after a place unless that is nil.
+type spanSource func(traceID string, after *graph.Place) iter.Seq2[stored.Node, error]
+
+// get answers a request. span is the one that it names, or else any of its trace.
+func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*pb.Trace, error) {
+	id := stored.TraceID(span)
+	tokens := p.state.PageTokens(&pb.GetTraceRequest{TraceId: id, SpanId: req.SpanId})
 	after, err := tokens.Cursor(req.GetPageToken())
 	if err != nil {
 		return nil, err
 	}
-	spans := record.SpansByStart(st.Graph, t.ID, after)
+	spans := source(id, after)
 	if req.SpanId != "" {
 		spans = func(yield func(stored.Node, error) bool) { yield(stored.Node{Node: span}, nil) }
 	}
-	p := &page{ctx: ctx, trace: t, size: size, reply: &pb.Trace{TraceId: t.ID}}
+	p.size = int(req.PageSize)
+	p.reply = &pb.Trace{TraceId: id}
 	if !req.WithoutContent {
-		p.texts = &stored.SpanReader{Read: stored.In(st.Graph)}
+		p.texts = &stored.SpanReader{Read: stored.In(p.state.Graph)}
 	}
 	if err := p.read(spans, after == nil); err != nil {
 		return nil, err
@@ -82,14 +104,14 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 	return p.reply, nil
 }
 
-// find returns a trace and one of its spans, that with an id unless it is empty. Hex digits may be in either case.
-func find(v stored.View, traceID, spanID string) (record.Trace, *pb.Node, error) {
+// find returns a stored span of a trace, that with an id unless it is empty. Hex digits may be in either case.
+func find(v stored.View, traceID, spanID string) (*pb.Node, error) {
 	missing := stored.NotFound("trace", "Trace", traceID)
 	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
 		t := record.Trace{View: v, ID: id}
 		for _, wanted := range slices.Compact([]string{spanID, strings.ToLower(spanID)}) {
 			for n, err := range t.Spans(wanted) {
-				return t, n.Node, err
+				return n.Node, err
 			}
 		}
 		for _, err := range t.Spans("") {
@@ -97,13 +119,15 @@ func find(v stored.View, traceID, spanID string) (record.Trace, *pb.Node, error)
 			break
 		}
 	}
-	return record.Trace{}, nil, missing
+	return nil, missing
 }
 
 // A page builds one reply of GetTrace.
 type page struct {
 	ctx   context.Context
-	trace record.Trace
+	state *txn.Snapshot
+	// prices is nil until a span needs it.
+	prices *usage.Pricer
 	// texts is nil if the spans are returned without their content.
 	texts *stored.SpanReader
 	// size is the page size, 0 for as many as fit. bytes is the size of the reply so far.
@@ -186,8 +210,7 @@ func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
 		}
 		span.Input, span.Output, span.Attributes = text.Input, text.Output, attributes(s)
 	}
-	span.NodeIds, span.ResponseId, err = p.trace.NodesOf(s)
-	return span, err
+	return span, p.addNodes(span, n)
 }
 
 // attributes returns the attributes of a span with their types. JSON that was cut or masked stays a string.

@@ -25,8 +25,9 @@ type callFilter struct {
 	// If scoped, only the sessions in scope can match.
 	scoped bool
 	scope  []graph.Position
-	// traced holds the nodes of the trace that the query names.
+	// trace is the one that the query names. traced holds the nodes with its id: a call may be reported in two traces.
 	traced   map[graph.Position]bool
+	trace    traceKey
 	sessions map[graph.Position]resolvedSession
 }
 
@@ -53,7 +54,7 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 
 // matches applies all filters to an entry in the scope, the cheapest first.
 func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error) {
-	if !s.span.contains(e.time) || s.traced != nil && !s.traced[e.call] && !s.traced[e.node] {
+	if !s.span.contains(e.time) || s.traced != nil && e.trace != s.trace && !s.traced[e.call] && !s.traced[e.node] {
 		return false, nil
 	}
 	ok, err = s.matchesCell(&e.cell)
@@ -107,6 +108,14 @@ func (s *callFilter) findScope(ctx context.Context) error {
 				return err
 			}
 			s.traced[n.Record.Position], s.scope = true, append(s.scope, n.Record.Session)
+		}
+		s.trace = traceKeyOf(id)
+		err := s.eachSessionOf(s.trace, func(at graph.Position) (bool, error) {
+			s.scope = append(s.scope, at)
+			return true, nil
+		})
+		if err != nil {
+			return err
 		}
 		slices.Sort(s.scope)
 		s.scope = slices.Compact(s.scope)

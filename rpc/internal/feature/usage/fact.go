@@ -44,13 +44,15 @@ type fact struct {
 	// time is when it counts. start is earlier for a call that states its latency, and otherwise the same.
 	time, start int64
 	// call is the node of the call that it is or belongs to, or 0.
-	call graph.Position
+	call  graph.Position
+	trace traceKey
 	cell
 	totals
 }
 
 func (f *fact) encode() []byte {
 	b := appendNumber(appendNumber(appendOrdered(make([]byte, 0, 128), f.time), f.time-f.start), int64(f.call))
+	b = append(b, f.trace[:]...)
 	return f.totals.append(appendText(b, string(f.cell.append(make([]byte, 0, 128)))))
 }
 
@@ -63,6 +65,7 @@ func (f *fact) decode(value []byte, cells *cellCache) error {
 	d := decoder{rest: value}
 	f.time = d.ordered()
 	f.start, f.call = f.time-d.number(), graph.Position(d.number())
+	f.trace = d.traceKey()
 	encoded := d.take(d.number())
 	c, inner := (*cells)[string(encoded)], decoder{rest: encoded}
 	if c == nil {
@@ -197,6 +200,8 @@ type deriver struct {
 	removed map[graph.Position]bool
 	// cells caches the cells of responses, which their tool invocations share.
 	cells map[graph.Position]cell
+	// lastInvoker caches the response of the last tool invocation whose trace was derived.
+	lastInvoker stored.Node
 	// Most tenants have no agents, templates or scores, which saves looking for them.
 	hasAgents, hasTemplates, hasScores bool
 	// targets caches the facts of the calls that scores count for.
@@ -299,6 +304,7 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 	default:
 		return nil
 	}
+	f.trace = traceKeyOf(d.traceID(at, n))
 	if f.counters[failures] > 0 {
 		f.failure = errorGroup(errorOf(n))
 	}

@@ -42,11 +42,12 @@ func Consumer(metadataKeys []string) derived.Consumer {
 	}
 	sum := sha256.Sum256(layout)
 	return derived.Consumer{
-		Name: Name, FirstKind: kindFact, LastKind: kindScoreTarget, Version: binary.BigEndian.Uint64(sum[:]) | 1,
+		Name: Name, FirstKind: kindFact, LastKind: kindStepTime, Version: binary.BigEndian.Uint64(sum[:]) | 1,
 		Apply: func(tx *derived.Tx, changes []derived.Change) error {
 			s := &step{
 				deriver: newDeriver(tx.View), tx: tx, keys: keys, changed: make(map[graph.Position]bool, len(changes)),
 				headers: map[graph.Position]*header{}, hours: deltas{}, rollups: deltas{}, stale: map[scoreTarget]bool{},
+				staleTraces: map[traceKey]bool{},
 			}
 			s.apply(changes)
 			return cmp.Or(s.err, s.analyzer.Err())
@@ -100,9 +101,11 @@ type step struct {
 	headers        map[graph.Position]*header
 	hours, rollups deltas
 	// stale holds the targets whose scores must be derived again.
-	stale   map[scoreTarget]bool
-	decoded cellCache
-	key     []byte // scratch
+	stale map[scoreTarget]bool
+	// staleTraces holds the traces whose rows must be derived again.
+	staleTraces map[traceKey]bool
+	decoded     cellCache
+	key         []byte // scratch
 }
 
 func (s *step) ok(err error) bool {
@@ -123,6 +126,8 @@ func (s *step) apply(changes []derived.Change) {
 	for _, c := range changes {
 		s.track(c.Old, false)
 		s.track(c.New, true)
+		s.countSpan(c.Old, -1)
+		s.countSpan(c.New, 1)
 		if c.Old == nil {
 			s.addMember(c.New)
 		} else {
@@ -137,6 +142,7 @@ func (s *step) apply(changes []derived.Change) {
 		}
 	}
 	s.flush(s.rollups, nil)
+	s.refreshTraces()
 }
 
 // staleHeaders returns the sessions whose metadata or first prompt may have changed.
@@ -323,6 +329,7 @@ func (s *step) countFact(session, node graph.Position, value []byte, sign int64)
 	s.key = e.cell.append(appendOrdered(s.key, bucketOf(e.time, hour)))
 	s.hours.at(s.key).add(&e.totals, sign)
 	s.indexEntry(&e, value, sign > 0)
+	s.countInTrace(&e, sign)
 }
 
 func (s *step) flushHours() {

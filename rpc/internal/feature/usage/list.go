@@ -83,7 +83,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 	if err != nil {
 		return nil, "", nil, err
 	}
-	err = u.readLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
+	err = u.ReadLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
 		tokens := st.PageTokens(req)
 		l.Reader = r
 		l.cursor, err = tokens.Cursor(req.GetPageToken())

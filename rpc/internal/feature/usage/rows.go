@@ -18,21 +18,27 @@ import (
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 5
+const format = 6
 
 // The kinds of derived rows.
 const (
-	kindFact        = 0x20 // session, node → fact
-	kindSession     = 0x21 // session → header
-	kindSessionHour = 0x22 // session, hour, cell → totals
-	kindHour        = 0x23 // projection, metadata key, hour, cell, metadata value → totals
-	kindDay         = 0x24 // the same by UTC day
-	kindTerm        = 0x25 // term, ^started, ^session → count
-	kindSpanTime    = 0x26 // session, time, node of a span or a score
-	kindTime        = 0x27 // class, time, node → session, fact
-	kindRank        = 0x28 // ranking, day, value, node → time
-	kindScore       = 0x29 // session, call or 0, score → fact
-	kindScoreTarget = 0x2a // session, digest of a response id or a trace id, score
+	kindFact         = 0x20 // session, node → fact
+	kindSession      = 0x21 // session → header
+	kindSessionHour  = 0x22 // session, hour, cell → totals
+	kindHour         = 0x23 // projection, metadata key, hour, cell, metadata value → totals
+	kindDay          = 0x24 // the same by UTC day
+	kindTerm         = 0x25 // term, ^started, ^session → count
+	kindSpanTime     = 0x26 // session, time, node of a span or a score
+	kindTime         = 0x27 // class, time, node → session, fact
+	kindRank         = 0x28 // ranking, day, value, node → time
+	kindScore        = 0x29 // session, call or 0, score → fact
+	kindScoreTarget  = 0x2a // session, digest of a response id or a trace id, score
+	kindTrace        = 0x2b // trace → row
+	kindTraceTime    = 0x2c // start, root node → row
+	kindTracePart    = 0x2d // trace, part, entry
+	kindTraceTotal   = 0x2e // trace, day, cell → totals
+	kindSessionTrace = 0x2f // session, trace → count
+	kindStepTime     = 0x30 // start, node → step
 )
 
 // Widths of buckets, in nanoseconds.

@@ -38,9 +38,11 @@ func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
 		f.time = at.AsTime().UnixNano()
 	}
 	f.kind = sessionScore
+	f.trace = traceKeyOf(score.TraceId)
 	if call := d.callOf(targetOf(session, n)); call != nil {
 		f.time, f.call, f.cell = call.time, call.call, call.cell
 		f.billing = billing{kind: callScore}
+		f.trace = cmp.Or(call.trace, f.trace)
 	}
 	f.start, f.score, f.label, f.counters[count] = f.time, score.Name, score.Label, 1
 	if score.Number != nil {

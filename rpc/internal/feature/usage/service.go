@@ -42,11 +42,11 @@ func (u *Service) read(ctx context.Context, fn func(*txn.Snapshot, *Reader) erro
 	if err := u.Graph.AwaitConsistency(ctx); err != nil {
 		return err
 	}
-	return u.readLocal(ctx, fn)
+	return u.ReadLocal(ctx, fn)
 }
 
-// readLocal is read without the wait for the caller's consistency level.
-func (u *Service) readLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader) error) error {
+// ReadLocal calls fn with the visible rows of the call's tenant. The call must have waited for its consistency level.
+func (u *Service) ReadLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader) error) error {
 	st, rows, err := u.Graph.OpenDerived(ctx, Name)
 	if err != nil {
 		return err

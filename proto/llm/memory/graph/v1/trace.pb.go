@@ -31,7 +31,7 @@ type ListTracesRequest struct {
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// All sessions that have this key.
 	SessionKey string `protobuf:"bytes,2,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
-	// As in TraceSummary.
+	// Only the sessions of this user: their metadata has it under `user_id` or `user`.
 	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	// Bounds on start_time: after is inclusive, before is exclusive.
 	After  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
@@ -318,7 +318,7 @@ type TraceSummary struct {
 	// Calls, tokens, cost and scores, as Usage counts them.
 	Usage *UsageRow `protobuf:"bytes,13,opt,name=usage,proto3" json:"usage,omitempty"`
 	// The first 200 characters of the first call's prompt and of the last call's response, or else of the root span's input
-	// and output.
+	// and output. An input in plain text is preferred to the prompt.
 	Question string `protobuf:"bytes,14,opt,name=question,proto3" json:"question,omitempty"`
 	Answer   string `protobuf:"bytes,15,opt,name=answer,proto3" json:"answer,omitempty"`
 	// Where the whole texts are. Each is empty if the trace has no such record.

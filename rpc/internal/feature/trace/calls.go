@@ -1,0 +1,107 @@
+package trace
+
+// This file connects spans with their calls, and serves the traces that have only calls.
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+)
+
+// getDerived is GetTrace for a trace without stored spans. It returns nil if there is no such trace or span.
+func (s *Service) getDerived(ctx context.Context, req *pb.GetTraceRequest) (reply *pb.Trace, err error) {
+	err = s.Index.ReadLocal(ctx, func(st *txn.Snapshot, r *usage.Reader) (err error) {
+		var span *pb.Node
+		if req.SpanId != "" {
+			span, err = r.DerivedSpan(req.SpanId)
+		} else {
+			r.DerivedSpans(req.TraceId, nil)(func(first stored.Node, failure error) bool {
+				span, err = first.Node, failure
+				return false
+			})
+		}
+		if err == nil && strings.EqualFold(stored.TraceID(span), req.TraceId) {
+			reply, err = (&page{ctx: ctx, state: st}).get(req, span, r.DerivedSpans)
+		}
+		return err
+	})
+	return reply, err
+}
+
+// mayBeDerived reports whether an id can be that of a derived span. It spares most unknown ids a wait for the index.
+func mayBeDerived(st *txn.Snapshot, spanID string) bool {
+	const indexLevel = 2
+	if st.System().FeatureLevel < indexLevel || len(spanID) > graph.MaxIDBytes {
+		return false
+	}
+	_, found, err := st.Graph.NodeByID(spanID)
+	return found || err != nil || spanID == ""
+}
+
+// addNodes gives a span the ids of the nodes that it became, and the model, tokens and cost of its call.
+func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
+	s := stored.Span(n)
+	span.Model = s.Model
+	span.TokenUsage = s.TokenUsage
+	isDerived := n.Type != stored.SpanType
+	if isDerived {
+		span.NodeIds = []string{n.Id}
+	} else if span.NodeIds, span.ResponseId, err = (record.Trace{View: p.state.Graph, ID: s.TraceId}).NodesOf(s); err != nil {
+		return err
+	}
+	if n.Type == stored.ResponseType {
+		span.ResponseId = n.Id
+	}
+	if span.ResponseId == "" {
+		return p.addCost(span, n)
+	}
+	call, err := stored.Decode(p.state.Graph.NodeByID(span.ResponseId))
+	span.Model = cmp.Or(stored.Model(call.Node), s.Model)
+	span.TokenUsage = call.GetResponse().GetTokenUsage()
+	if metadata := call.GetResponse().GetMetadata(); isDerived && metadata != nil {
+		metadata.Model = s.Model // it may be the prompt's
+	}
+	if err != nil {
+		return err
+	}
+	if !isDerived {
+		if repeats, err := p.repeatsCall(s, stored.Call(call.Node)); err != nil || repeats {
+			return err
+		}
+	}
+	return p.addCost(span, call.Node)
+}
+
+// repeatsCall reports whether another model span reported the call of a span first, and so has its cost.
+func (p *page) repeatsCall(s *pb.StoredSpan, call *pb.ModelCall) (bool, error) {
+	if call.GetTraceId() != s.TraceId {
+		return true, nil
+	}
+	if call.GetSpanId() == s.SpanId {
+		return false, nil
+	}
+	first, err := record.Trace{View: p.state.Graph, ID: s.TraceId}.Span(call.GetSpanId())
+	return stored.Span(first).GetKind() == "llm", err
+}
+
+func (p *page) addCost(span *pb.Span, call *pb.Node) error {
+	if span.TokenUsage == nil {
+		return nil
+	}
+	if p.prices == nil {
+		table, err := p.state.PriceTable(p.state.Tenant)
+		if err != nil {
+			return err
+		}
+		p.prices = usage.NewPricer(table)
+	}
+	span.Cost = p.prices.Cost(call)
+	return nil
+}

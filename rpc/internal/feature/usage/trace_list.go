@@ -1,0 +1,168 @@
+package usage
+
+// This file lists traces.
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// ListTraces returns a page of traces.
+func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*pb.ListTracesResponse, error) {
+	limit, err := txn.Limit(req.GetLimit())
+	if err != nil {
+		return nil, err
+	}
+	if n := len(req.GetTraceIds()); n > maxListedTraces {
+		return nil, graph.Invalidf("trace_ids", "has %d entries, at most %d", n, maxListedTraces)
+	}
+	reply := &pb.ListTracesResponse{}
+	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
+		l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
+		if err := l.begin(st, req, req.TraceIds); err != nil {
+			return err
+		}
+		if err := l.find(); err != nil {
+			return err
+		}
+		reply.Traces, reply.NextPageToken, err = tracePage(&l.traceSearch, kindTraceTime, l.describe)
+		reply.Total = l.total
+		reply.Warnings = r.lookup.Warnings()
+		return err
+	})
+}
+
+type traceListing struct {
+	traceSearch
+	req *pb.ListTracesRequest
+}
+
+func (l *traceListing) find() error {
+	if l.traces == nil {
+		return l.scan(kindTraceTime, nil, func(value []byte) (bool, error) {
+			row, err := decodeTraceRow(value)
+			if err != nil {
+				return false, err
+			}
+			return l.matches(&row)
+		})
+	}
+	return l.eachListed(func(row *traceRow) error {
+		ok, err := l.matches(row)
+		if ok && txn.ComparePlaces(l.from, row.Place) <= 0 && txn.ComparePlaces(row.Place, l.to) < 0 {
+			l.count()
+			l.found = append(l.found, row.Place)
+		}
+		return err
+	})
+}
+
+func (l *traceListing) matches(row *traceRow) (bool, error) {
+	if !allows(l.req.Name, row.name) || l.req.Failed != nil && *l.req.Failed != (row.failure != 0) || !l.hasLabels(row) {
+		return false, nil
+	}
+	session, err := l.selectedSession(row)
+	return session != 0, err
+}
+
+// allows reports whether a filter is empty or equals a value.
+func allows(filter, value string) bool { return filter == "" || filter == value }
+
+func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
+	row, err := decodeTraceRow(value)
+	if err != nil {
+		return nil, err
+	}
+	at, err := l.selectedSession(&row)
+	d := &deriver{view: l.View, err: err}
+	session, _ := d.node(at)
+	root, _ := d.node(row.Position)
+	firstCall, _ := d.node(row.firstCall)
+	lastCall, _ := d.node(row.lastCall)
+	if row.isSpan && lastCall.GetResponse().GetContent() == "" {
+		// A call that two instrumentations report counts in one trace, but may be the answer of both.
+		shared, err := record.Trace{View: l.View.(stored.View), ID: stored.TraceID(root)}.LastResponse()
+		if err != nil {
+			return nil, err
+		}
+		firstCall, lastCall = cmp.Or(firstCall, shared), cmp.Or(shared, lastCall)
+	}
+	metadata := session.GetSession().GetMetadata()
+	t := &pb.TraceSummary{
+		TraceId: d.traceID(row.Position, root), Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
+		User: l.userOf(&row, metadata), StartTime: graph.Timestamp(row.Time), DurationMs: max(0, row.latest-row.earliest) / millisecond,
+		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
+		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
+	}
+	if row.tags != "" {
+		t.Tags = cell{tags: row.tags}.tagList()
+	}
+	if !l.req.WithoutContent {
+		failure, _ := d.node(row.failure)
+		t.Error = firstRunes(errorOf(failure), excerptRunes)
+		err = l.addPreviews(t, root, lastCall)
+	}
+	return t, cmp.Or(d.err, err, l.addTraceUsage(t, row.trace))
+}
+
+// userOf returns the user that the spans of a trace name, or else that of its session. A selected user is shown unmasked.
+func (l *traceListing) userOf(row *traceRow, metadata map[string]string) string {
+	user := l.req.User
+	for _, key := range subject.UserKeys() {
+		user = cmp.Or(user, metadata[key])
+	}
+	if row.hasSeveralSessions { // the spans may name the user of another
+		return user
+	}
+	return cmp.Or(row.user, user)
+}
+
+// question returns the text of a prompt, or "" if there is none or an importer made it up.
+func (r *Reader) question(promptID string) (string, error) {
+	if promptID == "" {
+		return "", nil
+	}
+	n, err := stored.Decode(r.View.NodeByID(promptID))
+	if isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
+		return "", err
+	}
+	return n.GetPrompt().GetContent(), err
+}
+
+func (r *Reader) addPreviews(t *pb.TraceSummary, root, lastCall *pb.Node) error {
+	question, err := r.question(t.PromptId)
+	if err != nil {
+		return err
+	}
+	ofRoot, _, err := (&stored.SpanReader{Read: stored.In(r.View)}).Text(root)
+	// A prompt may wrap the question in a template and documents, whereas JSON is usually the state of a framework.
+	if ofRoot.Input != "" && !strings.ContainsAny(ofRoot.Input[:1], `{["`) {
+		question = ofRoot.Input
+	}
+	t.Question = firstRunes(cmp.Or(question, ofRoot.Input), excerptRunes)
+	t.Answer = firstRunes(cmp.Or(lastCall.GetResponse().GetContent(), ofRoot.Output), excerptRunes)
+	return err
+}
+
+func (r *Reader) addTraceUsage(t *pb.TraceSummary, trace traceKey) error {
+	var sum tally
+	var row totals
+	err := r.Rows.Scan(derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, value []byte) (bool, error) {
+		d := decoder{rest: key[len(trace):]}
+		dayBucket := d.ordered()
+		err := row.decode(value)
+		sum.of(r.prices().line(d.cell(), dayBucket)).add(&row, 1)
+		return true, cmp.Or(err, d.err)
+	})
+	t.Usage = sum.row(r.prices().currency)
+	return err
+}

@@ -1,0 +1,244 @@
+package usage
+
+// This file finds a page of traces or of their steps.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// maxListedTraces is the most traces that are read one by one. For more, it is cheaper to filter the time index.
+const maxListedTraces = 1000
+
+// A traceRequest is a ListTracesRequest or a ListSpansRequest.
+type traceRequest interface {
+	proto.Message
+	GetPageToken() string
+	GetOffset() int32
+	GetWithTotal() bool
+}
+
+// A traceSearch collects the places of a page, from the time index or from a few traces.
+type traceSearch struct {
+	*Reader
+	*selection.Selection
+	ctx    context.Context
+	tokens txn.Tokens
+	// inScope reports whether a session is selected. traces, unless it is nil, has all traces that can match.
+	inScope func(graph.Position) (bool, error)
+	traces  map[traceKey]bool
+	// The page lies in [from, to), after offset matches.
+	from, to      graph.Place
+	offset, limit int
+	oldestFirst   bool
+
+	found []graph.Place
+	// total is nil unless the matches are counted.
+	total *int64
+}
+
+// begin applies a request, and restricts the search to some trace ids if there are any.
+func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (err error) {
+	if req.GetOffset() < 0 {
+		return graph.Invalidf("offset", "is %d, must not be negative", req.GetOffset())
+	}
+	if s.Selection, err = selection.Of(req); err != nil {
+		return err
+	}
+	if _, err := spanOf("", s.Time); err != nil {
+		return err
+	}
+	s.from, s.to = graph.Place{Time: s.Time.From}, graph.Place{Time: s.Time.To}
+	s.tokens = st.PageTokens(req, "offset", "with_total")
+	switch cursor, err := s.tokens.Cursor(req.GetPageToken()); {
+	case err != nil:
+		return err
+	case cursor == nil:
+		s.offset = int(req.GetOffset())
+		if req.GetWithTotal() {
+			s.total = new(int64)
+		}
+	case s.oldestFirst && cursor.Time >= s.from.Time:
+		s.from = graph.Place{Time: cursor.Time, Position: cursor.Position + 1}
+	case !s.oldestFirst && cursor.Time < s.to.Time:
+		s.to = *cursor
+	}
+	if len(ids) > 0 {
+		s.traces = map[traceKey]bool{}
+	}
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
+		row, err := s.findTrace(id)
+		if err != nil {
+			return err
+		}
+		s.traces[row.trace] = true
+	}
+	return s.findScope(st)
+}
+
+// traceRow returns the zero row if there is no such trace.
+func (r *Reader) traceRow(key traceKey) (traceRow, error) {
+	value, err := r.Rows.Get(kindTrace, key[:])
+	if err != nil {
+		return traceRow{}, err
+	}
+	return decodeTraceRow(value)
+}
+
+// findTrace is traceRow for an id, whose hex digits may be in either case.
+func (r *Reader) findTrace(id string) (traceRow, error) {
+	row, err := r.traceRow(traceKeyOf(id))
+	if err != nil || row.Position != 0 {
+		return row, err
+	}
+	return r.traceRow(traceKeyOf(strings.ToLower(id)))
+}
+
+func (s *traceSearch) findScope(st *txn.Snapshot) error {
+	s.lookup = *st.NewLookup()
+	s.inScope = selection.NewScope(st.Graph, &s.lookup, s.Metadata).Contains
+	if s.SessionID != "" {
+		_, at, err := s.sessionByID(s.SessionID)
+		if err != nil {
+			return err
+		}
+		if ok, err := s.inScope(at); err != nil || !ok {
+			return cmp.Or(err, s.setSessions())
+		}
+		return s.setSessions(at)
+	}
+	if len(s.Metadata) == 0 || s.traces != nil {
+		return nil
+	}
+	sessions, complete, err := s.listSessions(s.ctx, s.Metadata, allTime)
+	if err != nil || !complete {
+		return err
+	}
+	return s.setSessions(sessions...)
+}
+
+// setSessions restricts the search to some sessions, and to their traces if those are few.
+func (s *traceSearch) setSessions(sessions ...graph.Position) error {
+	slices.Sort(sessions)
+	s.inScope = func(at graph.Position) (bool, error) {
+		_, found := slices.BinarySearch(sessions, at)
+		return found, nil
+	}
+	if s.traces != nil {
+		return nil
+	}
+	traces := map[traceKey]bool{}
+	for _, at := range sessions {
+		prefix := sessionKey(at)
+		err := s.Rows.Scan(derived.Range{Kind: kindSessionTrace, Prefix: prefix}, func(key, _ []byte) (bool, error) {
+			d := decoder{rest: key[len(prefix):]}
+			traces[d.traceKey()] = true
+			return len(traces) <= maxListedTraces, d.err
+		})
+		if err != nil || len(traces) > maxListedTraces {
+			return err
+		}
+	}
+	s.traces = traces
+	return nil
+}
+
+// eachSessionOf visits the sessions that have a step of a trace.
+func (r *Reader) eachSessionOf(trace traceKey, visit func(graph.Position) (more bool, err error)) error {
+	return r.Rows.Scan(derived.Range{Kind: kindTracePart, Prefix: trace.part(partSessions)}, func(key, _ []byte) (bool, error) {
+		return visit(lastPosition(key))
+	})
+}
+
+// selectedSession returns a session of a trace that is selected, preferably its main one, or 0.
+func (s *traceSearch) selectedSession(row *traceRow) (found graph.Position, err error) {
+	visit := func(at graph.Position) (more bool, err error) {
+		ok, err := s.inScope(at)
+		if ok {
+			found = at
+		}
+		return !ok, err
+	}
+	more, err := visit(row.session)
+	if more && err == nil && row.hasSeveralSessions {
+		err = s.eachSessionOf(row.trace, visit)
+	}
+	return found, err
+}
+
+func (s *traceSearch) hasLabels(row *traceRow) bool {
+	return s.Labels.IsZero() || s.Labels.Match(row.environment, row.release, cell{tags: row.tags}.tagList())
+}
+
+// eachListed visits the rows of s.traces.
+func (s *traceSearch) eachListed(visit func(*traceRow) error) error {
+	for key := range s.traces {
+		row, err := s.traceRow(key)
+		if err == nil && row.Position != 0 {
+			err = visit(&row)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan reads an index whose keys are a prefix and a place, and keeps as many matches as the page can need.
+func (s *traceSearch) scan(kind byte, prefix []byte, matches func(value []byte) (bool, error)) error {
+	rows := derived.Range{
+		Kind: kind, From: slices.Concat(prefix, placeKey(s.from)), To: slices.Concat(prefix, placeKey(s.to)), Reverse: !s.oldestFirst,
+	}
+	needed := s.offset + s.limit + 1
+	return s.Rows.Scan(rows, func(key, value []byte) (bool, error) {
+		ok, err := matches(value)
+		if err := cmp.Or(err, s.ctx.Err()); err != nil || !ok {
+			return true, err
+		}
+		s.count()
+		if needed > 0 {
+			d := decoder{rest: key[len(prefix):]}
+			s.found = append(s.found, graph.Place{Time: d.ordered(), Position: lastPosition(key)})
+			needed--
+		}
+		return needed > 0 || s.total != nil, nil
+	})
+}
+
+func (s *traceSearch) count() {
+	if s.total != nil {
+		*s.total++
+	}
+}
+
+// tracePage describes the page of a search from the rows of a time index, and returns the token of the next.
+func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value []byte) (M, error)) ([]M, string, error) {
+	slices.SortFunc(s.found, txn.ComparePlaces)
+	if !s.oldestFirst {
+		slices.Reverse(s.found)
+	}
+	page := txn.NewPage[M](s.ctx, s.limit)
+	for _, place := range s.found[min(len(s.found), s.offset):] {
+		value, err := s.Rows.Get(kind, placeKey(place))
+		if err != nil {
+			return nil, "", err
+		}
+		m, err := describe(value)
+		if err != nil {
+			return nil, "", err
+		}
+		if added, err := page.Add(m, place); !added {
+			return page.Items, s.tokens.Token(page.Next), err
+		}
+	}
+	return page.Items, "", nil
+}
