@@ -42,9 +42,10 @@ func (g *Gateway) MountJSONRPC(path string, h JSONRPC) {
 // outgoingContext returns the context in which a mounted handler makes calls for the caller of a request.
 func outgoingContext(r *http.Request) context.Context {
 	md := requestMetadata(r.Header)
-	// A request leads to several calls, which cannot share a key, and to writes that depend on fresh reads.
-	md.Delete("idempotency-key")
-	md.Delete("memory-graph-consistency")
+	md.Delete("idempotency-key") // the calls of a request cannot share one
+	if r.Method != http.MethodGet {
+		md.Delete("memory-graph-consistency") // its writes may depend on fresh reads
+	}
 	return metadata.NewOutgoingContext(r.Context(), md)
 }
 

@@ -5,10 +5,12 @@
 package langfuse
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +32,8 @@ type Config struct {
 	BasePath string
 	// Conn makes calls through the request chain.
 	Conn grpc.ClientConnInterface
+	// ShareRead returns a context whose calls take one read index and one snapshot, with the index of traces if indexed.
+	ShareRead func(ctx context.Context, indexed bool) (_ context.Context, release func())
 	// Secret returns a secret that all nodes share, or nil until this one has joined a cluster.
 	Secret func() []byte
 	Clock  func() time.Time
@@ -56,6 +60,9 @@ type route struct {
 	handle  func(*request) (any, error)
 }
 
+// indexedRoutes matches the routes that read the index of traces. The others do not wait while it is being built.
+var indexedRoutes = regexp.MustCompile(`/(traces|observations|sessions|scores$|experiment-items)`)
+
 // withStatus is a reply with a status other than 200.
 type withStatus struct {
 	status int
@@ -76,7 +83,7 @@ func New(cfg Config) *API {
 
 // Serve answers a request.
 func (a *API) Serve(sent *gateway.Request) (gateway.Reply, error) {
-	r := &request{sent: sent, ctx: sent.Context(), query: sent.URL.Query(), costs: map[string]map[string]float64{}}
+	r := &request{sent: sent, ctx: sent.Context(), query: sent.URL.Query(), clock: a.cfg.Clock}
 	value, err := a.dispatch(r)
 	if err != nil {
 		return gateway.Reply{}, err
@@ -104,6 +111,11 @@ func (a *API) dispatch(r *request) (any, error) {
 	}
 	r.project = caller.Tenant
 	if found := r.find(a.routes); found != nil {
+		if r.sent.Method == http.MethodGet {
+			ctx, release := a.cfg.ShareRead(r.ctx, indexedRoutes.MatchString(found.pattern))
+			defer release()
+			r.ctx = ctx
+		}
 		return found.handle(r)
 	}
 	return nil, &graph.Error{Kind: graph.NotFound, Reason: gateway.ReasonNoRoute, Message: fmt.Sprintf(

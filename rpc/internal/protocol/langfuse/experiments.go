@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // Older SDKs call a run a dataset run, and newer ones an experiment.
@@ -90,16 +91,15 @@ func (a *API) listRunItems(r *request) (any, error) {
 // readRun returns a run with all its results, as they were put.
 func (a *API) readRun(r *request, datasetName, run string) (*pb.DatasetRunResponse, error) {
 	all := &pb.DatasetRunResponse{}
-	for req := (&pb.GetDatasetRunRequest{Dataset: datasetName, Run: run, Limit: maxLimit, Brief: true}); ; {
-		reply, err := a.datasets().GetRun(r.ctx, req)
+	req := &pb.GetDatasetRunRequest{Dataset: datasetName, Run: run, Limit: maxLimit, Brief: true}
+	for reply, err := range paging.Pages(r.ctx, a.datasets().GetRun, req) {
 		if err := r.hold(reply, err); err != nil {
 			return nil, err
 		}
-		all.Run, all.Items, req.PageToken = reply.Run, append(all.Items, reply.Items...), reply.NextPageToken
-		if req.PageToken == "" {
-			return all, nil
-		}
+		all.Run = reply.Run
+		all.Items = append(all.Items, reply.Items...)
 	}
+	return all, nil
 }
 
 // findRun is readRun for the names in the path, which may be escaped twice.
@@ -177,8 +177,7 @@ func (a *API) findExperiments(r *request, idParameter, nameParameter string) (q 
 	q.from, problems[1] = r.time("fromStartTime")
 	q.to, problems[2] = r.time("toStartTime")
 	q.withScores = strings.Contains(r.query.Get("fields"), "scores")
-	for req := (&pb.ListDatasetRunsRequest{Limit: maxLimit, Brief: true}); ; {
-		reply, err := a.datasets().ListRuns(r.ctx, req)
+	for reply, err := range paging.Pages(r.ctx, a.datasets().ListRuns, &pb.ListDatasetRunsRequest{Limit: maxLimit, Brief: true}) {
 		if err := cmp.Or(cmp.Or(problems[:]...), r.hold(reply, err)); err != nil {
 			return q, err
 		}
@@ -187,11 +186,8 @@ func (a *API) findExperiments(r *request, idParameter, nameParameter string) (q 
 				q.runs = append(q.runs, run)
 			}
 		}
-		req.PageToken = reply.NextPageToken
-		if req.PageToken == "" {
-			return q, nil
-		}
 	}
+	return q, nil
 }
 
 func (a *API) listExperiments(r *request) (any, error) {
@@ -250,20 +246,21 @@ func (a *API) listExperimentItems(r *request) (any, error) {
 // presentExperimentItem describes a result by its span, if that has arrived.
 func (a *API) presentExperimentItem(r *request, run *pb.DatasetRun, result *pb.DatasetRunItem, withScores bool) (object, error) {
 	shown := object{"startTime": timeOf(result.CreatedAt), "level": "DEFAULT", "environment": "default", "output": result.Output}
-	var spans []*pb.Span
+	var span *pb.Span
 	var err error
 	if result.SpanId != "" {
-		spans, err = a.readSpans(r, result.TraceId, result.SpanId)
+		span, err = a.readSpan(r, result.TraceId, result.SpanId)
 	}
 	if isNotFound(err) {
 		err = nil
 	}
-	if len(spans) > 0 {
-		shown = presentObservation(spans[0], presentTrace(spans, r.project))
-		attributes := spans[0].Attributes.GetFields()
+	if span != nil {
+		if shown, err = a.observationOf(r, span); err != nil {
+			return nil, err
+		}
+		attributes := span.Attributes.GetFields()
 		shown["expectedOutput"] = jsonValue(attributes["langfuse.experiment.item.expected_output"].GetStringValue())
 		shown["experimentItemMetadata"] = jsonValue(attributes["langfuse.experiment.item.metadata"].GetStringValue())
-		err = a.addContent(r, shown, spans[0])
 	}
 	maps.Copy(shown, object{
 		"id": cmp.Or(result.SpanId, result.Id), "traceId": result.TraceId, "experimentId": run.Id, "experimentName": run.Name,
@@ -277,6 +274,5 @@ func (a *API) presentExperimentItem(r *request, run *pb.DatasetRun, result *pb.D
 }
 
 func (a *API) experimentScores(r *request, req *pb.ListScoresRequest) ([]object, error) {
-	found, err := a.findScores(r, req, nil, true)
-	return found.items, err
+	return a.scoreList(r, req, scoreView{typed: true}).all()
 }

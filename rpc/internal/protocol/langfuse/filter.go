@@ -1,30 +1,34 @@
 package langfuse
 
-// This file applies the filters of a list to its items as they are presented.
+// This file moves the conditions of a list into our request, and applies the others to the items as they are presented.
 
 import (
 	"cmp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
 // Limits of a filter.
 const (
 	maxConditions = 50
 	maxValues     = 200
+	// maxSelectedTags is the most that our lists take.
+	maxSelectedTags = 16
 )
 
 // A condition is an entry of the query parameter `filter`. Its column is a member of the items.
 type condition struct {
 	Type, Column, Key, Operator string
 	Value                       any
+	// at is the value of a condition on a time, in whole milliseconds like the times of items.
+	at *time.Time
 }
 
 type filter []condition
@@ -108,11 +112,12 @@ func (r *request) filter(example object, date, columns string) (f filter, err er
 		case len(values) > maxValues:
 			return nil, graph.Invalidf(c.Column, "has %d values, at most %d", len(values), maxValues)
 		case c.Type == "datetime":
-			t, err := legacy.ParseTime(c.Column, message.JSONText(c.Value))
+			t, err := r.parseTime(c.Column, message.JSONText(c.Value))
 			if err != nil {
 				return nil, err
 			}
-			f[i].Value = timeOf(timestamppb.New(t))
+			f[i].at = new(t.AsTime().Truncate(time.Millisecond))
+			f[i].Value = timeOf(timestamppb.New(*f[i].at))
 		case c.Type == "string" && c.Operator == "=": // an id may look like a number
 			f[i].Operator = "any of"
 		}
@@ -140,46 +145,63 @@ func (f filter) only(column string) string {
 	return ""
 }
 
-// startsAfter reports whether a filter excludes everything before a time.
-func (f filter) startsAfter(t *timestamppb.Timestamp) bool {
-	return slices.ContainsFunc(f, func(c condition) bool {
-		return c.Type == "datetime" && c.Operator[0] == '>' && message.JSONText(c.Value) > message.JSONText(timeOf(t))
+// take is only, and removes the condition: our list will apply it.
+func (f *filter) take(column string) string {
+	value := f.only(column)
+	if value == "" {
+		return ""
+	}
+	*f = slices.DeleteFunc(*f, func(c condition) bool {
+		return c.Column == column && c.Operator == "any of" && slices.Contains(textsOf(c.Value), value)
 	})
+	return value
 }
 
-// maxListed bounds the spans, sessions or scores that a list reads.
-const maxListed = 20_000
-
-// A listing is the newest items that a filter accepts.
-type listing[T any] struct {
-	items []T
-	// cut is true if older items were not read.
-	cut bool
-}
-
-// reply returns the page that a request asks for. It refuses one that may lack items.
-func (l listing[T]) reply(r *request, present func(T) (object, error)) (any, error) {
-	p, err := r.page()
-	if err != nil {
-		return nil, err
-	}
-	total, rest, items := len(l.items), l.items[min(len(l.items), p.offset()):], []object{}
-	if l.cut {
-		total++ // so that a loop over the pages reaches the refusal
-	}
-	if l.cut && (len(rest) < p.limit || !slices.Contains([]string{"", "timestamp.desc"}, r.query.Get("orderBy"))) {
-		return nil, &graph.Error{Kind: graph.Invalid, Message: "the page needs more than the newest " + strconv.Itoa(maxListed) +
-			" records: name a trace, a session or a user, or a later time to start from"}
-	}
-	for _, item := range rest[:min(len(rest), p.limit)] {
-		presented, err := present(item)
-		if err == nil {
-			items = append(items, presented)
-		} else if !isNotFound(err) { // else it was deleted meanwhile
-			return nil, err
+// takeTags removes and returns the tags that an item must have, as far as our lists take them.
+func (f *filter) takeTags() (tags []string) {
+	var rest filter
+	for _, c := range *f {
+		values := textsOf(c.Value)
+		if c.Column == "tags" && c.Operator == "all of" && len(tags)+len(values) <= maxSelectedTags && !slices.Contains(values, "") {
+			tags = append(tags, values...)
+		} else {
+			rest = append(rest, c)
 		}
 	}
-	return p.reply(items, total), nil
+	*f = rest
+	return tags
 }
 
-func asItIs(item object) (object, error) { return item, nil }
+// takeRange removes a lower and an upper bound on a time, and returns them as a half-open range.
+func (f *filter) takeRange(column string) (after, before *timestamppb.Timestamp) {
+	after = f.takeBound(column, ">=", ">")
+	before = f.takeBound(column, "<", "<=")
+	if after != nil && before != nil && !after.AsTime().Before(before.AsTime()) {
+		// Our lists refuse a reversed range, and Langfuse's are empty.
+		*f = append(*f, condition{Column: column, Operator: "is null"})
+		before = timestamppb.New(after.AsTime().Add(1))
+	}
+	return after, before
+}
+
+// takeBound removes a condition whose operator divides the times before its millisecond, or after it.
+func (f *filter) takeBound(column, dividesBefore, dividesAfter string) *timestamppb.Timestamp {
+	for i, c := range *f {
+		if c.Column != column || c.at == nil || c.Operator != dividesBefore && c.Operator != dividesAfter {
+			continue
+		}
+		*f = slices.Delete(*f, i, i+1)
+		if c.Operator == dividesAfter {
+			return timestamppb.New(c.at.Add(time.Millisecond))
+		}
+		return timestamppb.New(*c.at)
+	}
+	return nil
+}
+
+func (f filter) columns() (names []string) {
+	for _, c := range f {
+		names = append(names, c.Column)
+	}
+	return names
+}

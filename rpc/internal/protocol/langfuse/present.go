@@ -12,18 +12,17 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
 const defaultEnvironment = "default"
 
-// spanText returns the first of some attributes that a span has.
-func spanText(s *pb.Span, keys ...string) string {
-	for _, key := range keys {
-		if v := s.GetAttributes().GetFields()[key]; v != nil {
-			return message.JSONText(v.AsInterface())
-		}
+// spanText returns an attribute of a span, or "".
+func spanText(s *pb.Span, key string) string {
+	if v := s.GetAttributes().GetFields()[key]; v != nil {
+		return message.JSONText(v.AsInterface())
 	}
 	return ""
 }
@@ -89,15 +88,21 @@ func startOf(s *pb.Span) *timestamppb.Timestamp {
 // isTrace reports whether a span stands for a trace, and is no observation.
 func isTrace(s *pb.Span) bool { return s.SpanId == legacy.RootID(s.TraceId) }
 
-func observationType(s *pb.Span) string {
-	kind := map[string]string{"llm": "generation", "other": "span", "reranker": "span", "": "span"}[s.Kind]
-	return strings.ToUpper(cmp.Or(spanText(s, legacy.Observation+"type"), kind, s.Kind))
+// costsOf returns the costs that a span states, or else that of the price table.
+func costsOf(s *pb.Span) map[string]float64 {
+	costs := amounts(s, "cost_details")
+	if len(costs) == 0 && s.GetCost() > 0 {
+		costs["total"] = s.GetCost()
+	}
+	return costs
 }
 
 // presentObservation returns an observation without its input and output. trace is its trace as it is presented.
 func presentObservation(s *pb.Span, trace object) object {
 	text := func(name string) string { return spanText(s, legacy.Observation+name) }
-	level, parent, costs := "DEFAULT", s.ParentSpanId, amounts(s, "cost_details")
+	costs := costsOf(s)
+	parent := s.ParentSpanId
+	level := "DEFAULT"
 	if s.Error != "" {
 		level = "ERROR"
 	}
@@ -111,11 +116,11 @@ func presentObservation(s *pb.Span, trace object) object {
 	version, _ := decodedText(text("prompt.version")).(json.Number)
 	o := object{
 		"id": s.SpanId, "traceId": s.TraceId, "parentObservationId": orNull(parent), "isRootObservation": parent == "",
-		"type": observationType(s), "name": orNull(s.Name), "level": cmp.Or(text("level"), level),
+		"type": stored.ObservationType(text("type"), s.Kind), "name": orNull(s.Name), "level": cmp.Or(text("level"), level),
 		"statusMessage": orNull(cmp.Or(text("status_message"), s.Error)), "version": orNull(spanText(s, "langfuse.version")),
 		"startTime": timeOf(startOf(s)), "endTime": timeOf(s.EndTime), "latency": secondsBetween(s.StartTime, s.EndTime),
 		"completionStartTime": timeOf(firstToken), "timeToFirstToken": secondsBetween(s.StartTime, firstToken),
-		"model": orNull(text("model.name")), "providedModelName": orNull(text("model.name")),
+		"model": orNull(cmp.Or(s.Model, text("model.name"))), "providedModelName": orNull(text("model.name")),
 		"modelParameters": spanObject(s, legacy.Observation+"model.parameters"), "metadata": spanObject(s, legacy.Observation+"metadata"),
 		"promptName": orNull(text("prompt.name")), "promptVersion": jsonValue(string(version)),
 		"costDetails": costs, "totalCost": costs["total"], "calculatedTotalCost": costs["total"],
@@ -130,6 +135,9 @@ func presentObservation(s *pb.Span, trace object) object {
 	} else {
 		setUsage(o, amounts(s, "usage_details"), "TOKENS")
 	}
+	if u := s.TokenUsage; o["totalTokens"] == int64(0) && u.GetTotalTokens() > 0 { // the span has them in another convention
+		setUsage(o, map[string]int64{"input": u.PromptTokens, "output": u.CompletionTokens, "total": u.TotalTokens}, "TOKENS")
+	}
 	return o
 }
 
@@ -143,49 +151,18 @@ func setUsage[T int64 | float64](o object, counts map[string]T, unit any) {
 	o["promptTokens"], o["completionTokens"], o["totalTokens"] = details["input"], details["output"], details["total"]
 }
 
-// rootOf returns the first span of a trace whose parent is not among its spans.
-func rootOf(spans []*pb.Span) *pb.Span {
-	ids := map[string]bool{}
-	for _, s := range spans {
-		ids[s.SpanId] = true
+// presentTrace returns a trace without its input, output, observations and scores. Its spanColumns are null.
+func presentTrace(t *pb.TraceSummary, project string) object {
+	o := object{
+		"id": t.GetTraceId(), "projectId": project, "timestamp": timeOf(t.GetStartTime()), "htmlPath": tracePage(t.GetTraceId()),
+		"name": orNull(t.GetName()), "sessionId": orNull(t.GetSessionKey()), "userId": orNull(t.GetUser()),
+		"environment": cmp.Or(t.GetEnvironment(), defaultEnvironment), "release": orNull(t.GetRelease()),
+		"tags": append([]string{}, t.GetTags()...), "public": t.GetIsPublic(), "externalId": nil,
 	}
-	return spans[max(0, slices.IndexFunc(spans, func(s *pb.Span) bool { return !ids[s.ParentSpanId] }))]
-}
-
-// traceText returns what the last of the spans with one of some attributes says of their trace.
-func traceText(spans []*pb.Span, keys ...string) (text string) {
-	for _, s := range spans {
-		text = cmp.Or(spanText(s, keys...), text)
+	for _, name := range spanColumns {
+		o[name] = nil
 	}
-	return text
-}
-
-// presentTrace returns a trace without its input, output, observations and scores. It needs a span, and their order by start.
-func presentTrace(spans []*pb.Span, project string) object {
-	root := rootOf(spans)
-	metadata, tags, labels := spanObject(root, legacy.Observation+"metadata"), []string{}, &pb.Labels{}
-	cost, latency := 0.0, 0.0
-	var start *timestamppb.Timestamp
-	for _, s := range spans {
-		maps.Copy(metadata, spanObject(s, legacy.Trace+"metadata"))
-		tags, cost = append(tags, s.Labels.GetTags()...), cost+amounts(s, "cost_details")["total"]
-		labels.Environment, labels.Release = cmp.Or(labels.Environment, s.Labels.GetEnvironment()), cmp.Or(labels.Release, s.Labels.GetRelease())
-		if !isTrace(s) {
-			start = cmp.Or(start, s.StartTime)
-		}
-		seconds, _ := secondsBetween(start, s.EndTime).(float64)
-		latency = max(latency, seconds)
-	}
-	slices.Sort(tags)
-	return object{
-		"id": root.TraceId, "projectId": project, "timestamp": timeOf(startOf(root)), "htmlPath": tracePage(root.TraceId),
-		"name":      orNull(cmp.Or(traceText(spans, legacy.Trace+"name"), root.Name)),
-		"sessionId": orNull(traceText(spans, "session.id", "langfuse.session.id", "gen_ai.conversation.id")),
-		"userId":    orNull(traceText(spans, "user.id", "langfuse.user.id")),
-		"version":   orNull(spanText(root, "langfuse.version")), "public": traceText(spans, legacy.Trace+"public") == "true",
-		"environment": cmp.Or(labels.Environment, defaultEnvironment), "release": orNull(labels.Release), "tags": slices.Compact(tags),
-		"metadata": metadata, "latency": latency, "totalCost": cost, "externalId": nil,
-	}
+	return o
 }
 
 // contentValue returns the content of a message. Text that reads as a number stays text.

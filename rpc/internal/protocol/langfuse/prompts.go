@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 func (a *API) promptRoutes() []route {
@@ -224,8 +225,7 @@ func (a *API) matchingPrompts(r *request) (all []*pb.PromptSummary, _ error) {
 		return nil, err
 	}
 	req := &pb.ListPromptsRequest{Name: r.query.Get("name"), Label: r.query.Get("label"), Tag: r.query.Get("tag"), Limit: maxLimit}
-	for more := true; more; more = req.PageToken != "" {
-		reply, err := a.prompts().ListPrompts(r.ctx, req)
+	for reply, err := range paging.Pages(r.ctx, a.prompts().ListPrompts, req) {
 		if err != nil {
 			return nil, err
 		}
@@ -234,7 +234,6 @@ func (a *API) matchingPrompts(r *request) (all []*pb.PromptSummary, _ error) {
 				all = append(all, p)
 			}
 		}
-		req.PageToken = reply.NextPageToken
 	}
 	slices.SortFunc(all, func(a, b *pb.PromptSummary) int { return cmp.Compare(a.Name, b.Name) })
 	return all, nil

@@ -7,15 +7,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
 // Limits of a request.
@@ -38,8 +42,23 @@ type request struct {
 	variables map[string]string
 	// project is the name of the caller's tenant. SDKs derive ids from it, so it must be stable.
 	project string
-	// costs has the priced calls that the request has read, by trace and span.
-	costs map[string]map[string]float64
+	clock   func() time.Time
+}
+
+// hold charges the reply of a call to the request, which keeps it.
+func (r *request) hold(reply proto.Message, err error) error {
+	if err != nil {
+		return err
+	}
+	return r.sent.Reserve(2 * proto.Size(reply))
+}
+
+// memberBytes estimates the memory of an entry of a map, without its texts.
+const memberBytes = 128
+
+// keep charges an item to the request, and returns it.
+func (r *request) keep(item object) (object, error) {
+	return item, r.sent.Reserve(len(message.JSONText(item)) + len(item)*memberBytes)
 }
 
 // path returns a variable of the route.
@@ -73,14 +92,22 @@ func decodeJSON(text []byte, into any) error {
 
 // time returns a query parameter, or nil if it is absent.
 func (r *request) time(name string) (*timestamppb.Timestamp, error) {
-	t, err := legacy.ParseTime(name, r.query.Get(name))
-	if err != nil || t.IsZero() {
-		return nil, err
-	}
-	return timestamppb.New(t), nil
+	return r.parseTime(name, r.query.Get(name))
 }
 
-// A page is the part of a list that a request asks for. Pages are numbered from 1, and a cursor is such a number.
+func (r *request) parseTime(name, text string) (*timestamppb.Timestamp, error) {
+	// Clients send the year 1 for "no bound", which our lists refuse.
+	if t, ok := timetext.ParseAbsolute(text, time.UTC); ok && t.Before(time.Unix(0, math.MinInt64)) {
+		return timestamppb.New(time.Unix(0, 0)), nil
+	}
+	t, err := timetext.Parse(text, r.clock(), time.UTC)
+	if err != nil {
+		return nil, graph.Invalidf(name, "%v", err)
+	}
+	return t, nil
+}
+
+// A page is the part of a list that a request asks for. Pages are numbered from 1, and a cursor may be such a number.
 type page struct{ number, limit int }
 
 func (r *request) page() (page, error) {
@@ -101,13 +128,20 @@ func (r *request) page() (page, error) {
 // offset returns the number of items before the page.
 func (p page) offset() int { return (p.number - 1) * p.limit }
 
+// end returns the number of items before the next page.
+func (p page) end() int { return p.offset() + p.limit }
+
 // reply returns a list with the items of the page, which must not be nil.
 func (p page) reply(items any, total int) object {
+	return object{"data": items, "meta": p.meta(total)}
+}
+
+func (p page) meta(total int) object {
 	meta := object{"page": p.number, "limit": p.limit, "totalItems": total, "totalPages": (total + p.limit - 1) / p.limit}
-	if total > p.offset()+p.limit {
+	if total > p.end() {
 		meta["cursor"] = strconv.Itoa(p.number + 1)
 	}
-	return object{"data": items, "meta": meta}
+	return meta
 }
 
 // timeOf returns a time as Langfuse writes it, or nil.

@@ -2,9 +2,13 @@ package langfuse
 
 import (
 	"cmp"
+	"context"
+	"iter"
 	"net/http"
 	"slices"
 	"strings"
+
+	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -153,40 +157,49 @@ func presentScore(s *pb.Score, project string, typed bool) object {
 	return o
 }
 
-// findScores returns the newest scores that a request selects and a filter accepts.
-func (a *API) findScores(r *request, req *pb.ListScoresRequest, f filter, typed bool) (listing[object], error) {
-	l := listing[object]{items: []object{}, cut: true}
-	req.Limit = scoresPerCall
-	for read := 0; l.cut && read < maxListed; {
-		reply, err := a.nextScores(r, req, f.only("id"))
-		if err := r.hold(reply, err); err != nil && !isNotFound(err) {
-			return l, err
-		}
-		for _, s := range reply.GetScores() {
-			if o := presentScore(s, r.project, typed); f.accepts(o) {
-				l.items = append(l.items, o)
+// A scoreView is how a list reads and presents scores.
+type scoreView struct {
+	// typed is as in presentScore.
+	typed bool
+	// id, if not empty, is that of the only score to read.
+	id string
+	// traces, if not nil, selects the traces that the scores describe in their member `trace`.
+	traces *pb.ListTracesRequest
+}
+
+func (a *API) scoreList(r *request, req *pb.ListScoresRequest, view scoreView) list[object] {
+	call := a.scores().List
+	if view.id != "" {
+		call = func(ctx context.Context, _ *pb.ListScoresRequest, _ ...grpc.CallOption) (*pb.ListScoresResponse, error) {
+			s, err := a.scores().Get(ctx, &pb.ScoreRequest{Id: view.id})
+			if isNotFound(err) {
+				return &pb.ListScoresResponse{}, nil
 			}
+			return &pb.ListScoresResponse{Scores: []*pb.Score{s}}, err
 		}
-		read, req.PageToken, l.cut = read+len(reply.GetScores()), reply.GetNextPageToken(), reply.GetNextPageToken() != ""
 	}
-	return l, nil
+	return list[object]{present: r.keep, hasCursors: view.typed, read: func(w window) iter.Seq2[batch[object], error] {
+		req.PageToken, req.Limit = w.token, w.limit
+		return batches(r, call, req, func(reply *pb.ListScoresResponse) ([]object, error) { return a.presentScores(r, reply.Scores, view) })
+	}}
 }
 
-// nextScores returns a page of scores, or only one unless its id is empty.
-func (a *API) nextScores(r *request, req *pb.ListScoresRequest, id string) (*pb.ListScoresResponse, error) {
-	if id == "" {
-		return a.scores().List(r.ctx, req)
+func (a *API) presentScores(r *request, scores []*pb.Score, view scoreView) ([]object, error) {
+	req := &pb.ListTracesRequest{User: view.traces.GetUser(), Tags: view.traces.GetTags()}
+	for _, s := range scores {
+		if view.traces != nil && s.TraceId != "" {
+			req.TraceIds = append(req.TraceIds, s.TraceId)
+		}
 	}
-	s, err := a.scores().Get(r.ctx, &pb.ScoreRequest{Id: id})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.ListScoresResponse{Scores: []*pb.Score{s}}, nil
-}
-
-func (a *API) scoresOfTrace(r *request, id string) ([]object, error) {
-	l, err := a.findScores(r, &pb.ListScoresRequest{TraceId: id}, nil, false)
-	return l.items, err
+	traces, err := a.findTraces(r, req)
+	return presentEach(scores, func(s *pb.Score) object {
+		o := presentScore(s, r.project, view.typed)
+		if summary := traces[s.TraceId]; summary != nil && (req.User == "" || req.User == summary.User) {
+			t := presentTrace(summary, r.project)
+			o["trace"] = object{"userId": t["userId"], "sessionId": t["sessionId"], "tags": t["tags"], "environment": t["environment"]}
+		}
+		return o
+	}), err
 }
 
 // scoreFilter returns the conditions of a list. In version 3 (typed), each parameter is a list with commas.
@@ -226,57 +239,26 @@ func (a *API) listScores(r *request) (any, error) {
 		Name: f.only("name"), TraceId: f.only("traceId"), SessionKey: f.only("sessionId"),
 		RunId: cmp.Or(f.only("datasetRunId"), f.only("experimentId")),
 	}
-	req.After, _ = r.time("fromTimestamp") // the filter has checked both
-	req.Before, _ = r.time("toTimestamp")
-	l, err := a.findScores(r, req, f, typed)
-	if err == nil && (r.query.Has("userId") || r.query.Has("traceTags")) {
-		err = a.filterByTrace(r, &l)
+	view := scoreView{typed: typed, id: f.only("id")}
+	if view.id == "" {
+		req.After, req.Before = f.takeRange("timestamp")
 	}
-	if err != nil {
-		return nil, err
+	showsTrace := !typed && r.allows("fields", "trace")
+	needsTrace := r.query.Has("userId") || r.query.Has("traceTags")
+	if showsTrace || needsTrace {
+		view.traces = &pb.ListTracesRequest{User: r.query.Get("userId"), Tags: r.query["traceTags"]}
 	}
-	if typed || !r.allows("fields", "trace") {
-		return l.reply(r, asItIs)
+	l := a.scoreList(r, req, view)
+	l.accepts = func(s object) (bool, error) {
+		return f.accepts(s) && (!needsTrace || len(s["trace"].(object)) > 0), nil
 	}
-	traces := map[string]object{"": {}}
-	return l.reply(r, func(s object) (_ object, err error) {
-		id, _ := s["traceId"].(string)
-		if traces[id] == nil {
-			traces[id], err = a.describeTrace(r, id)
+	l.present = func(s object) (object, error) {
+		if !showsTrace {
+			s["trace"] = object{}
 		}
-		s["trace"] = traces[id]
-		return s, err
-	})
-}
-
-// describeTrace returns what a list of scores says of a trace, which is nothing until that arrives. It reads only the
-// first page of spans, so that a large trace does not make the list fail.
-func (a *API) describeTrace(r *request, id string) (object, error) {
-	reply, err := a.traces().GetTrace(r.ctx, &pb.GetTraceRequest{TraceId: id, PageSize: maxLimit})
-	if err != nil && !isNotFound(err) {
-		return nil, err
+		return r.keep(s)
 	}
-	if len(reply.GetSpans()) == 0 {
-		return object{}, nil
-	}
-	t := presentTrace(reply.Spans, r.project)
-	return object{"userId": t["userId"], "sessionId": t["sessionId"], "tags": t["tags"], "environment": t["environment"]}, nil
-}
-
-// filterByTrace keeps the scores whose trace has the user and the tags of a request.
-func (a *API) filterByTrace(r *request, scores *listing[object]) error {
-	f := filter{{Column: "tags", Operator: "all of", Value: r.query["traceTags"]}}
-	if user := r.query.Get("userId"); user != "" {
-		f = append(f, condition{Column: "userId", Operator: "any of", Value: user})
-	}
-	traces, err := a.findTraces(r, f, "")
-	accepted := map[any]bool{}
-	for _, t := range traces.items {
-		accepted[t["id"]] = true
-	}
-	scores.items = slices.DeleteFunc(scores.items, func(s object) bool { return !accepted[s["traceId"]] })
-	scores.cut = scores.cut || traces.cut
-	return err
+	return l.reply(r)
 }
 
 func (a *API) getScore(r *request) (any, error) {

@@ -18,7 +18,9 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
 // The attributes of a partial span: the time of its event in Unix nanoseconds, and its ids, which need not be hex.
@@ -36,7 +38,7 @@ const (
 )
 
 const (
-	rootPrefix = "t-"
+	rootPrefix = stored.LangfuseRootPrefix
 	maxIDBytes = graph.MaxNameBytes - len(rootPrefix)
 )
 
@@ -251,11 +253,12 @@ func nanoseconds(t time.Time) uint64 {
 
 // ParseTime reads a time in ISO 8601, which is in UTC if it has no zone. An empty text is the zero time.
 func ParseTime(member, text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
 	const lastYear = 2261 // of Unix nanoseconds
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", time.DateOnly} {
-		if t, err := time.Parse(layout, strings.Replace(text, " ", "T", 1)); text == "" || err == nil && t.Year() <= lastYear {
-			return t, nil
-		}
+	if t, ok := timetext.ParseAbsolute(text, time.UTC); ok && t.Year() <= lastYear {
+		return t, nil
 	}
 	return time.Time{}, graph.Invalidf(member, "%.40q is not a time such as 2026-01-31T09:00:00Z", text)
 }
