@@ -167,15 +167,7 @@ func TestLangfuseListsFilterAndPage(t *testing.T) {
 		"v2/observations?sessionId=chat&limit=1&cursor=2": "S", "sessions": "chat",
 		`traces?filter=[{"column":"metadata","key":"n","operator":">","value":1}]`: "Order/7",
 	} {
-		var got struct{ Data []struct{ ID string } }
-		err := json.Unmarshal([]byte(w.call("GET /api/public/"+query, "").want(200).text), &got)
-		var ids []string
-		for _, item := range got.Data {
-			ids = append(ids, item.ID)
-		}
-		if err != nil || strings.Join(ids, " ") != want {
-			t.Errorf("%s: got %q, %v; want %s", query, ids, err, want)
-		}
+		w.wantLangfuseIDs(query, want)
 	}
 	w.call("GET /api/public/sessions/chat", "").want(200, `"observations":["S","G 1"]`)
 	w.call(`GET /api/public/traces?filter=[{"column":"bookmarked","operator":"="}]`, "").want(400, "bookmarked")

@@ -327,6 +327,8 @@ func TestUsageAgreesWithABruteForceModel(t *testing.T) {
 					t.Run("follower", func(t *testing.T) { h.compareFollower(t, dir) })
 				}
 			}
+			h.checkTraces()
+			h.checkRebuiltTraces()
 			h.removeEverything(seed%2 == 0)
 		})
 	}
@@ -336,6 +338,7 @@ func TestUsageAgreesWithABruteForceModel(t *testing.T) {
 func (h *usageHistory) removeEverything(archive bool) {
 	check := func() {
 		h.look()
+		h.checkTraceTotals()
 		for range 4 {
 			h.compare(h.rig)
 		}
