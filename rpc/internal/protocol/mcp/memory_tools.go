@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
 // Bounds that keep the results within replyBytes.
@@ -91,6 +92,7 @@ type recallInput struct {
 	MinRelevance *float64 `json:"min_relevance,omitempty" jsonschema:"0 to 1; pass 0 to get weak matches too"`
 	MemoriesOnly bool     `json:"memories_only,omitempty" jsonschema:"leave out conversation turns"`
 	Fill         bool     `json:"fill,omitempty" jsonschema:"add other memories, newest first, while they fit"`
+	User         string   `json:"user,omitempty" jsonschema:"only the memories and turns of this user"`
 }
 
 type recalledItem struct {
@@ -115,8 +117,12 @@ func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
 	if in.Fill {
 		in.Limit = cmp.Or(in.Limit, maxRecallItems)
 	}
+	// A namespace alone excludes all turns. The server would add those of the user, which are outside this agent's scope.
+	if in.User != "" && len(c.Namespace) > 0 && len(c.Metadata) == 0 {
+		in.MemoriesOnly = true
+	}
 	reply, err := c.memories().Recall(ctx, &pb.RecallRequest{
-		Q: in.Query, Namespace: c.Namespace, Metadata: c.Metadata, MemoriesOnly: in.MemoriesOnly, Fill: in.Fill,
+		Q: in.Query, Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, MemoriesOnly: in.MemoriesOnly, Fill: in.Fill,
 		Limit: min(in.Limit, maxRecallItems), MaxChars: min(in.MaxChars, maxRecallChars), MinRelevance: in.MinRelevance,
 	})
 	out := recalled{Text: reply.GetText(), Items: []recalledItem{}, Warnings: reply.GetWarnings()}
@@ -137,6 +143,7 @@ type listInput struct {
 	Limit      int32  `json:"limit,omitempty" jsonschema:"most memories; default 50, at most 100. Fewer memories are cut less"`
 	PinnedOnly bool   `json:"pinned_only,omitempty"`
 	PageToken  string `json:"page_token,omitempty" jsonschema:"next_page_token of a result, for the older memories"`
+	User       string `json:"user,omitempty" jsonschema:"only the memories of this user"`
 }
 
 type listedMemory struct {
@@ -156,7 +163,7 @@ type memoryPage struct {
 
 func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, error) {
 	page, err := c.memories().List(ctx, &pb.ListMemoriesRequest{
-		Namespace: c.Namespace, Metadata: c.Metadata, PinnedOnly: in.PinnedOnly, NewestFirst: true,
+		Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, PinnedOnly: in.PinnedOnly, NewestFirst: true,
 		Limit: min(cmp.Or(in.Limit, defaultListed), maxListed), PageToken: in.PageToken,
 	})
 	const framingBytes = 230 + labelBytes // of a memory and its key
@@ -175,9 +182,13 @@ func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, er
 }
 
 type sessionInput struct {
-	Session   string `json:"session" jsonschema:"a session_id, or the session_key that the application gave it"`
+	Session   string `json:"session" jsonschema:"a session_id, or the session_key that the application gave it; a key selects all its sessions"`
 	Limit     int32  `json:"limit,omitempty" jsonschema:"most turns; default 20, at most 100. Fewer turns are cut less"`
 	PageToken string `json:"page_token,omitempty" jsonschema:"next_page_token of a result, for the turns before it"`
+	User      string `json:"user,omitempty" jsonschema:"only the sessions of this user"`
+	After     string `json:"after,omitempty" jsonschema:"only turns from this time on: RFC 3339, a date, yesterday, or an age such as 90m or 7d"`
+	Before    string `json:"before,omitempty" jsonschema:"only turns before this time; the same date as after selects that day"`
+	TimeZone  string `json:"time_zone,omitempty" jsonschema:"IANA zone of after and before; default UTC"`
 }
 
 type turn struct {
@@ -190,19 +201,42 @@ type turn struct {
 }
 
 type sessionPage struct {
-	SessionID     string `json:"session_id"`
-	Turns         []turn `json:"turns"`
-	NextPageToken string `json:"next_page_token,omitempty" jsonschema:"set if there may be earlier turns"`
+	SessionID     string   `json:"session_id" jsonschema:"of the latest turn"`
+	Turns         []turn   `json:"turns"`
+	NextPageToken string   `json:"next_page_token,omitempty" jsonschema:"set if there may be earlier turns"`
+	Warnings      []string `json:"warnings,omitempty"`
+}
+
+// query returns the request for the turns, without their session.
+func (in sessionInput) query(now time.Time) (*pb.QueryRequest, error) {
+	zone, err := timetext.LoadZone(in.TimeZone)
+	if err != nil {
+		return nil, fmt.Errorf("time_zone %w", err)
+	}
+	req := &pb.QueryRequest{User: in.User, Limit: min(cmp.Or(in.Limit, defaultTurns), maxTurns), PageToken: in.PageToken, SkipTotal: true}
+	req.After, req.Before, err = timetext.ParseRange(in.After, in.Before, now, zone)
+	if req.Before != nil { // this bound is inclusive
+		req.Before = timestamppb.New(req.Before.AsTime().Add(-time.Nanosecond))
+	}
+	return req, err
 }
 
 func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPage, err error) {
-	if out.SessionID, err = c.findSession(ctx, in.Session); err != nil {
+	req, err := in.query(time.Now())
+	if err != nil {
 		return out, err
 	}
+	session, err := c.resolveSession(ctx, in.Session)
+	if err != nil {
+		return out, err
+	}
+	if session.MatchedBy == "session_key" {
+		req.SessionKey = in.Session
+	} else {
+		req.SessionId = &session.Id
+	}
 	// The session's own node and the calls of extraction are among the results, so a page may be short.
-	page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, &pb.QueryRequest{
-		SessionId: &out.SessionID, Limit: min(cmp.Or(in.Limit, defaultTurns), maxTurns), PageToken: in.PageToken, SkipTotal: true,
-	})
+	page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, req)
 	if err != nil {
 		return out, err
 	}
@@ -213,8 +247,11 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	page.Nodes = slices.DeleteFunc(page.Nodes, func(n *pb.Node) bool { return withheld[n.Id] != "" })
 	const framingBytes = 300 // of a turn
 	share := replyBytes/max(len(page.Nodes), 1) - framingBytes
-	out.Turns, out.NextPageToken = []turn{}, page.NextPageToken
+	out = sessionPage{SessionID: session.Id, Turns: []turn{}, NextPageToken: page.NextPageToken, Warnings: page.Warnings}
 	for _, n := range slices.Backward(page.Nodes) {
+		if n.GetSession() == nil {
+			out.SessionID = n.SessionId
+		}
 		if p := n.GetPrompt(); p != nil {
 			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "user", Time: timeOf(p.Timestamp), Text: clip(p.Content, share)})
 		} else if r := n.GetResponse(); r != nil && stored.Call(n).GetService() != stored.ExtractionService {
@@ -233,27 +270,23 @@ func timeOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.RFC
 
 func isUUID(text string) bool { return uuid.Validate(text) == nil }
 
-// findSession returns the id of the session with this id or, failing that, of the newest with this session_key.
-func (c *Client) findSession(ctx context.Context, given string) (string, error) {
-	if given == "" {
-		return "", errors.New("session is empty: pass a session_id or a session_key")
+// resolveSession returns the session with an id or an id prefix, or the newest with a key.
+func (c *Client) resolveSession(ctx context.Context, ref string) (*pb.Reference, error) {
+	if ref == "" {
+		return nil, errors.New("session is empty: pass a session_id or a session_key")
 	}
-	notFound := fmt.Errorf("no session has the id or session_key %.200q", given)
-	if isUUID(given) {
-		s, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).GetSession(ctx, &pb.GetSessionRequest{SessionId: strings.ToLower(given)})
-		if err == nil {
-			return s.Id, nil
-		}
-		notFound = err
+	reply, err := graphgrpc.NewUsageServiceClient(c.Conn).Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: "session"})
+	switch matches := reply.GetMatches(); {
+	case err != nil:
+		return nil, err
+	case len(matches) > 1 && matches[0].MatchedBy == "id_prefix":
+		return nil, fmt.Errorf("the ids of several sessions begin with %q: pass the whole id", ref)
+	case len(matches) > 0:
+		return matches[0], nil
+	case len(reply.Warnings) > 0:
+		return nil, fmt.Errorf("no session has the id or session_key %.200q, but %s", ref, reply.Warnings[0])
 	}
-	list, err := graphgrpc.NewUsageServiceClient(c.Conn).ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: given, Limit: 1})
-	if len(list.GetSessions()) == 0 {
-		if len(list.GetWarnings()) > 0 {
-			notFound = fmt.Errorf("%w, but %s", notFound, list.Warnings[0])
-		}
-		return "", cmp.Or(err, notFound)
-	}
-	return list.Sessions[0].Id, nil
+	return nil, fmt.Errorf("no session has the id or session_key %.200q", ref)
 }
 
 type whyInput struct {
