@@ -183,14 +183,15 @@ func TestConsoleShowsRecordedTextAsText(t *testing.T) {
 		"memories?namespace=" + url.QueryEscape(hostile), "memories/" + memory.Id, "nodes/" + memory.Id, "why/" + memory.Id,
 		"", "sessions?model=" + url.QueryEscape(hostile), "sessions/" + call.SessionId, "context/" + call.ResponseId, "why/" + call.ResponseId,
 		"nodes/" + call.ResponseId, "nodes/" + call.ToolInvocationIds[0], "nodes/" + call.SessionId, "search?q=marker", "usage?days=all",
+		"nodes/" + url.PathEscape(hostile), "scores?" + url.Values{"user": {hostile}, "session": {hostile}, "without": {hostile}}.Encode(),
 	} {
 		got := w.page(page, "x-evil").without("<x-evil", `src="http`, "<img src=/", `href="javascript`, " style=", "ZgotmplZ")
 		if policy := got.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") {
 			t.Errorf("%s has the policy %q", page, policy)
 		}
 	}
-	w.call("GET /ui/nodes/"+url.PathEscape(hostile), "").want(404).without("<x-evil")
-	for _, page := range []string{"?from=today", "?page=x", "?model=%ff", "usage?days=-1", "search?q=a&type=x", "why/a?direction=up", "sessions/x"} {
+	w.call("GET /ui/nodes/"+url.PathEscape(hostile+"unknown"), "").want(404).without("<x-evil")
+	for _, page := range []string{"?from=recently", "?page=x", "?model=%ff", "usage?days=-1", "search?q=a&type=x", "why/a?direction=up", "sessions/x"} {
 		w.call("GET /ui/"+page, "").want(400)
 	}
 }

@@ -54,7 +54,7 @@ func TestConsoleExplainsACacheMissWithinItsTenant(t *testing.T) {
 	w := r.browser()
 	r.missCache("k", "It is <x-evil> 09:14.", "It is <x-evil> 09:15.")
 	page := w.page("cache?days=all&model=gpt-4o", "system changed", "09:15.", "4,000", "0.0050 USD").without("<x-evil")
-	calls := page.matches(`href="(calls\?[^"]*system_changed)"`)[0]
+	calls := page.matches(`href="(calls\?[^"]*cache_cause=system_changed[^"]*)"`)[0]
 	w.page(html.UnescapeString(calls), page.matches(`href="context/([^"]*)"`)[0])
 	w.page("context/k-2", "Show all differences", "4,000 tokens").without("<x-evil")
 	w.page("context/k-2/diff?with=k-1", "09:14.</del>", "09:15.</ins>", "q2</ins>").without("<x-evil", "q1</ins>")

@@ -39,7 +39,7 @@ func TestConsoleFiguresLinkToTheirCalls(t *testing.T) {
 			}
 		}
 	}
-	for query, message := range map[string]string{"after=soon": "after must be", "order_by=size": "latency", "score=a%3C": "condition"} {
+	for query, message := range map[string]string{"after=soon": "after &#34;soon&#34;: want RFC 3339", "order_by=size": "latency", "score=a%3C": "condition"} {
 		w.call("GET /ui/calls?"+query, "").want(400, message)
 	}
 }

@@ -130,7 +130,7 @@ func parseAbsolute(text string, zone *time.Location) (start, end time.Time, ok b
 	text = strings.ToUpper(text)
 	if len(text) <= len(time.DateOnly) {
 		date, err := time.Parse(time.DateOnly, text)
-		return inZone(date, zone), inZone(date.Add(day), zone), err == nil
+		return InZone(date, zone), InZone(date.Add(day), zone), err == nil
 	}
 	if text[len(time.DateOnly)] == ' ' {
 		text = strings.Replace(text, " ", "T", 1)
@@ -142,7 +142,7 @@ func parseAbsolute(text string, zone *time.Location) (start, end time.Time, ok b
 				continue
 			}
 			if offset == "" {
-				t = inZone(t, zone)
+				t = InZone(t, zone)
 			}
 			if strings.ContainsAny(text, ".,") {
 				return t, t.Add(time.Nanosecond), true
@@ -153,9 +153,9 @@ func parseAbsolute(text string, zone *time.Location) (start, end time.Time, ok b
 	return time.Time{}, time.Time{}, false
 }
 
-// inZone returns the first instant at which the clocks of zone reach wall, which is given in UTC. [time.Date] leaves the
+// InZone returns the first instant at which the clocks of zone reach wall, which is given in UTC. [time.Date] leaves the
 // result unspecified around a change of the offset: it may place a skipped midnight in the previous day.
-func inZone(wall time.Time, zone *time.Location) time.Time {
+func InZone(wall time.Time, zone *time.Location) time.Time {
 	offsetAt := func(t time.Time) time.Duration {
 		_, seconds := t.In(zone).Zone()
 		return time.Duration(seconds) * time.Second

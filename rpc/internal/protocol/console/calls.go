@@ -19,7 +19,6 @@ const (
 type callsView struct {
 	// Page is "calls" or "tool-calls".
 	Page      string
-	Kept      []keptFilter
 	Calls     []*pb.CallSummary
 	Tools     []*pb.ToolInvocationSummary
 	Groups    []callGroup
@@ -78,11 +77,11 @@ func (c *console) toolCallsPage(v *visit) error {
 
 func (c *console) showCalls(v *visit, page, title string, list func(*callsView, *pb.UsageRequest) error) error {
 	v.Section = "calls"
-	filters, err := callFilter(v)
+	filters, err := c.callFilter(v)
 	if err != nil {
 		return err
 	}
-	view := &callsView{Page: page, Kept: keptFilters(v)}
+	view := &callsView{Page: page}
 	if v.Param("group_by") == "" {
 		err = list(view, filters)
 	} else {
@@ -92,6 +91,24 @@ func (c *console) showCalls(v *visit, page, title string, list func(*callsView, 
 		return err
 	}
 	return v.show("calls", title, view)
+}
+
+// callFilter returns the selection with the filters that only calls have, whose parameters are named as in the API.
+func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
+	selected, err := c.selection(v)
+	if err != nil {
+		return nil, err
+	}
+	req := withFilters(&pb.UsageRequest{
+		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
+		TemplateVersion: v.filter("template_version"), FinishReason: v.filter("finish_reason"), Error: v.filter("error"),
+		CacheCause: v.filter("cache_cause"), TraceId: v.Param("trace_id"), Score: v.filterList("score"),
+	}, selected)
+	if failed := v.Param("failed"); failed != "" {
+		req.Failed = new(failed != "0" && failed != "false")
+	}
+	req.CallMetadata, err = v.filterEntries("call_metadata")
+	return req, err
 }
 
 // listOrder returns the order of a list. The form keeps an order of groups when its grouping is cleared.
@@ -148,7 +165,7 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 			g.Count, g.Failed, g.Durations = row.ToolCalls, row.ToolFailures, row.ToolLatency
 		}
 		if g.Count > 0 || row.ToolFailures > 0 {
-			g.figures = all.of(row, groupFilter(req, by, g.Name, v.zone)...)
+			g.figures = all.of(row, groupFilter(v, req, by, g.Name)...)
 			view.Groups, most = append(view.Groups, g), max(most, g.Count)
 		}
 	}
@@ -167,23 +184,37 @@ var periodEnds = map[string]func(start time.Time) time.Time{
 }
 
 // groupFilter returns the parameters that narrow a request to one of its groups.
-func groupFilter(req *pb.UsageRequest, by, value string, zone *time.Location) (parameters []string) {
+func groupFilter(v *visit, req *pb.UsageRequest, by, value string) (parameters []string) {
 	if field, key, ok := strings.Cut(by, "."); ok {
 		return []string{field, key + "=" + value}
+	}
+	if by == "user" && value == "" {
+		return []string{"metadata", "user_id=", "metadata", "user="}
 	}
 	if periodEnds[by] == nil {
 		names := map[string]string{"session": "session_id", "tags": "tag", "prompt": "template", "prompt_version": "template_version"}
 		return []string{cmp.Or(names[by], by), value}
 	}
-	start, err := time.Parse(time.RFC3339, value)
-	if err != nil {
-		start = parsePeriod(value, zone)
+	if start, err := time.Parse(time.RFC3339, value); err == nil { // Usage names a minute or an hour in this form
+		return v.within(req, start, periodEnds[by](start))
 	}
-	if req.After == nil || start.After(req.After.AsTime()) {
-		parameters = []string{"after", start.Format(time.RFC3339)}
+	date := parsePeriod(value)
+	return v.within(req, v.startOf(date), v.startOf(periodEnds[by](date)))
+}
+
+// within returns the parameters for the part of [start, end) that a request selects.
+func (v *visit) within(req *pb.UsageRequest, start, end time.Time) []string {
+	if req.After != nil && req.After.AsTime().After(start) {
+		start = req.After.AsTime()
 	}
-	if end := periodEnds[by](start); req.Before == nil || end.Before(req.Before.AsTime()) {
-		parameters = append(parameters, "before", end.Format(time.RFC3339))
+	if req.Before != nil && req.Before.AsTime().Before(end) {
+		end = req.Before.AsTime()
 	}
-	return parameters
+	text := func(t time.Time) string {
+		if date := v.dateOf(t); v.startOf(date).Equal(t) {
+			return date.Format(time.DateOnly)
+		}
+		return t.In(v.zone).Format(time.RFC3339Nano)
+	}
+	return []string{"after", text(start), "before", text(end)}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -59,7 +60,8 @@ func TestChartStacksModelsByWeek(t *testing.T) {
 		return &pb.UsageRow{Group: map[string]string{"week": week, "model": model}, Calls: calls}
 	}
 	u := &usageView{
-		Metric: metricNamed("calls"), first: parsePeriod("2026-03-04", time.UTC), last: parsePeriod("2026-03-16", time.UTC),
+		Metric: metricNamed("calls"), first: parsePeriod("2026-03-04"), last: parsePeriod("2026-03-16"),
+		v: &visit{zone: time.UTC}, selected: &pb.UsageRequest{After: timestamppb.New(parsePeriod("2026-03-04"))},
 		Breakdowns: []breakdown{{Rows: []breakdownRow{
 			{figures: figures{UsageRow: row("", "a", 4)}, Name: "a"}, {figures: figures{UsageRow: row("", "", 2)}},
 		}}},

@@ -284,6 +284,9 @@ func documentParts(documents []*pb.Document) (parts []documentPart) {
 // inferredInput returns the nodes that a response probably saw, by the order of its session, oldest first.
 func (c *console) inferredInput(v *visit, responseID string) ([]*pb.ProvenanceNode, error) {
 	reply, err := c.provenance.Provenance(v.ctx, &pb.ProvenanceRequest{NodeId: responseID, Depth: 1, Limit: partsPerPage})
+	if len(reply.GetNodes()) >= partsPerPage && reply.Truncated {
+		v.noteCut("At most %d inferred messages are shown.", partsPerPage)
+	}
 	inferred := map[string]bool{}
 	for _, e := range reply.GetEdges() {
 		inferred[e.GetToNodeId()] = inferred[e.GetToNodeId()] || e.GetInferred() && e.GetRelation() == "saw"

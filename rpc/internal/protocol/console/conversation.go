@@ -77,6 +77,9 @@ func (b *builder) branch(label, promptID string) *reference {
 func (b *builder) relate(e *entry) (follows string) {
 	reply, err := b.graph.GetEdges(b.v.ctx, &pb.GetEdgesRequest{NodeId: e.ID, PageSize: maxEdges})
 	b.note(err)
+	if reply.GetNextPageToken() != "" {
+		b.v.noteCut("Agents, hand-offs and templates come from the first %d edges of a message.", maxEdges)
+	}
 	for _, edge := range reply.GetEdges() {
 		switch to := edge.GetToNodeId(); edge.GetType() {
 		case pb.EdgeType_EDGE_TYPE_FOLLOWS:

@@ -16,8 +16,11 @@ type figures struct {
 	filters url.Values
 }
 
-// Figures returns totals with their filters, given as names and values.
-func (*visit) Figures(row *pb.UsageRow, filters ...string) figures {
+// Figures returns totals with their filters, given as names and values. Without any, those are the page's selection.
+func (v *visit) Figures(row *pb.UsageRow, filters ...string) figures {
+	if len(filters) == 0 {
+		return figures{row, v.selected}
+	}
 	return figures{}.of(row, filters...)
 }
 
@@ -43,7 +46,7 @@ func (f figures) of(row *pb.UsageRow, filters ...string) figures {
 // repeatedFilters are the parameters that may have several values, which must all hold.
 var repeatedFilters = []string{"tag", "score", "metadata", "call_metadata"}
 
-// To returns the URL of the page "calls" or "tool-calls" for these totals, with further parameters.
+// To returns the URL of a list for these totals, with further parameters.
 func (f figures) To(page string, parameters ...string) string {
 	return page + "?" + f.of(nil, parameters...).filters.Encode()
 }
@@ -75,5 +78,8 @@ func (f figures) ScoreFigures() (all []scoreFigure) {
 			all = append(all, scoreFigure{name, value, title, f.To("calls", "score", condition+"="+label)})
 		}
 	}
-	return all[:min(len(all), maxScoreFigures)]
+	if len(all) > maxScoreFigures {
+		return append(all[:maxScoreFigures], scoreFigure{count(len(all) - maxScoreFigures), "more", "All scores", f.To("scores")})
+	}
+	return all
 }

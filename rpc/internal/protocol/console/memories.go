@@ -4,6 +4,7 @@ import (
 	"html/template"
 	"net/url"
 	"slices"
+	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -21,6 +22,11 @@ func namespaceLink(elements []string) string {
 	return "memories?" + url.Values{"namespace": elements}.Encode()
 }
 
+// NamespaceLink is [namespaceLink] with the page's selection.
+func (v *visit) NamespaceLink(elements []string) string {
+	return strings.TrimSuffix(namespaceLink(elements)+"&"+v.selected.Encode(), "&")
+}
+
 func (c *console) memoriesPage(v *visit) error {
 	v.Section = "memories"
 	prefix := v.query["namespace"]
@@ -34,10 +40,15 @@ func (c *console) memoriesPage(v *visit) error {
 		Path  [][]string
 		Below *pb.ListNamespacesResponse
 	}
-	var err error
+	selected, err := c.selection(v)
+	if err != nil {
+		return err
+	}
+	// Not withFilters: the session_key of this request names the conversation that reads, and is no filter.
 	view.ListMemoriesResponse, err = c.memories.List(v.ctx, &pb.ListMemoriesRequest{
 		Namespace: prefix, Q: v.Param("q"), IncludeSuperseded: v.Param("superseded") != "", NewestFirst: true,
 		PinnedOnly: v.Param("pinned") != "", Limit: memoriesPerPage, PageToken: v.Param("page"), IncludeQuarantined: true,
+		User: selected.User, Metadata: selected.Metadata,
 	})
 	if err != nil {
 		return err

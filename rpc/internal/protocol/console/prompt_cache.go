@@ -1,11 +1,6 @@
 package console
 
 import (
-	"net/url"
-	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/textdiff"
@@ -29,8 +24,8 @@ func (c *console) cacheDiagnosis(v *visit, responseID string) (*cacheDiagnosis, 
 type cacheView struct {
 	*pb.CacheReport
 	Range *usageView
-	// filters are those of the page, as the list of calls takes them.
-	filters url.Values
+	// calls has the filters of the page, as the list of calls takes them.
+	calls figures
 }
 
 // Cost returns what the calls of a cause lost.
@@ -43,34 +38,22 @@ func (r *cacheView) CachedShare() float64 { return ratio(r.Total.CachedTokens, r
 
 // CallsLink returns the list of the calls with a cause, or of all, by their loss.
 func (r *cacheView) CallsLink(cause string) string {
-	address := "calls?order_by=lost_tokens&" + r.filters.Encode()
-	if cause != "" {
-		address += "&cache_cause=" + url.QueryEscape(cause)
+	if cause == "" {
+		return r.calls.To("calls", "order_by", "lost_tokens")
 	}
-	return address
+	return r.calls.To("calls", "order_by", "lost_tokens", "cache_cause", cause)
 }
 
-func (c *console) cachePage(v *visit) (err error) {
+func (c *console) cachePage(v *visit) error {
 	v.Section = "cache"
-	view := &cacheView{Range: &usageView{}, filters: url.Values{}}
-	req := &pb.GetCacheReportRequest{SessionId: v.Param("session_id")}
-	req.Environment, req.Release, req.Tags = v.labelFilters()
-	for _, name := range append([]string{"session_id", "model"}, labelDimensions...) {
-		if value := v.Param(name); value != "" {
-			view.filters.Set(name, value)
-		}
+	days, err := c.newUsageView(v)
+	if err != nil {
+		return err
 	}
-	if model := v.Param("model"); model != "" {
-		req.Model = &model
-	}
-	if req.SessionId == "" {
-		if err := c.usageRange(v, view.Range); err != nil {
-			return err
-		}
-		after, before := view.Range.first, view.Range.last.AddDate(0, 0, 1)
-		req.After, req.Before = timestamppb.New(after), timestamppb.New(before)
-		view.filters.Set("after", after.Format(time.RFC3339))
-		view.filters.Set("before", before.Format(time.RFC3339))
+	view := &cacheView{Range: days, calls: days.Figures()}
+	req := withFilters(&pb.GetCacheReportRequest{Model: v.filter("model")}, days.selected)
+	if req.Model != nil {
+		view.calls = view.calls.of(nil, "model", *req.Model)
 	}
 	view.CacheReport, err = graphgrpc.NewPromptCacheServiceClient(c.cfg.Conn).GetReport(v.ctx, req)
 	if err != nil {

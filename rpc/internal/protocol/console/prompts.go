@@ -32,6 +32,9 @@ func promptLink(p *pb.Prompt) string {
 // usageByGroup returns the rows of a report with one dimension.
 func (c *console) usageByGroup(v *visit, dimension string, template *string) (map[string]*pb.UsageRow, error) {
 	reply, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{dimension}, Template: template, Limit: 10_000})
+	if reply.GetTruncated() {
+		v.noteCut("Usage is shown for only %s prompts or versions.", count(len(reply.Rows)))
+	}
 	rows := map[string]*pb.UsageRow{}
 	for _, row := range reply.GetRows() {
 		rows[row.Group[dimension]] = row

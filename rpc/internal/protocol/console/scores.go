@@ -77,6 +77,9 @@ func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry
 	req := &pb.ListScoresRequest{SessionId: sessionID, Limit: maxSessionScores}
 	reply, err := graphgrpc.NewScoreServiceClient(b.cfg.Conn).List(b.v.ctx, req)
 	b.note(err)
+	if reply.GetNextPageToken() != "" {
+		b.v.noteCut("Only the newest %s scores of this session are shown. The page Scores has all.", count(len(reply.Scores)))
+	}
 	for _, s := range reply.GetScores() {
 		e := answers[s.ResponseId]
 		if s.ResponseId == "" {
@@ -84,6 +87,8 @@ func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry
 		}
 		if e != nil && len(e.Scores) < maxEntryScores {
 			e.Scores = append(e.Scores, scoreRow{s})
+		} else if e != nil {
+			b.v.noteCut("An answer shows only its newest %d scores. The page Scores has all.", maxEntryScores)
 		}
 		if e != nil && e.Rating != nil && s.Id == ratingID(b.v, e.ID) {
 			e.Rating = &rating{Value: scoreRow{s}.Shown(), Comment: s.Comment}
@@ -113,15 +118,14 @@ func (c *console) rate(v *visit) (string, error) {
 
 func (c *console) scoresPage(v *visit) error {
 	v.Section = "scores"
-	after, before, err := v.dates()
+	selected, err := c.selection(v)
 	if err != nil {
 		return err
 	}
 	scores := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
-	list, err := scores.List(v.ctx, &pb.ListScoresRequest{
-		Name: v.Param("name"), Source: v.Param("source"), SessionId: v.Param("session_id"), After: after, Before: before,
-		Limit: scoresPerPage, PageToken: v.Param("page"),
-	})
+	list, err := scores.List(v.ctx, withFilters(&pb.ListScoresRequest{
+		Name: v.Param("name"), Source: v.Param("source"), Limit: scoresPerPage, PageToken: v.Param("page"),
+	}, selected))
 	if err != nil {
 		return err
 	}
@@ -130,12 +134,13 @@ func (c *console) scoresPage(v *visit) error {
 		Rows                   []scoreRow
 		Sources                *pb.ScoreSourcesResponse
 		NextPageToken, Problem string
-	}{NextPageToken: list.NextPageToken}
+		Warnings               []string
+	}{NextPageToken: list.NextPageToken, Warnings: list.Warnings}
 	for _, s := range list.Scores {
 		view.Rows = append(view.Rows, scoreRow{s})
 	}
-	if v.Param("name") != "" && v.Param("page")+v.Param("session_id")+v.Param("source") == "" {
-		req := &pb.ScoreSourcesRequest{Name: v.Param("name"), After: after, Before: before}
+	if v.Param("name") != "" && v.Param("page")+v.Param("source") == "" {
+		req := withFilters(&pb.ScoreSourcesRequest{Name: v.Param("name")}, selected)
 		setLow(req, v.Param("low"))
 		view.Sources, err = scores.Sources(v.ctx, req)
 		view.Problem = problem(err)

@@ -90,17 +90,21 @@ func (h hit) Link() string {
 	return linkInSession(h.GetNode().GetSessionId(), h.GetNode().GetId())
 }
 
-func searchRequest(v *visit) (req *pb.SearchRequest, err error) {
-	req = &pb.SearchRequest{
-		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), SessionId: v.Param("session"),
-		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true,
-		Environment: v.Param("environment"), Release: v.Param("release"), OrderBy: v.Param("order"),
+func (c *console) searchRequest(v *visit) (*pb.SearchRequest, error) {
+	selected, err := c.selection(v)
+	if err != nil {
+		return nil, err
+	}
+	req := withFilters(&pb.SearchRequest{
+		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), OrderBy: v.Param("order"),
+		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true, SessionMetadata: selected.Metadata,
 		Types: []pb.NodeType{
 			stored.PromptType, stored.ResponseType, stored.ToolType, stored.TemplateType, stored.MemoryType, stored.SessionType,
 		},
-	}
-	if tag := v.Param("tag"); tag != "" {
-		req.Tags = []string{tag}
+	}, selected)
+	req.Tags = nonEmpty(req.Tags)
+	for _, label := range v.selected["without"] {
+		req.WithoutLabels = append(req.WithoutLabels, strings.Replace(label, "tag", "tags", 1))
 	}
 	if name := v.Param("type"); name != "" {
 		number, ok := pb.NodeType_value["NODE_TYPE_"+strings.ToUpper(name)]
@@ -109,10 +113,10 @@ func searchRequest(v *visit) (req *pb.SearchRequest, err error) {
 		}
 		req.Types = []pb.NodeType{pb.NodeType(number)}
 	}
-	if req.After, req.Before, err = v.dates(); req.Before != nil { // this bound is inclusive
+	if req.Before != nil { // this bound is inclusive
 		req.Before = timestamppb.New(req.Before.AsTime().Add(-time.Nanosecond))
 	}
-	return req, err
+	return req, nil
 }
 
 func (c *console) searchPage(v *visit) error {
@@ -125,18 +129,19 @@ func (c *console) searchPage(v *visit) error {
 		// Trace is the query if that is the id of a trace.
 		Trace string
 	}
-	req, err := searchRequest(v)
+	req, err := c.searchRequest(v)
 	if err == nil && strings.TrimSpace(req.Q) != "" {
 		view.SearchResponse, err = graphgrpc.NewSearchServiceClient(c.cfg.Conn).Search(v.ctx, req)
 	}
 	v.code, view.Problem = explain(err) // the form stays, so that the user can correct it
 	v.readLocally()
-	sessions := []string{v.Param("session")}
+	sessions := []string{req.GetSessionId()}
 	for _, h := range view.GetHits() {
 		result := newHit(v, h)
-		view.Results, sessions = append(view.Results, result), append(sessions, result.SessionID())
+		view.Results = append(view.Results, result)
+		sessions = append(sessions, result.SessionID())
 	}
-	view.Trace = c.traceNamed(v, v.Param("q"), view.GetHits())
+	view.Trace = c.traceNamed(v, v.Param("q"))
 	view.Titles = c.titles(v, sessions...)
 	return v.show("search", "Search", view)
 }

@@ -165,8 +165,15 @@ func (b *builder) instructions(sessionID string) (entries []*entry) {
 		SessionId: &sessionID, NodeType: pb.NodeType_NODE_TYPE_MESSAGE.Enum(), Limit: 4 * maxSystemPrompts, SkipTotal: true,
 	})
 	b.note(err)
+	if reply.GetNextPageToken() != "" {
+		b.v.noteCut("The system prompts of early calls may be missing. The context of each call has its own.")
+	}
 	for _, n := range slices.Backward(reply.GetNodes()) {
-		if role := n.GetRecording().GetRole(); (role == "system" || role == "developer") && len(entries) < maxSystemPrompts {
+		if role := n.GetRecording().GetRole(); role == "system" || role == "developer" {
+			if len(entries) == maxSystemPrompts {
+				b.v.noteCut("Only %d system prompts are shown. The context of each call has its own.", maxSystemPrompts)
+				break
+			}
 			entries = append(entries, b.entry(n))
 		}
 	}

@@ -3,7 +3,6 @@ package console
 import (
 	"fmt"
 	"hash/fnv"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -13,41 +12,31 @@ import (
 
 const sessionsPerPage = 50
 
-// filter returns nil if a parameter is not set. `without` selects the calls that state no such value, which an empty form
-// field cannot express.
-func (v *visit) filter(name string) *string {
-	if value := v.Param(name); value != "" || slices.Contains(v.query["without"], name) {
-		return &value
-	}
-	return nil
-}
-
-func (v *visit) labelFilters() (environment, release *string, tags []string) {
-	tags = v.filterList("tag")
-	if len(tags) == 0 && v.filter("tag") != nil {
-		tags = []string{""}
-	}
-	return v.filter("environment"), v.filter("release"), tags
-}
-
 // sessionFilter returns the request that the query string describes.
-func sessionFilter(v *visit) (req *pb.ListSessionSummariesRequest, err error) {
-	req = &pb.ListSessionSummariesRequest{Limit: sessionsPerPage, PageToken: v.Param("page"), HasFailure: v.Param("failed") != ""}
-	req.Model, req.Agent, req.Tool = v.filter("model"), v.filter("agent"), v.filter("tool")
-	req.Template, req.Score, req.OrderBy = v.filter("template"), v.filterList("score"), v.Param("order_by")
-	req.Environment, req.Release, req.Tags = v.labelFilters()
+func (c *console) sessionFilter(v *visit) (*pb.ListSessionSummariesRequest, error) {
+	// On this page, `metadata` may also be a session key, and may have spaces around its equals sign.
 	if key, value, ok := strings.Cut(v.Param("metadata"), "="); ok {
-		req.Metadata = map[string]string{strings.TrimSpace(key): strings.TrimSpace(value)}
-	} else {
-		req.SessionKey = key
+		v.query["metadata"][0] = strings.TrimSpace(key) + "=" + strings.TrimSpace(value)
+	} else if key != "" {
+		v.query["metadata"][0] = ""
+		v.query.Set("session_key", key)
 	}
-	req.ActiveAfter, req.ActiveBefore, err = v.dates()
-	return req, err
+	selected, err := c.selection(v)
+	if err != nil {
+		return nil, err
+	}
+	req := withFilters(&pb.ListSessionSummariesRequest{
+		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
+		Score: v.filterList("score"), HasFailure: v.Param("failed") != "", ActiveAfter: selected.After, ActiveBefore: selected.Before,
+		OrderBy: v.Param("order_by"), Limit: sessionsPerPage, PageToken: v.Param("page"),
+	}, selected)
+	req.After, req.Before = nil, nil // these bound a session's start, but the selection is of its calls
+	return req, nil
 }
 
 func (c *console) sessionsPage(v *visit) error {
 	v.Section = "sessions"
-	req, err := sessionFilter(v)
+	req, err := c.sessionFilter(v)
 	if err != nil {
 		return err
 	}

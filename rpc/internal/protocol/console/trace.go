@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -232,27 +231,18 @@ func (c *console) tracePage(v *visit) error {
 	return v.show("trace", "Trace", view)
 }
 
-// findSpan returns a span without its content, or the first of the trace if spanID is empty. It is nil if none is kept.
-func (c *console) findSpan(v *visit, traceID, spanID string) (*pb.Span, error) {
-	reply, err := c.traces.GetTrace(v.ctx, &pb.GetTraceRequest{TraceId: traceID, SpanId: spanID, PageSize: 1, WithoutContent: true})
-	if hasStatus(err, http.StatusNotFound) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return reply.GetSpans()[0], nil
-}
-
 // addSpan links the entry of a response or a span to its trace, and adds the span's warnings.
 func (b *builder) addSpan(e *entry, n *pb.Node) {
 	traceID, spanID := stored.TraceID(n), cmp.Or(stored.Call(n).GetSpanId(), stored.Span(n).GetSpanId())
 	if traceID == "" || spanID == "" {
 		return
 	}
-	s, err := b.findSpan(b.v, traceID, spanID)
-	b.note(err)
-	if s != nil {
-		e.Trace, e.Warnings = linkToSpan(traceID, spanID), s.GetWarnings()
+	reply, err := b.traces.GetTrace(b.v.ctx, &pb.GetTraceRequest{TraceId: traceID, SpanId: spanID, PageSize: 1, WithoutContent: true})
+	if err == nil {
+		e.Trace = linkToSpan(traceID, spanID)
+		e.Warnings = reply.Spans[0].GetWarnings()
+	} else if !hasStatus(err, http.StatusNotFound) {
+		b.note(err)
 	}
 }
 
@@ -262,24 +252,13 @@ func (b *builder) latestTraces(sessionID string) (ids []string) {
 		SessionId: &sessionID, NodeType: stored.SpanType.Enum(), Limit: maxSessionSpans, SkipTotal: true,
 	})
 	b.note(err)
+	if reply.GetNextPageToken() != "" {
+		b.v.noteCut("Only the traces of the newest %d spans are listed.", len(reply.Nodes))
+	}
 	for _, n := range reply.GetNodes() {
 		if id := stored.TraceID(n); !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
-}
-
-// traceNamed returns a query if it is the id of a kept trace, and otherwise "". It does not look up ordinary words.
-func (c *console) traceNamed(v *visit, query string, hits []*pb.SearchHit) string {
-	const minIDBytes = 16
-	id := strings.TrimSpace(query)
-	matched := len(hits) > 0 && hits[0].GetSignals()["trace"] > 0
-	if !matched && (len(id) < minIDBytes || strings.Contains(id, " ")) {
-		return ""
-	}
-	if s, _ := c.findSpan(v, id, ""); s == nil { // the results are shown without the link
-		return ""
-	}
-	return id
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"math"
-	"net/url"
 	"slices"
 	"strconv"
 	"time"
@@ -22,8 +21,6 @@ const (
 	maxSeries = 5
 	maxLabels = 6
 )
-
-var labelDimensions = []string{"environment", "release", "tag"}
 
 // A metric is what the chart and the bars measure.
 type metric struct {
@@ -60,16 +57,18 @@ type breakdownRow struct {
 type usageView struct {
 	Total    *pb.UsageRow
 	Unpriced []string
+	Warnings []string
 	Days     string
 	// PricesDate is that of the list prices, if they priced a call.
 	Currency, PricesDate string
 	Metric               metric
 	Chart                chart
 	Breakdowns           []breakdown
-	// first and last are the first and the last day of the range.
+	// first and last are the first and the last date of the range.
 	first, last time.Time
-	// labels are the filters by environment, release and tag, which links keep.
-	labels url.Values
+	// selected is the selection, with both bounds set.
+	selected *pb.UsageRequest
+	v        *visit
 }
 
 // From returns the first day, as a date field has it.
@@ -88,8 +87,10 @@ func (u *usageView) Figures() figures { return u.between(u.first, u.last.AddDate
 
 // between returns the filters for the part of a period that lies in the page's range.
 func (u *usageView) between(start, end time.Time) figures {
-	return figures{filters: u.labels}.of(nil, "after", max(start.Format(time.DateOnly), u.From()),
-		"before", min(end.Format(time.DateOnly), u.last.AddDate(0, 0, 1).Format(time.DateOnly)))
+	filters := maps.Clone(u.v.selected)
+	filters.Del("from")
+	filters.Del("to")
+	return figures{filters: filters}.of(nil, u.v.within(u.selected, u.v.startOf(start), u.v.startOf(end))...)
 }
 
 // FailuresLink returns the list of the page's sessions that have a failure.
@@ -97,67 +98,74 @@ func (u *usageView) FailuresLink() string { return u.sessionsLink("failed", "1")
 
 // sessionsLink returns the list of the sessions that were active in the range.
 func (u *usageView) sessionsLink(by, name string) string {
-	query := url.Values{"from": {u.From()}, "to": {u.To()}}
-	maps.Copy(query, u.labels)
-	if name != "" {
-		query.Set(by, name)
-	} else {
-		query.Set("without", by)
-	}
-	return "sessions?" + query.Encode()
+	return figures{filters: u.v.selected}.To("sessions", "from", u.From(), "to", u.To(), by, name)
 }
 
-// usageRange sets the days that the page covers: `from` and `to`, or the last `days`. An open end is where the calls end.
-func (c *console) usageRange(v *visit, view *usageView) error {
-	after, before, err := v.dates()
+// newUsageView returns a view of the selection. Without times, it covers the last `days`, or all days of a selected session.
+func (c *console) newUsageView(v *visit) (*usageView, error) {
+	selected, err := c.selection(v)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	y, m, d := time.Now().In(v.zone).Date()
-	view.last = time.Date(y, m, d, 0, 0, 0, 0, v.zone)
-	if after == nil && before == nil && v.Param("days") != "all" {
+	view := &usageView{v: v, selected: selected, Days: v.Param("days"), last: v.dateOf(time.Now())}
+	unbounded := selected.After == nil && selected.Before == nil
+	if unbounded && selected.SessionId+selected.SessionKey != "" {
+		view.Days = cmp.Or(view.Days, "all")
+	}
+	if unbounded && view.Days != "all" {
 		days, err := v.number("days", defaultUsageDays)
-		view.Days, view.first = strconv.Itoa(days), view.last.AddDate(0, 0, 1-min(max(days, 1), maxUsageDays))
-		return err
+		if err != nil {
+			return nil, err
+		}
+		view.Days = strconv.Itoa(days)
+		view.first = view.last.AddDate(0, 0, 1-min(max(days, 1), maxUsageDays))
+	} else if err := c.findDates(v, view); err != nil {
+		return nil, err
 	}
-	months, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{"month"}, After: after, Before: before, TimeZone: v.Zone()})
-	view.Days, view.first = v.Param("days"), view.last
-	if rows := months.GetRows(); len(rows) > 0 {
-		view.first = parsePeriod(rows[0].GetGroup()["month"], v.zone)
-		view.last = parsePeriod(rows[len(rows)-1].GetGroup()["month"], v.zone).AddDate(0, 1, -1)
+	selected.After = cmp.Or(selected.After, timestamppb.New(v.startOf(view.first)))
+	selected.Before = cmp.Or(selected.Before, timestamppb.New(v.startOf(view.last.AddDate(0, 0, 1))))
+	return view, nil
+}
+
+// findDates sets the first and the last date of a view to those of its selection. An open end is where the calls end.
+func (c *console) findDates(v *visit, view *usageView) error {
+	months, err := c.usage.Usage(v.ctx, withFilters(&pb.UsageRequest{GroupBy: []string{"month"}}, view.selected))
+	rows := months.GetRows()
+	after, before := view.selected.After, view.selected.Before
+	switch {
+	case before != nil:
+		view.last = v.dateOf(before.AsTime().Add(-time.Nanosecond))
+	case len(rows) > 0:
+		view.last = parsePeriod(rows[len(rows)-1].GetGroup()["month"]).AddDate(0, 1, -1)
+	case after.AsTime().After(time.Now()):
+		view.last = v.dateOf(after.AsTime())
 	}
-	if after != nil {
-		view.first = after.AsTime().In(v.zone)
-	}
-	if before != nil {
-		view.last = before.AsTime().In(v.zone).AddDate(0, 0, -1)
+	switch {
+	case after != nil:
+		view.first = v.dateOf(after.AsTime())
+	case len(rows) > 0:
+		view.first = parsePeriod(rows[0].GetGroup()["month"])
+	default:
+		view.first = view.last
 	}
 	return err
 }
 
-// parsePeriod returns the start of a day, week or month as Usage names it.
-func parsePeriod(name string, zone *time.Location) time.Time {
-	start, _ := time.ParseInLocation(time.DateOnly[:min(len(name), len(time.DateOnly))], name, zone) // the server wrote it
+// parsePeriod returns the first date of a day, week or month as Usage names it.
+func parsePeriod(name string) time.Time {
+	start, _ := time.Parse(time.DateOnly[:min(len(name), len(time.DateOnly))], name) // the server wrote it
 	return start
 }
 
 func (c *console) usagePage(v *visit) error {
 	v.Section = "usage"
-	view := &usageView{Metric: metricNamed(v.Param("metric")), labels: url.Values{}}
-	for _, name := range labelDimensions {
-		if value := v.Param(name); value != "" {
-			view.labels.Set(name, value)
-		}
-	}
-	environment, release, tags := v.labelFilters()
-	if err := c.usageRange(v, view); err != nil {
+	view, err := c.newUsageView(v)
+	if err != nil {
 		return err
 	}
+	view.Metric = metricNamed(v.Param("metric"))
 	ask := func(orderBy string, limit int32, groupBy ...string) (*pb.UsageResponse, error) {
-		return c.usage.Usage(v.ctx, &pb.UsageRequest{
-			GroupBy: groupBy, OrderBy: orderBy, Limit: limit, TimeZone: v.Zone(), Environment: environment, Release: release, Tags: tags,
-			After: timestamppb.New(view.first), Before: timestamppb.New(view.last.AddDate(0, 0, 1)),
-		})
+		return c.usage.Usage(v.ctx, withFilters(&pb.UsageRequest{GroupBy: groupBy, OrderBy: orderBy, Limit: limit}, view.selected))
 	}
 	period := periodFor(view.first, view.last)
 	overTime, err := ask("", 100_000, period, "model")
@@ -165,8 +173,14 @@ func (c *console) usagePage(v *visit) error {
 		return err
 	}
 	v.readLocally()
-	view.Total, view.Unpriced = overTime.GetTotal(), overTime.GetUnpricedModels()
-	view.Currency, view.PricesDate = overTime.GetCurrency(), overTime.GetDefaultPricesDate()
+	view.Total = overTime.GetTotal()
+	view.Unpriced = overTime.GetUnpricedModels()
+	view.Currency = overTime.GetCurrency()
+	view.PricesDate = overTime.GetDefaultPricesDate()
+	view.Warnings = overTime.GetWarnings()
+	if overTime.GetTruncated() {
+		v.noteCut("The chart is incomplete. Filter, or shorten the time range.")
+	}
 	if v.Param("metric") == "" && view.Total.GetTotalTokens() == 0 {
 		view.Metric = metricNamed("calls")
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
 
 const (
@@ -35,6 +36,8 @@ type visit struct {
 	// ctx carries the credential and the tenant.
 	ctx  context.Context
 	zone *time.Location
+	// selected has the parameters of the selection, on a page that takes one.
+	selected url.Values
 
 	template string
 	code     int
@@ -52,7 +55,9 @@ type visit struct {
 	Version string
 	// Refusal says why the form that was sent from this page failed.
 	Refusal string
-	Data    any
+	// Cuts say which lists of the page are incomplete.
+	Cuts []string
+	Data any
 }
 
 // A pageError is a refusal by the console itself.
@@ -215,20 +220,11 @@ func (v *visit) number(name string, fallback int) (int, error) {
 	return int(n), nil
 }
 
-// dates returns the start of the day `from` and the end of the day `to`, in the user's zone. Each is nil if it is absent.
-func (v *visit) dates() (after, before *timestamppb.Timestamp, err error) {
-	var bounds [2]*timestamppb.Timestamp
-	for i, name := range []string{"from", "to"} {
-		if v.Param(name) == "" {
-			continue
-		}
-		day, err := time.ParseInLocation(time.DateOnly, v.Param(name), v.zone)
-		if err != nil {
-			return nil, nil, badRequest("%s must be a date such as 2026-03-01, not %.40q.", name, v.Param(name))
-		}
-		bounds[i] = timestamppb.New(day.AddDate(0, 0, i))
+// noteCut adds a note to the page that one of its lists is incomplete.
+func (v *visit) noteCut(format string, args ...any) {
+	if note := fmt.Sprintf(format, args...); !slices.Contains(v.Cuts, note) {
+		v.Cuts = append(v.Cuts, note)
 	}
-	return bounds[0], bounds[1], nil
 }
 
 // Zone returns the name of the zone in which times are shown.
@@ -258,7 +254,7 @@ func (v *visit) moment(t *timestamppb.Timestamp, layout string) moment {
 
 // zoneOf returns the browser's time zone, which the script stores in a cookie, or UTC.
 func zoneOf(r *http.Request) *time.Location {
-	if zone, err := time.LoadLocation(cookieValue(r, zoneCookie)); err == nil && zone != time.Local {
+	if zone, err := timetext.LoadZone(cookieValue(r, zoneCookie)); err == nil {
 		return zone
 	}
 	return time.UTC

@@ -1,0 +1,171 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
+)
+
+var (
+	labelDimensions   = []string{"environment", "release", "tag"}
+	sessionParameters = []string{"session", "session_id", "session_key"}
+	timeParameters    = []string{"after", "before", "from", "to"}
+	// selectionParameters mean the same on all selectionPages, and the links between those keep them.
+	selectionParameters = slices.Concat([]string{"user", "metadata"}, sessionParameters, labelDimensions, timeParameters)
+	selectionPages      = []string{"sessions", "calls", "tool-calls", "search", "memories", "usage", "cache", "scores"}
+)
+
+// selection translates the selectionParameters into the fields that list requests share. [withFilters] copies them.
+func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
+	req := &pb.UsageRequest{
+		User: v.Param("user"), SessionId: v.Param("session_id"), SessionKey: v.Param("session_key"), TimeZone: v.Zone(),
+		Environment: v.filter("environment"), Release: v.filter("release"), Tags: v.filterList("tag"),
+	}
+	if len(req.Tags) == 0 && v.filter("tag") != nil {
+		req.Tags = []string{""}
+	}
+	var metadataErr, timeErr error
+	req.Metadata, metadataErr = v.filterEntries("metadata")
+	req.After, req.Before, timeErr = v.timeRange()
+	if err := cmp.Or(metadataErr, timeErr, c.selectSession(v, req)); err != nil {
+		return nil, err
+	}
+	v.selected = url.Values{}
+	for _, name := range selectionParameters {
+		if values := v.filterList(name); len(values) > 0 {
+			v.selected[name] = values
+		} else if slices.Contains(labelDimensions, name) && v.filter(name) != nil {
+			v.selected.Add("without", name)
+		}
+	}
+	return req, nil
+}
+
+// withFilters copies the filters of Usage to the fields of a list request that have their names.
+func withFilters[M proto.Message](req M, filters *pb.UsageRequest) M {
+	to := req.ProtoReflect()
+	for field, value := range filters.ProtoReflect().Range {
+		if same := to.Descriptor().Fields().ByName(field.Name()); same != nil {
+			to.Set(same, value)
+		}
+	}
+	return req
+}
+
+// filter returns nil if a parameter is not set. `without` selects the calls that state no such value, which an empty form
+// field cannot express.
+func (v *visit) filter(name string) *string {
+	if value := v.Param(name); value != "" || slices.Contains(v.query["without"], name) {
+		return &value
+	}
+	return nil
+}
+
+// filterList returns the values of a parameter that are not empty.
+func (v *visit) filterList(name string) []string { return nonEmpty(v.query[name]) }
+
+func nonEmpty(values []string) []string {
+	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return value == "" })
+}
+
+func (v *visit) filterEntries(name string) (map[string]string, error) {
+	entries := map[string]string{}
+	for _, entry := range v.filterList(name) {
+		key, value, ok := strings.Cut(entry, "=")
+		if !ok {
+			return nil, badRequest("%s must have the form key=value, not %.40q.", name, entry)
+		}
+		entries[key] = value
+	}
+	return entries, nil
+}
+
+// timeRange returns the part of [after, before) that lies in the days `from` to `to`. An open bound is nil.
+func (v *visit) timeRange() (after, before *timestamppb.Timestamp, err error) {
+	after, before, err = timetext.ParseRange(v.Param("after"), v.Param("before"), time.Now(), v.zone)
+	if err != nil {
+		return nil, nil, badRequest("%v.", err)
+	}
+	from, fromErr := v.day("from")
+	to, toErr := v.day("to")
+	if start := v.startOf(from); !from.IsZero() && (after == nil || start.After(after.AsTime())) {
+		after = timestamppb.New(start)
+	}
+	if end := v.startOf(to.AddDate(0, 0, 1)); !to.IsZero() && (before == nil || end.Before(before.AsTime())) {
+		before = timestamppb.New(end)
+	}
+	return after, before, cmp.Or(fromErr, toErr)
+}
+
+// day returns the date of a parameter that is a time, or the zero time if it is absent.
+func (v *visit) day(name string) (time.Time, error) {
+	t, err := timetext.Parse(v.Param(name), time.Now(), v.zone)
+	switch {
+	case err != nil:
+		return time.Time{}, badRequest("%s must be a date such as 2026-03-01, not %.40q.", name, v.Param(name))
+	case t == nil:
+		return time.Time{}, nil
+	}
+	return v.dateOf(t.AsTime()), nil
+}
+
+// Date returns a parameter that is a time as a date field takes it, or "".
+func (v *visit) Date(name string) string {
+	if date, _ := v.day(name); !date.IsZero() { // the page reports an error
+		return date.Format(time.DateOnly)
+	}
+	return ""
+}
+
+// dateOf returns the user's date at an instant. A date is a midnight in UTC, where daylight saving cannot affect AddDate.
+func (v *visit) dateOf(t time.Time) time.Time {
+	year, month, day := t.In(v.zone).Date()
+	return time.Date(year, month, day, 0, 0, 0, 0, time.UTC)
+}
+
+// startOf returns the first instant of a date in the user's zone.
+func (v *visit) startOf(date time.Time) time.Time { return timetext.InZone(date, v.zone).In(v.zone) }
+
+// Selected reports whether the page has a selection.
+func (v *visit) Selected() bool { return len(v.selected) > 0 }
+
+// To returns the URL of a page with this page's selection, if it takes one, and with further parameters, given as names and
+// values. `after` replaces the whole time range.
+func (v *visit) To(page string, pairs ...string) string {
+	query := url.Values{}
+	if slices.Contains(selectionPages, page) {
+		maps.Copy(query, v.selected)
+	}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[0] == "after" {
+			maps.DeleteFunc(query, func(name string, _ []string) bool { return slices.Contains(timeParameters, name) })
+		}
+		query.Set(pair[0], pair[1])
+	}
+	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
+}
+
+// A keptFilter is a filter from a link for which the form has no field. The form shows it as a checkbox.
+type keptFilter struct{ Name, Value string }
+
+// Kept returns the filters with these names, those that no form has a field for, and the further values of repeated ones.
+func (v *visit) Kept(names ...string) (kept []keptFilter) {
+	names = append(names, "without", "session_id", "session_key")
+	for _, name := range slices.Sorted(maps.Keys(v.query)) {
+		for i, value := range v.query[name] {
+			if value != "" && (slices.Contains(names, name) || i > 0 && slices.Contains(repeatedFilters, name)) {
+				kept = append(kept, keptFilter{name, value})
+			}
+		}
+	}
+	return kept
+}
