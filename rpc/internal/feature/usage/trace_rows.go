@@ -45,7 +45,7 @@ const (
 
 func (k traceKey) part(p part) []byte { return append(k[:], byte(p)) }
 
-// placeKey sorts as [comparePlaces] does.
+// placeKey sorts as [txn.ComparePlaces] does.
 func placeKey(p graph.Place) []byte {
 	return appendOrdered(appendOrdered(nil, p.Time), int64(p.Position))
 }
