@@ -113,21 +113,41 @@ func (c *Call) resolveSessions(ctx context.Context, ref string) (resolution, err
 // SelectSessions translates an id, a unique prefix or a key into either the session_id or the session_key of a request.
 // Only commands that read resolve references: a mistyped prefix must not delete a session.
 func (c *Call) SelectSessions(ctx context.Context, ref string) (id, key string, err error) {
+	r, key, err := c.findSessions(ctx, ref)
+	if err != nil || key != "" {
+		return "", key, err
+	}
+	return c.newest(r).Id, "", nil
+}
+
+// SelectAllSessions is SelectSessions for a request with a list of ids, which is complete on an older server too.
+func (c *Call) SelectAllSessions(ctx context.Context, ref string) (ids []string, key string, err error) {
+	r, key, err := c.findSessions(ctx, ref)
+	if err != nil || key != "" {
+		return nil, key, err
+	}
+	if r.truncated {
+		return nil, "", fmt.Errorf("the key %q has more than %d sessions, and the server is too old to select by key", ref, len(r.matches))
+	}
+	for _, m := range r.matches {
+		ids = append(ids, m.Id)
+	}
+	return ids, "", nil
+}
+
+// findSessions also returns ref as a key if it is one and no server is older: those ignore session_key in most requests.
+func (c *Call) findSessions(ctx context.Context, ref string) (r resolution, key string, err error) {
 	if IsUUID(ref) { // an id needs no index, and every release can check it
-		_, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: LowerUUID(ref)})
-		if status.Code(err) != codes.NotFound {
-			return LowerUUID(ref), "", err
+		id := LowerUUID(ref)
+		if _, err := c.Graph.GetSession(ctx, &pb.GetSessionRequest{SessionId: id}); status.Code(err) != codes.NotFound {
+			return resolution{matches: []*pb.Reference{{Id: id}}}, "", err
 		}
 	}
-	r, err := c.resolveSessions(ctx, ref)
-	if err != nil {
-		return "", "", err
+	r, err = c.resolveSessions(ctx, ref)
+	if err != nil || r.matches[0].MatchedBy != matchedByKey || r.olderServer || c.hasOlderAddress(ctx) {
+		return r, "", err
 	}
-	// An older server ignores session_key in most requests.
-	if r.matches[0].MatchedBy != matchedByKey || r.olderServer || c.hasOlderAddress(ctx) {
-		return c.newest(r).Id, "", nil
-	}
-	return "", ref, nil
+	return r, ref, nil
 }
 
 // ReadSession calls read with the one session that an id or a unique prefix names, or with the newest of a key.

@@ -50,7 +50,7 @@ whole export.`,
   memory-graph export --user ada@example.com --include-archives -o ada.jsonl
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'`,
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, cli.SessionFlagHelp+"; may be repeated")
+			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, cli.SessionFlagHelp+"; repeat it, or give a CSV list")
 			cmd.Flags().StringVar(&f.user, "user", "", cli.UserFlagHelp)
 			p.AddTimeZoneFlag(cmd.Flags())
 			cmd.Flags().StringVar(&f.since, "since", "", "only sessions written to since this time: RFC 3339, a date, or a duration ago such as 7d")
@@ -79,14 +79,14 @@ func (f ExportFlags) request(ctx context.Context, c *cli.Call) (*pb.ExportReques
 		}
 	}
 	for _, ref := range f.sessions {
-		id, key, err := c.SelectSessions(ctx, ref)
+		ids, key, err := c.SelectAllSessions(ctx, ref)
 		switch {
 		case err != nil:
 			return nil, err
 		case key != "":
 			req.SessionKeys = append(req.SessionKeys, key)
 		default:
-			req.SessionIds = append(req.SessionIds, id)
+			req.SessionIds = append(req.SessionIds, ids...)
 		}
 	}
 	return req, c.CheckFilters(ctx, req)
