@@ -324,6 +324,7 @@ func ParseEnum[E ~int32](what, prefix string, names map[int32]string, s string) 
 	return 0, Usagef("%s %q is unknown; use one of %s", what, s, strings.Join(known, ", "))
 }
 
+// ParseOutput reads the value of --output.
 func ParseOutput(s string, extra ...render.Format) (render.Format, error) {
 	names, choice := outputFormats(extra)
 	if !slices.Contains(names, s) {
@@ -379,4 +380,5 @@ func ignoresTenantVariable(cmd *cobra.Command) bool {
 	return group == "archive" && cmd.Name() == "rekey" || group == "tenant" && cmd.Name() != "usage"
 }
 
+// Usage returns the client of the usage service.
 func (c *Call) Usage() graphgrpc.UsageServiceClient { return graphgrpc.NewUsageServiceClient(c.Conn) }

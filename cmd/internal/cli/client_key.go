@@ -30,6 +30,7 @@ type ClientKey struct {
 	Key string
 }
 
+// AddFlags adds --api-key-file.
 func (k *ClientKey) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&k.File, ApiKeyFileFlag, "",
 		"file with an API key or OIDC token (environment "+ApiKeyFileVariable+", or set the key in "+APIKeyVariable+")")

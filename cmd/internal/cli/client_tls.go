@@ -150,4 +150,5 @@ func tlsAdvice(message string) string {
 	return ""
 }
 
+// WrongNameAdvice follows the error for a certificate of another host.
 const WrongNameAdvice = "the server's certificate is for another name; use that name in --address or --tls-server-name"

@@ -27,6 +27,7 @@ func (f NamespaceFlag) Set(path string) error {
 	return nil
 }
 
+// AddNamespaceFlag adds --namespace, whose value is a path of elements.
 func AddNamespaceFlag(cmd *cobra.Command, elements *[]string, usage string) {
 	cmd.Flags().VarP(NamespaceFlag{elements}, "namespace", "n", usage+", such as users/ada")
 }

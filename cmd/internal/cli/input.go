@@ -25,6 +25,7 @@ const StandardInput = "-"
 // ReadInput reads a file, or standard input.
 func (p *Program) ReadInput(name string) ([]byte, error) { return p.ReadAtMost(name, MaxInputBytes) }
 
+// ReadAtMost reads a file or standard input, and fails if it has more bytes than most.
 func (p *Program) ReadAtMost(name string, most int) (raw []byte, err error) {
 	in := p.Stdin
 	if name != StandardInput {
@@ -48,6 +49,7 @@ func (p *Program) ReadAtMost(name string, most int) (raw []byte, err error) {
 // ReadText is readInput for JSON and PEM, which it converts to UTF-8 without a byte order mark.
 func (p *Program) ReadText(name string) ([]byte, error) { return p.ReadTextAtMost(name, MaxInputBytes) }
 
+// ReadTextAtMost is ReadText with another limit.
 func (p *Program) ReadTextAtMost(name string, most int) ([]byte, error) {
 	raw, err := p.ReadAtMost(name, most)
 	if err != nil {

@@ -53,6 +53,7 @@ func CountIfAny(n int64) string {
 // BarWidth is how many columns the bar itself has.
 const BarWidth = 30
 
+// PrintWarnings writes warnings to standard error, with control characters escaped.
 func (c *Call) PrintWarnings(warnings []string) {
 	for _, warning := range warnings {
 		fmt.Fprintln(c.Stderr, "warning:", render.Sanitize(warning))

@@ -106,11 +106,13 @@ func (p *Program) HomeDirectory(element string) (string, error) {
 	return u.HomeDir, nil
 }
 
+// Exists reports whether a path exists.
 func Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
 
+// IsDirectory reports whether a path is a directory.
 func IsDirectory(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()

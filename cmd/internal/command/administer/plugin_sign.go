@@ -110,6 +110,7 @@ func writeModule(m *module.Module, file string, out *render.Printer) error {
 	})
 }
 
+// ReadPrivateKey reads a PEM key for signing plugins.
 func ReadPrivateKey(p *cli.Program, file string) (ed25519.PrivateKey, error) {
 	text, err := p.ReadText(file)
 	if err != nil {

@@ -159,6 +159,7 @@ reads everything. A gap between the last full backup and its increments is repor
 	})
 }
 
+// ListBackups returns the backups in a directory or a bucket.
 func ListBackups(ctx context.Context, where string) (BackupList, error) {
 	if cli.InBucket(where) {
 		return listBucket(ctx, where)

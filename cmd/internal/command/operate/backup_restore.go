@@ -221,6 +221,7 @@ func resultOf(done backups.Restored) RestoreResult {
 	return result
 }
 
+// RestoredText formats the result of a restore, with the command to run next.
 func RestoredText(r RestoreResult) string {
 	next := "memory-graph dev --data-dir " + render.QuoteValue(r.Folder)
 	if r.Key != "" {

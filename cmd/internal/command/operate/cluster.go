@@ -45,6 +45,7 @@ type ClusterStatus struct {
 	IntendedVoters int32 `json:"intended_voters,omitempty"`
 }
 
+// ClusterMember is one member in a [ClusterStatus].
 type ClusterMember struct {
 	ID      string `json:"id"`
 	Address string `json:"address"`

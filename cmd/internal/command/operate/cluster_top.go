@@ -104,6 +104,7 @@ func top(ctx context.Context, c *cli.Call, interval time.Duration, count int) er
 	return err
 }
 
+// NewTopFrame computes the rates between two statuses.
 func NewTopFrame(at time.Time, before, now *pb.ClusterStatusResponse) TopFrame {
 	earlier := map[string]*pb.ClusterMemberUsage{}
 	for _, m := range before.GetMembers() {
@@ -135,6 +136,7 @@ func (m *topMember) setRates(before, now *pb.ClusterMemberUsage) {
 	m.Requests, m.Writes, m.Errors = rate(now.Requests-before.Requests), rate(now.Writes-before.Writes), rate(now.Errors-before.Errors)
 }
 
+// Text formats the frame as a table.
 func (f TopFrame) Text() string {
 	clock := f.Time.Format(time.TimeOnly + "Z")
 	if f.Error != "" {

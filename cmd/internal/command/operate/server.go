@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
+// NewServerCommand returns the command `server`.
 func NewServerCommand(p *cli.Program) *cobra.Command {
 	cfg := &config.Config{Version: p.Version}
 	cmd := &cobra.Command{

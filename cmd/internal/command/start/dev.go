@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
+// NewDevCommand returns the command `dev`.
 func NewDevCommand(p *cli.Program) *cobra.Command {
 	cfg := &config.Config{Version: p.Version, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
 	cmd := &cobra.Command{

@@ -95,6 +95,7 @@ func showSample(ctx context.Context, p *cli.Program, address string, cfg *config
 	return ctx.Err()
 }
 
+// NextSteps returns the commands that `dev --sample` suggests.
 func NextSteps(p *cli.Program, cfg config.Config, api, metrics string) string {
 	self, address, end := render.ShellQuote(p.Self), " --address "+api, "the data is kept in "+render.Sanitize(cfg.DataDir)
 	if api == cli.DefaultAddress && p.Getenv(cli.AddressVariable) == "" {
