@@ -55,7 +55,7 @@ async def main() -> None:
     agents.set_default_openai_client(memory_graph.wrap(openai.AsyncOpenAI(**scripted_model.settings())))
     await ask("ada", "Please remember that I like store credit best.")
     result = await ask("ada", "Can I get a refund for order A-17?")
-    print(f"\nmemory-graph why {result.last_response_id}\nmemory-graph erase subject user_id=ada")
+    print(f"\nmemory-graph why {result.last_response_id}\nmemory-graph erase --user ada")
 
 
 asyncio.run(main())

@@ -62,4 +62,4 @@ for text in ("Please remember that I like store credit best.", "Can I get a refu
     thread = {"thread_id": f"ticket-{uuid.uuid4().hex[:8]}", "user_id": "ada"}
     reply = agent.invoke({"messages": [("user", text)]}, {"configurable": thread})["messages"][-1]
     print(f"{thread['thread_id']}: {text}\n  {reply.text}")
-print(f"\nmemory-graph why {reply.response_metadata['id']}\nmemory-graph erase subject user_id=ada")
+print(f"\nmemory-graph why {reply.response_metadata['id']}\nmemory-graph erase --user ada")
