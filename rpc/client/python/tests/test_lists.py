@@ -1,11 +1,13 @@
 """Pages and selections, against a real server."""
 
 import asyncio
+from datetime import UTC, datetime
 from unittest.mock import Mock
 
 import pytest
+from test_client import typed
 
-from memory_graph import AsyncClient, Client, InvalidArgument, MemoryGraphError, pages
+from memory_graph import AsyncClient, Client, InvalidArgument, MemoryGraphError, pages, types
 
 
 def test_every_kind_of_list_is_paged(graph: Client, key: str) -> None:
@@ -18,6 +20,7 @@ def test_every_kind_of_list_is_paged(graph: Client, key: str) -> None:
     selection = {"environment": key}
     for member, method, args, fields in [
         ("sessions", graph.list_sessions, [], selection | {"after": "1h"}),
+        ("traces", graph.list_traces, [], selection),
         ("memories", graph.list_memories, [key], {}),
         ("namespaces", graph.list_namespaces, [key], {}),
         ("items", graph.list_dataset_items, [key], {}),
@@ -67,3 +70,34 @@ def test_a_misuse_of_pages_is_named(url: str, graph: Client) -> None:
         list(pages(AsyncClient(url).list_sessions))
     with pytest.raises(TypeError, match="needs the pages of an AsyncClient"):
         asyncio.run(anext(aiter(pages(graph.list_sessions))))
+
+
+def test_lists_select_by_user_and_by_session_key(graph: Client, key: str) -> None:
+    """Two sessions share a key, and name their user differently. A third belongs to another user."""
+    for name, owner in [("user_id", key), ("user", key), ("user_id", f"other-{key}")]:
+        call = graph.record_call(f"An okapi, {name}?", "Yes.", session_key=owner, session_metadata={name: owner})
+        graph.score("helpful", True, response_id=call["response_id"])
+        graph.close_session(call["session_id"])
+        graph.put_memory(f"tapir of {name} {owner}", metadata={name: owner})
+    for selection in ({"user": key}, {"session_key": key}):
+        assert len(graph.list_sessions(**selection)["sessions"]) == 2
+        assert len(graph.list_traces(**selection)["traces"]) == 2
+        assert len(graph.list_scores(**selection)["scores"]) == 2
+        assert len(graph.search("okapi", matches_only=True, **selection)["hits"]) == 2
+        assert graph.usage(**selection)["total"]["calls"] == 2
+    assert len(graph.list_memories(user=key)["memories"]) == 2
+    assert graph.recall("tapir", user=key)["text"].count("tapir of") == 2
+
+
+def test_a_recorded_call_is_listed_as_a_trace(graph: Client, key: str) -> None:
+    start, end = (datetime(2026, 3, 1, 9, 0, second, tzinfo=UTC) for second in (0, 2))
+    usage = {"prompt_tokens": 3, "completion_tokens": 2}
+    call = graph.record_call("Rain?", "No.", session_key=key, usage=usage, start_time=start, end_time=end)
+    page = typed(types.TracePage, graph.list_traces(session_key=key, after=start, with_total=True))
+    trace = typed(types.TraceSummary, page["traces"][0])
+    assert page["total"] == 1
+    assert (trace["question"], trace["answer"], trace["duration_ms"]) == ("Rain?", "No.", 2000)
+    assert trace["usage"]["total_tokens"] == 5
+    assert call["response_id"] in [span["response_id"] for span in graph.get_trace(trace["trace_id"])["spans"]]
+    for excluding in ({"before": start}, {"after": end}, {"failed": True}):
+        assert graph.list_traces(session_key=key, **excluding)["traces"] == []

@@ -142,3 +142,16 @@ test("pages are lazy, and fail if the token repeats", async () => {
   }
   await assert.rejects(pages.next(), /position that it was sent/);
 });
+
+test("traces and calls are selected by user and by session key", async () => {
+  for (const [input, name, owner] of [["first", "user_id", "grace"], ["second", "user", "grace"], ["third", "user_id", "alan"]]) {
+    const body = { input, output: "Yes.", session_key: owner, session_metadata: { [name]: owner } };
+    const { session_id } = await graph.post("/v1/calls", { body });
+    await graph.post("/v1/sessions/{session_id}/close", { path: { session_id } });
+  }
+  for (const query of [{ user: "grace" }, { session_key: "grace" }]) {
+    const traces = await collect(graph.pages("get", "/v1/traces", { query: { ...query, limit: 1 } }), "traces");
+    assert.deepEqual(traces.flat().map((trace) => trace.question), ["second", "first"]);
+    assert.equal((await graph.get("/v1/calls", { query })).calls.length, 2);
+  }
+});

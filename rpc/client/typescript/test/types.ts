@@ -32,7 +32,7 @@ export const text: string = session({ prompt }, () => prompt.compile({ name: "Ad
 await graph.score({ name: "helpful", value: true, call_id: "c" });
 await runExperiment(graph, { dataset: "d", name: "v1", task: () => Promise.resolve(text), evaluators: { size: (output) => output.length } });
 
-for await (const page of graph.pages("get", "/v1/calls")) page.calls?.[0]?.model?.trim();
+for await (const page of graph.pages("get", "/v1/traces", { query: { user: "ada", session_key: "k" } })) page.traces?.[0]?.question?.trim();
 for await (const page of graph.pages("post", "/v1/search", { body: { q: "rain" } })) page.hits?.[0]?.snippet?.trim();
 graph.pages("get", "/v1/namespaces");
 // @ts-expect-error: not a list

@@ -123,9 +123,24 @@ class Calls:
         params = {"page_size": page_size, "page_token": page_token}
         return Request("GET", f"/v1/responses/{segment('response_id', response_id)}/context", params=params)
 
+    @returns(types.TracePage)
+    def list_traces(
+        self,
+        /,
+        *,
+        session_key: str | None = None,
+        user: str | None = None,
+        after: Time | None = None,
+        before: Time | None = None,
+        **fields: Any,
+    ) -> Request:
+        """Return a page of the traces that match every filter, newest first. A user turn without spans is one too."""
+        fields |= {"session_key": session_key, "user": user, "after": after, "before": before}
+        return Request("GET", "/v1/traces", params=fields)
+
     @returns(types.Trace)
     def get_trace(self, /, trace_id: str, *, span_id: str | None = None, **fields: Any) -> Request:
-        """Return the spans of a trace that arrived through OTLP, by start time; or raise NotFound."""
+        """Return the spans of a trace, by start time; or raise NotFound."""
         return Request("GET", f"/v1/traces/{segment('trace_id', trace_id)}", params={"span_id": span_id, **fields})
 
     @returns(types.Session)
@@ -140,10 +155,16 @@ class Calls:
 
     @returns(types.SessionPage)
     def list_sessions(
-        self, /, *, session_key: str | None = None, metadata: Metadata | None = None, **fields: Any
+        self,
+        /,
+        *,
+        session_key: str | None = None,
+        user: str | None = None,
+        metadata: Metadata | None = None,
+        **fields: Any,
     ) -> Request:
         """Return a page of the sessions that match every filter, newest first."""
-        return _post("/v1/session-summaries:query", session_key=session_key, metadata=metadata, **fields)
+        return _post("/v1/session-summaries:query", session_key=session_key, user=user, metadata=metadata, **fields)
 
     @returns(types.Session)
     def close_session(self, session_id: str, *, idempotency_key: str | None = None) -> Request:
@@ -161,9 +182,21 @@ class Calls:
         return Request("GET", f"/v1/nodes/{segment('node_id', node_id)}")
 
     @returns(types.SearchPage)
-    def search(self, /, q: str, *, limit: int | None = None, session_id: str | None = None, **fields: Any) -> Request:
+    def search(
+        self,
+        /,
+        q: str,
+        *,
+        limit: int | None = None,
+        session_id: str | None = None,
+        session_key: str | None = None,
+        user: str | None = None,
+        **fields: Any,
+    ) -> Request:
         """Return a page of the nodes that match a text, best first."""
-        return _post("/v1/search", q=q, limit=limit, session_id=session_id, **fields)
+        return _post(
+            "/v1/search", q=q, limit=limit, session_id=session_id, session_key=session_key, user=user, **fields
+        )
 
     @returns(types.Usage)
     def usage(
@@ -173,9 +206,12 @@ class Calls:
         *,
         after: Time | None = None,
         before: Time | None = None,
+        session_key: str | None = None,
+        user: str | None = None,
         **fields: Any,
     ) -> Request:
         """Return calls, tokens, cost and latency, grouped by model, agent, day and the like."""
+        fields |= {"session_key": session_key, "user": user}
         return _post("/v1/usage", group_by=_list(group_by), after=after, before=before, **fields)
 
     @returns(types.Provenance)
@@ -243,11 +279,18 @@ class Calls:
 
     @returns(types.MemoryPage)
     def list_memories(
-        self, /, namespace: Namespace = (), *, q: str | None = None, filter: types.Json | None = None, **fields: Any
+        self,
+        /,
+        namespace: Namespace = (),
+        *,
+        q: str | None = None,
+        filter: types.Json | None = None,
+        user: str | None = None,
+        **fields: Any,
     ) -> Request:
         """Return a page of the memories under a namespace: oldest first or, with `q`, best first."""
         text = None if filter is None else json.dumps(filter)
-        return _post("/v1/memories/search", namespace=_list(namespace), q=q, filter=text, **fields)
+        return _post("/v1/memories/search", namespace=_list(namespace), q=q, filter=text, user=user, **fields)
 
     @returns(types.NamespacePage)
     def list_namespaces(self, /, prefix: Namespace = (), *, suffix: Namespace = (), **fields: Any) -> Request:
@@ -271,10 +314,11 @@ class Calls:
         namespace: Namespace = (),
         metadata: Metadata | None = None,
         fill: bool | None = None,
+        user: str | None = None,
         **fields: Any,
     ) -> Request:
         """Return the best memories and past turns for a query, as one block for a prompt.
 
         `fill` uses the rest of `max_chars` for the other memories, newest first.
         """
-        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, **fields)
+        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, user=user, **fields)

@@ -50,9 +50,9 @@ class EvaluationCalls:
         return _post("/v1/scores", name=name, value=score_value(value), **fields)
 
     @returns(types.ScorePage)
-    def list_scores(self, /, **fields: Any) -> Request:
+    def list_scores(self, /, *, session_key: str | None = None, user: str | None = None, **fields: Any) -> Request:
         """Return a page of the scores with a `name`, a target, a `source`, or a time `after` or `before`."""
-        return Request("GET", "/v1/scores", params=fields)
+        return Request("GET", "/v1/scores", params={"session_key": session_key, "user": user, **fields})
 
     @returns(types.Json)
     def delete_score(self, id: str, *, idempotency_key: str | None = None) -> Request:

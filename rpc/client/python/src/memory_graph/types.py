@@ -169,6 +169,35 @@ class SessionPage(TypedDict):
     warnings: NotRequired[list[str]]
 
 
+class TraceSummary(TypedDict):
+    trace_id: str
+    name: str
+    session_id: str
+    session_key: str
+    user: str
+    start_time: str
+    duration_ms: int
+    failed: bool
+    error: str
+    environment: str
+    release: str
+    tags: list[str]
+    usage: UsageRow
+    question: str
+    answer: str
+    prompt_id: str
+    response_id: str
+    root_span_id: str
+    is_public: bool
+
+
+class TracePage(TypedDict):
+    traces: list[TraceSummary]
+    next_page_token: str
+    warnings: list[str]
+    total: NotRequired[int]
+
+
 class SearchHit(TypedDict):
     node: Json
     score: float
@@ -276,6 +305,7 @@ class Score(TypedDict):
 class ScorePage(TypedDict):
     scores: list[Score]
     next_page_token: str
+    warnings: NotRequired[list[str]]
 
 
 class DatasetItem(TypedDict):
