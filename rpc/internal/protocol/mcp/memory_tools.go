@@ -114,6 +114,9 @@ type recalled struct {
 }
 
 func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
+	if err := c.checkUser(ctx, in.User); err != nil {
+		return recalled{}, err
+	}
 	if in.Fill {
 		in.Limit = cmp.Or(in.Limit, maxRecallItems)
 	}
@@ -162,6 +165,9 @@ type memoryPage struct {
 }
 
 func (c *Client) listMemories(ctx context.Context, in listInput) (memoryPage, error) {
+	if err := c.checkUser(ctx, in.User); err != nil {
+		return memoryPage{}, err
+	}
 	page, err := c.memories().List(ctx, &pb.ListMemoriesRequest{
 		Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, PinnedOnly: in.PinnedOnly, NewestFirst: true,
 		Limit: min(cmp.Or(in.Limit, defaultListed), maxListed), PageToken: in.PageToken,
@@ -223,7 +229,7 @@ func (in sessionInput) query(now time.Time) (*pb.QueryRequest, error) {
 
 func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPage, err error) {
 	req, err := in.query(time.Now())
-	if err != nil {
+	if err := cmp.Or(err, c.checkUser(ctx, in.User)); err != nil {
 		return out, err
 	}
 	session, err := c.resolveSession(ctx, in.Session)
@@ -276,6 +282,9 @@ func (c *Client) resolveSession(ctx context.Context, ref string) (*pb.Reference,
 		return nil, errors.New("session is empty: pass a session_id or a session_key")
 	}
 	reply, err := graphgrpc.NewUsageServiceClient(c.Conn).Resolve(ctx, &pb.ResolveRequest{Ref: ref, Kind: "session"})
+	if isUnimplemented(err) {
+		reply, err = c.resolveOnOlderServer(ctx, ref)
+	}
 	switch matches := reply.GetMatches(); {
 	case err != nil:
 		return nil, err

@@ -3,8 +3,6 @@ package mcp
 import (
 	"context"
 
-	"google.golang.org/grpc/status"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -19,7 +17,7 @@ func quarantined[N interface{ GetId() string }](ctx context.Context, c *Client, 
 		req.NodeIds = append(req.NodeIds, n.GetId())
 	}
 	reply, err := graphgrpc.NewQuarantineServiceClient(c.Conn).Check(ctx, req)
-	if status.Code(err).String() == "Unimplemented" { // a server of an earlier release has no quarantines
+	if isUnimplemented(err) { // a server of an earlier release has no quarantines
 		return nil, nil
 	}
 	return reply.GetQuarantineIds(), err
