@@ -85,6 +85,10 @@ def test_lists_select_by_user_and_by_session_key(graph: Client, key: str) -> Non
         assert len(graph.list_scores(**selection)["scores"]) == 2
         assert len(graph.search("okapi", matches_only=True, **selection)["hits"]) == 2
         assert graph.usage(**selection)["total"]["calls"] == 2
+    with pytest.raises(ValueError, match="user is empty"):
+        graph.recall("tapir", user="")
+    with pytest.raises(InvalidArgument, match="is empty"):
+        graph.list_traces(user="")
     assert len(graph.list_memories(user=key)["memories"]) == 2
     assert graph.recall("tapir", user=key)["text"].count("tapir of") == 2
 

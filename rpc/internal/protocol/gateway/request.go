@@ -183,6 +183,8 @@ func setQuery(req proto.Message, rawQuery string, times timeTexts) error {
 	for _, key := range slices.Sorted(maps.Keys(query)) {
 		values := query[key]
 		switch name := times.nameOf(req.ProtoReflect().Descriptor(), key); {
+		case key == "user" && values[0] == "": // an unset variable in a script must not select every user
+			err = invalidField(key, "is empty; leave it out to select all users")
 		case name == "":
 			err = setParameter(req, key, values)
 		case len(values) > 1:

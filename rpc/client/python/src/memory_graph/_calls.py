@@ -51,6 +51,8 @@ def returns(reply: type[T]) -> Callable[[Callable[Concatenate[Any, P], Request]]
 
 
 def _post(path: str, idempotency_key: str | None = None, **fields: Any) -> Request:
+    if fields.get("user") == "":  # in a body it would be no filter
+        raise ValueError("user is empty; pass None to select all users")
     body = {name: value for name, value in fields.items() if value is not None}
     return Request("POST", path, body, idempotency_key=idempotency_key)
 
