@@ -1,19 +1,25 @@
 package compat
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // writesPerStep is how many writes each mix of old and new nodes must acknowledge.
 const writesPerStep = 300
 
 // TestRollingUpgradeFromRelease upgrades three released nodes one at a time under load, rolls them back, upgrades them
-// again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests.
+// again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests
+// and correct derived rows. Finalizing prevents a rollback only if the current binary supports a higher feature level.
 func TestRollingUpgradeFromRelease(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs the released binary: run make upgrade-test")
@@ -30,6 +36,9 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	must(t, err)
 	defer load.Close()
 
+	releasedLevel := featureLevel(t, c.Nodes[0])
+	traced := newTracedSessions(t, program{path: *released}.at(c.Addresses()...), releasedLevel)
+
 	awaitWrites := func() {
 		want := load.Count() + writesPerStep
 		if !eventually(t, stepTimeout, func() bool { return load.Count() >= want || load.Failed() != nil }) {
@@ -45,18 +54,23 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 		must(t, stop())
 		must(t, load.Verify(t.Context()))
 		must(t, c.AwaitSameDigest(bounded(t)))
+		for _, address := range c.Addresses() {
+			traced.verify(address)
+		}
 		t.Logf("%s: verified; so far %+v", name, load.Counts())
 	}
 	rollTo := func(binary string) func() {
 		return func() {
 			for _, node := range c.Nodes {
 				must(t, node.Stop(t.Context()))
+				program{path: binary}.run(t, "check", "--data-dir", node.DataDir())
 				node.Use(binary)
 				must(t, node.Start(t.Context()))
 				must(t, c.AwaitWhole(bounded(t)))
 				awaitWrites()
 				// The restarted node also leads the mixed cluster, so that each version replicates to the other.
 				makeLeader(t, c, node)
+				traced.change(node.Address())
 				awaitWrites()
 			}
 		}
@@ -64,10 +78,53 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	underLoad("upgrade", rollTo(current.path))
 	underLoad("rollback", rollTo(*released))
 	underLoad("second upgrade", rollTo(current.path))
-	underLoad("finalize", func() {
-		t.Log(current.at(c.Addresses()...).retry(t, "cluster", "finalize"))
+	currentLevel := featureLevel(t, current.startNode(t, t.TempDir(), "--in-memory"))
+	underLoad(fmt.Sprintf("finalize from level %d to %d", releasedLevel, currentLevel), func() {
+		finalize(t, c, currentLevel)
 		awaitWrites()
 	})
+	if currentLevel == releasedLevel {
+		underLoad("rollback after finalize", rollTo(*released))
+	} else {
+		expectRefusedRollback(t, c.Nodes[0], currentLevel)
+	}
+}
+
+// featureLevel waits until a node has applied the first entry of its cluster, and returns the level in force.
+func featureLevel(t *testing.T, node *cluster.Node) (level uint32) {
+	conn, err := cluster.Dial(node.Address())
+	must(t, err)
+	defer conn.Close()
+	if !eventually(t, stepTimeout, func() bool {
+		var status *pb.ClusterStatusResponse
+		status, err = graphgrpc.NewClusterServiceClient(conn).Status(bounded(t), &pb.ClusterStatusRequest{})
+		level = status.GetFeatureLevel()
+		return level > 0
+	}) {
+		t.Fatalf("%s reports no feature level: %v", node.Name(), err)
+	}
+	return level
+}
+
+// finalize repeats the command, because the leader may not know yet which level a restarted member supports.
+func finalize(t *testing.T, c *cluster.Cluster, want uint32) {
+	for _, node := range c.Nodes {
+		if !eventually(t, stepTimeout, func() bool {
+			current.at(c.Addresses()...).retry(t, "cluster", "finalize")
+			return featureLevel(t, node) == want
+		}) {
+			t.Fatalf("%s is at feature level %d, want %d", node.Name(), featureLevel(t, node), want)
+		}
+	}
+}
+
+func expectRefusedRollback(t *testing.T, node *cluster.Node, level uint32) {
+	must(t, node.Stop(t.Context()))
+	node.Use(*released)
+	err := node.Start(t.Context())
+	if !errors.Is(err, cluster.ErrExited) || !strings.Contains(node.Logs(), fmt.Sprintf("feature level %d, this release", level)) {
+		t.Errorf("the released binary at feature level %d: got %v, want it to exit and name the level", level, err)
+	}
 }
 
 func makeLeader(t *testing.T, c *cluster.Cluster, node *cluster.Node) {
