@@ -112,7 +112,7 @@ check: ## run what CI runs: lint, the tests with RACE=1, the SDK tests and two f
 	$(MAKE) jepsen-short
 	@echo 'make check: passed'
 
-check-long: check-security check-wasm check-install test-tools test-mcp cover race upgrade-test jepsen sim-replay fuzz ## run what CI leaves out: security checks, MCP tests, slow tests, coverage, all race tests, go install, upgrade, faults, replay, fuzzing (as root)
+check-long: check-security check-wasm check-install test-tools test-mcp cover race upgrade-test test-released-sdks jepsen sim-replay fuzz ## run what CI leaves out: security checks, MCP tests, slow tests, coverage, all race tests, go install, upgrade, the released SDKs' tests, faults, replay, fuzzing (as root)
 	$(MAKE) jepsen-seeded ARGS='-bugs S9'
 	@echo 'make check-long: passed'
 

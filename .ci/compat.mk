@@ -7,12 +7,15 @@ TAGS_fab1516 := hashicorpmetrics
 RELEASE_TAGS := $(TAGS_$(RELEASE))
 RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
+# The releases that have SDKs.
+SDK_RELEASES := 6c8e0beb c65036f9
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api
 COMPAT   := ./jepsen/internal/compat
 
-.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test
+.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test \
+	test-released-sdks test-released-sdks-changed check-released-sdk-runner
 
 check-api: ## fail if an exported Go name of a release was removed or changed
 	$(APICHECK) -root $(CURDIR) $(wildcard $(API_DIR)/*.txt)
@@ -24,6 +27,25 @@ check-sdk-names: check-sdk-python check-sdk-typescript ## fail if a public name 
 
 check-compat: check-api check-sdk-names ## run the compatibility guards of make lint and make test
 	$(GO) test ./proto $(COMPAT)
+	$(GO) test -run '^TestReleasedLevels' ./fsm
+
+RELEASED_SDK_TESTS = $(SDK_RUN) $(SDK_PYTHON) -B .ci/released-sdk/run.py $(SDK_RELEASES)
+
+test-released-sdks: build sdk $(BIN)/sdk/test/installed ## run the released SDKs' own tests against the current SDKs (needs git history)
+	$(RELEASED_SDK_TESTS)
+
+test-sdk: test-released-sdks-changed
+
+test-released-sdks-changed: build sdk $(BIN)/sdk/test/installed
+	PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 $(SDK_PYTHON) -B -m pytest -q -p no:cacheprovider .ci/released-sdk
+	$(RELEASED_SDK_TESTS) --changed
+
+check-python: check-released-sdk-runner
+
+check-released-sdk-runner: $(RUFF) $(BIN)/sdk/lint/installed
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 --target-version py311 .ci/released-sdk
+	$(RUFF) format --no-cache --check --line-length 120 .ci/released-sdk
+	$(SDK)/lint/bin/mypy --strict --cache-dir /dev/null .ci/released-sdk/run.py
 
 upgrade-test: $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
@@ -32,6 +54,8 @@ compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## add the last release t
 	$(APICHECK) -root $(RELEASE_DIR) -write $(API_DIR)/$(RELEASE).txt
 	cp proto/*_test.go $(RELEASE_DIR)/proto/
 	$(GO) -C $(RELEASE_DIR) test -count=1 -run '^TestReleasedDeclarations' ./proto -write-released $(CURDIR)/proto/testdata/released.txt
+	cp fsm/levels_test.go $(RELEASE_DIR)/fsm/
+	$(GO) -C $(RELEASE_DIR) test -count=1 ./fsm/levels_test.go -write-level $(CURDIR)/fsm/testdata/levels
 	$(GO) test -count=1 -run '^TestSurface$$' $(COMPAT) -released $(RELEASE_BIN) -write-baselines
 	$(MAKE) -C $(RELEASE_DIR) check-sdk
 	$(GO) test -count=1 -run '^TestSDKNames$$' $(COMPAT) -sdk $(RELEASE_DIR) -write-baselines
