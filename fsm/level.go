@@ -8,6 +8,7 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
+// Level 3 is released and frozen: a new command, stored field or kind of row needs level 4.
 const FeatureLevel = 3
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
