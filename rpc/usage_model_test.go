@@ -212,7 +212,10 @@ func (m *usageModel) summaries(req *pb.ListSessionSummariesRequest) (list []*pb.
 		started, last := session.CreatedAt.AsTime().UnixNano(), int64(0)
 		for _, n := range m.nodes {
 			if n.SessionId == session.Id && n.GetPrompt() != nil {
-				s.Turns, started = s.Turns+1, min(started, graph.Time(n))
+				s.Turns++
+			}
+			if n.SessionId == session.Id && (n.GetPrompt() != nil || n.GetResponse() != nil) {
+				started = min(started, graph.Time(n))
 			}
 			if n.SessionId == session.Id && n.GetSession() == nil && !graph.Hidden(n.Type) {
 				last = max(last, graph.Time(n))

@@ -145,7 +145,7 @@ func (s *step) apply(changes []derived.Change) {
 	s.refreshTraces()
 }
 
-// staleHeaders returns the sessions whose metadata or first prompt may have changed.
+// staleHeaders returns the sessions whose metadata or start may have changed.
 func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 	stale := map[graph.Position]bool{}
 	mark := func(session graph.Position) { stale[session] = !s.removed[session] && len(s.header(session).terms) > 0 }
@@ -153,7 +153,8 @@ func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 		switch typ := cmp.Or(c.New, c.Old).Type; {
 		case typ == sessionType:
 			stale[c.Position] = c.New != nil
-		case typ != promptType:
+		case typ != promptType && typ != responseType:
+		case c.Old != nil && c.New != nil && !s.moved(c):
 		case c.Old != nil:
 			for _, session := range []graph.Position{c.Old.Session, cmp.Or(c.New, c.Old).Session} {
 				if !stale[session] {
@@ -168,6 +169,13 @@ func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 	}
 	maps.DeleteFunc(stale, func(_ graph.Position, isStale bool) bool { return !isStale })
 	return slices.Sorted(maps.Keys(stale))
+}
+
+// moved reports whether an update gives a node another session or time.
+func (s *step) moved(c derived.Change) bool {
+	before, err := c.Old.Node()
+	after, otherErr := c.New.Node()
+	return s.ok(cmp.Or(err, otherErr)) && (c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after))
 }
 
 func (s *step) emptyHeader() *header { return &header{values: make([]string, len(s.keys))} }
@@ -199,10 +207,12 @@ func (s *step) deriveHeader(session graph.Position) *header {
 		return h
 	}
 	h.started, h.terms = graph.Time(n), []term{anySession}
-	for e, err := range s.view.Walk(graph.Walk{Session: session, Type: promptType, OldestFirst: true}) {
-		if !s.ok(err) || !s.removed[e.Position] {
-			h.started = min(h.started, e.Time)
-			break
+	for _, typ := range []pb.NodeType{promptType, responseType} { // a call without text has no prompt
+		for e, err := range s.view.Walk(graph.Walk{Session: session, Type: typ, OldestFirst: true}) {
+			if !s.ok(err) || !s.removed[e.Position] {
+				h.started = min(h.started, e.Time)
+				break
+			}
 		}
 	}
 	metadata, err := resolveSession(s.tx, s.view, n.GetSession())

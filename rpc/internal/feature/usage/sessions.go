@@ -128,6 +128,16 @@ func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.S
 }
 
 func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
+	// A call without text has no prompt.
+	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: responseType, OldestFirst: true}) {
+		if err != nil {
+			return err
+		}
+		if e.Time >= s.StartedAt.AsTime().UnixNano() {
+			break
+		}
+		s.StartedAt = graph.Timestamp(e.Time)
+	}
 	skipped := 0
 	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: promptType, OldestFirst: true}) {
 		n, _, otherErr := nodeAt(r.View, e.Position)
