@@ -46,7 +46,7 @@ FUZZARGS :=
 .NOTPARALLEL:
 .PHONY: help build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
-	crash crash-archives conformance faults metamorphic sim sim-replay datasets \
+	crash crash-archives conformance faults metamorphic sim sim-replay story datasets \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
@@ -105,11 +105,12 @@ cover: ## run all tests and measure coverage, servers included; writes cover.out
 
 lint: check-format check-modules check-gen check-vet check-lint check-python check-sdk check-api check-tools ## check format, modules, generated code, vet, staticcheck, ruff, mypy, eslint, tsc and the released Go API
 
-check: ## run what CI runs: lint, the tests with RACE=1, the SDK tests and two fault cells
+check: ## run what CI runs: lint, the tests with RACE=1, the SDK tests, the story test and two fault cells
 	$(MAKE) lint
 	$(MAKE) test RACE=1
 	$(MAKE) test-sdk
 	$(MAKE) jepsen-short
+	$(MAKE) story
 	@echo 'make check: passed'
 
 check-long: check-security check-wasm check-install test-tools test-mcp cover race upgrade-test test-released-sdks jepsen sim-replay fuzz ## run what CI leaves out: security checks, MCP tests, slow tests, coverage, all race tests, go install, upgrade, the released SDKs' tests, faults, replay, fuzzing (as root)
@@ -257,6 +258,11 @@ jepsen-seeded: ## build each seeded bug into the server and run until a checker 
 SOAK := 45m
 jepsen-soak: jepsen-server ## run one cluster under random faults without restarts, checking for leaks and availability; updates jepsen/RESULTS.md (SOAK=45m: how long at least)
 	$(JEPSEN) soak $(CELLS) -for $(SOAK) -pace 50ms -hold 10s -every 25s -ledger jepsen/results $(ARGS)
+
+# `make test` leaves the stories out, because it passes -short.
+story: SEEDS := 0
+story: build ## send a generated story through every way in and every event, and compare all answers with a model: under a minute (SEEDS=20 for more, ARGS='-seed 7' for one)
+	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
 
 SEEDS        := 1000
 SIM_DURATION := 3m

@@ -39,3 +39,16 @@ func TestCIRunsTheTestsThatTheRacePassSkips(t *testing.T) {
 		}
 	}
 }
+
+// `make test` skips the stories, so CI and `make check` must each run them, once.
+func TestCIRunsTheStoriesOnce(t *testing.T) {
+	for name, command := range map[string]string{".ci/run": "\nstep story ", "Makefile": "\t$(MAKE) story\n"} {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := strings.Count(string(text), command); n != 1 {
+			t.Errorf("%s has %q %d times, want once", name, command, n)
+		}
+	}
+}
