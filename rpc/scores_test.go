@@ -109,3 +109,24 @@ func TestConsoleRatesAnAnswer(t *testing.T) {
 	rate("value", "0", "remove", "").want(200)
 	r.wantScores(&pb.ListScoresRequest{})
 }
+
+func TestAScoreOfATurnCountsForItAndIsErasedWithIt(t *testing.T) {
+	f := startForgetful(t)
+	call := f.record(obj{"input": "q", "output": "a", "session_metadata": obj{"user_id": "ada"}})
+	turn := f.listTraces(&pb.ListTracesRequest{})[0].TraceId
+	if found := must[*pb.ResolveResponse](t)(f.usage().Resolve(f.ctx(), &pb.ResolveRequest{Ref: turn, Kind: "trace"})); len(found.Matches) != 1 {
+		t.Errorf("the turn resolves to %v", found)
+	}
+	must[*pb.Score](t)(f.tryScore(&pb.Score{TraceId: turn, Comment: "turn"}))
+	f.web(nil).call("POST /api/public/scores", `{"name": "n", "value": 1, "comment": "call", "observationId": "`+call.ResponseId+`"}`).want(200)
+	f.wantScores(&pb.ListScoresRequest{TraceId: turn, User: "ada", Release: new("")}, "call", "turn")
+	f.wantScores(&pb.ListScoresRequest{ResponseId: call.ResponseId}, "call")
+	if scores := f.checkTraces()[0].Usage.Scores; len(scores) != 2 {
+		t.Errorf("the turn has the scores %v", scores)
+	}
+	f.checkRebuiltTraces()
+	f.eraseNow(&pb.EraseRequest{User: "ada"})
+	_, err := f.tryScore(&pb.Score{TraceId: turn})
+	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "this turn")
+	f.wantScores(&pb.ListScoresRequest{})
+}

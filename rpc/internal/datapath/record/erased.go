@@ -29,7 +29,7 @@ func CallMark(callID string) []byte { return callKey(callID, 0)[:MarkBytes] }
 // TraceMark returns the mark of a trace.
 func TraceMark(traceID string) []byte { return traceKey(traceID)[:MarkBytes] }
 
-// NodeMark returns the mark of the id of a session or response, by which a score may name it.
+// NodeMark returns the mark of the id of a session, response or turn, by which a score may name it.
 func NodeMark(id string) []byte {
 	return stored.PlainKey("erased node", strings.ToLower(id))[:MarkBytes]
 }
@@ -154,7 +154,7 @@ func (p *planner) checkErasedTarget(n *pb.Node, sessionKeys [][]byte) error {
 	var undated time.Time
 	switch ids := n.Recording.GetOrigin().GetSessionIds(); {
 	case s.TraceId != "":
-		return p.checkErasedTrace(s.TraceId, undated)
+		return cmp.Or(p.checkErasedTrace(s.TraceId, undated), p.checkErased(NodeMark(s.TraceId), undated, "trace_id", "this turn"))
 	case len(ids) > 0:
 		return p.checkErased(NodeMark(ids[0]), undated, "session_id", "this session")
 	case len(sessionKeys) > 0:

@@ -150,7 +150,10 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session
 	switch {
 	case response != nil:
 	case s.SpanId != "":
-		response = p.find(choiceKey(s.TraceId, s.SpanId, 0))
+		response = p.reads.node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
+		if response.GetResponse() == nil || stored.TraceOrTurnID(response) != s.TraceId {
+			response = p.find(choiceKey(s.TraceId, s.SpanId, 0))
+		}
 	case s.CallId+s.ResponseId != "": // providers call their own id a response id
 		response = p.find(callKey(cmp.Or(s.CallId, s.ResponseId), 0))
 	}
@@ -159,6 +162,9 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session
 		return p.reads.session(response.SessionId), response
 	case s.TraceId != "":
 		member := p.find(keptKey(s.TraceId, s.SpanId), traceKey(s.TraceId), spansKey(s.TraceId))
+		if turn := p.reads.node(s.TraceId); turn.GetPrompt() != nil || turn.GetResponse() != nil {
+			member = cmp.Or(member, turn)
+		}
 		return p.reads.session(member.GetSessionId()), nil
 	case len(ids) > 0:
 		return p.reads.session(ids[0]), nil

@@ -79,9 +79,45 @@ func (t Trace) CallsWithoutContent() iter.Seq2[stored.Node, error] {
 	return stored.Lookup(t.View, noContentKey(t.ID))
 }
 
-// Responses yields the responses of the calls.
+// Responses yields the responses of the calls. The trace may be a turn.
 func (t Trace) Responses() iter.Seq2[stored.Node, error] {
-	return stored.Lookup(t.View, traceKey(t.ID))
+	return func(yield func(stored.Node, error) bool) {
+		for n, err := range stored.Lookup(t.View, traceKey(t.ID)) {
+			if !yield(n, err) || err != nil {
+				return
+			}
+		}
+		for n, err := range stored.At(t.View, t.turnCandidates) {
+			inTurn := n.GetResponse() != nil && stored.TraceID(n.Node) == "" && stored.TraceOrTurnID(n.Node) == t.ID
+			if (inTurn || err != nil) && !yield(n, err) {
+				return
+			}
+		}
+	}
+}
+
+// turnCandidates yields the responses to the node that has the id of the trace, and then that node.
+func (t Trace) turnCandidates(yield func(graph.Position, error) bool) {
+	rec, found, err := t.View.NodeByID(t.ID)
+	if err != nil {
+		yield(0, err)
+	}
+	if err != nil || !found {
+		return
+	}
+	positions := []graph.Position{rec.Position}
+	for e, err := range t.View.Edges(graph.EdgeWalk{Node: rec.Position, Type: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, Incoming: true}) {
+		if err != nil {
+			yield(0, err)
+			return
+		}
+		positions = append(positions, e.From)
+	}
+	for _, at := range slices.Backward(positions) {
+		if !yield(at, nil) {
+			return
+		}
+	}
 }
 
 // LastResponse returns the response that ended last, of the newest ones, or nil.

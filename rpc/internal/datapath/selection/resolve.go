@@ -106,7 +106,13 @@ func (r *resolver) byNodeID() error {
 
 func (r *resolver) byTraceID() error {
 	for _, id := range slices.Compact([]string{r.ref, strings.ToLower(r.ref)}) {
-		found, err := record.Trace{View: r.view, ID: id}.Exists()
+		trace := record.Trace{View: r.view, ID: id}
+		found, err := trace.Exists()
+		if err == nil && !found && r.kind == traceKind { // without a kind, a turn has matched as its node
+			var last *pb.Node
+			last, err = trace.LastResponse()
+			found = last != nil
+		}
 		if found {
 			r.add(traceKind, id, "id")
 		}

@@ -101,6 +101,11 @@ func TraceID(n *pb.Node) string {
 	return cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), Span(n).GetTraceId())
 }
 
+// TraceOrTurnID is TraceID, but a response without a trace belongs to a turn, which has the id of its prompt or else its own.
+func TraceOrTurnID(n *pb.Node) string {
+	return cmp.Or(TraceID(n), n.GetResponse().GetPromptId(), n.GetId())
+}
+
 // Span returns the span in a node, or nil.
 func Span(n *pb.Node) *pb.StoredSpan { return n.GetRecording().GetSpan() }
 

@@ -29,7 +29,7 @@ const (
 	maxMemoryMarks = 10_000
 )
 
-// maxNodeMarks bounds the ids of sessions and responses that one erasure marks. Each mark is a write.
+// maxNodeMarks bounds the ids of sessions, responses and turns that one erasure marks. Each mark is a write.
 const maxNodeMarks = 10_000
 
 // markTTL is how long the cluster remembers a mark.
@@ -62,7 +62,7 @@ func (p *erasurePlan) addMark(list *[]byte, limit int, mark []byte) {
 	}
 }
 
-// addNodeMark marks the id of a session or response, unless the list is full.
+// addNodeMark marks the id of a session, response or turn, unless the list is full.
 func (p *erasurePlan) addNodeMark(id string) {
 	if len(p.nodeMarks) < maxNodeMarks {
 		p.nodeMarks = append(p.nodeMarks, record.NodeMark(id))
@@ -105,11 +105,15 @@ func (e Graph) addCalls(ctx context.Context, st *txn.Snapshot, p *erasurePlan) e
 		erased[s.Id] = true
 	}
 	traces := marksIn(p.draft.CallDigests) // those that only have waiting parts are known already
+	var turns []string
 	for len(queue)+len(traces) > 0 {
 		for _, s := range slices.Backward(queue) {
 			p.addNodeMark(s.Id)
 			err := e.eachCall(ctx, st, p, graph.Position(s.Position), func(n stored.Node) {
 				p.addCall(n)
+				if id := n.GetResponse().GetPromptId(); id != "" && stored.TraceID(n.Node) == "" && len(turns) < maxNodeMarks {
+					turns = append(turns, id)
+				}
 				if id := stored.TraceID(n.Node); id != "" && !searched[id] {
 					searched[id], traces = true, append(traces, record.TraceMark(id))
 				}
@@ -125,6 +129,9 @@ func (e Graph) addCalls(ctx context.Context, st *txn.Snapshot, p *erasurePlan) e
 			}
 		}
 		queue, traces = p.Sessions[before:], nil
+	}
+	for _, id := range slices.Compact(turns) { // last, so that they displace no session or response
+		p.addNodeMark(id)
 	}
 	return nil
 }

@@ -26,6 +26,8 @@ type filter struct {
 	// A score must be in the session unless that is 0, and have each of the lookup keys. The most selective key is first.
 	session graph.Position
 	keys    [][]byte
+	// ofTrace has the scores of the selected trace and of its calls, oldest first.
+	ofTrace []graph.Position
 	// lastOfTrace caches the id of the last response of each trace.
 	lastOfTrace map[string]string
 }
@@ -47,7 +49,7 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 		return nil, err
 	}
 	f := &filter{Read: read, req: req, selected: selected, lastOfTrace: map[string]string{"": ""}}
-	if err := cmp.Or(f.resolveTargets(), f.resolveKey(), f.resolveSession()); err != nil {
+	if err := cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession()); err != nil {
 		read.Close()
 		return nil, err
 	}
@@ -68,12 +70,39 @@ func (f *filter) resolveTargets() error {
 	if response != nil {
 		call = [2]string{"response", response.Id}
 	}
-	for _, target := range [][2]string{{"response", f.req.ResponseId}, call, {"trace", f.req.TraceId}, {"run", f.req.RunId}} {
+	for _, target := range [][2]string{{"response", f.req.ResponseId}, call, {"run", f.req.RunId}} {
 		if target[1] != "" {
 			f.keys = append(f.keys, record.ScoreKey(target[0], target[1]))
 		}
 	}
 	return err
+}
+
+func (f *filter) resolveTrace() error {
+	id := f.req.TraceId
+	if id == "" {
+		return nil
+	}
+	keys := [][]byte{record.ScoreKey("trace", id)}
+	for n, err := range (record.Trace{View: f.State.Graph, ID: id}).Responses() {
+		if err != nil {
+			return err
+		}
+		if stored.TraceOrTurnID(n.Node) == id { // a call that two traces report counts in the first
+			keys = append(keys, record.ScoreKey("response", n.Id))
+		}
+	}
+	for _, key := range keys {
+		for at, err := range f.Scope.Lookup(0, key) {
+			if err != nil {
+				return err
+			}
+			f.ofTrace = append(f.ofTrace, at)
+		}
+	}
+	slices.Sort(f.ofTrace)
+	f.ofTrace = slices.Compact(f.ofTrace)
+	return nil
 }
 
 // resolveKey handles a session key that no session has in its metadata. A plugin may have removed it there, or scores
@@ -113,6 +142,15 @@ func (f *filter) resolveSession() error {
 
 // candidates yields the scores after a cursor, newest first, from the most selective index.
 func (f *filter) candidates(after *graph.Place) iter.Seq2[stored.Node, error] {
+	if f.req.TraceId != "" {
+		return stored.At(f.Scope, func(yield func(graph.Position, error) bool) {
+			for _, at := range slices.Backward(f.ofTrace) {
+				if (after == nil || at < after.Position) && !yield(at, nil) {
+					return
+				}
+			}
+		})
+	}
 	key := record.ScoreKey("name", f.req.Name)
 	if len(f.keys) > 0 {
 		key = f.keys[0]

@@ -120,9 +120,7 @@ func (s *step) markScores(session graph.Position, n *pb.Node) {
 		return
 	}
 	s.stale[scoreTarget{session: session, responseID: n.Id}] = true
-	if id := stored.TraceID(n); id != "" {
-		s.stale[scoreTarget{session: session, traceID: id}] = true
-	}
+	s.stale[scoreTarget{session: session, traceID: stored.TraceOrTurnID(n)}] = true
 }
 
 func (s *step) refreshScores() {

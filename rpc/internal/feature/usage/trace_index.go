@@ -28,7 +28,7 @@ const (
 // the turn of its prompt, and a tool invocation to the trace of its call.
 func (d *deriver) traceID(at graph.Position, n *pb.Node) string {
 	if n.GetToolInvocation() == nil {
-		return cmp.Or(stored.TraceID(n), n.GetResponse().GetPromptId(), n.GetId())
+		return stored.TraceOrTurnID(n)
 	}
 	from := d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
 	if from != d.lastInvoker.Record.Position {

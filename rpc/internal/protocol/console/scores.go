@@ -70,8 +70,8 @@ func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry
 		return
 	}
 	for _, n := range nodes {
-		if id := stored.Call(n).GetTraceId(); id != "" {
-			lastOfTrace[id] = answers[n.Id]
+		if n.GetResponse() != nil {
+			lastOfTrace[stored.TraceOrTurnID(n)] = answers[n.Id]
 		}
 	}
 	req := &pb.ListScoresRequest{SessionId: sessionID, Limit: maxSessionScores}
