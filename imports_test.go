@@ -178,7 +178,7 @@ var layers = []layer{
 	},
 	// So is Langfuse's API. Its translation of events into spans is shared with the importer.
 	{
-		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/protocol/gateway", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
+		dir: "rpc/internal/protocol/langfuse", dirs: []string{"rpc/internal/protocol/langfuse", "rpc/internal/protocol/gateway", "rpc/internal/infra/mask", "rpc/internal/infra/message", "rpc/internal/datapath/stored", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, uuid, otelProto},
 	},
 	// So is the MCP server.

@@ -122,3 +122,45 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 		}
 	}
 }
+
+func TestATraceHasTheScoresOfItsCalls(t *testing.T) {
+	for _, traceID := range []string{"", "own"} {
+		r := start(t)
+		r.record(obj{"call_id": "other", "input": "p", "output": "b"})
+		call := r.record(obj{"session_key": "k", "call_id": "c", "trace_id": traceID, "input": "q", "output": "a", "session_metadata": obj{"user": "ada"}})
+		id := r.listTraces(&pb.ListTracesRequest{User: "ada"})[0].TraceId
+		for _, s := range []*pb.Score{
+			{Id: "1", CallId: "c"}, {Id: "2", TraceId: id}, {Id: "3", ResponseId: call.ResponseId}, {Id: "4", SessionKey: "k"}, {CallId: "other"},
+		} {
+			s.Comment = s.Id
+			must[*pb.Score](t)(r.tryScore(s))
+		}
+		r.wantScores(&pb.ListScoresRequest{TraceId: id}, "1", "2", "3")
+		r.wantScores(&pb.ListScoresRequest{CallId: "c"}, "1", "3")
+		w := r.web(nil)
+		w.wantLangfuseIDs("v2/scores?userId=ada", "3 2 1")
+		w.wantLangfuseIDs("v2/scores?sessionId=k", "4")
+		page := "v3/scores?limit=2&traceId=" + id
+		w.wantLangfuseIDs(page+"&cursor="+w.wantLangfuseIDs(page, "3 2"), "1")
+		w.call("GET /api/public/v2/scores/1", "").want(200, `"traceId":"`+id, `"sessionId":null`)
+		w.call("GET /api/public/traces/"+id, "").want(200, `"id":"1"`, `"id":"2"`, `"id":"3"`)
+	}
+}
+
+func TestLangfuseSeparatesSessionsWhoseKeysMaskAlike(t *testing.T) {
+	f := startForgetful(t)
+	f.redact()
+	ada := f.record(obj{"session_key": "ada@example.com", "trace_id": "zebra", "input": "q", "output": "a"})
+	bob := f.record(obj{"session_key": "bob@example.com", "trace_id": "giraffe", "input": "q", "output": "a"})
+	must[*pb.Score](t)(f.tryScore(&pb.Score{Id: "vote", SessionId: ada.SessionId}))
+	w := f.web(nil)
+	w.wantLangfuseIDs("sessions", bob.SessionId+" "+ada.SessionId)
+	for _, id := range []string{ada.SessionId, "ada@example.com"} {
+		w.call("GET /api/public/sessions/"+id, "").want(200, "zebra", `"sessionId":"`+id).without("giraffe")
+		w.wantLangfuseIDs("traces?sessionId="+id, "zebra")
+		w.wantLangfuseIDs("observations?sessionId="+id, ada.ResponseId)
+		w.wantLangfuseIDs("v2/scores?sessionId="+id, "vote")
+	}
+	f.record(obj{"input": "q", "output": "a", "session_metadata": obj{"user_id": "[mail]"}})
+	w.call("GET /api/public/traces?userId=ada@example.com", "").want(200, `"warnings":["some records cannot be matched`)
+}

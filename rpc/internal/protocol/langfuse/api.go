@@ -92,6 +92,11 @@ func (a *API) Serve(sent *gateway.Request) (gateway.Reply, error) {
 	switch v := value.(type) {
 	case gateway.Reply:
 		return v, nil
+	case object:
+		if meta, ok := v["meta"].(object); ok && len(r.warnings) > 0 {
+			slices.Sort(r.warnings)
+			meta["warnings"] = slices.Compact(r.warnings)
+		}
 	case withStatus:
 		reply.Status, value = v.status, v.value
 	}

@@ -46,6 +46,9 @@ func batches[Q paging.Request, R paging.Reply, T any](
 			if counted, ok := any(reply).(interface{ GetTotal() int64 }); ok {
 				b.total = int(counted.GetTotal())
 			}
+			if warned, ok := any(reply).(interface{ GetWarnings() []string }); ok {
+				r.warnings = append(r.warnings, warned.GetWarnings()...)
+			}
 			if err == nil {
 				b.items, err = items(reply)
 			}

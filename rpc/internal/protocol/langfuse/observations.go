@@ -93,8 +93,11 @@ func (a *API) listObservations(r *request) (any, error) {
 	}
 	// The condition on the user stays in the filter, because a trace may name another user than its session.
 	req := &pb.ListSpansRequest{
-		OrderBy: "time", User: f.only("userId"), SessionKey: f.take("sessionId"), TraceId: f.take("traceId"),
+		OrderBy: "time", User: f.only("userId"), TraceId: f.take("traceId"),
 		Name: f.take("name"), ObservationType: f.take("type"), Tags: f.takeTags(),
+	}
+	if req.SessionId, req.SessionKey, err = a.selectSession(r, f.take("sessionId")); err != nil {
+		return nil, err
 	}
 	req.After, req.Before = f.takeRange("startTime")
 	if id := f.only("id"); id != "" && req.TraceId == "" {
@@ -106,7 +109,7 @@ func (a *API) listObservations(r *request) (any, error) {
 		req.PageToken, req.PageSize = w.token, w.limit
 		req.Offset, req.WithTotal = w.offset, w.withTotal
 		return batches(r, a.traces().ListSpans, req, func(reply *pb.ListSpansResponse) ([]object, error) {
-			return a.presentSpans(r, reply.Spans, &pb.ListTracesRequest{User: req.User, SessionKey: req.SessionKey})
+			return a.presentSpans(r, reply.Spans, &pb.ListTracesRequest{User: req.User, SessionId: req.SessionId, SessionKey: req.SessionKey})
 		})
 	}
 	if len(f) > 0 {

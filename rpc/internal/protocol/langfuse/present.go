@@ -155,7 +155,7 @@ func setUsage[T int64 | float64](o object, counts map[string]T, unit any) {
 func presentTrace(t *pb.TraceSummary, project string) object {
 	o := object{
 		"id": t.GetTraceId(), "projectId": project, "timestamp": timeOf(t.GetStartTime()), "htmlPath": tracePage(t.GetTraceId()),
-		"name": orNull(t.GetName()), "sessionId": orNull(t.GetSessionKey()), "userId": orNull(t.GetUser()),
+		"name": orNull(t.GetName()), "sessionId": orNull(sessionID(t.GetSessionKey(), t.GetSessionId())), "userId": orNull(t.GetUser()),
 		"environment": cmp.Or(t.GetEnvironment(), defaultEnvironment), "release": orNull(t.GetRelease()),
 		"tags": append([]string{}, t.GetTags()...), "public": t.GetIsPublic(), "externalId": nil,
 	}

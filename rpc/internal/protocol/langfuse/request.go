@@ -43,6 +43,8 @@ type request struct {
 	// project is the name of the caller's tenant. SDKs derive ids from it, so it must be stable.
 	project string
 	clock   func() time.Time
+	// warnings are those of the lists that were read.
+	warnings []string
 }
 
 // hold charges the reply of a call to the request, which keeps it.

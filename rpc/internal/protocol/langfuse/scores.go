@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
@@ -140,7 +143,7 @@ func presentScore(s *pb.Score, project string, typed bool) object {
 	case s.RunId != "":
 		o["subject"] = object{"kind": "experiment", "id": s.RunId}
 	default:
-		o["sessionId"] = cmp.Or(s.SessionKey, s.SessionId)
+		o["sessionId"] = cmp.Or(sessionID(s.SessionKey, s.SessionId), s.SessionId)
 		o["subject"] = object{"kind": "session", "id": o["sessionId"]}
 	}
 	switch text, isText := o["value"].(string); {
@@ -180,11 +183,47 @@ func (a *API) scoreList(r *request, req *pb.ListScoresRequest, view scoreView) l
 	}
 	return list[object]{present: r.keep, hasCursors: view.typed, read: func(w window) iter.Seq2[batch[object], error] {
 		req.PageToken, req.Limit = w.token, w.limit
-		return batches(r, call, req, func(reply *pb.ListScoresResponse) ([]object, error) { return a.presentScores(r, reply.Scores, view) })
+		return batches(r, call, req, func(reply *pb.ListScoresResponse) ([]object, error) {
+			for _, s := range reply.Scores {
+				if req.SessionKey != "" && view.id == "" { // show the selected key, which may be stored masked
+					s.SessionKey = req.SessionKey
+					s.SessionId = ""
+				}
+			}
+			return a.presentScores(r, reply.Scores, view)
+		})
 	}}
 }
 
+// addTraceIDs gives each score of a call the trace of that call.
+func (a *API) addTraceIDs(r *request, scores ...*pb.Score) error {
+	ofResponse := map[string][]*pb.Score{}
+	for _, s := range scores {
+		if s.GetTraceId() == "" && s.GetResponseId() != "" && s.ExpiresAt == nil {
+			ofResponse[s.ResponseId] = append(ofResponse[s.ResponseId], s)
+		}
+	}
+	if len(ofResponse) == 0 {
+		return nil
+	}
+	req := &pb.BatchGetNodesRequest{NodeIds: slices.Collect(maps.Keys(ofResponse)), PageSize: scoresPerCall}
+	for reply, err := range paging.Pages(r.ctx, graphgrpc.NewMemoryGraphServiceClient(a.conn).BatchGetNodes, req) {
+		if err != nil {
+			return err
+		}
+		for _, n := range reply.Nodes {
+			for _, s := range ofResponse[n.Id] {
+				s.TraceId = stored.TraceOrTurnID(n)
+			}
+		}
+	}
+	return nil
+}
+
 func (a *API) presentScores(r *request, scores []*pb.Score, view scoreView) ([]object, error) {
+	if err := a.addTraceIDs(r, scores...); err != nil {
+		return nil, err
+	}
 	req := &pb.ListTracesRequest{User: view.traces.GetUser(), Tags: view.traces.GetTags()}
 	for _, s := range scores {
 		if view.traces != nil && s.TraceId != "" {
@@ -236,8 +275,11 @@ func (a *API) listScores(r *request) (any, error) {
 		return nil, err
 	}
 	req := &pb.ListScoresRequest{
-		Name: f.only("name"), TraceId: f.only("traceId"), SessionKey: f.only("sessionId"),
+		Name: f.only("name"), TraceId: f.only("traceId"),
 		RunId: cmp.Or(f.only("datasetRunId"), f.only("experimentId")),
+	}
+	if req.SessionId, req.SessionKey, err = a.selectSession(r, f.only("sessionId")); err != nil {
+		return nil, err
 	}
 	view := scoreView{typed: typed, id: f.only("id")}
 	if view.id == "" {
@@ -263,7 +305,7 @@ func (a *API) listScores(r *request) (any, error) {
 
 func (a *API) getScore(r *request) (any, error) {
 	s, err := a.scores().Get(r.ctx, &pb.ScoreRequest{Id: r.path("id")})
-	if err != nil {
+	if err := cmp.Or(err, a.addTraceIDs(r, s)); err != nil {
 		return nil, err
 	}
 	return presentScore(s, r.project, false), nil

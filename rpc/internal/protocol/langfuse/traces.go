@@ -182,8 +182,11 @@ func (a *API) listTraces(r *request) (any, error) {
 	column, direction, _ := strings.Cut(cmp.Or(r.query.Get("orderBy"), "timestamp"), ".")
 	// The condition on the user stays in the filter, because a trace may name another user than its session.
 	req := &pb.ListTracesRequest{
-		User: f.only("userId"), SessionKey: f.take("sessionId"), Name: f.take("name"), Tags: f.takeTags(),
+		User: f.only("userId"), Name: f.take("name"), Tags: f.takeTags(),
 		OldestFirst: strings.EqualFold(direction, "asc"),
+	}
+	if req.SessionId, req.SessionKey, err = a.selectSession(r, f.take("sessionId")); err != nil {
+		return nil, err
 	}
 	req.After, req.Before = f.takeRange("timestamp")
 	if id := f.take("id"); id != "" {
