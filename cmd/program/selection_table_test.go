@@ -81,9 +81,9 @@ func TestOneSelectionGivesTheSameRecordsThroughEveryInterface(t *testing.T) {
 		{s.command, "search walnut", ""},
 		{s.command, "query -o json", labels},
 		{s.command, "export", labels + "|after"},
-		{s.console, "/ui/calls?", "time_zone"},
-		{s.console, "/ui/sessions?", "time_zone"},
-		{s.console, "/ui/search?q=walnut&", "time_zone"},
+		{s.console, "/ui/calls?", ""},
+		{s.console, "/ui/sessions?", ""},
+		{s.console, "/ui/search?q=walnut&", ""},
 		{s.langfuse, "/api/public/traces?", "session_id|metadata|time_zone|=$|before=2026-03-02"},
 		{s.mcp, "get_session", "^($|user=[a-z]+$|after)|" + labels},
 	}

@@ -20,7 +20,7 @@ var (
 	sessionParameters = []string{"session", "session_id", "session_key"}
 	timeParameters    = []string{"after", "before", "from", "to"}
 	// selectionParameters mean the same on all selectionPages, and the links between those keep them.
-	selectionParameters = slices.Concat([]string{"user", "metadata"}, sessionParameters, labelDimensions, timeParameters)
+	selectionParameters = slices.Concat([]string{"user", "metadata", "time_zone"}, sessionParameters, labelDimensions, timeParameters)
 	selectionPages      = []string{"sessions", "calls", "tool-calls", "search", "memories", "usage", "cache", "scores"}
 )
 
@@ -83,6 +83,9 @@ func (v *visit) filterEntries(name string) (map[string]string, error) {
 		key, value, ok := strings.Cut(entry, "=")
 		if !ok {
 			return nil, badRequest("%s must have the form key=value, not %.40q.", name, entry)
+		}
+		if earlier, repeated := entries[key]; repeated && earlier != value {
+			v.noteCut("The filter %s has several values for %.40q. Only the last applies.", name, key)
 		}
 		entries[key] = value
 	}
@@ -159,7 +162,7 @@ type keptFilter struct{ Name, Value string }
 
 // Kept returns the filters with these names, those that no form has a field for, and the further values of repeated ones.
 func (v *visit) Kept(names ...string) (kept []keptFilter) {
-	names = append(names, "without", "session_id", "session_key")
+	names = append(names, "without", "session_id", "session_key", "time_zone")
 	for _, name := range slices.Sorted(maps.Keys(v.query)) {
 		for i, value := range v.query[name] {
 			if value != "" && (slices.Contains(names, name) || i > 0 && slices.Contains(repeatedFilters, name)) {

@@ -127,6 +127,9 @@ func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
 	}
 	err := badRequest("The address is not valid UTF-8.")
 	if query, _ := url.QueryUnescape(v.r.URL.RawQuery); utf8.ValidString(v.r.URL.Path + query) {
+		err = v.overrideZone()
+	}
+	if err == nil {
 		err = page(v)
 	}
 	if err != nil {
@@ -258,4 +261,18 @@ func zoneOf(r *http.Request) *time.Location {
 		return zone
 	}
 	return time.UTC
+}
+
+// overrideZone replaces the browser's time zone by the parameter time_zone, if that is set.
+func (v *visit) overrideZone() error {
+	name := v.Param("time_zone")
+	if name == "" {
+		return nil
+	}
+	zone, err := timetext.LoadZone(name)
+	if err != nil {
+		return badRequest("time_zone %v.", err)
+	}
+	v.zone = zone
+	return nil
 }
