@@ -181,3 +181,32 @@ func TestSearchWarnsIfEarlierPagesHaveChanged(t *testing.T) {
 		t.Errorf("got the warnings %q", got)
 	}
 }
+
+func TestTheShownUserDoesNotDependOnTheFilter(t *testing.T) {
+	f := startForgetful(t)
+	f.redact()
+	const ada = "ada@example.com"
+	byUser := func(user string) *pb.UsageResponse {
+		return must[*pb.UsageResponse](t)(f.usage().Usage(f.ctx(), &pb.UsageRequest{User: user, GroupBy: []string{"user"}}))
+	}
+	f.record(obj{"session_key": "both", "input": "q", "output": "a", "session_metadata": obj{"user_id": ada, "user": "nick"}})
+	for user, want := range map[string]string{"": "[mail]", "nick": "[mail]", ada: ada} {
+		usage, traces := byUser(user), f.listTraces(&pb.ListTracesRequest{User: user})
+		if usage.Rows[0].Group["user"] != want || traces[0].User != want || len(usage.Warnings) > 0 {
+			t.Errorf("user %q: got %v and %v, want %s", user, usage, traces, want)
+		}
+	}
+	f.record(obj{"session_key": "one", "input": "q", "output": "a", "session_metadata": obj{"user": ada}})
+	if all, one := byUser(""), byUser(ada); len(all.Warnings) != 1 || len(one.Rows) != 1 || len(one.Warnings) > 0 {
+		t.Errorf("got %v and %v, want a warning without the filter, and one row with it", all, one)
+	}
+}
+
+func TestURLsDropNoFilterSilently(t *testing.T) {
+	r := start(t)
+	r.web(nil).call("GET /v1/calls?metadata[plan]=x&metadata[plan]=pro", "").want(400, "2 times")
+	w := r.browser()
+	w.page("calls?metadata=plan=x&metadata=plan=pro", "Only the last applies")
+	w.page("calls?time_zone=Asia/Tokyo", "usage?time_zone=Asia%2FTokyo")
+	w.call("GET /ui/calls?time_zone=Tokyo", "").want(400, "time_zone")
+}

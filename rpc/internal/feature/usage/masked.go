@@ -65,14 +65,33 @@ func (a *aggregation) groupValue(key, resolved string, filters map[string]string
 	return resolved
 }
 
-// userOf returns the group of a session's user, which is the selected one if there is one.
-func (a *aggregation) userOf(metadata subject.Resolved) string {
+// sessionUser returns the first entry that names a session's user. It is unmasked if it is the selected user.
+func (r *Reader) sessionUser(metadata subject.Resolved, selected string) (key, resolved string) {
 	for _, key := range subject.UserKeys() {
-		if metadata[key] != "" {
-			return cmp.Or(a.req.User, a.groupValue(key, metadata[key], a.selected.Metadata))
+		value, digest, _ := subject.Split(metadata[key])
+		if selected != "" && digest != "" && digest == digesterOf(r.Rows).Digest(key, selected) {
+			return key, selected
+		}
+		if value != "" {
+			return key, metadata[key]
 		}
 	}
-	return ""
+	return "", ""
+}
+
+// splitUserWarning is needed because a digest covers the key, so the digests under two keys cannot be compared.
+const splitUserWarning = `a masked user who is recorded under both "user_id" and "user" has a row for each key; ` +
+	"select that user to get one row"
+
+// userOf returns the group of a session's user.
+func (a *aggregation) userOf(metadata subject.Resolved) string {
+	key, resolved := a.sessionUser(metadata, a.req.User)
+	group := a.groupValue(key, resolved, a.selected.Metadata)
+	if _, _, masked := subject.Split(group); masked {
+		a.maskedUserKey = cmp.Or(a.maskedUserKey, key)
+		a.maySplitUser = a.maySplitUser || key != a.maskedUserKey
+	}
+	return group
 }
 
 // numberGroups replaces the digests in the values of groups. Values that mask alike get a number, which holds for one reply.

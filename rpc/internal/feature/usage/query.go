@@ -52,6 +52,9 @@ type aggregation struct {
 	groups, labelBytes int
 	// total is summed row by row if the query groups by tag, because the groups then overlap.
 	total tally
+	// maskedUserKey is the key of the first masked user. maySplitUser is set if a later one has the other key.
+	maskedUserKey string
+	maySplitUser  bool
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -87,6 +90,9 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	a.numberGroups()
 	reply := a.reply()
 	reply.Scanned, reply.Warnings = scans, a.lookup.Warnings()
+	if a.maySplitUser {
+		reply.Warnings = append(reply.Warnings, splitUserWarning)
+	}
 	return reply, nil
 }
 

@@ -97,9 +97,13 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		firstCall, lastCall = cmp.Or(firstCall, shared), cmp.Or(shared, lastCall)
 	}
 	metadata := session.GetSession().GetMetadata()
+	resolved, err := resolveSession(l.Rows, l.View, session.GetSession())
+	if err != nil {
+		return nil, err
+	}
 	t := &pb.TraceSummary{
 		TraceId: d.traceID(row.Position, root), Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
-		User: l.userOf(&row, metadata), StartTime: graph.Timestamp(row.Time), DurationMs: max(0, row.latest-row.earliest) / millisecond,
+		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: max(0, row.latest-row.earliest) / millisecond,
 		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 	}
@@ -115,11 +119,9 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 }
 
 // userOf returns the user that the spans of a trace name, or else that of its session. A selected user is shown unmasked.
-func (l *traceListing) userOf(row *traceRow, metadata map[string]string) string {
-	user := l.req.User
-	for _, key := range subject.UserKeys() {
-		user = cmp.Or(user, metadata[key])
-	}
+func (l *traceListing) userOf(row *traceRow, metadata subject.Resolved) string {
+	_, resolved := l.sessionUser(metadata, l.req.User)
+	user, _, _ := subject.Split(resolved)
 	if row.hasSeveralSessions { // the spans may name the user of another
 		return user
 	}
