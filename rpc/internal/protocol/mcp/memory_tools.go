@@ -241,8 +241,7 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	} else {
 		req.SessionId = &session.Id
 	}
-	// The session's own node and the calls of extraction are among the results, so a page may be short.
-	page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, req)
+	page, err := c.queryTurns(ctx, req)
 	if err != nil {
 		return out, err
 	}
@@ -255,12 +254,10 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	share := replyBytes/max(len(page.Nodes), 1) - framingBytes
 	out = sessionPage{SessionID: session.Id, Turns: []turn{}, NextPageToken: page.NextPageToken, Warnings: page.Warnings}
 	for _, n := range slices.Backward(page.Nodes) {
-		if n.GetSession() == nil {
-			out.SessionID = n.SessionId
-		}
+		out.SessionID = n.SessionId
 		if p := n.GetPrompt(); p != nil {
 			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "user", Time: timeOf(p.Timestamp), Text: clip(p.Content, share)})
-		} else if r := n.GetResponse(); r != nil && stored.Call(n).GetService() != stored.ExtractionService {
+		} else if r := n.GetResponse(); r != nil {
 			out.Turns = append(out.Turns, turn{ID: n.Id, Role: "assistant", Time: timeOf(r.Timestamp), Text: clip(r.Content, share)})
 		} else if t := n.GetToolInvocation(); t != nil {
 			out.Turns = append(out.Turns, turn{
@@ -270,6 +267,31 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 		}
 	}
 	return out, nil
+}
+
+// queryTurns returns a page without sessions and the calls of extraction, and reads further nodes in their place.
+func (c *Client) queryTurns(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResponse, error) {
+	const maxQueries = 100
+	var turns []*pb.Node
+	for queries := 1; ; queries++ {
+		page, err := graphgrpc.NewMemoryGraphServiceClient(c.Conn).Query(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		req.PageToken = page.NextPageToken
+		req.Limit = 0
+		for _, n := range page.Nodes {
+			if n.GetSession() != nil || stored.Call(n).GetService() == stored.ExtractionService {
+				req.Limit++
+			} else {
+				turns = append(turns, n)
+			}
+		}
+		if req.Limit == 0 || req.PageToken == "" || queries == maxQueries {
+			page.Nodes = turns
+			return page, nil
+		}
+	}
 }
 
 func timeOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.RFC3339) }

@@ -31,6 +31,7 @@ func TestReadingToolsSelectWithinTheirScope(t *testing.T) {
 		{"", "get_session", obj{"session": "chat", "after": "2w"}, ""},
 		{"", "get_session", obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02"}, "bob-turn"},
 		{"", "get_session", obj{"session": "chat", "after": "2020-03-02", "before": "2020-03-02", "time_zone": "Europe/Berlin"}, "ada-turn"},
+		{"", "get_session", obj{"session": "chat", "limit": 2}, "bob-turn"},
 		{"", "recall", ofBob, "bob-turn bob-fact"},
 		{"", "list_memories", ofBob, "bob-fact"},
 		{"?namespace=n", "recall", ofBob, "bob-fact"},
