@@ -199,6 +199,10 @@ func (a *clusterService) SetJob(ctx context.Context, req *pb.ClusterSetJobReques
 	if _, known := pb.ClusterJob_Mode_name[int32(req.GetMode())]; !known || req.GetMode() == pb.ClusterJob_MODE_UNSPECIFIED {
 		return nil, graph.Invalidf("mode", "%v is not a valid job mode", req.GetMode())
 	}
+	if req.GetName() == "chores" { // it is listed, but has no mode
+		return nil, &graph.Error{Kind: graph.NotFound, Reason: "UNKNOWN_JOB", ResourceType: "job", ResourceName: req.Name,
+			Message: "the job chores (garbage collection) always runs: it cannot be paused, resumed or turned off"}
+	}
 	return &pb.ClusterSetJobResponse{}, a.cluster.SetJob(ctx, req)
 }
 

@@ -316,7 +316,7 @@ func TestAClusterOfOne(t *testing.T) {
 	for line, want := range map[string]string{
 		"transfer-leader": "is the only voter", "transfer-leader nobody": "no member nobody", "remove " + told.Leader: "single-node cluster",
 		"promote " + told.Leader: "single-node cluster", "digest --timeout 1ns": "Deadline", "compact nobody": "no member nobody", "snapshot nobody": "UNKNOWN_MEMBER", "jobs pause nothing": `no job "nothing"`,
-		"transfer-leader " + told.Leader: "is already the leader",
+		"transfer-leader " + told.Leader: "is already the leader", "jobs pause chores": "always runs: it cannot be paused",
 	} {
 		r := execute(t, "", append(append([]string{"cluster"}, strings.Fields(line)...), "--address", s.api)...)
 		if r.code != exitFailed || !strings.Contains(r.err, want) {

@@ -84,7 +84,7 @@ func runProgram(ctx context.Context, p *cli.Program, args []string) int {
 		return exitOK
 	}
 	if _, wrong := errors.AsType[cli.UsageError](err); wrong || !p.Started {
-		fmt.Fprintf(p.Stderr, "memory-graph: %v\nsee: %s --help\n", err, cmd.CommandPath())
+		fmt.Fprintf(p.Stderr, "memory-graph: %s\nsee: %s --help\n", cli.ExplainUsage(err), cmd.CommandPath())
 		return exitUsage
 	}
 	fmt.Fprintf(p.Stderr, "memory-graph: %s\n", cli.Explain(err))

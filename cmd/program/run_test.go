@@ -164,7 +164,7 @@ func TestWrongUsage(t *testing.T) {
 		{"unknown field", `[{"prompt":{"colour":1}}]`, []string{"node", "create"}, "element 1"},
 		{"two nodes to update", `[{},{}]`, []string{"node", "update"}, "got 2"},
 		{"no JSON of a template", `{`, []string{"template", "create", "--file", "-"}, "-:"},
-		{"template from two places", "", []string{"template", "create", "--file", "-", "--name", "x"}, "none of the others"},
+		{"template from two places", "", []string{"template", "create", "--file", "-", "--name", "x"}, "--file and --name cannot be used together"},
 		{"format", "", []string{"import", "x", "--format", "csv"}, "kdconv"},
 	}
 	for _, tt := range tests {

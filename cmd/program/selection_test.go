@@ -250,3 +250,18 @@ func TestAKeyBecomesIDsForAnOlderServer(t *testing.T) {
 	}
 	wantAll(t, warnings.String(), "only the newest")
 }
+
+func TestCommandsDropNoFilterOrHintSilently(t *testing.T) {
+	s := startDev(t, on(filepath.Join(t.TempDir(), "data"))...)
+	recordScored(t, s, "alpha", "2020-01-01T00:00:00Z", `"session_metadata": {"plan": "pro"}`)
+	if out := s.must(t, "query", "--before", "1970-01-01"); strings.Contains(out, "alpha") {
+		t.Errorf("the nodes before 1970 are %s", out)
+	}
+	for line, want := range map[string]string{
+		"calls --metadata plan=x --metadata plan=pro":   `--metadata "plan=x" is ignored`,
+		"usage --call-metadata a=1 --call-metadata a=2": `--call-metadata "a=1" is ignored`,
+		"erase --user nobody":                           "use --deleted",
+	} {
+		wantAll(t, execute(t, "", append(strings.Fields(line), "--address", s.api)...).err, want)
+	}
+}

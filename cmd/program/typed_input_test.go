@@ -40,6 +40,8 @@ func TestConditionsThatCannotMatchAreRefused(t *testing.T) {
 		"query --after 1d --before 24h":                     "range is empty",
 		"query --session=":                                  "id is empty",
 		"export --session=":                                 "id is empty",
+		"calls --user=":                                     "the user is empty",
+		"export --user a --subject k=v":                     "--subject and --user cannot be used together",
 		"events --session nonsense":                         "not a UUID",
 		"backup restore x --data-dir y --until 9999-01-01":  "between 1970 and 2261",
 	} {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,6 +27,10 @@ func Explain(err error) string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s%s (%s)", render.Sanitize(attempt), render.Sanitize(s.Message()), s.Code())
+	answered, _ := errors.AsType[statusError](err) // Remote has found it
+	if _, hint, found := strings.Cut(err.Error(), answered.Error()); found {
+		b.WriteString(render.Sanitize(strings.ReplaceAll(hint, "\n", "; ")))
+	}
 	for _, d := range s.Details() {
 		b.WriteString(detail(d))
 	}
@@ -35,16 +40,29 @@ func Explain(err error) string {
 	return b.String()
 }
 
+// exclusiveFlags matches cobra's error for mutually exclusive flags, which has no type.
+var exclusiveFlags = regexp.MustCompile(`^if any flags in the group .* none of the others can be; \[(.*)\] were all set$`)
+
+// ExplainUsage returns the text of a usage error.
+func ExplainUsage(err error) string {
+	if m := exclusiveFlags.FindStringSubmatch(err.Error()); m != nil {
+		return "--" + strings.ReplaceAll(m[1], " ", " and --") + " cannot be used together"
+	}
+	return err.Error()
+}
+
+type statusError interface {
+	error
+	GRPCStatus() *status.Status
+}
+
 // Remote finds the status that a server, or gRPC on its behalf, answered with, and what was attempted.
 func Remote(err error) (s *status.Status, attempt string, ok bool) {
-	var answered interface {
-		error
-		GRPCStatus() *status.Status
-	}
+	var answered statusError
 	if !errors.As(err, &answered) {
 		return nil, "", false
 	}
-	if before, whole := strings.CutSuffix(err.Error(), answered.Error()); whole {
+	if before, _, found := strings.Cut(err.Error(), answered.Error()); found {
 		attempt = before
 	}
 	return answered.GRPCStatus(), attempt, true

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -41,10 +42,10 @@ func (p *Program) NormalizeInput(cmd *cobra.Command) {
 				if f.Changed && f.Value.String() != user { // else an erasure would skip all users but the last
 					return "", errors.New("a command takes one user")
 				}
-				return checkID(user)
+				return checkName("user", user)
 			})
 		case f.Name == "session":
-			convertFlag(f, checkID)
+			convertFlag(f, func(id string) (string, error) { return checkName("id", id) })
 		}
 	})
 	if run := cmd.RunE; run != nil && pathArguments.MatchString(cmd.Use) {
@@ -65,15 +66,15 @@ func (p *Program) NormalizeInput(cmd *cobra.Command) {
 	}
 }
 
-// checkID refuses an id that cannot be sent, and an empty one: an unset shell variable must not turn a filter off.
-func checkID(id string) (string, error) {
-	if id == "" {
-		return "", errors.New("the id is empty")
+// checkName refuses a name that cannot be sent, and an empty one: an unset shell variable must not turn a filter off.
+func checkName(what, name string) (string, error) {
+	if name == "" {
+		return "", fmt.Errorf("the %s is empty", what)
 	}
-	if !utf8.ValidString(id) {
-		return "", errors.New("the id is not valid UTF-8")
+	if !utf8.ValidString(name) {
+		return "", fmt.Errorf("the %s is not valid UTF-8", what)
 	}
-	return id, nil
+	return name, nil
 }
 
 // A converter rewrites a value before its flag parses it. Converting a result again must not change it.

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
@@ -85,7 +87,7 @@ func (s *Selection) Fill(ctx context.Context, c *Call) (err error) {
 		return err
 	}
 	c.WarnIfFuture("after", fields.After)
-	if fields.Metadata, err = ParsePairs("metadata", s.metadata); err != nil {
+	if fields.Metadata, err = c.ParseFilterPairs("metadata", s.metadata); err != nil {
 		return err
 	}
 	if s.Session != "" {
@@ -103,6 +105,17 @@ func (s *Selection) Fill(ctx context.Context, c *Call) (err error) {
 		fillSearch(search, fields)
 	}
 	return c.CheckFilters(ctx, s.request)
+}
+
+// ParseFilterPairs is ParsePairs for a filter. It warns of each entry that a later one with the same key replaces.
+func (p *Program) ParseFilterPairs(flag string, pairs []string) (map[string]string, error) {
+	entries, err := ParsePairs(flag, pairs)
+	for _, pair := range pairs {
+		if key, value, _ := strings.Cut(pair, "="); err == nil && entries[key] != value {
+			fmt.Fprintf(p.Stderr, "warning: --%s %q is ignored: only the last value of a key applies\n", flag, pair)
+		}
+	}
+	return entries, err
 }
 
 // fillSearch sets the fields that a search names differently. An empty label would be no filter there.

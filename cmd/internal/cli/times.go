@@ -71,7 +71,7 @@ func (p *Program) ParseInclusiveRange(afterText, beforeText string) (after, befo
 		return nil, nil, Usagef("--%w", err)
 	}
 	if before == nil {
-		return after, nil, nil
+		return avoidZero(after, -time.Nanosecond), nil, nil
 	}
 	unitStart, unitEnd, _ := client.ParseTimeRange(beforeText, beforeText, now, p.location()) // the text is valid
 	unit := unitEnd.AsTime().Sub(unitStart.AsTime())
@@ -82,7 +82,15 @@ func (p *Program) ParseInclusiveRange(afterText, beforeText string) (after, befo
 		return nil, nil, Usagef("the time range is empty: --after %s (%s) must be earlier than --before %s (%s)",
 			afterText, after.AsTime().Format(time.RFC3339), beforeText, before.AsTime().Format(time.RFC3339))
 	}
-	return after, before, nil
+	return avoidZero(after, -time.Nanosecond), avoidZero(before, time.Nanosecond), nil
+}
+
+// avoidZero shifts a bound that is exactly the Unix epoch, which Query would read as no bound.
+func avoidZero(bound *timestamppb.Timestamp, shift time.Duration) *timestamppb.Timestamp {
+	if bound == nil || bound.Seconds != 0 || bound.Nanos != 0 {
+		return bound
+	}
+	return timestamppb.New(bound.AsTime().Add(shift))
 }
 
 // WarnIfFuture explains an empty result in advance. It is not an error, because imported records can have any time.

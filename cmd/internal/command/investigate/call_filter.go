@@ -43,7 +43,7 @@ const (
 
 // fill sets the fields of a request that have the names of those of UsageRequest.
 func (s *callFilter) fill(ctx context.Context, c *cli.Call, request proto.Message) (err error) {
-	if s.req.CallMetadata, err = cli.ParsePairs("call-metadata", s.callMetadata); err != nil {
+	if s.req.CallMetadata, err = c.ParseFilterPairs("call-metadata", s.callMetadata); err != nil {
 		return err
 	}
 	if s.flags.Changed("failed") {

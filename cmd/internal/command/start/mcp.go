@@ -145,7 +145,7 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 	p.AddSecurityFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("address", "local-dir")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if b.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
+		if b.Metadata, err = p.ParseFilterPairs("metadata", metadata); err != nil {
 			return err
 		}
 		if err := graph.CheckMemoryKey("--namespace", b.Namespace, ""); err != nil {
