@@ -58,7 +58,8 @@ func TestUsageAndPrices(t *testing.T) {
 	run("", exitFailed, "Price not found: m", "price", "remove", "m")
 	run(saved, exitOK, "m 2 10", "price", "load", "-")
 	run("", exitUsage, "decimal point", "price", "set", "m", "2,50", "10")
-	run("", exitFailed, "metadata.KEY", "usage", "--by", "user")
+	run("", exitFailed, "metadata.KEY", "usage", "--by", "team")
+	run("", exitOK, "ada", "usage", "--by", "user")
 
 	run(usageCall("d", "azure/gpt-4o-2024-08-06", "bob", "2026-03-02T00:00:00Z"), exitOK, "", "record")
 	listed := []string{"usage", "--model", "azure/gpt-4o-2024-08-06"}
