@@ -83,6 +83,7 @@ func exportAndImport(w *world) {
 }
 
 func (w *world) importIntoNewNode(export string) {
+	w.imports++
 	w.vault = w.tempDir()
 	w.startNode(w.tempDir())
 	w.command("import", "--strict", "--without-plugins", w.tempFile("export.jsonl", export))
@@ -157,6 +158,7 @@ func mask(w *world) {
 func quarantine(w *world) {
 	w.post("/v1/quarantines", object{"source": BadSource, "reason": "Not our policy"})
 	w.quarantining = true
+	w.quarantineOrigin = w.imports
 	for _, s := range w.in(Live, Archived) {
 		s.quarantined = true
 		s.quarantinedIn = s.State

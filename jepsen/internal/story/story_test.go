@@ -91,7 +91,9 @@ func TestEveryAnswerAgreesWithTheModel(t *testing.T) {
 			for _, kind := range unlisted {
 				example := results[i][kind]
 				t.Errorf("unlisted failure: %s\nconversation %d: %s", kind, example.conversation, example.detail)
-				shrinkOnce.Do(func() { t.Logf("it shrinks to: %s", shrink(story, kind, example, run)) })
+				if *shrinkRuns > 0 {
+					shrinkOnce.Do(func() { t.Logf("it shrinks to: %s", shrink(story, kind, example, run)) })
+				}
 			}
 			if t.Failed() {
 				t.Logf("to repeat: make story ARGS='-seed %d'", story.Seed)

@@ -21,6 +21,8 @@ type world struct {
 	// owners finds a session by its model, its markers and the server's ids.
 	owners                map[string]*session
 	masking, quarantining bool
+	// imports numbers the clusters that have held the data. An origin is such a number.
+	imports, quarantineOrigin int
 }
 
 // session is a modelled session with the ids that the server gave it.
@@ -38,6 +40,7 @@ type session struct {
 	// quarantined is set if a quarantine covers the session, and quarantinedIn is its state when that was added.
 	quarantined   bool
 	quarantinedIn State
+	origin        int
 }
 
 // play runs a story on new servers, and returns the first failure of each kind.
@@ -106,6 +109,7 @@ func (w *world) step(step Step) {
 		events[i].apply(w)
 	}
 	for _, s := range arriving {
+		s.origin = w.imports
 		s.Masked = w.masking
 		s.quarantined = w.quarantining
 		w.send(s, len(s.unsent))
