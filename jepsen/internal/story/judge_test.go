@@ -13,8 +13,8 @@ import (
 
 // failure is an example of a kind. A kind reads "CAUSE STATE ANSWER SYMPTOM"; see DESIGN.md.
 type failure struct {
-	conversation int
-	detail       string
+	Suspect
+	detail string
 }
 
 // judge attributes each wrong answer to the step after which it first appears.
@@ -28,9 +28,9 @@ type judge struct {
 func (j *judge) fail(s *session, answer, symptom, detail string) {
 	cause := j.event
 	state := "all"
-	example := failure{detail: detail}
+	example := failure{Suspect{Event: j.event}, detail}
 	if s != nil {
-		example.conversation = s.ID
+		example.Conversation = s.ID
 		state = string(s.State)
 		if !s.arrived {
 			cause = s.Way
@@ -39,7 +39,7 @@ func (j *judge) fail(s *session, answer, symptom, detail string) {
 	}
 	// A value that was wrong on arrival is reported once. One that an event made wrong is reported once in each state,
 	// so that a loss by archival does not hide a failed restore.
-	instance := fmt.Sprint(answer, symptom, example)
+	instance := fmt.Sprint(answer, symptom, example.Conversation, detail)
 	if j.wrong["new"+instance] || j.wrong[state+instance] {
 		return
 	}

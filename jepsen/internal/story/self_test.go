@@ -43,7 +43,7 @@ func TestShrinkKeepsOnlyWhatAFailureNeeds(t *testing.T) {
 		})
 	}
 	story := generate(3)
-	short := Shrink(story, 1, 100, fails) // the suspect is the wrong one
+	short := Shrink(story, Suspect{1, "masking"}, 100, fails) // the suspect is the wrong one
 	for level := range levels {
 		if len(short.elements(level)) != 1 || !fails(short) {
 			t.Fatalf("want one event, conversation, turn and feature, got %s", short)
@@ -53,7 +53,7 @@ func TestShrinkKeepsOnlyWhatAFailureNeeds(t *testing.T) {
 		t.Error("Shrink changed its argument")
 	}
 	runs = 0
-	if short := Shrink(story, 1, 5, fails); runs != 5 || !fails(short) {
+	if short := Shrink(story, Suspect{}, 5, fails); runs != 5 || !fails(short) {
 		t.Errorf("a budget of 5 took %d runs, and gave %s", runs, short)
 	}
 }

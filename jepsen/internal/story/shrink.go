@@ -2,9 +2,15 @@ package story
 
 import "slices"
 
-// Shrink returns a shorter story that still fails, after at most budget calls of fails. It first tries the suspected
-// conversation alone, and then removes events, conversations, turns and features, in ever smaller groups.
-func Shrink(s Story, suspect, budget int, fails func(Story) bool) Story {
+// Suspect is where a failure showed: in which conversation, and after which event.
+type Suspect struct {
+	Conversation int
+	Event        string
+}
+
+// Shrink returns a shorter story that still fails, after at most budget calls of fails. It first tries the suspect
+// alone, and then removes events, conversations, turns and features, in ever smaller groups.
+func Shrink(s Story, suspect Suspect, budget int, fails func(Story) bool) Story {
 	try := func(drop func(element) bool) bool {
 		if budget <= 0 {
 			return false
@@ -17,7 +23,11 @@ func Shrink(s Story, suspect, budget int, fails func(Story) bool) Story {
 		s = shorter
 		return true
 	}
-	try(func(e element) bool { return e.level == conversationLevel && e.id != suspect })
+	otherConversation := func(e element) bool { return e.level == conversationLevel && e.id != suspect.Conversation }
+	otherEvent := func(e element) bool { return e.level == eventLevel && e.name != suspect.Event }
+	if !try(func(e element) bool { return otherConversation(e) || otherEvent(e) }) {
+		try(otherConversation)
+	}
 	for level := range levels {
 		var remove func(group []element)
 		remove = func(group []element) {

@@ -70,7 +70,7 @@ func seeds() []int {
 // shrink returns a short story in which run still finds the kind of failure.
 func shrink(story Story, kind string, example failure, run func(Story) map[string]failure) Story {
 	deadline := time.Now().Add(shrinkTime)
-	return Shrink(story, example.conversation, *shrinkRuns, func(shorter Story) bool {
+	return Shrink(story, example.Suspect, *shrinkRuns, func(shorter Story) bool {
 		return time.Now().Before(deadline) && run(shorter)[kind] != failure{}
 	})
 }
@@ -90,7 +90,7 @@ func TestEveryAnswerAgreesWithTheModel(t *testing.T) {
 			unlisted, _ := compareKnown(known, results[i])
 			for _, kind := range unlisted {
 				example := results[i][kind]
-				t.Errorf("unlisted failure: %s\nconversation %d: %s", kind, example.conversation, example.detail)
+				t.Errorf("unlisted failure: %s\nconversation %d: %s", kind, example.Conversation, example.detail)
 				if *shrinkRuns > 0 {
 					shrinkOnce.Do(func() { t.Logf("it shrinks to: %s", shrink(story, kind, example, run)) })
 				}

@@ -59,7 +59,7 @@ func play(t *testing.T, binary string, story Story, transport http.RoundTripper)
 		switch cause := recover().(type) {
 		case nil:
 		case aborted:
-			failures[w.event+" aborted"] = failure{detail: cause.Error()}
+			failures[w.event+" aborted"] = failure{Suspect{Event: w.event}, cause.Error()}
 		default:
 			panic(cause)
 		}
