@@ -16,8 +16,8 @@ import (
 // #nosec G101 -- names of settings, not their values
 const (
 	APIKeyVariable     = "MEMORY_GRAPH_API_KEY"
-	ApiKeyFileVariable = "MEMORY_GRAPH_API_KEY_FILE"
-	ApiKeyFileFlag     = "api-key-file"
+	APIKeyFileVariable = "MEMORY_GRAPH_API_KEY_FILE"
+	APIKeyFileFlag     = "api-key-file"
 )
 
 // maxCredentialBytes leaves room for the other headers within the server's 16 KiB.
@@ -32,20 +32,20 @@ type ClientKey struct {
 
 // AddFlags adds --api-key-file.
 func (k *ClientKey) AddFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&k.File, ApiKeyFileFlag, "",
-		"file with an API key or OIDC token (environment "+ApiKeyFileVariable+", or set the key in "+APIKeyVariable+")")
-	_ = cmd.MarkFlagFilename(ApiKeyFileFlag)
+	cmd.Flags().StringVar(&k.File, APIKeyFileFlag, "",
+		"file with an API key or OIDC token (environment "+APIKeyFileVariable+", or set the key in "+APIKeyVariable+")")
+	_ = cmd.MarkFlagFilename(APIKeyFileFlag)
 }
 
 // Load takes the key from the flag, else from the variable with the key, else from the variable with a file.
 func (k *ClientKey) Load(cmd *cobra.Command, getenv func(string) string) (err error) {
 	flags := cmd.Flags()
-	if file := getenv(ApiKeyFileVariable); file != "" && !flags.Changed(ApiKeyFileFlag) && getenv(APIKeyVariable) == "" {
-		if err := flags.Set(ApiKeyFileFlag, file); err != nil { // through the flag, which expands ~
-			return Usagef("%s: %v", ApiKeyFileVariable, err)
+	if file := getenv(APIKeyFileVariable); file != "" && !flags.Changed(APIKeyFileFlag) && getenv(APIKeyVariable) == "" {
+		if err := flags.Set(APIKeyFileFlag, file); err != nil { // through the flag, which expands ~
+			return Usagef("%s: %v", APIKeyFileVariable, err)
 		}
 	}
-	if flags.Changed(ApiKeyFileFlag) {
+	if flags.Changed(APIKeyFileFlag) {
 		k.Key, err = k.ReadFile()
 	} else {
 		k.Key, err = checkCredential(APIKeyVariable, strings.TrimPrefix(getenv(APIKeyVariable), textfile.BOM))
@@ -60,10 +60,10 @@ func (k *ClientKey) Load(cmd *cobra.Command, getenv func(string) string) (err er
 func (k *ClientKey) ReadFile() (string, error) {
 	keys, err := config.ReadAPIKeys(k.File)
 	if err != nil {
-		return "", fmt.Errorf("--%s: %w", ApiKeyFileFlag, err)
+		return "", fmt.Errorf("--%s: %w", APIKeyFileFlag, err)
 	}
 	if len(keys) == 0 {
-		return "", fmt.Errorf("--%s: %s holds no key", ApiKeyFileFlag, k.File)
+		return "", fmt.Errorf("--%s: %s holds no key", APIKeyFileFlag, k.File)
 	}
 	return checkCredential(k.File, keys[0])
 }
@@ -89,7 +89,7 @@ func (k *ClientKey) Args() []string {
 	if k.File == "" {
 		return nil
 	}
-	return []string{"--" + ApiKeyFileFlag + "=" + k.File}
+	return []string{"--" + APIKeyFileFlag + "=" + k.File}
 }
 
 // WarnIfKeyExposed warns when the key is about to leave this machine in plaintext.

@@ -160,7 +160,7 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 		address := cmp.Or(c.Address, p.Getenv(cli.AddressVariable))
 		if address == "" || local.dir != "" {
 			if c.Tenant != "" || p.APIKey.File != "" {
-				return cli.Usagef("--tenant and --%s need --address", cli.ApiKeyFileFlag)
+				return cli.Usagef("--tenant and --%s need --address", cli.APIKeyFileFlag)
 			}
 			return withLocalServer(cmd.Context(), p, local, func(conn *client.Client, _ string, _ localserver.Dir) error { return serve(conn) })
 		}
@@ -244,7 +244,7 @@ func newMCPOpenCommand(p *cli.Program) *cobra.Command {
 			return withLocalServer(cmd.Context(), p, local, func(conn *client.Client, address string, dir localserver.Dir) error {
 				key := render.ShellQuote(dir.KeyFile())
 				_, err := fmt.Fprintf(p.Stdout, "console: http://%s/ui/ (sign in with the key in %s)\nfor other commands:\n  export %s=%s %s=%s\nstop with ctrl-c\n",
-					address, key, cli.AddressVariable, address, cli.ApiKeyFileVariable, key)
+					address, key, cli.AddressVariable, address, cli.APIKeyFileVariable, key)
 				if err == nil {
 					<-cmd.Context().Done()
 				}

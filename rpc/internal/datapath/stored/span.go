@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// LangfuseRootPrefix, followed by a trace id, is the id of the span that stands for a trace of Langfuse's ingestion API.
+// LangfuseRootPrefix and a trace id form the id of the span that stands for a trace of Langfuse's ingestion API.
 const LangfuseRootPrefix = "t-"
 
 // ObservationType returns Langfuse's type of a span: the stated one, or else that of its kind.
