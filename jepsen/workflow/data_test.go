@@ -56,7 +56,7 @@ func TestRealDataComesBackAsItWas(t *testing.T) {
 	data := published(t)
 	s := &stage{t: t, dir: t.TempDir()}
 	s.prepare()
-	node := s.alone("data")
+	node := s.alone("data", "--archive-after", "0") // the job would archive old sessions during a slow import
 	s.command(node, "import", data)
 	before := exported(s.command(node, "export"))
 	plain := int64(len(strings.Join(before, "\n")))
