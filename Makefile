@@ -261,7 +261,7 @@ jepsen-soak: jepsen-server ## run one cluster under random faults without restar
 
 # `make test` leaves the stories out, because it passes -short.
 story: SEEDS := 0
-story: build ## send a generated story through every way in and every event, and compare all answers with a model: under a minute (SEEDS=20 for more, ARGS='-seed 7' for one)
+story: build ## send generated stories through every way in and every event, and compare all answers with a model: about a minute (SEEDS=20 for more, ARGS='-seed 7' for one)
 	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
 
 SEEDS        := 1000

@@ -84,6 +84,9 @@ func exportAndImport(w *world) {
 
 func (w *world) importIntoNewNode(export string) {
 	w.imports++
+	for _, s := range w.in(Expired) {
+		s.orphaned = true
+	}
 	w.vault = w.tempDir()
 	w.startNode(w.tempDir())
 	w.command("import", "--strict", "--without-plugins", w.tempFile("export.jsonl", export))

@@ -15,7 +15,7 @@ import (
 )
 
 // defaultSeeds are chosen so that, together, they show every known failure.
-var defaultSeeds = []int{2}
+var defaultSeeds = []int{2, 15}
 
 var (
 	moreSeeds  = flag.Int("seeds", 0, "also run the seeds from 1 to this one")

@@ -285,9 +285,13 @@ func readExperiments(w *world) {
 					"output": t.ExperimentOutput, "cost": Sum(t.Answer()).Cost, "scores.correct": scoreValue(t),
 				}}}
 			}
+			trait := ""
+			if s.orphaned {
+				trait = ":orphaned"
+			}
 			query := "?dataset=" + name(t)
-			w.rows(s, "dataset", w.get("/v1/dataset-items"+query).list("items"), markerIn("expected_output"), items)
-			w.rows(s, "experiment", w.get("/v1/dataset-runs/"+name(t)+query).list("items"), member("item_id"), results)
+			w.rows(s, "dataset"+trait, w.get("/v1/dataset-items"+query).list("items"), markerIn("expected_output"), items)
+			w.rows(s, "experiment"+trait, w.get("/v1/dataset-runs/"+name(t)+query).list("items"), member("item_id"), results)
 		}
 	}
 }
@@ -310,6 +314,9 @@ func readExports(w *world) {
 		}
 		for _, s := range w.withText() {
 			for marker, role := range s.Texts {
+				if s.orphaned && role != "memory" {
+					role = "orphaned"
+				}
 				switch {
 				case s.forbids(marker) || user != "" && user != s.User:
 					w.count(s, answer+role, marker, got[marker], false)

@@ -37,6 +37,8 @@ type session struct {
 	arrived bool
 	// excluded is set if the session arrived with wrong calls or a wrong owner, which would make most answers wrong.
 	excluded bool
+	// orphaned is set if what derives from the session was imported into another cluster after the session had expired.
+	orphaned bool
 	// quarantined is set if a quarantine covers the session, and quarantinedIn is its state when that was added.
 	quarantined   bool
 	quarantinedIn State
