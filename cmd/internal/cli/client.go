@@ -244,7 +244,7 @@ func (c *Connection) Context(ctx context.Context) (context.Context, context.Canc
 	return context.WithCancel(ctx)
 }
 
-// RevisionTo is an interceptor's report of reply metadata; nil when nobody wants it.
+// RevisionTo is an interceptor's report of reply metadata; nil if it is not needed.
 func (p *Program) RevisionTo(verbose bool) func(metadata.MD) {
 	if !verbose {
 		return nil

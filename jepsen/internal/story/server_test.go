@@ -19,8 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// patience bounds every wait. No result depends on how long a step takes.
-const patience = 3 * time.Minute
+// stepTimeout bounds every wait. No result depends on how long a step takes.
+const stepTimeout = 3 * time.Minute
 
 // aborted is the panic that ends a story which cannot go on. play recovers it, so that such a story shrinks too.
 type aborted struct{ error }
@@ -100,7 +100,7 @@ func (s *server) tempFile(name, content string) string {
 func (s *server) flags() []string {
 	return []string{
 		"--vault-url", "file://" + filepath.ToSlash(s.vault), "--archive-key-file", s.tempFile("key", strings.Repeat("5c", 32)),
-		"--archive-after", "0", "--archive-interval", "1s", "--plugin-timeout", "1m", "--request-timeout", patience.String(),
+		"--archive-after", "0", "--archive-interval", "1s", "--plugin-timeout", "1m", "--request-timeout", stepTimeout.String(),
 	}
 }
 
@@ -138,7 +138,7 @@ func (s *server) address() string {
 
 // await repeats an attempt until it succeeds.
 func (s *server) await(attempt func() error) {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
 	defer cancel()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -207,7 +207,7 @@ func (s *server) pages(path, member string) (items []object) {
 
 // command runs a client command and returns its output.
 func (s *server) command(args ...string) string {
-	return s.run(slices.Concat(args, []string{"--address", s.address(), "--timeout", patience.String()})...)
+	return s.run(slices.Concat(args, []string{"--address", s.address(), "--timeout", stepTimeout.String()})...)
 }
 
 func (s *server) run(args ...string) string {
