@@ -455,7 +455,7 @@ type ListScoresRequest struct {
 	Source     string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	ResponseId string                 `protobuf:"bytes,3,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	CallId     string                 `protobuf:"bytes,4,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
-	// A session has the scores of its responses and traces too, and a trace those of its spans.
+	// A session has the scores of its responses and traces too, and a trace those of its spans and calls.
 	SessionId  string `protobuf:"bytes,5,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	SessionKey string `protobuf:"bytes,6,opt,name=session_key,json=sessionKey,proto3" json:"session_key,omitempty"`
 	TraceId    string `protobuf:"bytes,7,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`

@@ -28,7 +28,7 @@ const (
 // calls that have no such value.
 type UsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 8 of: model, agent, tool, template (or prompt), template_version (or prompt_version), session, environment, release,
+	// At most 8 of: model, agent, tool, template (or prompt), template_version (or prompt_version), session, user, environment, release,
 	// tag (or tags), finish_reason, error, cache_cause, metadata.KEY (of the session), call_metadata.KEY, and one of minute, hour,
 	// day, week and month. An entry may be a comma-separated list. With `tool`, only tool invocations are counted, and with
 	// `cache_cause` only chat calls. A call is in the row of each of its tags, and once in the total.
@@ -2196,7 +2196,7 @@ type SessionSummary struct {
 	WrittenBy string                 `protobuf:"bytes,6,opt,name=written_by,json=writtenBy,proto3" json:"written_by,omitempty"`
 	// active, closed or archived. An archived session has no turns and no usage until it is restored.
 	State string `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"`
-	// The earlier of created_at and the first prompt's timestamp.
+	// The earliest of created_at and the timestamps of its prompts and responses.
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	// The latest timestamp of a prompt, response or tool invocation; without one, created_at.
 	LastActivityAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_activity_at,json=lastActivityAt,proto3" json:"last_activity_at,omitempty"`
