@@ -115,7 +115,7 @@ type Event struct {
 	Erases bool
 }
 
-// chooser makes the random choices of a seed. Each depends only on its labels, so a new way, event or feature leaves
+// chooser makes the random choices of a seed. Each depends only on its labels, so a new way or feature leaves
 // the rest of every story as it was.
 type chooser string
 
