@@ -166,6 +166,9 @@ func traceSignal(view stored.View, query string) (signals []Signal, warnings []s
 			if err != nil {
 				return nil, nil, err
 			}
+			if stored.TraceID(n.Node) == "" { // the id of a turn is that of a node, which idSignal finds
+				continue
+			}
 			if len(matches) == maxTraceHits {
 				warnings = append(warnings, fmt.Sprintf("only the newest %d responses of the trace were considered", maxTraceHits))
 				break
