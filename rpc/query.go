@@ -29,7 +29,7 @@ func queryTokens(st *txn.Snapshot, req *pb.QueryRequest) txn.Tokens {
 // A parsedQuery is a validated query.
 type parsedQuery struct {
 	*graph.Query
-	// sessions has the key and the user as they were sent: a plugin that masks them must not widen the query.
+	// sessions has the session key and the user, which plugins cannot change.
 	sessions      selection.Metadata
 	limit, offset int
 	// afterQuery runs the after-hooks with the number of nodes returned. It is nil if there are no plugins.

@@ -66,14 +66,17 @@ func newShape(d protoreflect.MessageDescriptor, prefix string) shape {
 	return s
 }
 
-// fixed tells the fields that plugins may read only: all but texts, and of the texts those that say which record is meant
-// and which credential wrote it.
+// fixed reports whether a field is read-only for plugins: all but texts, and the texts that identify records or the
+// credential that wrote them.
 func fixed(f protoreflect.FieldDescriptor) bool {
 	kind := f.Kind()
 	if f.IsMap() {
 		kind = f.MapValue().Kind()
 	}
 	name := f.TextName()
+	if f.Parent().Name() == "QueryRequest" && (name == "session_key" || name == "user") {
+		return true
+	}
 	return kind != protoreflect.StringKind || name == "id" || name == "page_token" || name == "written_by" || strings.HasSuffix(name, "_id")
 }
 
