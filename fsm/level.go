@@ -8,8 +8,8 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
-// Level 3 is released and frozen: a new command, stored field or kind of row needs level 4.
-const FeatureLevel = 3
+// Levels 1 to 3 are released and frozen. testdata/levels/4.txt lists what level 4 adds.
+const FeatureLevel = 4
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.
 func isProbe(*logpb.Command) bool { return false }

@@ -11,7 +11,7 @@ import (
 
 // FeatureLevel is one more than that of this release: the program built with the tag nextlevel plays the release after it, which
 // brings a command. It is for tests of upgrades and shipped to nobody.
-const FeatureLevel = 4
+const FeatureLevel = 5
 
 const (
 	// probeLevel is the feature level from which the command is proposed.
