@@ -326,7 +326,9 @@ type TraceSummary struct {
 	ResponseId string `protobuf:"bytes,17,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	RootSpanId string `protobuf:"bytes,18,opt,name=root_span_id,json=rootSpanId,proto3" json:"root_span_id,omitempty"`
 	// A Langfuse SDK marked the trace as public. This grants no access.
-	IsPublic      bool `protobuf:"varint,19,opt,name=is_public,json=isPublic,proto3" json:"is_public,omitempty"`
+	IsPublic bool `protobuf:"varint,19,opt,name=is_public,json=isPublic,proto3" json:"is_public,omitempty"`
+	// As in Trace.
+	Incomplete    bool `protobuf:"varint,100,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -494,6 +496,13 @@ func (x *TraceSummary) GetIsPublic() bool {
 	return false
 }
 
+func (x *TraceSummary) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type GetTraceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As it was sent; hex digits in either case.
@@ -587,6 +596,9 @@ type Trace struct {
 	Spans       []*Span  `protobuf:"bytes,6,rep,name=spans,proto3" json:"spans,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,7,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// A request whose part of this trace needs several commits is still running, or failed between them. Sending that
+	// request again completes the trace. Spans that were never sent do not set this.
+	Incomplete    bool `protobuf:"varint,100,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -668,6 +680,13 @@ func (x *Trace) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *Trace) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 type Span struct {
@@ -1402,7 +1421,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x19\n" +
 	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01B\b\n" +
-	"\x06_total\"\xd1\x04\n" +
+	"\x06_total\"\xf1\x04\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1429,14 +1448,17 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"responseId\x12 \n" +
 	"\froot_span_id\x18\x12 \x01(\tR\n" +
 	"rootSpanId\x12\x1b\n" +
-	"\tis_public\x18\x13 \x01(\bR\bisPublic\"\xaa\x01\n" +
+	"\tis_public\x18\x13 \x01(\bR\bisPublic\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18d \x01(\bR\n" +
+	"incomplete\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\x12'\n" +
 	"\x0fwithout_content\x18\x04 \x01(\bR\x0ewithoutContent\x12\x17\n" +
-	"\aspan_id\x18\x05 \x01(\tR\x06spanId\"\xea\x01\n" +
+	"\aspan_id\x18\x05 \x01(\tR\x06spanId\"\x8a\x02\n" +
 	"\x05Trace\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1d\n" +
 	"\n" +
@@ -1445,7 +1467,10 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\venvironment\x18\x04 \x01(\tR\venvironment\x12\x18\n" +
 	"\arelease\x18\x05 \x01(\tR\arelease\x12/\n" +
 	"\x05spans\x18\x06 \x03(\v2\x19.llm.memory.graph.v1.SpanR\x05spans\x12&\n" +
-	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\"\xa8\x06\n" +
+	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18d \x01(\bR\n" +
+	"incomplete\"\xa8\x06\n" +
 	"\x04Span\x12\x17\n" +
 	"\aspan_id\x18\x01 \x01(\tR\x06spanId\x12$\n" +
 	"\x0eparent_span_id\x18\x02 \x01(\tR\fparentSpanId\x12\x12\n" +
