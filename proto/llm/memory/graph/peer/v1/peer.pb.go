@@ -920,6 +920,282 @@ func (x *PurgeReply) GetProblem() string {
 	return ""
 }
 
+type ExecuteRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The full gRPC name of the method, and its encoded request.
+	Method           string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	Request          []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	Tenant           uint32 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	TenantName       string `protobuf:"bytes,4,opt,name=tenant_name,json=tenantName,proto3" json:"tenant_name,omitempty"`
+	CredentialId     string `protobuf:"bytes,5,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
+	Role             uint32 `protobuf:"varint,6,opt,name=role,proto3" json:"role,omitempty"`
+	CredentialTenant uint32 `protobuf:"varint,7,opt,name=credential_tenant,json=credentialTenant,proto3" json:"credential_tenant,omitempty"`
+	IdempotencyKey   []byte `protobuf:"bytes,8,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	ShortLived       bool   `protobuf:"varint,9,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"`
+	MinRevision      uint64 `protobuf:"varint,10,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
+	// The client's User-Agent.
+	UserAgent     []byte `protobuf:"bytes,11,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecuteRequest) Reset() {
+	*x = ExecuteRequest{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecuteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecuteRequest) ProtoMessage() {}
+
+func (x *ExecuteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecuteRequest.ProtoReflect.Descriptor instead.
+func (*ExecuteRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ExecuteRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *ExecuteRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *ExecuteRequest) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *ExecuteRequest) GetTenantName() string {
+	if x != nil {
+		return x.TenantName
+	}
+	return ""
+}
+
+func (x *ExecuteRequest) GetCredentialId() string {
+	if x != nil {
+		return x.CredentialId
+	}
+	return ""
+}
+
+func (x *ExecuteRequest) GetRole() uint32 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *ExecuteRequest) GetCredentialTenant() uint32 {
+	if x != nil {
+		return x.CredentialTenant
+	}
+	return 0
+}
+
+func (x *ExecuteRequest) GetIdempotencyKey() []byte {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return nil
+}
+
+func (x *ExecuteRequest) GetShortLived() bool {
+	if x != nil {
+		return x.ShortLived
+	}
+	return false
+}
+
+func (x *ExecuteRequest) GetMinRevision() uint64 {
+	if x != nil {
+		return x.MinRevision
+	}
+	return 0
+}
+
+func (x *ExecuteRequest) GetUserAgent() []byte {
+	if x != nil {
+		return x.UserAgent
+	}
+	return nil
+}
+
+type ExecuteReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The encoded reply, or else the refusal as an encoded google.rpc.Status.
+	Reply    []byte `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`
+	Status   []byte `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The leader's commit index after the request, and its term.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecuteReply) Reset() {
+	*x = ExecuteReply{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecuteReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecuteReply) ProtoMessage() {}
+
+func (x *ExecuteReply) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecuteReply.ProtoReflect.Descriptor instead.
+func (*ExecuteReply) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ExecuteReply) GetReply() []byte {
+	if x != nil {
+		return x.Reply
+	}
+	return nil
+}
+
+func (x *ExecuteReply) GetStatus() []byte {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+func (x *ExecuteReply) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ExecuteReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ExecuteReply) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+type AwaitDeferredRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitDeferredRequest) Reset() {
+	*x = AwaitDeferredRequest{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitDeferredRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitDeferredRequest) ProtoMessage() {}
+
+func (x *AwaitDeferredRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitDeferredRequest.ProtoReflect.Descriptor instead.
+func (*AwaitDeferredRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+}
+
+type AwaitDeferredReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitDeferredReply) Reset() {
+	*x = AwaitDeferredReply{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitDeferredReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitDeferredReply) ProtoMessage() {}
+
+func (x *AwaitDeferredReply) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitDeferredReply.ProtoReflect.Descriptor instead.
+func (*AwaitDeferredReply) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+}
+
 // Usage is the load since the start of the process, and the disk space.
 type StatusReply_Usage struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -934,7 +1210,7 @@ type StatusReply_Usage struct {
 
 func (x *StatusReply_Usage) Reset() {
 	*x = StatusReply_Usage{}
-	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1222,7 @@ func (x *StatusReply_Usage) String() string {
 func (*StatusReply_Usage) ProtoMessage() {}
 
 func (x *StatusReply_Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,13 +1364,39 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"PurgeReply\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x18\n" +
-	"\aproblem\x18\x02 \x01(\tR\aproblem2\xdc\x03\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"\xed\x02\n" +
+	"\x0eExecuteRequest\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\x12\x16\n" +
+	"\x06tenant\x18\x03 \x01(\rR\x06tenant\x12\x1f\n" +
+	"\vtenant_name\x18\x04 \x01(\tR\n" +
+	"tenantName\x12#\n" +
+	"\rcredential_id\x18\x05 \x01(\tR\fcredentialId\x12\x12\n" +
+	"\x04role\x18\x06 \x01(\rR\x04role\x12+\n" +
+	"\x11credential_tenant\x18\a \x01(\rR\x10credentialTenant\x12'\n" +
+	"\x0fidempotency_key\x18\b \x01(\fR\x0eidempotencyKey\x12\x1f\n" +
+	"\vshort_lived\x18\t \x01(\bR\n" +
+	"shortLived\x12!\n" +
+	"\fmin_revision\x18\n" +
+	" \x01(\x04R\vminRevision\x12\x1d\n" +
+	"\n" +
+	"user_agent\x18\v \x01(\fR\tuserAgent\"\x82\x01\n" +
+	"\fExecuteReply\x12\x14\n" +
+	"\x05reply\x18\x01 \x01(\fR\x05reply\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\fR\x06status\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x05 \x01(\x04R\x04term\"\x16\n" +
+	"\x14AwaitDeferredRequest\"\x14\n" +
+	"\x12AwaitDeferredReply2\xa8\x05\n" +
 	"\vPeerService\x12_\n" +
 	"\aPropose\x12(.llm.memory.graph.peer.v1.ProposeRequest\x1a&.llm.memory.graph.peer.v1.ProposeReply(\x010\x01\x12a\n" +
 	"\tReadIndex\x12*.llm.memory.graph.peer.v1.ReadIndexRequest\x1a(.llm.memory.graph.peer.v1.ReadIndexReply\x12X\n" +
 	"\x06Status\x12'.llm.memory.graph.peer.v1.StatusRequest\x1a%.llm.memory.graph.peer.v1.StatusReply\x12X\n" +
 	"\x06Digest\x12'.llm.memory.graph.peer.v1.DigestRequest\x1a%.llm.memory.graph.peer.v1.DigestReply\x12U\n" +
-	"\x05Purge\x12&.llm.memory.graph.peer.v1.PurgeRequest\x1a$.llm.memory.graph.peer.v1.PurgeReplyBZZXgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1;peerpbb\x06proto3"
+	"\x05Purge\x12&.llm.memory.graph.peer.v1.PurgeRequest\x1a$.llm.memory.graph.peer.v1.PurgeReply\x12[\n" +
+	"\aExecute\x12(.llm.memory.graph.peer.v1.ExecuteRequest\x1a&.llm.memory.graph.peer.v1.ExecuteReply\x12m\n" +
+	"\rAwaitDeferred\x12..llm.memory.graph.peer.v1.AwaitDeferredRequest\x1a,.llm.memory.graph.peer.v1.AwaitDeferredReplyBZZXgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1;peerpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_peer_v1_peer_proto_rawDescOnce sync.Once
@@ -1109,38 +1411,46 @@ func file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
-	(Verdict_Kind)(0),         // 0: llm.memory.graph.peer.v1.Verdict.Kind
-	(*ProposeRequest)(nil),    // 1: llm.memory.graph.peer.v1.ProposeRequest
-	(*ProposeReply)(nil),      // 2: llm.memory.graph.peer.v1.ProposeReply
-	(*Verdict)(nil),           // 3: llm.memory.graph.peer.v1.Verdict
-	(*ReadIndexRequest)(nil),  // 4: llm.memory.graph.peer.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),    // 5: llm.memory.graph.peer.v1.ReadIndexReply
-	(*StatusRequest)(nil),     // 6: llm.memory.graph.peer.v1.StatusRequest
-	(*StatusReply)(nil),       // 7: llm.memory.graph.peer.v1.StatusReply
-	(*DigestRequest)(nil),     // 8: llm.memory.graph.peer.v1.DigestRequest
-	(*DigestReply)(nil),       // 9: llm.memory.graph.peer.v1.DigestReply
-	(*PurgeRequest)(nil),      // 10: llm.memory.graph.peer.v1.PurgeRequest
-	(*PurgeReply)(nil),        // 11: llm.memory.graph.peer.v1.PurgeReply
-	(*StatusReply_Usage)(nil), // 12: llm.memory.graph.peer.v1.StatusReply.Usage
+	(Verdict_Kind)(0),            // 0: llm.memory.graph.peer.v1.Verdict.Kind
+	(*ProposeRequest)(nil),       // 1: llm.memory.graph.peer.v1.ProposeRequest
+	(*ProposeReply)(nil),         // 2: llm.memory.graph.peer.v1.ProposeReply
+	(*Verdict)(nil),              // 3: llm.memory.graph.peer.v1.Verdict
+	(*ReadIndexRequest)(nil),     // 4: llm.memory.graph.peer.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),       // 5: llm.memory.graph.peer.v1.ReadIndexReply
+	(*StatusRequest)(nil),        // 6: llm.memory.graph.peer.v1.StatusRequest
+	(*StatusReply)(nil),          // 7: llm.memory.graph.peer.v1.StatusReply
+	(*DigestRequest)(nil),        // 8: llm.memory.graph.peer.v1.DigestRequest
+	(*DigestReply)(nil),          // 9: llm.memory.graph.peer.v1.DigestReply
+	(*PurgeRequest)(nil),         // 10: llm.memory.graph.peer.v1.PurgeRequest
+	(*PurgeReply)(nil),           // 11: llm.memory.graph.peer.v1.PurgeReply
+	(*ExecuteRequest)(nil),       // 12: llm.memory.graph.peer.v1.ExecuteRequest
+	(*ExecuteReply)(nil),         // 13: llm.memory.graph.peer.v1.ExecuteReply
+	(*AwaitDeferredRequest)(nil), // 14: llm.memory.graph.peer.v1.AwaitDeferredRequest
+	(*AwaitDeferredReply)(nil),   // 15: llm.memory.graph.peer.v1.AwaitDeferredReply
+	(*StatusReply_Usage)(nil),    // 16: llm.memory.graph.peer.v1.StatusReply.Usage
 }
 var file_llm_memory_graph_peer_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: llm.memory.graph.peer.v1.ProposeReply.verdicts:type_name -> llm.memory.graph.peer.v1.Verdict
 	0,  // 1: llm.memory.graph.peer.v1.Verdict.kind:type_name -> llm.memory.graph.peer.v1.Verdict.Kind
-	12, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
+	16, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
 	1,  // 3: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
 	4,  // 4: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
 	6,  // 5: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
 	8,  // 6: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
 	10, // 7: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
-	2,  // 8: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
-	5,  // 9: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
-	7,  // 10: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
-	9,  // 11: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
-	11, // 12: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
-	8,  // [8:13] is the sub-list for method output_type
-	3,  // [3:8] is the sub-list for method input_type
+	12, // 8: llm.memory.graph.peer.v1.PeerService.Execute:input_type -> llm.memory.graph.peer.v1.ExecuteRequest
+	14, // 9: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:input_type -> llm.memory.graph.peer.v1.AwaitDeferredRequest
+	2,  // 10: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
+	5,  // 11: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
+	7,  // 12: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
+	9,  // 13: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
+	11, // 14: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
+	13, // 15: llm.memory.graph.peer.v1.PeerService.Execute:output_type -> llm.memory.graph.peer.v1.ExecuteReply
+	15, // 16: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:output_type -> llm.memory.graph.peer.v1.AwaitDeferredReply
+	10, // [10:17] is the sub-list for method output_type
+	3,  // [3:10] is the sub-list for method input_type
 	3,  // [3:3] is the sub-list for extension type_name
 	3,  // [3:3] is the sub-list for extension extendee
 	0,  // [0:3] is the sub-list for field type_name
@@ -1157,7 +1467,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_peer_v1_peer_proto_rawDesc), len(file_llm_memory_graph_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

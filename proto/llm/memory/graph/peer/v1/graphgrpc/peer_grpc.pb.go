@@ -20,11 +20,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	PeerService_Propose_FullMethodName   = "/llm.memory.graph.peer.v1.PeerService/Propose"
-	PeerService_ReadIndex_FullMethodName = "/llm.memory.graph.peer.v1.PeerService/ReadIndex"
-	PeerService_Status_FullMethodName    = "/llm.memory.graph.peer.v1.PeerService/Status"
-	PeerService_Digest_FullMethodName    = "/llm.memory.graph.peer.v1.PeerService/Digest"
-	PeerService_Purge_FullMethodName     = "/llm.memory.graph.peer.v1.PeerService/Purge"
+	PeerService_Propose_FullMethodName       = "/llm.memory.graph.peer.v1.PeerService/Propose"
+	PeerService_ReadIndex_FullMethodName     = "/llm.memory.graph.peer.v1.PeerService/ReadIndex"
+	PeerService_Status_FullMethodName        = "/llm.memory.graph.peer.v1.PeerService/Status"
+	PeerService_Digest_FullMethodName        = "/llm.memory.graph.peer.v1.PeerService/Digest"
+	PeerService_Purge_FullMethodName         = "/llm.memory.graph.peer.v1.PeerService/Purge"
+	PeerService_Execute_FullMethodName       = "/llm.memory.graph.peer.v1.PeerService/Execute"
+	PeerService_AwaitDeferred_FullMethodName = "/llm.memory.graph.peer.v1.PeerService/AwaitDeferred"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -41,6 +43,10 @@ type PeerServiceClient interface {
 	Digest(ctx context.Context, in *v1.DigestRequest, opts ...grpc.CallOption) (*v1.DigestReply, error)
 	// Purge has a node drop the bytes of what was deleted up to an entry. It answers at once, and is asked again until that is done.
 	Purge(ctx context.Context, in *v1.PurgeRequest, opts ...grpc.CallOption) (*v1.PurgeReply, error)
+	// Execute plans and commits a client's request on the leader. The sender has authorized it and charged it to the quota.
+	Execute(ctx context.Context, in *v1.ExecuteRequest, opts ...grpc.CallOption) (*v1.ExecuteReply, error)
+	// AwaitDeferred returns when the writes that a node has deferred past their replies so far have ended.
+	AwaitDeferred(ctx context.Context, in *v1.AwaitDeferredRequest, opts ...grpc.CallOption) (*v1.AwaitDeferredReply, error)
 }
 
 type peerServiceClient struct {
@@ -104,6 +110,26 @@ func (c *peerServiceClient) Purge(ctx context.Context, in *v1.PurgeRequest, opts
 	return out, nil
 }
 
+func (c *peerServiceClient) Execute(ctx context.Context, in *v1.ExecuteRequest, opts ...grpc.CallOption) (*v1.ExecuteReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ExecuteReply)
+	err := c.cc.Invoke(ctx, PeerService_Execute_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerServiceClient) AwaitDeferred(ctx context.Context, in *v1.AwaitDeferredRequest, opts ...grpc.CallOption) (*v1.AwaitDeferredReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.AwaitDeferredReply)
+	err := c.cc.Invoke(ctx, PeerService_AwaitDeferred_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServiceServer is the server API for PeerService service.
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
@@ -118,6 +144,10 @@ type PeerServiceServer interface {
 	Digest(context.Context, *v1.DigestRequest) (*v1.DigestReply, error)
 	// Purge has a node drop the bytes of what was deleted up to an entry. It answers at once, and is asked again until that is done.
 	Purge(context.Context, *v1.PurgeRequest) (*v1.PurgeReply, error)
+	// Execute plans and commits a client's request on the leader. The sender has authorized it and charged it to the quota.
+	Execute(context.Context, *v1.ExecuteRequest) (*v1.ExecuteReply, error)
+	// AwaitDeferred returns when the writes that a node has deferred past their replies so far have ended.
+	AwaitDeferred(context.Context, *v1.AwaitDeferredRequest) (*v1.AwaitDeferredReply, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }
 
@@ -142,6 +172,12 @@ func (UnimplementedPeerServiceServer) Digest(context.Context, *v1.DigestRequest)
 }
 func (UnimplementedPeerServiceServer) Purge(context.Context, *v1.PurgeRequest) (*v1.PurgeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Purge not implemented")
+}
+func (UnimplementedPeerServiceServer) Execute(context.Context, *v1.ExecuteRequest) (*v1.ExecuteReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Execute not implemented")
+}
+func (UnimplementedPeerServiceServer) AwaitDeferred(context.Context, *v1.AwaitDeferredRequest) (*v1.AwaitDeferredReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitDeferred not implemented")
 }
 func (UnimplementedPeerServiceServer) mustEmbedUnimplementedPeerServiceServer() {}
 func (UnimplementedPeerServiceServer) testEmbeddedByValue()                     {}
@@ -243,6 +279,42 @@ func _PeerService_Purge_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PeerService_Execute_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ExecuteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).Execute(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_Execute_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).Execute(ctx, req.(*v1.ExecuteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _PeerService_AwaitDeferred_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.AwaitDeferredRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).AwaitDeferred(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_AwaitDeferred_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).AwaitDeferred(ctx, req.(*v1.AwaitDeferredRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PeerService_ServiceDesc is the grpc.ServiceDesc for PeerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -265,6 +337,14 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Purge",
 			Handler:    _PeerService_Purge_Handler,
+		},
+		{
+			MethodName: "Execute",
+			Handler:    _PeerService_Execute_Handler,
+		},
+		{
+			MethodName: "AwaitDeferred",
+			Handler:    _PeerService_AwaitDeferred_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
