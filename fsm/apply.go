@@ -191,6 +191,9 @@ func (a *applier) dispatchSetting(c *logpb.Command) (Result, error) {
 		return Result{}, a.revokeAPIKey(op.RevokeApiKey.Name)
 	case *logpb.Command_UpdatePrices:
 		return Result{}, a.updatePrices(op.UpdatePrices)
+	case *logpb.Command_SetAliases:
+		a.batch.PutAliases(a.tenant, op.SetAliases)
+		return Result{}, nil
 	case *logpb.Command_SetPolicy:
 		return Result{}, a.setPolicy(op.SetPolicy.Policy)
 	case *logpb.Command_RemovePolicy:

@@ -185,6 +185,7 @@ func (a *applier) deleteTenant(d *logpb.DeleteTenant) error {
 		}
 	}
 	a.batch.PutPrices(id, nil)
+	a.batch.PutAliases(id, nil)
 	t.State, t.Erasure = tenantDeleting, d.Erasure.Name
 	a.putTenant(t)
 	return nil

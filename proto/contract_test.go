@@ -153,6 +153,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".TraceSummary":                    "one trace in a list",
 	apiPackage + ".PutMediaRequest":                 "request of TraceService.PutMedia",
 	apiPackage + ".GetMediaRequest":                 "request of TraceService.GetMedia",
+	apiPackage + ".GetAliasesRequest":               "request of TraceService.GetAliases",
+	apiPackage + ".Aliases":                         "a tenant's own attribute names",
 	apiPackage + ".Media":                           "a file that spans refer to",
 	apiPackage + ".MediaPiece":                      "a piece of such a file",
 	apiPackage + ".ContentForm":                     "the form in which a span had its messages",

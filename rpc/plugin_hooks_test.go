@@ -94,6 +94,7 @@ var unseen = map[string]string{
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
 		"ClusterCompact ClusterExpect ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
 	"reports totals, or sets prices":             "Usage ListSessionSummaries GetSessionSummary Resolve ListPrices UpdatePrices",
+	"reads or sets attribute names":              "GetAliases SetAliases",
 	"manages credentials":                        "KeyCreate KeyList KeyRevoke KeyWhoAmI",
 	"is about the audit log":                     "AuditList AuditVerify AuditSetReadAuditing",
 	"is about plugins":                           "PluginList PluginShow PluginEnable PluginDisable PluginConfigure PluginReload PluginInstall PluginRemove",

@@ -67,6 +67,8 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.TraceService_ListTraces_FullMethodName: auth.Reader,
 	graphgrpc.TraceService_PutMedia_FullMethodName:   auth.Writer,
 	graphgrpc.TraceService_GetMedia_FullMethodName:   auth.Reader,
+	graphgrpc.TraceService_GetAliases_FullMethodName: auth.Reader,
+	graphgrpc.TraceService_SetAliases_FullMethodName: auth.Admin,
 
 	graphgrpc.PromptCacheService_GetDiagnosis_FullMethodName: auth.Reader,
 	graphgrpc.PromptCacheService_DiffContexts_FullMethodName: auth.Reader,

@@ -96,6 +96,8 @@ func specifiedRole(method string) auth.Role {
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCall|(Trace|Logs)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
+		{auth.Reader, `TraceService/GetAliases`},
+		{auth.Admin, `TraceService/SetAliases`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {
 			return rule.role

@@ -154,6 +154,8 @@ func (c *check) ofSystem(key, value []byte) {
 		checkSetting[logpb.APIKey](c, key, value, apiKeyKey)
 	case bytes.HasPrefix(key, pricesPrefix):
 		c.prices(key, value)
+	case bytes.HasPrefix(key, aliasesPrefix):
+		c.aliases(key, value)
 	case bytes.HasPrefix(key, erasurePrefix):
 		if e := checkSetting[logpb.Erasure](c, key, value, erasureKey); e != nil {
 			c.show(ErasureRow{e})

@@ -46,6 +46,8 @@ func (d *describer) key() string {
 			text = fmt.Sprintf("row of tenant %d", d.be32())
 		case kindPrices:
 			text = fmt.Sprintf("prices of tenant %d", d.be32())
+		case kindAliases:
+			text = fmt.Sprintf("aliases of tenant %d", d.be32())
 		case kindTenantPolicy:
 			text = fmt.Sprintf("tenant %d, retention policy %q", d.be32(), d.text())
 		}

@@ -128,6 +128,8 @@ func (l *Load) put(r *logpb.StateRecord) error {
 		return loadSetting[logpb.APIKey](l, r.ApiKey, apiKeyKey)
 	case *logpb.StateRecord_Prices:
 		return l.prices(r.Prices)
+	case *logpb.StateRecord_Aliases:
+		return l.aliases(r.Aliases)
 	case *logpb.StateRecord_Policy:
 		return l.policy(r.Policy.Policy)
 	case *logpb.StateRecord_Tenant:

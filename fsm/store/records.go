@@ -47,6 +47,9 @@ func (sn *Snapshot) Records(fn func(*logpb.StateRecord) error) error {
 	if err := w.each(prefixRange(pricesPrefix), w.prices); err != nil {
 		return err
 	}
+	if err := w.each(prefixRange(aliasesPrefix), w.aliases); err != nil {
+		return err
+	}
 	if err := w.events(); err != nil {
 		return err
 	}

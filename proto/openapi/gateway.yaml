@@ -169,6 +169,8 @@ http:
     - {selector: llm.memory.graph.v1.TraceService.ListTraces, get: "/v1/traces"}
     - {selector: llm.memory.graph.v1.TraceService.PutMedia, post: "/v1/media", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetMedia, get: "/v1/media/{media_id}"}
+    - {selector: llm.memory.graph.v1.TraceService.GetAliases, get: "/v1/aliases"}
+    - {selector: llm.memory.graph.v1.TraceService.SetAliases, post: "/v1/aliases", body: "*"}
     - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}
     - {selector: llm.memory.graph.v1.PromptCacheService.GetDiagnosis, get: "/v1/responses/{response_id}/cache"}
     - {selector: llm.memory.graph.v1.PromptCacheService.GetReport, get: "/v1/cache"}

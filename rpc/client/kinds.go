@@ -108,6 +108,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.SessionService/Read":                    readStreams,
 	"/llm.memory.graph.v1.TenantService/List":                     reads,
 	"/llm.memory.graph.v1.TenantService/Usage":                    reads,
+	"/llm.memory.graph.v1.TraceService/GetAliases":                reads,
 	"/llm.memory.graph.v1.TraceService/GetMedia":                  reads,
 	"/llm.memory.graph.v1.TraceService/GetTrace":                  reads,
 	"/llm.memory.graph.v1.TraceService/ListSpans":                 reads,

@@ -78,7 +78,8 @@ func hookRecords(c *logpb.Command) ([]hookRecord, error) {
 		*logpb.Command_SetPlugin, *logpb.Command_RemovePlugin, *logpb.Command_SetJob, *logpb.Command_SetArchive, *logpb.Command_SetPolicy, *logpb.Command_RemovePolicy,
 		*logpb.Command_SetHold, *logpb.Command_SetErasure, *logpb.Command_EraseTraces, *logpb.Command_AnnotateSession:
 		return nil, nil
-	case *logpb.Command_CreateTenant, *logpb.Command_UpdateTenant, *logpb.Command_DeleteTenant, *logpb.Command_UpdatePrices:
+	case *logpb.Command_CreateTenant, *logpb.Command_UpdateTenant, *logpb.Command_DeleteTenant, *logpb.Command_UpdatePrices,
+		*logpb.Command_SetAliases:
 		return nil, nil
 	default:
 		panic(fmt.Sprintf("rpc: no plugin hooks are defined for %T", op))

@@ -1249,6 +1249,107 @@ func (x *PutMediaRequest) GetDatasetItemId() string {
 	return ""
 }
 
+type GetAliasesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetAliasesRequest) Reset() {
+	*x = GetAliasesRequest{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetAliasesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetAliasesRequest) ProtoMessage() {}
+
+func (x *GetAliasesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetAliasesRequest.ProtoReflect.Descriptor instead.
+func (*GetAliasesRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
+}
+
+// Aliases are names of span attributes. A name matches the last words of a key, whatever their case and separators, also
+// inside metadata. Each list has at most 32 names of up to 256 bytes.
+type Aliases struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The attributes that hold the end user, in descending precedence. They outrank the built-in names.
+	User []string `protobuf:"bytes,1,rep,name=user,proto3" json:"user,omitempty"`
+	// The attributes that hold the session key, likewise.
+	Session []string `protobuf:"bytes,2,rep,name=session,proto3" json:"session,omitempty"`
+	// The attributes that hold neither, although a built-in name matches them.
+	Ignore        []string `protobuf:"bytes,3,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Aliases) Reset() {
+	*x = Aliases{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Aliases) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Aliases) ProtoMessage() {}
+
+func (x *Aliases) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Aliases.ProtoReflect.Descriptor instead.
+func (*Aliases) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Aliases) GetUser() []string {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+func (x *Aliases) GetSession() []string {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *Aliases) GetIgnore() []string {
+	if x != nil {
+		return x.Ignore
+	}
+	return nil
+}
+
 type GetMediaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MediaId       string                 `protobuf:"bytes,1,opt,name=media_id,json=mediaId,proto3" json:"media_id,omitempty"`
@@ -1259,7 +1360,7 @@ type GetMediaRequest struct {
 
 func (x *GetMediaRequest) Reset() {
 	*x = GetMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1372,7 @@ func (x *GetMediaRequest) String() string {
 func (*GetMediaRequest) ProtoMessage() {}
 
 func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1385,7 @@ func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetMediaRequest) GetMediaId() string {
@@ -1317,7 +1418,7 @@ type Media struct {
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1430,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1443,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Media) GetMediaId() string {
@@ -1544,7 +1645,12 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\fcontent_type\x18\x03 \x01(\tR\vcontentType\x12\x19\n" +
 	"\btrace_id\x18\x04 \x01(\tR\atraceId\x12\x17\n" +
 	"\aspan_id\x18\x05 \x01(\tR\x06spanId\x12&\n" +
-	"\x0fdataset_item_id\x18\x06 \x01(\tR\rdatasetItemId\"O\n" +
+	"\x0fdataset_item_id\x18\x06 \x01(\tR\rdatasetItemId\"\x13\n" +
+	"\x11GetAliasesRequest\"O\n" +
+	"\aAliases\x12\x12\n" +
+	"\x04user\x18\x01 \x03(\tR\x04user\x12\x18\n" +
+	"\asession\x18\x02 \x03(\tR\asession\x12\x16\n" +
+	"\x06ignore\x18\x03 \x03(\tR\x06ignore\"O\n" +
 	"\x0fGetMediaRequest\x12\x19\n" +
 	"\bmedia_id\x18\x01 \x01(\tR\amediaId\x12!\n" +
 	"\fwithout_data\x18\x02 \x01(\bR\vwithoutData\"\xa8\x01\n" +
@@ -1554,14 +1660,18 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x129\n" +
 	"\n" +
 	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x12\n" +
-	"\x04data\x18\x05 \x01(\fR\x04data2\xb3\x03\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data2\xd1\x04\n" +
 	"\fTraceService\x12]\n" +
 	"\n" +
 	"ListTraces\x12&.llm.memory.graph.v1.ListTracesRequest\x1a'.llm.memory.graph.v1.ListTracesResponse\x12L\n" +
 	"\bGetTrace\x12$.llm.memory.graph.v1.GetTraceRequest\x1a\x1a.llm.memory.graph.v1.Trace\x12Z\n" +
 	"\tListSpans\x12%.llm.memory.graph.v1.ListSpansRequest\x1a&.llm.memory.graph.v1.ListSpansResponse\x12L\n" +
 	"\bPutMedia\x12$.llm.memory.graph.v1.PutMediaRequest\x1a\x1a.llm.memory.graph.v1.Media\x12L\n" +
-	"\bGetMedia\x12$.llm.memory.graph.v1.GetMediaRequest\x1a\x1a.llm.memory.graph.v1.MediaBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"\bGetMedia\x12$.llm.memory.graph.v1.GetMediaRequest\x1a\x1a.llm.memory.graph.v1.Media\x12R\n" +
+	"\n" +
+	"GetAliases\x12&.llm.memory.graph.v1.GetAliasesRequest\x1a\x1c.llm.memory.graph.v1.Aliases\x12H\n" +
+	"\n" +
+	"SetAliases\x12\x1c.llm.memory.graph.v1.Aliases\x1a\x1c.llm.memory.graph.v1.AliasesBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_trace_proto_rawDescOnce sync.Once
@@ -1575,7 +1685,7 @@ func file_llm_memory_graph_v1_trace_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_trace_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListTracesRequest)(nil),     // 0: llm.memory.graph.v1.ListTracesRequest
 	(*ListTracesResponse)(nil),    // 1: llm.memory.graph.v1.ListTracesResponse
@@ -1586,49 +1696,55 @@ var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListSpansRequest)(nil),      // 6: llm.memory.graph.v1.ListSpansRequest
 	(*ListSpansResponse)(nil),     // 7: llm.memory.graph.v1.ListSpansResponse
 	(*PutMediaRequest)(nil),       // 8: llm.memory.graph.v1.PutMediaRequest
-	(*GetMediaRequest)(nil),       // 9: llm.memory.graph.v1.GetMediaRequest
-	(*Media)(nil),                 // 10: llm.memory.graph.v1.Media
-	nil,                           // 11: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	nil,                           // 12: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*UsageRow)(nil),              // 14: llm.memory.graph.v1.UsageRow
-	(*structpb.Struct)(nil),       // 15: google.protobuf.Struct
-	(ContentForm)(0),              // 16: llm.memory.graph.v1.ContentForm
-	(*Labels)(nil),                // 17: llm.memory.graph.v1.Labels
-	(*TokenUsage)(nil),            // 18: llm.memory.graph.v1.TokenUsage
+	(*GetAliasesRequest)(nil),     // 9: llm.memory.graph.v1.GetAliasesRequest
+	(*Aliases)(nil),               // 10: llm.memory.graph.v1.Aliases
+	(*GetMediaRequest)(nil),       // 11: llm.memory.graph.v1.GetMediaRequest
+	(*Media)(nil),                 // 12: llm.memory.graph.v1.Media
+	nil,                           // 13: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	nil,                           // 14: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*UsageRow)(nil),              // 16: llm.memory.graph.v1.UsageRow
+	(*structpb.Struct)(nil),       // 17: google.protobuf.Struct
+	(ContentForm)(0),              // 18: llm.memory.graph.v1.ContentForm
+	(*Labels)(nil),                // 19: llm.memory.graph.v1.Labels
+	(*TokenUsage)(nil),            // 20: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
-	13, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
-	13, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
-	11, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	15, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
+	15, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
+	13, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
 	2,  // 3: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
-	13, // 4: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	14, // 5: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	15, // 4: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	16, // 5: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
 	5,  // 6: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	13, // 7: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	13, // 8: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	15, // 9: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	16, // 10: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	16, // 11: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	17, // 12: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	18, // 13: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	13, // 14: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	13, // 15: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	12, // 16: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	15, // 7: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	15, // 8: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	17, // 9: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	18, // 10: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	18, // 11: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	19, // 12: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	20, // 13: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	15, // 14: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	15, // 15: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	14, // 16: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
 	5,  // 17: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
-	13, // 18: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	15, // 18: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
 	0,  // 19: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
 	3,  // 20: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
 	6,  // 21: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
 	8,  // 22: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	9,  // 23: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	1,  // 24: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	4,  // 25: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	7,  // 26: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	10, // 27: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	10, // 28: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	24, // [24:29] is the sub-list for method output_type
-	19, // [19:24] is the sub-list for method input_type
+	11, // 23: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	9,  // 24: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	10, // 25: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 26: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	4,  // 27: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	7,  // 28: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	12, // 29: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	12, // 30: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	10, // 31: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	10, // 32: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	26, // [26:33] is the sub-list for method output_type
+	19, // [19:26] is the sub-list for method input_type
 	19, // [19:19] is the sub-list for extension type_name
 	19, // [19:19] is the sub-list for extension extendee
 	0,  // [0:19] is the sub-list for field type_name
@@ -1652,7 +1768,7 @@ func file_llm_memory_graph_v1_trace_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_trace_proto_rawDesc), len(file_llm_memory_graph_v1_trace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

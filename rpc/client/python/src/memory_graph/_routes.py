@@ -34,6 +34,7 @@ WRITE_ROUTES = [
     "DELETE /v1/quarantines/{id}",
     "DELETE /v1/scores/{id}",
     "DELETE /v1/sessions/{session_id}",
+    "POST /v1/aliases",
     "POST /v1/calls",
     "POST /v1/checkpoints",
     "POST /v1/checkpoints/delete",

@@ -364,6 +364,7 @@ type Command struct {
 	//	*Command_SetReadAuditing
 	//	*Command_WriteRecords
 	//	*Command_UpdatePrices
+	//	*Command_SetAliases
 	//	*Command_SetVectors
 	Operation     isCommand_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
@@ -748,6 +749,15 @@ func (x *Command) GetUpdatePrices() *UpdatePrices {
 	return nil
 }
 
+func (x *Command) GetSetAliases() *TenantAliases {
+	if x != nil {
+		if x, ok := x.Operation.(*Command_SetAliases); ok {
+			return x.SetAliases
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetVectors() *SetVectors {
 	if x != nil {
 		if x, ok := x.Operation.(*Command_SetVectors); ok {
@@ -897,6 +907,10 @@ type Command_UpdatePrices struct {
 	UpdatePrices *UpdatePrices `protobuf:"bytes,80,opt,name=update_prices,json=updatePrices,proto3,oneof"`
 }
 
+type Command_SetAliases struct {
+	SetAliases *TenantAliases `protobuf:"bytes,81,opt,name=set_aliases,json=setAliases,proto3,oneof"`
+}
+
 type Command_SetVectors struct {
 	SetVectors *SetVectors `protobuf:"bytes,85,opt,name=set_vectors,json=setVectors,proto3,oneof"`
 }
@@ -968,6 +982,8 @@ func (*Command_SetReadAuditing) isCommand_Operation() {}
 func (*Command_WriteRecords) isCommand_Operation() {}
 
 func (*Command_UpdatePrices) isCommand_Operation() {}
+
+func (*Command_SetAliases) isCommand_Operation() {}
 
 func (*Command_SetVectors) isCommand_Operation() {}
 
@@ -3899,7 +3915,7 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xdf\x15\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xaa\x16\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -3950,7 +3966,9 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\fappend_audit\x18/ \x01(\v2$.llm.memory.graph.log.v1.AppendAuditH\x00R\vappendAudit\x12V\n" +
 	"\x11set_read_auditing\x180 \x01(\v2(.llm.memory.graph.log.v1.SetReadAuditingH\x00R\x0fsetReadAuditing\x12L\n" +
 	"\rwrite_records\x18< \x01(\v2%.llm.memory.graph.log.v1.WriteRecordsH\x00R\fwriteRecords\x12L\n" +
-	"\rupdate_prices\x18P \x01(\v2%.llm.memory.graph.log.v1.UpdatePricesH\x00R\fupdatePrices\x12F\n" +
+	"\rupdate_prices\x18P \x01(\v2%.llm.memory.graph.log.v1.UpdatePricesH\x00R\fupdatePrices\x12I\n" +
+	"\vset_aliases\x18Q \x01(\v2&.llm.memory.graph.log.v1.TenantAliasesH\x00R\n" +
+	"setAliases\x12F\n" +
 	"\vset_vectors\x18U \x01(\v2#.llm.memory.graph.log.v1.SetVectorsH\x00R\n" +
 	"setVectorsB\v\n" +
 	"\toperation\"{\n" +
@@ -4298,14 +4316,15 @@ var file_llm_memory_graph_log_v1_log_proto_goTypes = []any{
 	(*SetReadAuditing)(nil),   // 54: llm.memory.graph.log.v1.SetReadAuditing
 	(*WriteRecords)(nil),      // 55: llm.memory.graph.log.v1.WriteRecords
 	(*UpdatePrices)(nil),      // 56: llm.memory.graph.log.v1.UpdatePrices
-	(*SetVectors)(nil),        // 57: llm.memory.graph.log.v1.SetVectors
-	(*v1.Session)(nil),        // 58: llm.memory.graph.v1.Session
-	(*v1.Node)(nil),           // 59: llm.memory.graph.v1.Node
-	(*v1.Edge)(nil),           // 60: llm.memory.graph.v1.Edge
-	(v1.EventType)(0),         // 61: llm.memory.graph.v1.EventType
-	(v1.NodeType)(0),          // 62: llm.memory.graph.v1.NodeType
-	(v1.EdgeType)(0),          // 63: llm.memory.graph.v1.EdgeType
-	(*v1.TokenUsage)(nil),     // 64: llm.memory.graph.v1.TokenUsage
+	(*TenantAliases)(nil),     // 57: llm.memory.graph.log.v1.TenantAliases
+	(*SetVectors)(nil),        // 58: llm.memory.graph.log.v1.SetVectors
+	(*v1.Session)(nil),        // 59: llm.memory.graph.v1.Session
+	(*v1.Node)(nil),           // 60: llm.memory.graph.v1.Node
+	(*v1.Edge)(nil),           // 61: llm.memory.graph.v1.Edge
+	(v1.EventType)(0),         // 62: llm.memory.graph.v1.EventType
+	(v1.NodeType)(0),          // 63: llm.memory.graph.v1.NodeType
+	(v1.EdgeType)(0),          // 64: llm.memory.graph.v1.EdgeType
+	(*v1.TokenUsage)(nil),     // 65: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	4,  // 0: llm.memory.graph.log.v1.Entry.commands:type_name -> llm.memory.graph.log.v1.Stamped
@@ -4343,45 +4362,46 @@ var file_llm_memory_graph_log_v1_log_proto_depIdxs = []int32{
 	54, // 32: llm.memory.graph.log.v1.Command.set_read_auditing:type_name -> llm.memory.graph.log.v1.SetReadAuditing
 	55, // 33: llm.memory.graph.log.v1.Command.write_records:type_name -> llm.memory.graph.log.v1.WriteRecords
 	56, // 34: llm.memory.graph.log.v1.Command.update_prices:type_name -> llm.memory.graph.log.v1.UpdatePrices
-	57, // 35: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
-	58, // 36: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
-	46, // 37: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
-	34, // 38: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	59, // 39: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
-	59, // 40: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
-	60, // 41: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
-	59, // 42: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
-	59, // 43: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
-	60, // 44: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
-	47, // 45: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
-	24, // 46: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
-	26, // 47: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
-	0,  // 48: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
-	28, // 49: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
-	34, // 50: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	1,  // 51: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
-	58, // 52: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
-	30, // 53: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
-	29, // 54: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
-	34, // 55: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
-	38, // 56: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	37, // 57: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
-	2,  // 58: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
-	40, // 59: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
-	41, // 60: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
-	38, // 61: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
-	61, // 62: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
-	62, // 63: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
-	63, // 64: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
-	43, // 65: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
-	64, // 66: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	48, // 67: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
-	45, // 68: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	57, // 35: llm.memory.graph.log.v1.Command.set_aliases:type_name -> llm.memory.graph.log.v1.TenantAliases
+	58, // 36: llm.memory.graph.log.v1.Command.set_vectors:type_name -> llm.memory.graph.log.v1.SetVectors
+	59, // 37: llm.memory.graph.log.v1.CreateSession.session:type_name -> llm.memory.graph.v1.Session
+	46, // 38: llm.memory.graph.log.v1.AnnotateSession.metadata:type_name -> llm.memory.graph.log.v1.AnnotateSession.MetadataEntry
+	34, // 39: llm.memory.graph.log.v1.DeleteSession.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	60, // 40: llm.memory.graph.log.v1.CreateNodes.nodes:type_name -> llm.memory.graph.v1.Node
+	60, // 41: llm.memory.graph.log.v1.UpdateNode.node:type_name -> llm.memory.graph.v1.Node
+	61, // 42: llm.memory.graph.log.v1.CreateEdge.edge:type_name -> llm.memory.graph.v1.Edge
+	60, // 43: llm.memory.graph.log.v1.Instantiate.prompt:type_name -> llm.memory.graph.v1.Node
+	60, // 44: llm.memory.graph.log.v1.Import.nodes:type_name -> llm.memory.graph.v1.Node
+	61, // 45: llm.memory.graph.log.v1.Import.edges:type_name -> llm.memory.graph.v1.Edge
+	47, // 46: llm.memory.graph.log.v1.Import.subject_digests:type_name -> llm.memory.graph.log.v1.Import.SubjectDigestsEntry
+	24, // 47: llm.memory.graph.log.v1.SetPlugin.setting:type_name -> llm.memory.graph.log.v1.PluginSetting
+	26, // 48: llm.memory.graph.log.v1.SetJob.state:type_name -> llm.memory.graph.log.v1.JobState
+	0,  // 49: llm.memory.graph.log.v1.JobState.mode:type_name -> llm.memory.graph.log.v1.JobMode
+	28, // 50: llm.memory.graph.log.v1.SetArchive.state:type_name -> llm.memory.graph.log.v1.ArchiveState
+	34, // 51: llm.memory.graph.log.v1.SetArchive.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	1,  // 52: llm.memory.graph.log.v1.ArchiveState.step:type_name -> llm.memory.graph.log.v1.ArchiveStep
+	59, // 53: llm.memory.graph.log.v1.ArchiveState.session:type_name -> llm.memory.graph.v1.Session
+	30, // 54: llm.memory.graph.log.v1.ArchiveState.hold:type_name -> llm.memory.graph.log.v1.Hold
+	29, // 55: llm.memory.graph.log.v1.ArchiveState.older:type_name -> llm.memory.graph.log.v1.OldArchive
+	34, // 56: llm.memory.graph.log.v1.SetPolicy.policy:type_name -> llm.memory.graph.log.v1.RetentionPolicy
+	38, // 57: llm.memory.graph.log.v1.SetErasure.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	37, // 58: llm.memory.graph.log.v1.EraseTraces.events:type_name -> llm.memory.graph.log.v1.EventPlace
+	2,  // 59: llm.memory.graph.log.v1.Erasure.step:type_name -> llm.memory.graph.log.v1.ErasureStep
+	40, // 60: llm.memory.graph.log.v1.Erasure.sessions:type_name -> llm.memory.graph.log.v1.ErasedSession
+	41, // 61: llm.memory.graph.log.v1.Erasure.members:type_name -> llm.memory.graph.log.v1.ErasureMember
+	38, // 62: llm.memory.graph.log.v1.DeleteTenant.erasure:type_name -> llm.memory.graph.log.v1.Erasure
+	62, // 63: llm.memory.graph.log.v1.StoredEvent.type:type_name -> llm.memory.graph.v1.EventType
+	63, // 64: llm.memory.graph.log.v1.StoredEvent.node_type:type_name -> llm.memory.graph.v1.NodeType
+	64, // 65: llm.memory.graph.log.v1.StoredEvent.edge_type:type_name -> llm.memory.graph.v1.EdgeType
+	43, // 66: llm.memory.graph.log.v1.StoredEvent.detail:type_name -> llm.memory.graph.log.v1.EventDetail
+	65, // 67: llm.memory.graph.log.v1.EventDetail.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	48, // 68: llm.memory.graph.log.v1.EventDetail.metadata:type_name -> llm.memory.graph.log.v1.EventDetail.MetadataEntry
+	45, // 69: llm.memory.graph.log.v1.Outcome.import_counts:type_name -> llm.memory.graph.log.v1.ImportCounts
+	70, // [70:70] is the sub-list for method output_type
+	70, // [70:70] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_log_proto_init() }
@@ -4430,6 +4450,7 @@ func file_llm_memory_graph_log_v1_log_proto_init() {
 		(*Command_SetReadAuditing)(nil),
 		(*Command_WriteRecords)(nil),
 		(*Command_UpdatePrices)(nil),
+		(*Command_SetAliases)(nil),
 		(*Command_SetVectors)(nil),
 	}
 	file_llm_memory_graph_log_v1_log_proto_msgTypes[10].OneofWrappers = []any{}

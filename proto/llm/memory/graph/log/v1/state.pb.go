@@ -121,6 +121,7 @@ type StateRecord struct {
 	//	*StateRecord_AuditRecord
 	//	*StateRecord_AuditedTenants
 	//	*StateRecord_Prices
+	//	*StateRecord_Aliases
 	//	*StateRecord_Vector
 	Record        isStateRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
@@ -344,6 +345,15 @@ func (x *StateRecord) GetPrices() []byte {
 	return nil
 }
 
+func (x *StateRecord) GetAliases() []byte {
+	if x != nil {
+		if x, ok := x.Record.(*StateRecord_Aliases); ok {
+			return x.Aliases
+		}
+	}
+	return nil
+}
+
 func (x *StateRecord) GetVector() *StateVector {
 	if x != nil {
 		if x, ok := x.Record.(*StateRecord_Vector); ok {
@@ -440,6 +450,11 @@ type StateRecord_Prices struct {
 	Prices []byte `protobuf:"bytes,80,opt,name=prices,proto3,oneof"`
 }
 
+type StateRecord_Aliases struct {
+	// An encoded TenantAliases.
+	Aliases []byte `protobuf:"bytes,81,opt,name=aliases,proto3,oneof"`
+}
+
 type StateRecord_Vector struct {
 	Vector *StateVector `protobuf:"bytes,85,opt,name=vector,proto3,oneof"`
 }
@@ -483,6 +498,8 @@ func (*StateRecord_AuditRecord) isStateRecord_Record() {}
 func (*StateRecord_AuditedTenants) isStateRecord_Record() {}
 
 func (*StateRecord_Prices) isStateRecord_Record() {}
+
+func (*StateRecord_Aliases) isStateRecord_Record() {}
 
 func (*StateRecord_Vector) isStateRecord_Record() {}
 
@@ -1838,7 +1855,7 @@ var File_llm_memory_graph_log_v1_state_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"\n" +
-	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xcc\t\n" +
+	"#llm/memory/graph/log/v1/state.proto\x12\x17llm.memory.graph.log.v1\"\xe8\t\n" +
 	"\vStateRecord\x12>\n" +
 	"\x06system\x18\x01 \x01(\v2$.llm.memory.graph.log.v1.StateSystemH\x00R\x06system\x12>\n" +
 	"\x06events\x18\x02 \x01(\v2$.llm.memory.graph.log.v1.StateEventsH\x00R\x06events\x12A\n" +
@@ -1861,7 +1878,8 @@ const file_llm_memory_graph_log_v1_state_proto_rawDesc = "" +
 	"audit_head\x18/ \x01(\fH\x00R\tauditHead\x12#\n" +
 	"\faudit_record\x180 \x01(\fH\x00R\vauditRecord\x12)\n" +
 	"\x0faudited_tenants\x181 \x01(\fH\x00R\x0eauditedTenants\x12\x18\n" +
-	"\x06prices\x18P \x01(\fH\x00R\x06prices\x12>\n" +
+	"\x06prices\x18P \x01(\fH\x00R\x06prices\x12\x1a\n" +
+	"\aaliases\x18Q \x01(\fH\x00R\aaliases\x12>\n" +
 	"\x06vector\x18U \x01(\v2$.llm.memory.graph.log.v1.StateVectorH\x00R\x06vectorB\b\n" +
 	"\x06record\"\x90\x04\n" +
 	"\vStateSystem\x12\x18\n" +
@@ -2076,6 +2094,7 @@ func file_llm_memory_graph_log_v1_state_proto_init() {
 		(*StateRecord_AuditRecord)(nil),
 		(*StateRecord_AuditedTenants)(nil),
 		(*StateRecord_Prices)(nil),
+		(*StateRecord_Aliases)(nil),
 		(*StateRecord_Vector)(nil),
 	}
 	type x struct{}

@@ -360,6 +360,76 @@ func (x *UpdateTenant) GetMaxStreams() int64 {
 	return 0
 }
 
+// TenantAliases is the row of a tenant's own attribute names, and the command that replaces it. Feature level 4.
+type TenantAliases struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Apply sets it to the tenant of the command.
+	Tenant        uint32   `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	User          []string `protobuf:"bytes,2,rep,name=user,proto3" json:"user,omitempty"`
+	Session       []string `protobuf:"bytes,3,rep,name=session,proto3" json:"session,omitempty"`
+	Ignore        []string `protobuf:"bytes,4,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantAliases) Reset() {
+	*x = TenantAliases{}
+	mi := &file_llm_memory_graph_log_v1_tenant_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantAliases) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantAliases) ProtoMessage() {}
+
+func (x *TenantAliases) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_tenant_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantAliases.ProtoReflect.Descriptor instead.
+func (*TenantAliases) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_tenant_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TenantAliases) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *TenantAliases) GetUser() []string {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+func (x *TenantAliases) GetSession() []string {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *TenantAliases) GetIgnore() []string {
+	if x != nil {
+		return x.Ignore
+	}
+	return nil
+}
+
 var File_llm_memory_graph_log_v1_tenant_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
@@ -396,7 +466,12 @@ const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
 	"_suspendedB\x13\n" +
 	"\x11_max_stored_bytesB\x1a\n" +
 	"\x18_max_requests_per_secondB\x0e\n" +
-	"\f_max_streams*\x95\x01\n" +
+	"\f_max_streams\"m\n" +
+	"\rTenantAliases\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
+	"\x04user\x18\x02 \x03(\tR\x04user\x12\x18\n" +
+	"\asession\x18\x03 \x03(\tR\asession\x12\x16\n" +
+	"\x06ignore\x18\x04 \x03(\tR\x06ignore*\x95\x01\n" +
 	"\vTenantState\x12\x1c\n" +
 	"\x18TENANT_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13TENANT_STATE_ACTIVE\x10\x01\x12\x1a\n" +
@@ -417,12 +492,13 @@ func file_llm_memory_graph_log_v1_tenant_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_log_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_llm_memory_graph_log_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_llm_memory_graph_log_v1_tenant_proto_goTypes = []any{
-	(TenantState)(0),     // 0: llm.memory.graph.log.v1.TenantState
-	(*Tenant)(nil),       // 1: llm.memory.graph.log.v1.Tenant
-	(*CreateTenant)(nil), // 2: llm.memory.graph.log.v1.CreateTenant
-	(*UpdateTenant)(nil), // 3: llm.memory.graph.log.v1.UpdateTenant
+	(TenantState)(0),      // 0: llm.memory.graph.log.v1.TenantState
+	(*Tenant)(nil),        // 1: llm.memory.graph.log.v1.Tenant
+	(*CreateTenant)(nil),  // 2: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),  // 3: llm.memory.graph.log.v1.UpdateTenant
+	(*TenantAliases)(nil), // 4: llm.memory.graph.log.v1.TenantAliases
 }
 var file_llm_memory_graph_log_v1_tenant_proto_depIdxs = []int32{
 	0, // 0: llm.memory.graph.log.v1.Tenant.state:type_name -> llm.memory.graph.log.v1.TenantState
@@ -445,7 +521,7 @@ func file_llm_memory_graph_log_v1_tenant_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_tenant_proto_rawDesc), len(file_llm_memory_graph_log_v1_tenant_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

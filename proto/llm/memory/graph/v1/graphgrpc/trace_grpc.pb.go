@@ -25,13 +25,15 @@ const (
 	TraceService_ListSpans_FullMethodName  = "/llm.memory.graph.v1.TraceService/ListSpans"
 	TraceService_PutMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/PutMedia"
 	TraceService_GetMedia_FullMethodName   = "/llm.memory.graph.v1.TraceService/GetMedia"
+	TraceService_GetAliases_FullMethodName = "/llm.memory.graph.v1.TraceService/GetAliases"
+	TraceService_SetAliases_FullMethodName = "/llm.memory.graph.v1.TraceService/SetAliases"
 )
 
 // TraceServiceClient is the client API for TraceService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the others reader.
+// TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the reads reader.
 type TraceServiceClient interface {
 	// ListTraces lists the traces that match every filter, the latest start first. Calls without a trace id form one trace for
 	// each user turn.
@@ -45,6 +47,10 @@ type TraceServiceClient interface {
 	PutMedia(ctx context.Context, in *v1.PutMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
 	// GetMedia returns a file. NOT_FOUND if no session has it.
 	GetMedia(ctx context.Context, in *v1.GetMediaRequest, opts ...grpc.CallOption) (*v1.Media, error)
+	// GetAliases returns the tenant's own names for the span attributes that hold a user or a session key.
+	GetAliases(ctx context.Context, in *v1.GetAliasesRequest, opts ...grpc.CallOption) (*v1.Aliases, error)
+	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin and feature level 4.
+	SetAliases(ctx context.Context, in *v1.Aliases, opts ...grpc.CallOption) (*v1.Aliases, error)
 }
 
 type traceServiceClient struct {
@@ -105,11 +111,31 @@ func (c *traceServiceClient) GetMedia(ctx context.Context, in *v1.GetMediaReques
 	return out, nil
 }
 
+func (c *traceServiceClient) GetAliases(ctx context.Context, in *v1.GetAliasesRequest, opts ...grpc.CallOption) (*v1.Aliases, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Aliases)
+	err := c.cc.Invoke(ctx, TraceService_GetAliases_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *traceServiceClient) SetAliases(ctx context.Context, in *v1.Aliases, opts ...grpc.CallOption) (*v1.Aliases, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Aliases)
+	err := c.cc.Invoke(ctx, TraceService_SetAliases_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TraceServiceServer is the server API for TraceService service.
 // All implementations must embed UnimplementedTraceServiceServer
 // for forward compatibility.
 //
-// TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the others reader.
+// TraceService reads traces, and keeps the files that they refer to. PutMedia needs the role writer, the reads reader.
 type TraceServiceServer interface {
 	// ListTraces lists the traces that match every filter, the latest start first. Calls without a trace id form one trace for
 	// each user turn.
@@ -123,6 +149,10 @@ type TraceServiceServer interface {
 	PutMedia(context.Context, *v1.PutMediaRequest) (*v1.Media, error)
 	// GetMedia returns a file. NOT_FOUND if no session has it.
 	GetMedia(context.Context, *v1.GetMediaRequest) (*v1.Media, error)
+	// GetAliases returns the tenant's own names for the span attributes that hold a user or a session key.
+	GetAliases(context.Context, *v1.GetAliasesRequest) (*v1.Aliases, error)
+	// SetAliases replaces them, for the spans that arrive afterwards. It needs the role admin and feature level 4.
+	SetAliases(context.Context, *v1.Aliases) (*v1.Aliases, error)
 	mustEmbedUnimplementedTraceServiceServer()
 }
 
@@ -147,6 +177,12 @@ func (UnimplementedTraceServiceServer) PutMedia(context.Context, *v1.PutMediaReq
 }
 func (UnimplementedTraceServiceServer) GetMedia(context.Context, *v1.GetMediaRequest) (*v1.Media, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetMedia not implemented")
+}
+func (UnimplementedTraceServiceServer) GetAliases(context.Context, *v1.GetAliasesRequest) (*v1.Aliases, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetAliases not implemented")
+}
+func (UnimplementedTraceServiceServer) SetAliases(context.Context, *v1.Aliases) (*v1.Aliases, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetAliases not implemented")
 }
 func (UnimplementedTraceServiceServer) mustEmbedUnimplementedTraceServiceServer() {}
 func (UnimplementedTraceServiceServer) testEmbeddedByValue()                      {}
@@ -259,6 +295,42 @@ func _TraceService_GetMedia_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TraceService_GetAliases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.GetAliasesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TraceServiceServer).GetAliases(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TraceService_GetAliases_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TraceServiceServer).GetAliases(ctx, req.(*v1.GetAliasesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TraceService_SetAliases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.Aliases)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TraceServiceServer).SetAliases(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TraceService_SetAliases_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TraceServiceServer).SetAliases(ctx, req.(*v1.Aliases))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TraceService_ServiceDesc is the grpc.ServiceDesc for TraceService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -285,6 +357,14 @@ var TraceService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMedia",
 			Handler:    _TraceService_GetMedia_Handler,
+		},
+		{
+			MethodName: "GetAliases",
+			Handler:    _TraceService_GetAliases_Handler,
+		},
+		{
+			MethodName: "SetAliases",
+			Handler:    _TraceService_SetAliases_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
