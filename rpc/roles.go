@@ -61,6 +61,7 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.SearchService_Status_FullMethodName: auth.Reader,
 
 	graphgrpc.CallService_RecordCall_FullMethodName:  auth.Writer,
+	graphgrpc.CallService_RecordCalls_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName:  auth.Reader,
 	graphgrpc.TraceService_GetTrace_FullMethodName:   auth.Reader,
 	graphgrpc.TraceService_ListSpans_FullMethodName:  auth.Reader,

@@ -94,7 +94,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
-		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCall|(Trace|Logs)Service/Export`},
+		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCalls?|(Trace|Logs)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
 		{auth.Reader, `TraceService/GetAliases`},
 		{auth.Admin, `TraceService/SetAliases`},

@@ -67,6 +67,11 @@ components:
         input: [{role: system, content: Be brief.}, {role: user, content: "Is it raining?"}]
         output: [{role: assistant, content: "No."}]
         usage: {prompt_tokens: 14, completion_tokens: 2}
+    CallService_RecordCalls:
+      value:
+        calls:
+          - {session_key: ticket-4712, call_id: chatcmpl-10, input: "Is it raining?", output: "No."}
+          - {session_key: ticket-4713, call_id: chatcmpl-11, input: "Is it cold?", output: "Yes."}
     MemoryGraphService_CreateSession:
       value: {metadata: {user: ada}}
     MemoryGraphService_AddPrompt:

@@ -14,6 +14,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.BackupService/Follow":                   readStreams,
 	"/llm.memory.graph.v1.CallService/GetContext":                 reads,
 	"/llm.memory.graph.v1.CallService/RecordCall":                 writes,
+	"/llm.memory.graph.v1.CallService/RecordCalls":                writes,
 	"/llm.memory.graph.v1.CheckpointService/Delete":               writes,
 	"/llm.memory.graph.v1.CheckpointService/GetBlobs":             reads,
 	"/llm.memory.graph.v1.CheckpointService/List":                 reads,

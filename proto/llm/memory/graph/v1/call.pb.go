@@ -861,6 +861,239 @@ func (x *RefusedMessage) GetReason() string {
 	return ""
 }
 
+// RecordCallsRequest is a batch of model calls of any sessions, at most 32 MiB.
+type RecordCallsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1000, in the order to store them in.
+	Calls []*RecordCallRequest `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
+	// Stop at the first call that is refused, so that the client can correct it and keep the order. Its result is the last.
+	StopOnError   bool `protobuf:"varint,2,opt,name=stop_on_error,json=stopOnError,proto3" json:"stop_on_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCallsRequest) Reset() {
+	*x = RecordCallsRequest{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCallsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCallsRequest) ProtoMessage() {}
+
+func (x *RecordCallsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCallsRequest.ProtoReflect.Descriptor instead.
+func (*RecordCallsRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RecordCallsRequest) GetCalls() []*RecordCallRequest {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *RecordCallsRequest) GetStopOnError() bool {
+	if x != nil {
+		return x.StopOnError
+	}
+	return false
+}
+
+type RecordCallsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each call, in the order of the request.
+	Results       []*RecordCallResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCallsResponse) Reset() {
+	*x = RecordCallsResponse{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCallsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCallsResponse) ProtoMessage() {}
+
+func (x *RecordCallsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCallsResponse.ProtoReflect.Descriptor instead.
+func (*RecordCallsResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RecordCallsResponse) GetResults() []*RecordCallResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+// RecordCallResult has either the reply to a call or its error.
+type RecordCallResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Call          *RecordCallResponse    `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`
+	Error         *RecordCallError       `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCallResult) Reset() {
+	*x = RecordCallResult{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCallResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCallResult) ProtoMessage() {}
+
+func (x *RecordCallResult) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCallResult.ProtoReflect.Descriptor instead.
+func (*RecordCallResult) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RecordCallResult) GetCall() *RecordCallResponse {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *RecordCallResult) GetError() *RecordCallError {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+// RecordCallError is the error that RecordCall returns for a call.
+type RecordCallError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The gRPC status code and its name, such as 3 and INVALID_ARGUMENT.
+	Code   int32  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
+	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	// Such as CONTINUATION_UNKNOWN; may be empty.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The field of the call that is at fault; may be empty.
+	Field         string `protobuf:"bytes,4,opt,name=field,proto3" json:"field,omitempty"`
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordCallError) Reset() {
+	*x = RecordCallError{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordCallError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordCallError) ProtoMessage() {}
+
+func (x *RecordCallError) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordCallError.ProtoReflect.Descriptor instead.
+func (*RecordCallError) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RecordCallError) GetCode() int32 {
+	if x != nil {
+		return x.Code
+	}
+	return 0
+}
+
+func (x *RecordCallError) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *RecordCallError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecordCallError) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *RecordCallError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 type GetContextRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of a response, or the call_id that it was recorded with.
@@ -875,7 +1108,7 @@ type GetContextRequest struct {
 
 func (x *GetContextRequest) Reset() {
 	*x = GetContextRequest{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1120,7 @@ func (x *GetContextRequest) String() string {
 func (*GetContextRequest) ProtoMessage() {}
 
 func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1133,7 @@ func (x *GetContextRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextRequest.ProtoReflect.Descriptor instead.
 func (*GetContextRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetContextRequest) GetResponseId() string {
@@ -959,7 +1192,7 @@ type GetContextResponse struct {
 
 func (x *GetContextResponse) Reset() {
 	*x = GetContextResponse{}
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1204,7 @@ func (x *GetContextResponse) String() string {
 func (*GetContextResponse) ProtoMessage() {}
 
 func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1217,7 @@ func (x *GetContextResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContextResponse.ProtoReflect.Descriptor instead.
 func (*GetContextResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetContextResponse) GetMessages() []*structpb.Struct {
@@ -1200,7 +1433,21 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	" \x01(\tR\x11continuationToken\">\n" +
 	"\x0eRefusedMessage\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"p\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"v\n" +
+	"\x12RecordCallsRequest\x12<\n" +
+	"\x05calls\x18\x01 \x03(\v2&.llm.memory.graph.v1.RecordCallRequestR\x05calls\x12\"\n" +
+	"\rstop_on_error\x18\x02 \x01(\bR\vstopOnError\"V\n" +
+	"\x13RecordCallsResponse\x12?\n" +
+	"\aresults\x18\x01 \x03(\v2%.llm.memory.graph.v1.RecordCallResultR\aresults\"\x8b\x01\n" +
+	"\x10RecordCallResult\x12;\n" +
+	"\x04call\x18\x01 \x01(\v2'.llm.memory.graph.v1.RecordCallResponseR\x04call\x12:\n" +
+	"\x05error\x18\x02 \x01(\v2$.llm.memory.graph.v1.RecordCallErrorR\x05error\"\x85\x01\n" +
+	"\x0fRecordCallError\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\tR\x06status\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05field\x18\x04 \x01(\tR\x05field\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"p\n" +
 	"\x11GetContextRequest\x12\x1f\n" +
 	"\vresponse_id\x18\x01 \x01(\tR\n" +
 	"responseId\x12\x1b\n" +
@@ -1227,10 +1474,11 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\tdocuments\x18\f \x03(\v2\x1d.llm.memory.graph.v1.DocumentR\tdocuments\x12\x19\n" +
 	"\btrace_id\x18\r \x01(\tR\atraceId\x12\x17\n" +
 	"\aspan_id\x18\x0e \x01(\tR\x06spanId\x128\n" +
-	"\bwarnings\x18\x0f \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings2\xcb\x01\n" +
+	"\bwarnings\x18\x0f \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings2\xad\x02\n" +
 	"\vCallService\x12]\n" +
 	"\n" +
-	"RecordCall\x12&.llm.memory.graph.v1.RecordCallRequest\x1a'.llm.memory.graph.v1.RecordCallResponse\x12]\n" +
+	"RecordCall\x12&.llm.memory.graph.v1.RecordCallRequest\x1a'.llm.memory.graph.v1.RecordCallResponse\x12`\n" +
+	"\vRecordCalls\x12'.llm.memory.graph.v1.RecordCallsRequest\x1a(.llm.memory.graph.v1.RecordCallsResponse\x12]\n" +
 	"\n" +
 	"GetContext\x12&.llm.memory.graph.v1.GetContextRequest\x1a'.llm.memory.graph.v1.GetContextResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
@@ -1246,7 +1494,7 @@ func file_llm_memory_graph_v1_call_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_call_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallRequest)(nil),     // 0: llm.memory.graph.v1.RecordCallRequest
 	(*Continuation)(nil),          // 1: llm.memory.graph.v1.Continuation
@@ -1255,54 +1503,64 @@ var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*ToolExecution)(nil),         // 4: llm.memory.graph.v1.ToolExecution
 	(*RecordCallResponse)(nil),    // 5: llm.memory.graph.v1.RecordCallResponse
 	(*RefusedMessage)(nil),        // 6: llm.memory.graph.v1.RefusedMessage
-	(*GetContextRequest)(nil),     // 7: llm.memory.graph.v1.GetContextRequest
-	(*GetContextResponse)(nil),    // 8: llm.memory.graph.v1.GetContextResponse
-	nil,                           // 9: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	nil,                           // 10: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	nil,                           // 11: llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
-	nil,                           // 12: llm.memory.graph.v1.CallTemplate.VariablesEntry
-	(*structpb.Value)(nil),        // 13: google.protobuf.Value
-	(*structpb.Struct)(nil),       // 14: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*structpb.ListValue)(nil),    // 16: google.protobuf.ListValue
-	(*Warning)(nil),               // 17: llm.memory.graph.v1.Warning
+	(*RecordCallsRequest)(nil),    // 7: llm.memory.graph.v1.RecordCallsRequest
+	(*RecordCallsResponse)(nil),   // 8: llm.memory.graph.v1.RecordCallsResponse
+	(*RecordCallResult)(nil),      // 9: llm.memory.graph.v1.RecordCallResult
+	(*RecordCallError)(nil),       // 10: llm.memory.graph.v1.RecordCallError
+	(*GetContextRequest)(nil),     // 11: llm.memory.graph.v1.GetContextRequest
+	(*GetContextResponse)(nil),    // 12: llm.memory.graph.v1.GetContextResponse
+	nil,                           // 13: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	nil,                           // 14: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	nil,                           // 15: llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	nil,                           // 16: llm.memory.graph.v1.CallTemplate.VariablesEntry
+	(*structpb.Value)(nil),        // 17: google.protobuf.Value
+	(*structpb.Struct)(nil),       // 18: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*structpb.ListValue)(nil),    // 20: google.protobuf.ListValue
+	(*Warning)(nil),               // 21: llm.memory.graph.v1.Warning
 }
 var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
-	13, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
-	13, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
-	14, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
-	13, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
-	15, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
-	15, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
-	9,  // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	10, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	17, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
+	17, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
+	18, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
+	17, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
+	19, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
+	19, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
+	13, // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	14, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
 	3,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
-	16, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
-	14, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
+	20, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
+	18, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
 	4,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
 	2,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
 	1,  // 13: llm.memory.graph.v1.RecordCallRequest.continuation:type_name -> llm.memory.graph.v1.Continuation
-	11, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
-	13, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
-	12, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	15, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	15, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	15, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	17, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
+	16, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	19, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	19, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
 	6,  // 19: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	14, // 20: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	16, // 21: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	14, // 22: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	14, // 23: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
-	2,  // 24: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
-	17, // 25: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	0,  // 26: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	7,  // 27: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	5,  // 28: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	8,  // 29: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	28, // [28:30] is the sub-list for method output_type
-	26, // [26:28] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	0,  // 20: llm.memory.graph.v1.RecordCallsRequest.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	9,  // 21: llm.memory.graph.v1.RecordCallsResponse.results:type_name -> llm.memory.graph.v1.RecordCallResult
+	5,  // 22: llm.memory.graph.v1.RecordCallResult.call:type_name -> llm.memory.graph.v1.RecordCallResponse
+	10, // 23: llm.memory.graph.v1.RecordCallResult.error:type_name -> llm.memory.graph.v1.RecordCallError
+	18, // 24: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	20, // 25: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	18, // 26: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	18, // 27: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	2,  // 28: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
+	21, // 29: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	0,  // 30: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	7,  // 31: llm.memory.graph.v1.CallService.RecordCalls:input_type -> llm.memory.graph.v1.RecordCallsRequest
+	11, // 32: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	5,  // 33: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	8,  // 34: llm.memory.graph.v1.CallService.RecordCalls:output_type -> llm.memory.graph.v1.RecordCallsResponse
+	12, // 35: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	33, // [33:36] is the sub-list for method output_type
+	30, // [30:33] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }
@@ -1319,7 +1577,7 @@ func file_llm_memory_graph_v1_call_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_call_proto_rawDesc), len(file_llm_memory_graph_v1_call_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

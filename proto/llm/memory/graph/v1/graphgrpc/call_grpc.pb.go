@@ -20,8 +20,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	CallService_RecordCall_FullMethodName = "/llm.memory.graph.v1.CallService/RecordCall"
-	CallService_GetContext_FullMethodName = "/llm.memory.graph.v1.CallService/GetContext"
+	CallService_RecordCall_FullMethodName  = "/llm.memory.graph.v1.CallService/RecordCall"
+	CallService_RecordCalls_FullMethodName = "/llm.memory.graph.v1.CallService/RecordCalls"
+	CallService_GetContext_FullMethodName  = "/llm.memory.graph.v1.CallService/GetContext"
 )
 
 // CallServiceClient is the client API for CallService service.
@@ -33,6 +34,9 @@ type CallServiceClient interface {
 	// RecordCall stores what is new in a call. User messages become prompts, the output a response, and tool calls with their
 	// results tool invocations. Sending a call again, late or to another node does not change the graph. Needs feature level 2.
 	RecordCall(ctx context.Context, in *v1.RecordCallRequest, opts ...grpc.CallOption) (*v1.RecordCallResponse, error)
+	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
+	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
+	RecordCalls(ctx context.Context, in *v1.RecordCallsRequest, opts ...grpc.CallOption) (*v1.RecordCallsResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(ctx context.Context, in *v1.GetContextRequest, opts ...grpc.CallOption) (*v1.GetContextResponse, error)
 }
@@ -49,6 +53,16 @@ func (c *callServiceClient) RecordCall(ctx context.Context, in *v1.RecordCallReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.RecordCallResponse)
 	err := c.cc.Invoke(ctx, CallService_RecordCall_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *callServiceClient) RecordCalls(ctx context.Context, in *v1.RecordCallsRequest, opts ...grpc.CallOption) (*v1.RecordCallsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.RecordCallsResponse)
+	err := c.cc.Invoke(ctx, CallService_RecordCalls_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -74,6 +88,9 @@ type CallServiceServer interface {
 	// RecordCall stores what is new in a call. User messages become prompts, the output a response, and tool calls with their
 	// results tool invocations. Sending a call again, late or to another node does not change the graph. Needs feature level 2.
 	RecordCall(context.Context, *v1.RecordCallRequest) (*v1.RecordCallResponse, error)
+	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
+	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
+	RecordCalls(context.Context, *v1.RecordCallsRequest) (*v1.RecordCallsResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(context.Context, *v1.GetContextRequest) (*v1.GetContextResponse, error)
 	mustEmbedUnimplementedCallServiceServer()
@@ -88,6 +105,9 @@ type UnimplementedCallServiceServer struct{}
 
 func (UnimplementedCallServiceServer) RecordCall(context.Context, *v1.RecordCallRequest) (*v1.RecordCallResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordCall not implemented")
+}
+func (UnimplementedCallServiceServer) RecordCalls(context.Context, *v1.RecordCallsRequest) (*v1.RecordCallsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordCalls not implemented")
 }
 func (UnimplementedCallServiceServer) GetContext(context.Context, *v1.GetContextRequest) (*v1.GetContextResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetContext not implemented")
@@ -131,6 +151,24 @@ func _CallService_RecordCall_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _CallService_RecordCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.RecordCallsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CallServiceServer).RecordCalls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CallService_RecordCalls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CallServiceServer).RecordCalls(ctx, req.(*v1.RecordCallsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _CallService_GetContext_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.GetContextRequest)
 	if err := dec(in); err != nil {
@@ -159,6 +197,10 @@ var CallService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecordCall",
 			Handler:    _CallService_RecordCall_Handler,
+		},
+		{
+			MethodName: "RecordCalls",
+			Handler:    _CallService_RecordCalls_Handler,
 		},
 		{
 			MethodName: "GetContext",
