@@ -129,12 +129,19 @@ type Result struct {
 	ContinuationToken string
 	// Refused lists the parts that plugins refused.
 	Refused []Refusal
+	// Merged is true if the report joined a call that another reporter had reported. It is false when it is sent again.
+	Merged bool
+	// LikelyDuplicateOf is a response that is probably the same call, but could not be merged with this one.
+	LikelyDuplicateOf string
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *Merge
 	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
 	// lacked it, is in this session.
 	erasedSessionID string
 }
+
+// DuplicateRemedy says what to do about a likely duplicate.
+const DuplicateRemedy = "keep one instrumentation for each model client, or let both report the response id and the same session"
 
 // A Refusal is a plugin's refusal of a part of a call.
 type Refusal struct{ Field, Reason string }

@@ -59,9 +59,10 @@ var kinds = []*Kind{{
 	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
 		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version}"),
 	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
-		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier} " +
+		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier,host} " +
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id}"),
-	Opaque:   paths("recording.keys recording.call.{reasoning,input_digest,output_digest} recording.call.sent.{tools,system,earlier,latest,turns}"),
+	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest} " +
+		"recording.call.sent.{tools,system,earlier,latest,turns} recording.call.reports.{question,answer,user}"),
 	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
 }, {
 	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,
@@ -124,7 +125,7 @@ var kinds = []*Kind{{
 	Type: SpanType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text: paths("recording.span.{name,error,input,output,attributes,json_attributes,warnings.message,agent,model} " +
 		"recording.span.labels.{environment,release,tags}"),
-	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,kind,warnings.reason,documents.node_id} " +
+	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,host,kind,warnings.reason,documents.node_id} " +
 		"recording.span.shared.base_id"),
 	Opaque: paths("recording.keys recording.span.field_times"),
 }, {

@@ -97,7 +97,13 @@ type RecordCallRequest struct {
 	InferHandoffs bool `protobuf:"varint,51,opt,name=infer_handoffs,json=inferHandoffs,proto3" json:"infer_handoffs,omitempty"`
 	// The call computed embeddings. It is kept as a span of its session and counts in usage apart from chat calls. It has no
 	// input, output or session_id, and the reply's response_id is the span's node. Needs feature level 3.
-	Embedding     bool `protobuf:"varint,52,opt,name=embedding,proto3" json:"embedding,omitempty"`
+	Embedding bool `protobuf:"varint,52,opt,name=embedding,proto3" json:"embedding,omitempty"`
+	// Who served the call, which its price depends on: a provider such as `ollama`, a host name or a base URL, of which only
+	// the host name is kept. At most 256 bytes. It is stored from feature level 4 on.
+	Host string `protobuf:"bytes,140,opt,name=host,proto3" json:"host,omitempty"`
+	// The provider's service tier, such as `batch` or `flex`; at most 256 bytes. By default the one that the output, the usage
+	// or the parameters name.
+	ServiceTier   string `protobuf:"bytes,141,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -368,6 +374,20 @@ func (x *RecordCallRequest) GetEmbedding() bool {
 		return x.Embedding
 	}
 	return false
+}
+
+func (x *RecordCallRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RecordCallRequest) GetServiceTier() string {
+	if x != nil {
+		return x.ServiceTier
+	}
+	return ""
 }
 
 // Continuation is the input of a call that begins with the whole input of an earlier one. The server stores what it would for
@@ -1329,7 +1349,7 @@ var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xb1\r\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xea\r\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -1373,7 +1393,9 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\fcontinuation\x18( \x01(\v2!.llm.memory.graph.v1.ContinuationR\fcontinuation\x12P\n" +
 	"\bhandoffs\x182 \x03(\v24.llm.memory.graph.v1.RecordCallRequest.HandoffsEntryR\bhandoffs\x12%\n" +
 	"\x0einfer_handoffs\x183 \x01(\bR\rinferHandoffs\x12\x1c\n" +
-	"\tembedding\x184 \x01(\bR\tembedding\x1aB\n" +
+	"\tembedding\x184 \x01(\bR\tembedding\x12\x13\n" +
+	"\x04host\x18\x8c\x01 \x01(\tR\x04host\x12\"\n" +
+	"\fservice_tier\x18\x8d\x01 \x01(\tR\vserviceTier\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +

@@ -542,7 +542,7 @@ func (x CacheBreakpoint_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CacheBreakpoint_Part.Descriptor instead.
 func (CacheBreakpoint_Part) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68, 0}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69, 0}
 }
 
 // Session groups the prompts, responses and tool invocations of one conversation or agent run.
@@ -5055,8 +5055,10 @@ type StoredSpan struct {
 	// Of a span that is sent as partial updates: when each field was last set, in Unix nanoseconds, by the CRC-32 of its name.
 	FieldTimes map[uint32]int64 `protobuf:"bytes,135,rep,name=field_times,json=fieldTimes,proto3" json:"field_times,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Of a Langfuse generation: the form in which its input and output were sent.
-	InputForm     ContentForm `protobuf:"varint,136,opt,name=input_form,json=inputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"input_form,omitempty"`
-	OutputForm    ContentForm `protobuf:"varint,137,opt,name=output_form,json=outputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"output_form,omitempty"`
+	InputForm  ContentForm `protobuf:"varint,136,opt,name=input_form,json=inputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"input_form,omitempty"`
+	OutputForm ContentForm `protobuf:"varint,137,opt,name=output_form,json=outputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"output_form,omitempty"`
+	// Of an embedding or reranker span: as in ModelCall. Needs feature level 4.
+	Host          string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5264,6 +5266,13 @@ func (x *StoredSpan) GetOutputForm() ContentForm {
 		return x.OutputForm
 	}
 	return ContentForm_CONTENT_FORM_UNSPECIFIED
+}
+
+func (x *StoredSpan) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 // MediaPiece is a piece of a file. A session has each file once.
@@ -6352,9 +6361,15 @@ type ModelCall struct {
 	// The assistant messages of the input that name their speaker.
 	NamedReplies uint32 `protobuf:"varint,26,opt,name=named_replies,json=namedReplies,proto3" json:"named_replies,omitempty"`
 	// Absent if the server did not see the request as JSON text.
-	Sent          *SentRequest `protobuf:"bytes,27,opt,name=sent,proto3" json:"sent,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Sent *SentRequest `protobuf:"bytes,27,opt,name=sent,proto3" json:"sent,omitempty"`
+	// The fields below need feature level 4. One report for each instrumentation that reported the call, at most 4.
+	Reports []*CallReport `protobuf:"bytes,140,rep,name=reports,proto3" json:"reports,omitempty"`
+	// The provider or the host name that served the call.
+	Host string `protobuf:"bytes,141,opt,name=host,proto3" json:"host,omitempty"`
+	// The share of cache_creation_tokens that was cached for one hour.
+	HourCacheTokens int64 `protobuf:"varint,142,opt,name=hour_cache_tokens,json=hourCacheTokens,proto3" json:"hour_cache_tokens,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ModelCall) Reset() {
@@ -6576,6 +6591,149 @@ func (x *ModelCall) GetSent() *SentRequest {
 	return nil
 }
 
+func (x *ModelCall) GetReports() []*CallReport {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+func (x *ModelCall) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ModelCall) GetHourCacheTokens() int64 {
+	if x != nil {
+		return x.HourCacheTokens
+	}
+	return 0
+}
+
+// What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
+type CallReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A checksum of the instrumentation's name.
+	Reporter uint32 `protobuf:"fixed32,1,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	// In Unix nanoseconds; 0 if unknown.
+	Start int64 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"`
+	End   int64 `protobuf:"fixed64,3,opt,name=end,proto3" json:"end,omitempty"`
+	// Checksums of the ids of its span and of that span's parent; 0 if it has none.
+	Span       uint32 `protobuf:"fixed32,4,opt,name=span,proto3" json:"span,omitempty"`
+	ParentSpan uint32 `protobuf:"fixed32,5,opt,name=parent_span,json=parentSpan,proto3" json:"parent_span,omitempty"`
+	// Keyed digests of the last user message, the answer and the user.
+	Question []byte `protobuf:"bytes,6,opt,name=question,proto3" json:"question,omitempty"`
+	Answer   []byte `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`
+	User     []byte `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
+	// The text is no serialized object, so another digest means another text.
+	PlainQuestion bool `protobuf:"varint,9,opt,name=plain_question,json=plainQuestion,proto3" json:"plain_question,omitempty"`
+	PlainAnswer   bool `protobuf:"varint,10,opt,name=plain_answer,json=plainAnswer,proto3" json:"plain_answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallReport) Reset() {
+	*x = CallReport{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallReport) ProtoMessage() {}
+
+func (x *CallReport) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallReport.ProtoReflect.Descriptor instead.
+func (*CallReport) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *CallReport) GetReporter() uint32 {
+	if x != nil {
+		return x.Reporter
+	}
+	return 0
+}
+
+func (x *CallReport) GetStart() int64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *CallReport) GetEnd() int64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *CallReport) GetSpan() uint32 {
+	if x != nil {
+		return x.Span
+	}
+	return 0
+}
+
+func (x *CallReport) GetParentSpan() uint32 {
+	if x != nil {
+		return x.ParentSpan
+	}
+	return 0
+}
+
+func (x *CallReport) GetQuestion() []byte {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *CallReport) GetAnswer() []byte {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *CallReport) GetUser() []byte {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+func (x *CallReport) GetPlainQuestion() bool {
+	if x != nil {
+		return x.PlainQuestion
+	}
+	return false
+}
+
+func (x *CallReport) GetPlainAnswer() bool {
+	if x != nil {
+		return x.PlainAnswer
+	}
+	return false
+}
+
 // SentRequest has keyed digests of a request's parts exactly as they were sent, but without their cache breakpoints. They show
 // a change of only white space or key order. Each has 8 bytes, and is empty if the request lacks the part.
 type SentRequest struct {
@@ -6598,7 +6756,7 @@ type SentRequest struct {
 
 func (x *SentRequest) Reset() {
 	*x = SentRequest{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6768,7 @@ func (x *SentRequest) String() string {
 func (*SentRequest) ProtoMessage() {}
 
 func (x *SentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6781,7 @@ func (x *SentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentRequest.ProtoReflect.Descriptor instead.
 func (*SentRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SentRequest) GetTools() []byte {
@@ -6689,7 +6847,7 @@ type CacheBreakpoint struct {
 
 func (x *CacheBreakpoint) Reset() {
 	*x = CacheBreakpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6701,7 +6859,7 @@ func (x *CacheBreakpoint) String() string {
 func (*CacheBreakpoint) ProtoMessage() {}
 
 func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6714,7 +6872,7 @@ func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheBreakpoint.ProtoReflect.Descriptor instead.
 func (*CacheBreakpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CacheBreakpoint) GetPart() CacheBreakpoint_Part {
@@ -6749,7 +6907,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6761,7 +6919,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6774,7 +6932,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -6813,7 +6971,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +6983,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +6996,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -6912,7 +7070,7 @@ type PromptVersion struct {
 
 func (x *PromptVersion) Reset() {
 	*x = PromptVersion{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6924,7 +7082,7 @@ func (x *PromptVersion) String() string {
 func (*PromptVersion) ProtoMessage() {}
 
 func (x *PromptVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6937,7 +7095,7 @@ func (x *PromptVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptVersion.ProtoReflect.Descriptor instead.
 func (*PromptVersion) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PromptVersion) GetNumber() int32 {
@@ -6988,7 +7146,7 @@ type PromptHead struct {
 
 func (x *PromptHead) Reset() {
 	*x = PromptHead{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7000,7 +7158,7 @@ func (x *PromptHead) String() string {
 func (*PromptHead) ProtoMessage() {}
 
 func (x *PromptHead) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7013,7 +7171,7 @@ func (x *PromptHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptHead.ProtoReflect.Descriptor instead.
 func (*PromptHead) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PromptHead) GetName() string {
@@ -7086,7 +7244,7 @@ type PromptLabelMove struct {
 
 func (x *PromptLabelMove) Reset() {
 	*x = PromptLabelMove{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7098,7 +7256,7 @@ func (x *PromptLabelMove) String() string {
 func (*PromptLabelMove) ProtoMessage() {}
 
 func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7111,7 +7269,7 @@ func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptLabelMove.ProtoReflect.Descriptor instead.
 func (*PromptLabelMove) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PromptLabelMove) GetLabel() string {
@@ -7627,7 +7785,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xc6\t\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xdb\t\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -7663,7 +7821,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"input_form\x18\x88\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\tinputForm\x12B\n" +
 	"\voutput_form\x18\x89\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\n" +
-	"outputForm\x1a=\n" +
+	"outputForm\x12\x13\n" +
+	"\x04host\x18\x91\x01 \x01(\tR\x04host\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
@@ -7765,7 +7924,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xa2\b\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xa0\t\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -7798,9 +7957,26 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04cost\x18\x18 \x01(\x01H\x01R\x04cost\x88\x01\x01\x12!\n" +
 	"\fservice_tier\x18\x19 \x01(\tR\vserviceTier\x12#\n" +
 	"\rnamed_replies\x18\x1a \x01(\rR\fnamedReplies\x124\n" +
-	"\x04sent\x18\x1b \x01(\v2 .llm.memory.graph.v1.SentRequestR\x04sentB\x19\n" +
+	"\x04sent\x18\x1b \x01(\v2 .llm.memory.graph.v1.SentRequestR\x04sent\x12:\n" +
+	"\areports\x18\x8c\x01 \x03(\v2\x1f.llm.memory.graph.v1.CallReportR\areports\x12\x13\n" +
+	"\x04host\x18\x8d\x01 \x01(\tR\x04host\x12+\n" +
+	"\x11hour_cache_tokens\x18\x8e\x01 \x01(\x03R\x0fhourCacheTokensB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
-	"\x05_cost\"\xf1\x01\n" +
+	"\x05_cost\"\x97\x02\n" +
+	"\n" +
+	"CallReport\x12\x1a\n" +
+	"\breporter\x18\x01 \x01(\aR\breporter\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x10R\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x10R\x03end\x12\x12\n" +
+	"\x04span\x18\x04 \x01(\aR\x04span\x12\x1f\n" +
+	"\vparent_span\x18\x05 \x01(\aR\n" +
+	"parentSpan\x12\x1a\n" +
+	"\bquestion\x18\x06 \x01(\fR\bquestion\x12\x16\n" +
+	"\x06answer\x18\a \x01(\fR\x06answer\x12\x12\n" +
+	"\x04user\x18\b \x01(\fR\x04user\x12%\n" +
+	"\x0eplain_question\x18\t \x01(\bR\rplainQuestion\x12!\n" +
+	"\fplain_answer\x18\n" +
+	" \x01(\bR\vplainAnswer\"\xf1\x01\n" +
 	"\vSentRequest\x12\x14\n" +
 	"\x05tools\x18\x01 \x01(\fR\x05tools\x12\x16\n" +
 	"\x06system\x18\x02 \x01(\fR\x06system\x12\x18\n" +
@@ -7964,7 +8140,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 88)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -8040,36 +8216,37 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*Memory)(nil),                     // 71: llm.memory.graph.v1.Memory
 	(*Attachment)(nil),                 // 72: llm.memory.graph.v1.Attachment
 	(*ModelCall)(nil),                  // 73: llm.memory.graph.v1.ModelCall
-	(*SentRequest)(nil),                // 74: llm.memory.graph.v1.SentRequest
-	(*CacheBreakpoint)(nil),            // 75: llm.memory.graph.v1.CacheBreakpoint
-	(*ContextRun)(nil),                 // 76: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 77: llm.memory.graph.v1.ContextEntry
-	(*PromptVersion)(nil),              // 78: llm.memory.graph.v1.PromptVersion
-	(*PromptHead)(nil),                 // 79: llm.memory.graph.v1.PromptHead
-	(*PromptLabelMove)(nil),            // 80: llm.memory.graph.v1.PromptLabelMove
-	nil,                                // 81: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 82: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 83: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 84: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 85: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 86: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 87: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 88: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 89: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 90: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 91: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 92: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 93: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 94: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 95: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 96: google.protobuf.Empty
+	(*CallReport)(nil),                 // 74: llm.memory.graph.v1.CallReport
+	(*SentRequest)(nil),                // 75: llm.memory.graph.v1.SentRequest
+	(*CacheBreakpoint)(nil),            // 76: llm.memory.graph.v1.CacheBreakpoint
+	(*ContextRun)(nil),                 // 77: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 78: llm.memory.graph.v1.ContextEntry
+	(*PromptVersion)(nil),              // 79: llm.memory.graph.v1.PromptVersion
+	(*PromptHead)(nil),                 // 80: llm.memory.graph.v1.PromptHead
+	(*PromptLabelMove)(nil),            // 81: llm.memory.graph.v1.PromptLabelMove
+	nil,                                // 82: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 83: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 84: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 85: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 86: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 87: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 88: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 89: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 90: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 91: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 92: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 93: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 94: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 95: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 96: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 97: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	95,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	95,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	81,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	96,  // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	96,  // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	82,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	95,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	96,  // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -8077,33 +8254,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	82,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	95,  // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	95,  // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	95,  // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	95,  // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	83,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	96,  // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	96,  // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	96,  // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	96,  // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	95,  // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	96,  // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	95,  // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	83,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	95,  // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	84,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	96,  // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	84,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	96,  // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	85,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	95,  // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	85,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	96,  // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	86,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	95,  // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	86,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	87,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	88,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	89,  // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	96,  // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	87,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	88,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	89,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	90,  // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -8115,30 +8292,30 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	95,  // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	95,  // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	90,  // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	96,  // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	96,  // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	91,  // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	91,  // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	92,  // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	95,  // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	96,  // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
 	72,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
 	73,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	77,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	78,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
 	71,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
 	69,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
 	70,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
 	59,  // 71: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
 	64,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	78,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
+	79,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
 	58,  // 74: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
 	9,   // 75: llm.memory.graph.v1.Recording.origin:type_name -> llm.memory.graph.v1.Origin
 	66,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
@@ -8150,91 +8327,92 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	14,  // 82: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
 	15,  // 83: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
 	60,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
-	79,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
-	95,  // 86: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	95,  // 87: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	92,  // 88: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	80,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	96,  // 86: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	96,  // 87: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	93,  // 88: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
 	62,  // 89: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
 	65,  // 90: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
 	63,  // 91: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
 	22,  // 92: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	61,  // 93: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	93,  // 94: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	94,  // 94: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
 	4,   // 95: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
 	4,   // 96: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	95,  // 97: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	96,  // 97: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
 	67,  // 98: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	95,  // 99: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	94,  // 100: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	95,  // 101: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	95,  // 102: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 103: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	76,  // 104: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	96,  // 99: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	95,  // 100: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	96,  // 101: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	96,  // 102: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 103: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	77,  // 104: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
 	63,  // 105: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
 	65,  // 106: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	95,  // 107: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	74,  // 108: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	75,  // 109: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 110: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	80,  // 111: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	80,  // 112: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	95,  // 113: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	95,  // 114: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	26,  // 115: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 116: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 117: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 118: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 119: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 120: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 121: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 122: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 123: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 124: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 125: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 126: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 127: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 128: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 129: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 130: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 131: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 132: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 133: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 134: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 135: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 136: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	96,  // 137: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	96,  // 138: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 139: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 140: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 141: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	96,  // 142: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 143: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 144: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 145: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 146: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	96,  // 147: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 148: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 149: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 150: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 151: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	96,  // 152: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 153: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 154: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 155: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 156: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 157: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 158: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 159: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 160: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 161: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 162: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 163: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 164: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	140, // [140:165] is the sub-list for method output_type
-	115, // [115:140] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	96,  // 107: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	75,  // 108: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	74,  // 109: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	76,  // 110: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 111: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	81,  // 112: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	81,  // 113: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	96,  // 114: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	96,  // 115: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	26,  // 116: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 117: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 118: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 119: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 120: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 121: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 122: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 123: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 124: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 125: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 126: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 127: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 128: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 129: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 130: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 131: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 132: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 133: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 134: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 135: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 136: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 137: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	97,  // 138: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	97,  // 139: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 140: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 141: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 142: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	97,  // 143: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 144: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 145: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 146: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 147: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	97,  // 148: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 149: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 150: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 151: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 152: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	97,  // 153: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 154: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 155: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 156: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 157: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 158: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 159: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 160: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 161: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 162: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 163: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 164: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 165: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	141, // [141:166] is the sub-list for method output_type
+	116, // [116:141] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -8283,7 +8461,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   88,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

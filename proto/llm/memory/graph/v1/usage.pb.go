@@ -2385,7 +2385,7 @@ func (x *SessionSummary) GetScores() map[string]*ScoreSummary {
 type ModelPrice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 256 bytes, matched in any case. It also covers this name with a provider prefix or a date, such as
-	// openai/gpt-4o-2024-08-06 for gpt-4o, unless that has a price of its own.
+	// openai/gpt-4o-2024-08-06 for gpt-4o, unless that has a price of its own. HOST/MODEL is the price at one host.
 	Model string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
 	// Input and output are required, unless only the tiers are to apply.
 	Input *float64 `protobuf:"fixed64,2,opt,name=input,proto3,oneof" json:"input,omitempty"`
@@ -2398,9 +2398,11 @@ type ModelPrice struct {
 	PerCall *float64 `protobuf:"fixed64,6,opt,name=per_call,json=perCall,proto3,oneof" json:"per_call,omitempty"`
 	// At most 32. Of those whose conditions a call meets, the latest `from_date` applies, then one with a service tier, then the
 	// highest input size. If it meets none, the prices above apply.
-	Tiers         []*PriceTier `protobuf:"bytes,7,rep,name=tiers,proto3" json:"tiers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tiers []*PriceTier `protobuf:"bytes,7,rep,name=tiers,proto3" json:"tiers,omitempty"`
+	// Input that was written to the cache for one hour. By default the price of cache_creation. Needs feature level 4.
+	CacheCreationHour *float64 `protobuf:"fixed64,100,opt,name=cache_creation_hour,json=cacheCreationHour,proto3,oneof" json:"cache_creation_hour,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ModelPrice) Reset() {
@@ -2482,6 +2484,13 @@ func (x *ModelPrice) GetTiers() []*PriceTier {
 	return nil
 }
 
+func (x *ModelPrice) GetCacheCreationHour() float64 {
+	if x != nil && x.CacheCreationHour != nil {
+		return *x.CacheCreationHour
+	}
+	return 0
+}
+
 // PriceTier is the price of all tokens of the calls that meet its conditions, of which it has at least one.
 type PriceTier struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2492,13 +2501,14 @@ type PriceTier struct {
 	// The provider's service tier, such as flex, priority or batch; at most 64 bytes.
 	ServiceTier string `protobuf:"bytes,3,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
 	// As in ModelPrice. Input and output are required.
-	Input         *float64 `protobuf:"fixed64,4,opt,name=input,proto3,oneof" json:"input,omitempty"`
-	Output        *float64 `protobuf:"fixed64,5,opt,name=output,proto3,oneof" json:"output,omitempty"`
-	CachedInput   *float64 `protobuf:"fixed64,6,opt,name=cached_input,json=cachedInput,proto3,oneof" json:"cached_input,omitempty"`
-	CacheCreation *float64 `protobuf:"fixed64,7,opt,name=cache_creation,json=cacheCreation,proto3,oneof" json:"cache_creation,omitempty"`
-	PerCall       *float64 `protobuf:"fixed64,8,opt,name=per_call,json=perCall,proto3,oneof" json:"per_call,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Input             *float64 `protobuf:"fixed64,4,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	Output            *float64 `protobuf:"fixed64,5,opt,name=output,proto3,oneof" json:"output,omitempty"`
+	CachedInput       *float64 `protobuf:"fixed64,6,opt,name=cached_input,json=cachedInput,proto3,oneof" json:"cached_input,omitempty"`
+	CacheCreation     *float64 `protobuf:"fixed64,7,opt,name=cache_creation,json=cacheCreation,proto3,oneof" json:"cache_creation,omitempty"`
+	PerCall           *float64 `protobuf:"fixed64,8,opt,name=per_call,json=perCall,proto3,oneof" json:"per_call,omitempty"`
+	CacheCreationHour *float64 `protobuf:"fixed64,100,opt,name=cache_creation_hour,json=cacheCreationHour,proto3,oneof" json:"cache_creation_hour,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PriceTier) Reset() {
@@ -2583,6 +2593,13 @@ func (x *PriceTier) GetCacheCreation() float64 {
 func (x *PriceTier) GetPerCall() float64 {
 	if x != nil && x.PerCall != nil {
 		return *x.PerCall
+	}
+	return 0
+}
+
+func (x *PriceTier) GetCacheCreationHour() float64 {
+	if x != nil && x.CacheCreationHour != nil {
+		return *x.CacheCreationHour
 	}
 	return 0
 }
@@ -3375,7 +3392,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\\\n" +
 	"\vScoresEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
-	"\x05value\x18\x02 \x01(\v2!.llm.memory.graph.v1.ScoreSummaryR\x05value:\x028\x01\"\xca\x02\n" +
+	"\x05value\x18\x02 \x01(\v2!.llm.memory.graph.v1.ScoreSummaryR\x05value:\x028\x01\"\x97\x03\n" +
 	"\n" +
 	"ModelPrice\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x19\n" +
@@ -3384,12 +3401,14 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\fcached_input\x18\x04 \x01(\x01H\x02R\vcachedInput\x88\x01\x01\x12*\n" +
 	"\x0ecache_creation\x18\x05 \x01(\x01H\x03R\rcacheCreation\x88\x01\x01\x12\x1e\n" +
 	"\bper_call\x18\x06 \x01(\x01H\x04R\aperCall\x88\x01\x01\x124\n" +
-	"\x05tiers\x18\a \x03(\v2\x1e.llm.memory.graph.v1.PriceTierR\x05tiersB\b\n" +
+	"\x05tiers\x18\a \x03(\v2\x1e.llm.memory.graph.v1.PriceTierR\x05tiers\x123\n" +
+	"\x13cache_creation_hour\x18d \x01(\x01H\x05R\x11cacheCreationHour\x88\x01\x01B\b\n" +
 	"\x06_inputB\t\n" +
 	"\a_outputB\x0f\n" +
 	"\r_cached_inputB\x11\n" +
 	"\x0f_cache_creationB\v\n" +
-	"\t_per_call\"\xeb\x02\n" +
+	"\t_per_callB\x16\n" +
+	"\x14_cache_creation_hour\"\xb8\x03\n" +
 	"\tPriceTier\x12\x1b\n" +
 	"\tfrom_date\x18\x01 \x01(\tR\bfromDate\x12,\n" +
 	"\x12above_input_tokens\x18\x02 \x01(\x05R\x10aboveInputTokens\x12!\n" +
@@ -3398,12 +3417,14 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06output\x18\x05 \x01(\x01H\x01R\x06output\x88\x01\x01\x12&\n" +
 	"\fcached_input\x18\x06 \x01(\x01H\x02R\vcachedInput\x88\x01\x01\x12*\n" +
 	"\x0ecache_creation\x18\a \x01(\x01H\x03R\rcacheCreation\x88\x01\x01\x12\x1e\n" +
-	"\bper_call\x18\b \x01(\x01H\x04R\aperCall\x88\x01\x01B\b\n" +
+	"\bper_call\x18\b \x01(\x01H\x04R\aperCall\x88\x01\x01\x123\n" +
+	"\x13cache_creation_hour\x18d \x01(\x01H\x05R\x11cacheCreationHour\x88\x01\x01B\b\n" +
 	"\x06_inputB\t\n" +
 	"\a_outputB\x0f\n" +
 	"\r_cached_inputB\x11\n" +
 	"\x0f_cache_creationB\v\n" +
-	"\t_per_call\"\x9c\x02\n" +
+	"\t_per_callB\x16\n" +
+	"\x14_cache_creation_hour\"\x9c\x02\n" +
 	"\n" +
 	"PriceTable\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x1a\n" +
