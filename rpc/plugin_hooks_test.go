@@ -111,7 +111,7 @@ var unseen = map[string]string{
 	"is about an index":                                 "SearchStatus",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",
 	"says how long something is kept":                   "ArchiveHold ArchiveListPolicies ArchiveSetPolicy ArchiveRemovePolicy ArchiveListDue",
-	"forgets what no plugin may keep":                   "ErasureErase ErasureShow ErasureList ErasureKey",
+	"forgets what no plugin may keep":                   "ErasureErase ErasurePreview ErasureShow ErasureList ErasureKey",
 }
 
 // Every method of every service either runs hooks or is listed above.

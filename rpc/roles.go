@@ -148,10 +148,11 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.UsageService_ListPrices_FullMethodName:           auth.Reader,
 	graphgrpc.UsageService_UpdatePrices_FullMethodName:         auth.Admin,
 
-	graphgrpc.ErasureService_Erase_FullMethodName: auth.Admin,
-	graphgrpc.ErasureService_Show_FullMethodName:  auth.Admin,
-	graphgrpc.ErasureService_List_FullMethodName:  auth.Admin,
-	graphgrpc.ErasureService_Key_FullMethodName:   auth.Admin,
+	graphgrpc.ErasureService_Erase_FullMethodName:   auth.Admin,
+	graphgrpc.ErasureService_Preview_FullMethodName: auth.Admin,
+	graphgrpc.ErasureService_Show_FullMethodName:    auth.Admin,
+	graphgrpc.ErasureService_List_FullMethodName:    auth.Admin,
+	graphgrpc.ErasureService_Key_FullMethodName:     auth.Admin,
 
 	graphgrpc.TenantService_Create_FullMethodName: auth.Operator,
 	graphgrpc.TenantService_List_FullMethodName:   auth.Operator,

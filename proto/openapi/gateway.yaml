@@ -62,6 +62,7 @@ http:
     - {selector: llm.memory.graph.v1.UsageService.UpdatePrices, post: "/v1/prices", body: "*"}
 
     - {selector: llm.memory.graph.v1.ErasureService.Erase, post: "/v1/erasures", body: "*"}
+    - {selector: llm.memory.graph.v1.ErasureService.Preview, post: "/v1/erasure-preview", body: "*"}
     - {selector: llm.memory.graph.v1.ErasureService.List, get: "/v1/erasures"}
     - {selector: llm.memory.graph.v1.ErasureService.Show, get: "/v1/erasures/{erasure_id}"}
     - {selector: llm.memory.graph.v1.ErasureService.Key, get: "/v1/erasure-key"}

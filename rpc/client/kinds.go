@@ -40,6 +40,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.EncryptionService/Status":               reads,
 	"/llm.memory.graph.v1.ErasureService/Key":                     reads,
 	"/llm.memory.graph.v1.ErasureService/List":                    reads,
+	"/llm.memory.graph.v1.ErasureService/Preview":                 reads,
 	"/llm.memory.graph.v1.ErasureService/Show":                    reads,
 	"/llm.memory.graph.v1.GraphTransferService/Export":            readStreams,
 	"/llm.memory.graph.v1.KeyService/List":                        reads,

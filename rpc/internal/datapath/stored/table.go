@@ -36,7 +36,7 @@ const (
 )
 
 // originIDs are the identifiers of a record that has an origin.
-const originIDs = " recording.origin.{session_ids,source_ids,trace_id,call_ids} recording.lost_keys"
+const originIDs = " recording.origin.{session_ids,source_ids,trace_id,call_ids} recording.{lost_keys,ownership.users}"
 
 // kinds is the table. The rows leave out the identifiers that every node has: its ids, its writer, and the lists of its
 // unstated fields, changed fields and attachments.
@@ -109,8 +109,8 @@ var kinds = []*Kind{{
 }, {
 	Type: MemoryType, Owner: Standalone, Subjects: OwnAndSources, Screening: AsMemory,
 	Text:        paths("recording.memory.{namespace,key,text,json,metadata}"),
-	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by} recording.lost_keys"),
-	Opaque:      paths("recording.subject_digests"),
+	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by} recording.{lost_keys,ownership.users}"),
+	Opaque:      paths("recording.{subject_digests,ownership.reader_digests}"),
 	Searched: []NamedText{
 		{"content", "recording.memory.text"}, {"content", "recording.memory.json"}, {"key", "recording.memory.key"},
 	},

@@ -34,7 +34,9 @@ type EraseRequest struct {
 	// Also when there is no such session: what was deleted before leaves the disks of all members, the event feed and the vault.
 	DeletedBefore bool `protobuf:"varint,4,opt,name=deleted_before,json=deletedBefore,proto3" json:"deleted_before,omitempty"`
 	// In place of metadata_key and metadata_value: the records that have this value under `user_id` or `user`.
-	User          string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	User string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
+	// Also erase the store items that the subject's runs wrote and that others wrote or read too.
+	IncludeShared bool `protobuf:"varint,6,opt,name=include_shared,json=includeShared,proto3" json:"include_shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -104,6 +106,217 @@ func (x *EraseRequest) GetUser() string {
 	return ""
 }
 
+func (x *EraseRequest) GetIncludeShared() bool {
+	if x != nil {
+		return x.IncludeShared
+	}
+	return false
+}
+
+type PreviewErasureRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Erasure       *EraseRequest          `protobuf:"bytes,1,opt,name=erasure,proto3" json:"erasure,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewErasureRequest) Reset() {
+	*x = PreviewErasureRequest{}
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewErasureRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewErasureRequest) ProtoMessage() {}
+
+func (x *PreviewErasureRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewErasureRequest.ProtoReflect.Descriptor instead.
+func (*PreviewErasureRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PreviewErasureRequest) GetErasure() *EraseRequest {
+	if x != nil {
+		return x.Erasure
+	}
+	return nil
+}
+
+func (x *PreviewErasureRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ErasurePreview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 10,000, ordered by id. A session stands for all its members.
+	Records       []*ErasureRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string           `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Warnings      []string         `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasurePreview) Reset() {
+	*x = ErasurePreview{}
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasurePreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasurePreview) ProtoMessage() {}
+
+func (x *ErasurePreview) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasurePreview.ProtoReflect.Descriptor instead.
+func (*ErasurePreview) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ErasurePreview) GetRecords() []*ErasureRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ErasurePreview) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ErasurePreview) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// ErasureRecord is what an erasure does with one record.
+type ErasureRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of its node.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Its node type in lower case, such as `session`, `memory` or `dataset_item`.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// `erase`, `clear` (a span loses its content) or `review` (the record stays).
+	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	// Why, for people.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The record through which it was found, if any.
+	SourceId string `protobuf:"bytes,5,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"`
+	// The subject's export has it.
+	Exported      bool `protobuf:"varint,6,opt,name=exported,proto3" json:"exported,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureRecord) Reset() {
+	*x = ErasureRecord{}
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureRecord) ProtoMessage() {}
+
+func (x *ErasureRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureRecord.ProtoReflect.Descriptor instead.
+func (*ErasureRecord) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ErasureRecord) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetSourceId() string {
+	if x != nil {
+		return x.SourceId
+	}
+	return ""
+}
+
+func (x *ErasureRecord) GetExported() bool {
+	if x != nil {
+		return x.Exported
+	}
+	return false
+}
+
 type ShowErasureRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId     string                 `protobuf:"bytes,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
@@ -113,7 +326,7 @@ type ShowErasureRequest struct {
 
 func (x *ShowErasureRequest) Reset() {
 	*x = ShowErasureRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -125,7 +338,7 @@ func (x *ShowErasureRequest) String() string {
 func (*ShowErasureRequest) ProtoMessage() {}
 
 func (x *ShowErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -138,7 +351,7 @@ func (x *ShowErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowErasureRequest.ProtoReflect.Descriptor instead.
 func (*ShowErasureRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ShowErasureRequest) GetErasureId() string {
@@ -156,7 +369,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -168,7 +381,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -181,7 +394,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{5}
 }
 
 type ErasureKeyRequest struct {
@@ -192,7 +405,7 @@ type ErasureKeyRequest struct {
 
 func (x *ErasureKeyRequest) Reset() {
 	*x = ErasureKeyRequest{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -204,7 +417,7 @@ func (x *ErasureKeyRequest) String() string {
 func (*ErasureKeyRequest) ProtoMessage() {}
 
 func (x *ErasureKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -217,7 +430,7 @@ func (x *ErasureKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureKeyRequest.ProtoReflect.Descriptor instead.
 func (*ErasureKeyRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{6}
 }
 
 type ErasureKey struct {
@@ -229,7 +442,7 @@ type ErasureKey struct {
 
 func (x *ErasureKey) Reset() {
 	*x = ErasureKey{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +454,7 @@ func (x *ErasureKey) String() string {
 func (*ErasureKey) ProtoMessage() {}
 
 func (x *ErasureKey) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +467,7 @@ func (x *ErasureKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureKey.ProtoReflect.Descriptor instead.
 func (*ErasureKey) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ErasureKey) GetEd25519PublicKey() []byte {
@@ -273,7 +486,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +498,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +511,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*Erasure {
@@ -333,14 +546,16 @@ type Erasure struct {
 	// The name of the tenant, if the erasure deletes a whole one.
 	DeletedTenant string `protobuf:"bytes,38,opt,name=deleted_tenant,json=deletedTenant,proto3" json:"deleted_tenant,omitempty"`
 	// The memories that were derived from the sessions or name the subject, counted at the start.
-	Memories      int64 `protobuf:"varint,39,opt,name=memories,proto3" json:"memories,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Memories int64 `protobuf:"varint,39,opt,name=memories,proto3" json:"memories,omitempty"`
+	// How many records stay although they may hold the subject's words. The receipt lists them.
+	RecordsToReview int64 `protobuf:"varint,40,opt,name=records_to_review,json=recordsToReview,proto3" json:"records_to_review,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +567,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +580,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Erasure) GetErasureId() string {
@@ -466,6 +681,13 @@ func (x *Erasure) GetMemories() int64 {
 	return 0
 }
 
+func (x *Erasure) GetRecordsToReview() int64 {
+	if x != nil {
+		return x.RecordsToReview
+	}
+	return 0
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -477,7 +699,7 @@ type ErasureMember struct {
 
 func (x *ErasureMember) Reset() {
 	*x = ErasureMember{}
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +711,7 @@ func (x *ErasureMember) String() string {
 func (*ErasureMember) ProtoMessage() {}
 
 func (x *ErasureMember) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_erasure_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +724,7 @@ func (x *ErasureMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureMember.ProtoReflect.Descriptor instead.
 func (*ErasureMember) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_erasure_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ErasureMember) GetNodeId() string {
@@ -523,14 +745,30 @@ var File_llm_memory_graph_v1_erasure_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb2\x01\n" +
+	"!llm/memory/graph/v1/erasure.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd9\x01\n" +
 	"\fEraseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12!\n" +
 	"\fmetadata_key\x18\x02 \x01(\tR\vmetadataKey\x12%\n" +
 	"\x0emetadata_value\x18\x03 \x01(\tR\rmetadataValue\x12%\n" +
 	"\x0edeleted_before\x18\x04 \x01(\bR\rdeletedBefore\x12\x12\n" +
-	"\x04user\x18\x05 \x01(\tR\x04user\"3\n" +
+	"\x04user\x18\x05 \x01(\tR\x04user\x12%\n" +
+	"\x0einclude_shared\x18\x06 \x01(\bR\rincludeShared\"s\n" +
+	"\x15PreviewErasureRequest\x12;\n" +
+	"\aerasure\x18\x01 \x01(\v2!.llm.memory.graph.v1.EraseRequestR\aerasure\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\x92\x01\n" +
+	"\x0eErasurePreview\x12<\n" +
+	"\arecords\x18\x01 \x03(\v2\".llm.memory.graph.v1.ErasureRecordR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x9c\x01\n" +
+	"\rErasureRecord\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1b\n" +
+	"\tsource_id\x18\x05 \x01(\tR\bsourceId\x12\x1a\n" +
+	"\bexported\x18\x06 \x01(\bR\bexported\"3\n" +
 	"\x12ShowErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\"\x15\n" +
@@ -540,7 +778,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\x87\x04\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xb3\x04\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -559,12 +797,14 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x12sessions_unmatched\x18\v \x01(\x03R\x11sessionsUnmatched\x12#\n" +
 	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\x12%\n" +
 	"\x0edeleted_tenant\x18& \x01(\tR\rdeletedTenant\x12\x1a\n" +
-	"\bmemories\x18' \x01(\x03R\bmemories\"a\n" +
+	"\bmemories\x18' \x01(\x03R\bmemories\x12*\n" +
+	"\x11records_to_review\x18( \x01(\x03R\x0frecordsToReview\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
-	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xd6\x02\n" +
+	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xb2\x03\n" +
 	"\x0eErasureService\x12H\n" +
-	"\x05Erase\x12!.llm.memory.graph.v1.EraseRequest\x1a\x1c.llm.memory.graph.v1.Erasure\x12M\n" +
+	"\x05Erase\x12!.llm.memory.graph.v1.EraseRequest\x1a\x1c.llm.memory.graph.v1.Erasure\x12Z\n" +
+	"\aPreview\x12*.llm.memory.graph.v1.PreviewErasureRequest\x1a#.llm.memory.graph.v1.ErasurePreview\x12M\n" +
 	"\x04Show\x12'.llm.memory.graph.v1.ShowErasureRequest\x1a\x1c.llm.memory.graph.v1.Erasure\x12[\n" +
 	"\x04List\x12(.llm.memory.graph.v1.ListErasuresRequest\x1a).llm.memory.graph.v1.ListErasuresResponse\x12N\n" +
 	"\x03Key\x12&.llm.memory.graph.v1.ErasureKeyRequest\x1a\x1f.llm.memory.graph.v1.ErasureKeyBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
@@ -581,37 +821,44 @@ func file_llm_memory_graph_v1_erasure_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_erasure_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_erasure_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_llm_memory_graph_v1_erasure_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_llm_memory_graph_v1_erasure_proto_goTypes = []any{
 	(*EraseRequest)(nil),          // 0: llm.memory.graph.v1.EraseRequest
-	(*ShowErasureRequest)(nil),    // 1: llm.memory.graph.v1.ShowErasureRequest
-	(*ListErasuresRequest)(nil),   // 2: llm.memory.graph.v1.ListErasuresRequest
-	(*ErasureKeyRequest)(nil),     // 3: llm.memory.graph.v1.ErasureKeyRequest
-	(*ErasureKey)(nil),            // 4: llm.memory.graph.v1.ErasureKey
-	(*ListErasuresResponse)(nil),  // 5: llm.memory.graph.v1.ListErasuresResponse
-	(*Erasure)(nil),               // 6: llm.memory.graph.v1.Erasure
-	(*ErasureMember)(nil),         // 7: llm.memory.graph.v1.ErasureMember
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*PreviewErasureRequest)(nil), // 1: llm.memory.graph.v1.PreviewErasureRequest
+	(*ErasurePreview)(nil),        // 2: llm.memory.graph.v1.ErasurePreview
+	(*ErasureRecord)(nil),         // 3: llm.memory.graph.v1.ErasureRecord
+	(*ShowErasureRequest)(nil),    // 4: llm.memory.graph.v1.ShowErasureRequest
+	(*ListErasuresRequest)(nil),   // 5: llm.memory.graph.v1.ListErasuresRequest
+	(*ErasureKeyRequest)(nil),     // 6: llm.memory.graph.v1.ErasureKeyRequest
+	(*ErasureKey)(nil),            // 7: llm.memory.graph.v1.ErasureKey
+	(*ListErasuresResponse)(nil),  // 8: llm.memory.graph.v1.ListErasuresResponse
+	(*Erasure)(nil),               // 9: llm.memory.graph.v1.Erasure
+	(*ErasureMember)(nil),         // 10: llm.memory.graph.v1.ErasureMember
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_erasure_proto_depIdxs = []int32{
-	6, // 0: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
-	8, // 1: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
-	8, // 2: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
-	7, // 3: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
-	8, // 4: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
-	0, // 5: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
-	1, // 6: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
-	2, // 7: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
-	3, // 8: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
-	6, // 9: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
-	6, // 10: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
-	5, // 11: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
-	4, // 12: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
-	9, // [9:13] is the sub-list for method output_type
-	5, // [5:9] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	0,  // 0: llm.memory.graph.v1.PreviewErasureRequest.erasure:type_name -> llm.memory.graph.v1.EraseRequest
+	3,  // 1: llm.memory.graph.v1.ErasurePreview.records:type_name -> llm.memory.graph.v1.ErasureRecord
+	9,  // 2: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
+	11, // 3: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
+	11, // 4: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
+	10, // 5: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
+	11, // 6: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
+	0,  // 7: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
+	1,  // 8: llm.memory.graph.v1.ErasureService.Preview:input_type -> llm.memory.graph.v1.PreviewErasureRequest
+	4,  // 9: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
+	5,  // 10: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
+	6,  // 11: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
+	9,  // 12: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
+	2,  // 13: llm.memory.graph.v1.ErasureService.Preview:output_type -> llm.memory.graph.v1.ErasurePreview
+	9,  // 14: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
+	8,  // 15: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
+	7,  // 16: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
+	12, // [12:17] is the sub-list for method output_type
+	7,  // [7:12] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_erasure_proto_init() }
@@ -625,7 +872,7 @@ func file_llm_memory_graph_v1_erasure_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_erasure_proto_rawDesc), len(file_llm_memory_graph_v1_erasure_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -6,6 +6,7 @@ READ_ROUTES = [
     "POST /v1/checkpoints/blobs",
     "POST /v1/checkpoints/list",
     "POST /v1/cluster/digest",
+    "POST /v1/erasure-preview",
     "POST /v1/export",
     "POST /v1/memories/batch-get",
     "POST /v1/memories/search",

@@ -20,10 +20,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ErasureService_Erase_FullMethodName = "/llm.memory.graph.v1.ErasureService/Erase"
-	ErasureService_Show_FullMethodName  = "/llm.memory.graph.v1.ErasureService/Show"
-	ErasureService_List_FullMethodName  = "/llm.memory.graph.v1.ErasureService/List"
-	ErasureService_Key_FullMethodName   = "/llm.memory.graph.v1.ErasureService/Key"
+	ErasureService_Erase_FullMethodName   = "/llm.memory.graph.v1.ErasureService/Erase"
+	ErasureService_Preview_FullMethodName = "/llm.memory.graph.v1.ErasureService/Preview"
+	ErasureService_Show_FullMethodName    = "/llm.memory.graph.v1.ErasureService/Show"
+	ErasureService_List_FullMethodName    = "/llm.memory.graph.v1.ErasureService/List"
+	ErasureService_Key_FullMethodName     = "/llm.memory.graph.v1.ErasureService/Key"
 )
 
 // ErasureServiceClient is the client API for ErasureService service.
@@ -36,6 +37,8 @@ type ErasureServiceClient interface {
 	// Erase begins to erase a session, or all sessions of a subject, and answers at once. FAILED_PRECONDITION, reason `LEGAL_HOLD`, when one of them is under a legal hold;
 	// NOT_FOUND when there is none.
 	Erase(ctx context.Context, in *v1.EraseRequest, opts ...grpc.CallOption) (*v1.Erasure, error)
+	// Preview lists what Erase would remove or leave for review, and why. It changes nothing.
+	Preview(ctx context.Context, in *v1.PreviewErasureRequest, opts ...grpc.CallOption) (*v1.ErasurePreview, error)
 	// Show tells how far an erasure is, with its receipt when it is done.
 	Show(ctx context.Context, in *v1.ShowErasureRequest, opts ...grpc.CallOption) (*v1.Erasure, error)
 	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256.
@@ -56,6 +59,16 @@ func (c *erasureServiceClient) Erase(ctx context.Context, in *v1.EraseRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Erasure)
 	err := c.cc.Invoke(ctx, ErasureService_Erase_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *erasureServiceClient) Preview(ctx context.Context, in *v1.PreviewErasureRequest, opts ...grpc.CallOption) (*v1.ErasurePreview, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ErasurePreview)
+	err := c.cc.Invoke(ctx, ErasureService_Preview_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +115,8 @@ type ErasureServiceServer interface {
 	// Erase begins to erase a session, or all sessions of a subject, and answers at once. FAILED_PRECONDITION, reason `LEGAL_HOLD`, when one of them is under a legal hold;
 	// NOT_FOUND when there is none.
 	Erase(context.Context, *v1.EraseRequest) (*v1.Erasure, error)
+	// Preview lists what Erase would remove or leave for review, and why. It changes nothing.
+	Preview(context.Context, *v1.PreviewErasureRequest) (*v1.ErasurePreview, error)
 	// Show tells how far an erasure is, with its receipt when it is done.
 	Show(context.Context, *v1.ShowErasureRequest) (*v1.Erasure, error)
 	// List tells of the erasures that the cluster remembers, without their receipts. It remembers 256.
@@ -120,6 +135,9 @@ type UnimplementedErasureServiceServer struct{}
 
 func (UnimplementedErasureServiceServer) Erase(context.Context, *v1.EraseRequest) (*v1.Erasure, error) {
 	return nil, status.Error(codes.Unimplemented, "method Erase not implemented")
+}
+func (UnimplementedErasureServiceServer) Preview(context.Context, *v1.PreviewErasureRequest) (*v1.ErasurePreview, error) {
+	return nil, status.Error(codes.Unimplemented, "method Preview not implemented")
 }
 func (UnimplementedErasureServiceServer) Show(context.Context, *v1.ShowErasureRequest) (*v1.Erasure, error) {
 	return nil, status.Error(codes.Unimplemented, "method Show not implemented")
@@ -165,6 +183,24 @@ func _ErasureService_Erase_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ErasureServiceServer).Erase(ctx, req.(*v1.EraseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ErasureService_Preview_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.PreviewErasureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErasureServiceServer).Preview(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ErasureService_Preview_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErasureServiceServer).Preview(ctx, req.(*v1.PreviewErasureRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -233,6 +269,10 @@ var ErasureService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Erase",
 			Handler:    _ErasureService_Erase_Handler,
+		},
+		{
+			MethodName: "Preview",
+			Handler:    _ErasureService_Preview_Handler,
 		},
 		{
 			MethodName: "Show",
