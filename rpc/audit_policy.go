@@ -83,6 +83,7 @@ var auditExceptions = map[string]auditMode{
 	graphgrpc.ClusterService_Status_FullMethodName:         auditNever,
 	graphgrpc.ClusterService_Members_FullMethodName:        auditNever,
 	graphgrpc.ClusterService_Health_FullMethodName:         auditNever,
+	graphgrpc.ClusterService_Debug_FullMethodName:          auditNever,
 	graphgrpc.ClusterService_Digest_FullMethodName:         auditNever,
 	graphgrpc.ClusterService_Jobs_FullMethodName:           auditNever,
 	graphgrpc.EncryptionService_Status_FullMethodName:      auditNever,

@@ -175,7 +175,7 @@ func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) 
 }
 
 func TestOnlyStatusCallsAreExemptFromAudit(t *testing.T) {
-	reports := []string{"List", "Show", "Status", "Members", "Health", "Digest", "Jobs", "Key", "Model", "Usage", "Verify", "WhoAmI", "GetMetrics"}
+	reports := []string{"List", "Show", "Status", "Members", "Health", "Debug", "Digest", "Jobs", "Key", "Model", "Usage", "Verify", "WhoAmI", "GetMetrics"}
 	for name, mode := range auditExceptions {
 		method := name[strings.LastIndexByte(name, '/')+1:]
 		if mode == auditNever && !slices.ContainsFunc(reports, func(prefix string) bool { return strings.HasPrefix(method, prefix) }) {

@@ -92,7 +92,7 @@ var unseen = map[string]string{
 	"reads, and nothing that a query finds": "GetContext GetTrace GetSession ListSessions GetNode BatchGetNodes GetEdges StreamEvents SubscribeToSession Health GetMetrics Check List Watch ServerReflectionInfo",
 	"takes or brings a copy as it is":       "Export SessionRead BackupCreate BackupFollow",
 	"is about members and their jobs": "ClusterStatus ClusterMembers ClusterHealth ClusterRemove ClusterPromote ClusterDemote ClusterTransferLeader ClusterSnapshot ClusterDigest " +
-		"ClusterCompact ClusterExpect ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
+		"ClusterCompact ClusterDebug ClusterExpect ClusterFinalize ClusterJobs ClusterSetJob EncryptionStatus",
 	"reports totals, or sets prices":             "Usage ListSessionSummaries GetSessionSummary Resolve ListPrices UpdatePrices",
 	"reads or sets attribute names":              "GetAliases SetAliases",
 	"manages credentials":                        "KeyCreate KeyList KeyRevoke KeyWhoAmI",

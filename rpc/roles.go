@@ -182,6 +182,7 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ClusterService_Compact_FullMethodName:        auth.Operator,
 	graphgrpc.ClusterService_Digest_FullMethodName:         auth.Operator,
 	graphgrpc.ClusterService_Finalize_FullMethodName:       auth.Operator,
+	graphgrpc.ClusterService_Debug_FullMethodName:          auth.Operator,
 	graphgrpc.ClusterService_Expect_FullMethodName:         auth.Operator,
 	graphgrpc.ClusterService_Jobs_FullMethodName:           auth.Operator,
 	graphgrpc.ClusterService_SetJob_FullMethodName:         auth.Operator,

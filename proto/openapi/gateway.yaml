@@ -96,6 +96,7 @@ http:
     - {selector: llm.memory.graph.v1.ClusterService.Digest, post: "/v1/cluster/digest", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Finalize, post: "/v1/cluster/finalize", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Expect, post: "/v1/cluster/expect", body: "*"}
+    - {selector: llm.memory.graph.v1.ClusterService.Debug, post: "/v1/cluster/debug", body: "*"}
     - {selector: llm.memory.graph.v1.ClusterService.Jobs, get: "/v1/cluster/jobs"}
     - {selector: llm.memory.graph.v1.ClusterService.SetJob, patch: "/v1/cluster/jobs/{name}", body: "*"}
 

@@ -19,6 +19,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.CheckpointService/GetBlobs":             reads,
 	"/llm.memory.graph.v1.CheckpointService/List":                 reads,
 	"/llm.memory.graph.v1.CheckpointService/Put":                  writes,
+	"/llm.memory.graph.v1.ClusterService/Debug":                   reads,
 	"/llm.memory.graph.v1.ClusterService/Digest":                  reads,
 	"/llm.memory.graph.v1.ClusterService/Health":                  reads,
 	"/llm.memory.graph.v1.ClusterService/Jobs":                    reads,

@@ -188,7 +188,7 @@ func (x ClusterJob_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ClusterJob_Mode.Descriptor instead.
 func (ClusterJob_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{26, 0}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{30, 0}
 }
 
 // ClusterMember is one node, as far as the node that answers knows.
@@ -218,7 +218,9 @@ type ClusterMember struct {
 	// Its wall clock when it reported this status; unset if it does not answer.
 	Clock *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Unset if it does not answer, or if its release does not report it.
-	Usage         *ClusterMemberUsage `protobuf:"bytes,14,opt,name=usage,proto3" json:"usage,omitempty"`
+	Usage *ClusterMemberUsage `protobuf:"bytes,14,opt,name=usage,proto3" json:"usage,omitempty"`
+	// Its health state. Empty if it does not answer, or if its release does not report it.
+	Checks        []*ClusterHealthCheck `protobuf:"bytes,100,rep,name=checks,proto3" json:"checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,68 @@ func (x *ClusterMember) GetUsage() *ClusterMemberUsage {
 	return nil
 }
 
+func (x *ClusterMember) GetChecks() []*ClusterHealthCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+// ClusterHealthCheck is one part of a member's health state.
+type ClusterHealthCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `read`, `write`, `leader`, `indexes` or `jobs`.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Why the check fails; empty if it passes.
+	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterHealthCheck) Reset() {
+	*x = ClusterHealthCheck{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterHealthCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterHealthCheck) ProtoMessage() {}
+
+func (x *ClusterHealthCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterHealthCheck.ProtoReflect.Descriptor instead.
+func (*ClusterHealthCheck) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ClusterHealthCheck) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterHealthCheck) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // ClusterMemberUsage is the load and the disk space of one member. The counters start at 0 with its process.
 type ClusterMemberUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -372,7 +436,7 @@ type ClusterMemberUsage struct {
 
 func (x *ClusterMemberUsage) Reset() {
 	*x = ClusterMemberUsage{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -384,7 +448,7 @@ func (x *ClusterMemberUsage) String() string {
 func (*ClusterMemberUsage) ProtoMessage() {}
 
 func (x *ClusterMemberUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -397,7 +461,7 @@ func (x *ClusterMemberUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMemberUsage.ProtoReflect.Descriptor instead.
 func (*ClusterMemberUsage) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ClusterMemberUsage) GetUptime() *durationpb.Duration {
@@ -450,7 +514,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +526,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +539,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 type ClusterStatusResponse struct {
@@ -501,7 +565,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +577,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +590,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ClusterStatusResponse) GetClusterId() string {
@@ -600,7 +664,7 @@ type ClusterMembersRequest struct {
 
 func (x *ClusterMembersRequest) Reset() {
 	*x = ClusterMembersRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +676,7 @@ func (x *ClusterMembersRequest) String() string {
 func (*ClusterMembersRequest) ProtoMessage() {}
 
 func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +689,7 @@ func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMembersRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 type ClusterMembersResponse struct {
@@ -638,7 +702,7 @@ type ClusterMembersResponse struct {
 
 func (x *ClusterMembersResponse) Reset() {
 	*x = ClusterMembersResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -650,7 +714,7 @@ func (x *ClusterMembersResponse) String() string {
 func (*ClusterMembersResponse) ProtoMessage() {}
 
 func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -663,7 +727,7 @@ func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersResponse.ProtoReflect.Descriptor instead.
 func (*ClusterMembersResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClusterMembersResponse) GetMembers() []*ClusterMember {
@@ -681,7 +745,7 @@ type ClusterHealthRequest struct {
 
 func (x *ClusterHealthRequest) Reset() {
 	*x = ClusterHealthRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +757,7 @@ func (x *ClusterHealthRequest) String() string {
 func (*ClusterHealthRequest) ProtoMessage() {}
 
 func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +770,7 @@ func (x *ClusterHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthRequest.ProtoReflect.Descriptor instead.
 func (*ClusterHealthRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 type ClusterHealthResponse struct {
@@ -729,7 +793,7 @@ type ClusterHealthResponse struct {
 
 func (x *ClusterHealthResponse) Reset() {
 	*x = ClusterHealthResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +805,7 @@ func (x *ClusterHealthResponse) String() string {
 func (*ClusterHealthResponse) ProtoMessage() {}
 
 func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +818,7 @@ func (x *ClusterHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealthResponse.ProtoReflect.Descriptor instead.
 func (*ClusterHealthResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClusterHealthResponse) GetHealthy() bool {
@@ -806,6 +870,175 @@ func (x *ClusterHealthResponse) GetIntendedVoters() int32 {
 	return 0
 }
 
+type ClusterDebugRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for the node that is called.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Length of the CPU profile, at most 60; 0 for none.
+	CpuProfileSeconds uint32 `protobuf:"varint,2,opt,name=cpu_profile_seconds,json=cpuProfileSeconds,proto3" json:"cpu_profile_seconds,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ClusterDebugRequest) Reset() {
+	*x = ClusterDebugRequest{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterDebugRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterDebugRequest) ProtoMessage() {}
+
+func (x *ClusterDebugRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterDebugRequest.ProtoReflect.Descriptor instead.
+func (*ClusterDebugRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ClusterDebugRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClusterDebugRequest) GetCpuProfileSeconds() uint32 {
+	if x != nil {
+		return x.CpuProfileSeconds
+	}
+	return 0
+}
+
+type ClusterDebugResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Files         []*ClusterDebugFile    `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterDebugResponse) Reset() {
+	*x = ClusterDebugResponse{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterDebugResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterDebugResponse) ProtoMessage() {}
+
+func (x *ClusterDebugResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterDebugResponse.ProtoReflect.Descriptor instead.
+func (*ClusterDebugResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ClusterDebugResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClusterDebugResponse) GetFiles() []*ClusterDebugFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// ClusterDebugFile is one part of a member's diagnostics.
+type ClusterDebugFile struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A file name without a directory, such as `metrics.txt`.
+	Name    string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Content []byte `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	// Why the content is missing or incomplete; empty if it is complete.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterDebugFile) Reset() {
+	*x = ClusterDebugFile{}
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterDebugFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterDebugFile) ProtoMessage() {}
+
+func (x *ClusterDebugFile) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterDebugFile.ProtoReflect.Descriptor instead.
+func (*ClusterDebugFile) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ClusterDebugFile) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ClusterDebugFile) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *ClusterDebugFile) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 type ClusterExpectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 99.
@@ -816,7 +1049,7 @@ type ClusterExpectRequest struct {
 
 func (x *ClusterExpectRequest) Reset() {
 	*x = ClusterExpectRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +1061,7 @@ func (x *ClusterExpectRequest) String() string {
 func (*ClusterExpectRequest) ProtoMessage() {}
 
 func (x *ClusterExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +1074,7 @@ func (x *ClusterExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExpectRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExpectRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterExpectRequest) GetVoters() int32 {
@@ -860,7 +1093,7 @@ type ClusterExpectResponse struct {
 
 func (x *ClusterExpectResponse) Reset() {
 	*x = ClusterExpectResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +1105,7 @@ func (x *ClusterExpectResponse) String() string {
 func (*ClusterExpectResponse) ProtoMessage() {}
 
 func (x *ClusterExpectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +1118,7 @@ func (x *ClusterExpectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExpectResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExpectResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClusterExpectResponse) GetIntendedVoters() int32 {
@@ -904,7 +1137,7 @@ type ClusterRemoveRequest struct {
 
 func (x *ClusterRemoveRequest) Reset() {
 	*x = ClusterRemoveRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1149,7 @@ func (x *ClusterRemoveRequest) String() string {
 func (*ClusterRemoveRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1162,7 @@ func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterRemoveRequest) GetNodeId() string {
@@ -948,7 +1181,7 @@ type ClusterPromoteRequest struct {
 
 func (x *ClusterPromoteRequest) Reset() {
 	*x = ClusterPromoteRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1193,7 @@ func (x *ClusterPromoteRequest) String() string {
 func (*ClusterPromoteRequest) ProtoMessage() {}
 
 func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1206,7 @@ func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterPromoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterPromoteRequest) GetNodeId() string {
@@ -992,7 +1225,7 @@ type ClusterDemoteRequest struct {
 
 func (x *ClusterDemoteRequest) Reset() {
 	*x = ClusterDemoteRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1237,7 @@ func (x *ClusterDemoteRequest) String() string {
 func (*ClusterDemoteRequest) ProtoMessage() {}
 
 func (x *ClusterDemoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1250,7 @@ func (x *ClusterDemoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDemoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDemoteRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterDemoteRequest) GetNodeId() string {
@@ -1037,7 +1270,7 @@ type ClusterChangeResponse struct {
 
 func (x *ClusterChangeResponse) Reset() {
 	*x = ClusterChangeResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1282,7 @@ func (x *ClusterChangeResponse) String() string {
 func (*ClusterChangeResponse) ProtoMessage() {}
 
 func (x *ClusterChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1295,7 @@ func (x *ClusterChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChangeResponse.ProtoReflect.Descriptor instead.
 func (*ClusterChangeResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ClusterChangeResponse) GetIndex() uint64 {
@@ -1082,7 +1315,7 @@ type ClusterTransferLeaderRequest struct {
 
 func (x *ClusterTransferLeaderRequest) Reset() {
 	*x = ClusterTransferLeaderRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1327,7 @@ func (x *ClusterTransferLeaderRequest) String() string {
 func (*ClusterTransferLeaderRequest) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1340,7 @@ func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterTransferLeaderRequest) GetNodeId() string {
@@ -1127,7 +1360,7 @@ type ClusterTransferLeaderResponse struct {
 
 func (x *ClusterTransferLeaderResponse) Reset() {
 	*x = ClusterTransferLeaderResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1372,7 @@ func (x *ClusterTransferLeaderResponse) String() string {
 func (*ClusterTransferLeaderResponse) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1385,7 @@ func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterTransferLeaderResponse) GetLeader() string {
@@ -1179,7 +1412,7 @@ type ClusterSnapshotRequest struct {
 
 func (x *ClusterSnapshotRequest) Reset() {
 	*x = ClusterSnapshotRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1424,7 @@ func (x *ClusterSnapshotRequest) String() string {
 func (*ClusterSnapshotRequest) ProtoMessage() {}
 
 func (x *ClusterSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[16]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1437,7 @@ func (x *ClusterSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClusterSnapshotRequest) GetNodeId() string {
@@ -1227,7 +1460,7 @@ type ClusterSnapshotResponse struct {
 
 func (x *ClusterSnapshotResponse) Reset() {
 	*x = ClusterSnapshotResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1472,7 @@ func (x *ClusterSnapshotResponse) String() string {
 func (*ClusterSnapshotResponse) ProtoMessage() {}
 
 func (x *ClusterSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[17]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1485,7 @@ func (x *ClusterSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*ClusterSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClusterSnapshotResponse) GetNodeId() string {
@@ -1286,7 +1519,7 @@ type ClusterCompactRequest struct {
 
 func (x *ClusterCompactRequest) Reset() {
 	*x = ClusterCompactRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1531,7 @@ func (x *ClusterCompactRequest) String() string {
 func (*ClusterCompactRequest) ProtoMessage() {}
 
 func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[18]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1544,7 @@ func (x *ClusterCompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCompactRequest.ProtoReflect.Descriptor instead.
 func (*ClusterCompactRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClusterCompactRequest) GetNodeId() string {
@@ -1335,7 +1568,7 @@ type ClusterCompactResponse struct {
 
 func (x *ClusterCompactResponse) Reset() {
 	*x = ClusterCompactResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1580,7 @@ func (x *ClusterCompactResponse) String() string {
 func (*ClusterCompactResponse) ProtoMessage() {}
 
 func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[19]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1593,7 @@ func (x *ClusterCompactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCompactResponse.ProtoReflect.Descriptor instead.
 func (*ClusterCompactResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterCompactResponse) GetNodeId() string {
@@ -1415,7 +1648,7 @@ type ClusterDigestRequest struct {
 
 func (x *ClusterDigestRequest) Reset() {
 	*x = ClusterDigestRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1427,7 +1660,7 @@ func (x *ClusterDigestRequest) String() string {
 func (*ClusterDigestRequest) ProtoMessage() {}
 
 func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[20]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1440,7 +1673,7 @@ func (x *ClusterDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestRequest.ProtoReflect.Descriptor instead.
 func (*ClusterDigestRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClusterDigestRequest) GetNodeId() string {
@@ -1483,7 +1716,7 @@ type ClusterDigestResponse struct {
 
 func (x *ClusterDigestResponse) Reset() {
 	*x = ClusterDigestResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1728,7 @@ func (x *ClusterDigestResponse) String() string {
 func (*ClusterDigestResponse) ProtoMessage() {}
 
 func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[21]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1741,7 @@ func (x *ClusterDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterDigestResponse.ProtoReflect.Descriptor instead.
 func (*ClusterDigestResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClusterDigestResponse) GetNodeId() string {
@@ -1540,7 +1773,7 @@ type ClusterFinalizeRequest struct {
 
 func (x *ClusterFinalizeRequest) Reset() {
 	*x = ClusterFinalizeRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1785,7 @@ func (x *ClusterFinalizeRequest) String() string {
 func (*ClusterFinalizeRequest) ProtoMessage() {}
 
 func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1798,7 @@ func (x *ClusterFinalizeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 type ClusterFinalizeResponse struct {
@@ -1578,7 +1811,7 @@ type ClusterFinalizeResponse struct {
 
 func (x *ClusterFinalizeResponse) Reset() {
 	*x = ClusterFinalizeResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1590,7 +1823,7 @@ func (x *ClusterFinalizeResponse) String() string {
 func (*ClusterFinalizeResponse) ProtoMessage() {}
 
 func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1603,7 +1836,7 @@ func (x *ClusterFinalizeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinalizeResponse.ProtoReflect.Descriptor instead.
 func (*ClusterFinalizeResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClusterFinalizeResponse) GetFeatureLevelBefore() uint32 {
@@ -1630,7 +1863,7 @@ type ClusterJobsRequest struct {
 
 func (x *ClusterJobsRequest) Reset() {
 	*x = ClusterJobsRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1875,7 @@ func (x *ClusterJobsRequest) String() string {
 func (*ClusterJobsRequest) ProtoMessage() {}
 
 func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1888,7 @@ func (x *ClusterJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsRequest.ProtoReflect.Descriptor instead.
 func (*ClusterJobsRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClusterJobsRequest) GetLocalFailures() bool {
@@ -1674,7 +1907,7 @@ type ClusterJobsResponse struct {
 
 func (x *ClusterJobsResponse) Reset() {
 	*x = ClusterJobsResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1919,7 @@ func (x *ClusterJobsResponse) String() string {
 func (*ClusterJobsResponse) ProtoMessage() {}
 
 func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[25]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1932,7 @@ func (x *ClusterJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJobsResponse.ProtoReflect.Descriptor instead.
 func (*ClusterJobsResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClusterJobsResponse) GetJobs() []*ClusterJob {
@@ -1735,7 +1968,7 @@ type ClusterJob struct {
 
 func (x *ClusterJob) Reset() {
 	*x = ClusterJob{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1980,7 @@ func (x *ClusterJob) String() string {
 func (*ClusterJob) ProtoMessage() {}
 
 func (x *ClusterJob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[26]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1993,7 @@ func (x *ClusterJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterJob.ProtoReflect.Descriptor instead.
 func (*ClusterJob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClusterJob) GetName() string {
@@ -1853,7 +2086,7 @@ type ClusterSetJobRequest struct {
 
 func (x *ClusterSetJobRequest) Reset() {
 	*x = ClusterSetJobRequest{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2098,7 @@ func (x *ClusterSetJobRequest) String() string {
 func (*ClusterSetJobRequest) ProtoMessage() {}
 
 func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2111,7 @@ func (x *ClusterSetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ClusterSetJobRequest) GetName() string {
@@ -1910,7 +2143,7 @@ type ClusterSetJobResponse struct {
 
 func (x *ClusterSetJobResponse) Reset() {
 	*x = ClusterSetJobResponse{}
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2155,7 @@ func (x *ClusterSetJobResponse) String() string {
 func (*ClusterSetJobResponse) ProtoMessage() {}
 
 func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,14 +2168,14 @@ func (x *ClusterSetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetJobResponse.ProtoReflect.Descriptor instead.
 func (*ClusterSetJobResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_llm_memory_graph_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 var File_llm_memory_graph_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/cluster.proto\x12\x13llm.memory.graph.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfd\x05\n" +
+	"!llm/memory/graph/v1/cluster.proto\x12\x13llm.memory.graph.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbe\x06\n" +
 	"\rClusterMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12;\n" +
@@ -1959,7 +2192,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\flast_contact\x18\v \x01(\v2\x19.google.protobuf.DurationR\vlastContact\x12\x18\n" +
 	"\aproblem\x18\f \x01(\tR\aproblem\x120\n" +
 	"\x05clock\x18\r \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\x12=\n" +
-	"\x05usage\x18\x0e \x01(\v2'.llm.memory.graph.v1.ClusterMemberUsageR\x05usage\"@\n" +
+	"\x05usage\x18\x0e \x01(\v2'.llm.memory.graph.v1.ClusterMemberUsageR\x05usage\x12?\n" +
+	"\x06checks\x18d \x03(\v2'.llm.memory.graph.v1.ClusterHealthCheckR\x06checks\"@\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1971,7 +2205,10 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x0eSTATE_FOLLOWER\x10\x02\x12\x13\n" +
 	"\x0fSTATE_CANDIDATE\x10\x03\x12\x15\n" +
 	"\x11STATE_UNREACHABLE\x10\x04\x12\x11\n" +
-	"\rSTATE_JOINING\x10\x05\"\xe9\x01\n" +
+	"\rSTATE_JOINING\x10\x05\"B\n" +
+	"\x12ClusterHealthCheck\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"\xe9\x01\n" +
 	"\x12ClusterMemberUsage\x121\n" +
 	"\x06uptime\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x16\n" +
@@ -2004,7 +2241,17 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"votersWell\x12+\n" +
 	"\x11failure_tolerance\x18\x05 \x01(\x05R\x10failureTolerance\x12\x1a\n" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12'\n" +
-	"\x0fintended_voters\x18d \x01(\x05R\x0eintendedVoters\".\n" +
+	"\x0fintended_voters\x18d \x01(\x05R\x0eintendedVoters\"^\n" +
+	"\x13ClusterDebugRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12.\n" +
+	"\x13cpu_profile_seconds\x18\x02 \x01(\rR\x11cpuProfileSeconds\"l\n" +
+	"\x14ClusterDebugResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12;\n" +
+	"\x05files\x18\x02 \x03(\v2%.llm.memory.graph.v1.ClusterDebugFileR\x05files\"Z\n" +
+	"\x10ClusterDebugFile\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\".\n" +
 	"\x14ClusterExpectRequest\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\x05R\x06voters\"@\n" +
 	"\x15ClusterExpectResponse\x12'\n" +
@@ -2075,7 +2322,7 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\x04mode\x18\x02 \x01(\x0e2$.llm.memory.graph.v1.ClusterJob.ModeR\x04mode\x12*\n" +
 	"\x11from_oldest_event\x18\x03 \x01(\bR\x0ffromOldestEvent\"\x17\n" +
-	"\x15ClusterSetJobResponse2\x84\v\n" +
+	"\x15ClusterSetJobResponse2\xe2\v\n" +
 	"\x0eClusterService\x12_\n" +
 	"\x06Status\x12).llm.memory.graph.v1.ClusterStatusRequest\x1a*.llm.memory.graph.v1.ClusterStatusResponse\x12b\n" +
 	"\aMembers\x12*.llm.memory.graph.v1.ClusterMembersRequest\x1a+.llm.memory.graph.v1.ClusterMembersResponse\x12_\n" +
@@ -2090,7 +2337,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\bFinalize\x12+.llm.memory.graph.v1.ClusterFinalizeRequest\x1a,.llm.memory.graph.v1.ClusterFinalizeResponse\x12Y\n" +
 	"\x04Jobs\x12'.llm.memory.graph.v1.ClusterJobsRequest\x1a(.llm.memory.graph.v1.ClusterJobsResponse\x12_\n" +
 	"\x06SetJob\x12).llm.memory.graph.v1.ClusterSetJobRequest\x1a*.llm.memory.graph.v1.ClusterSetJobResponse\x12_\n" +
-	"\x06Expect\x12).llm.memory.graph.v1.ClusterExpectRequest\x1a*.llm.memory.graph.v1.ClusterExpectResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"\x06Expect\x12).llm.memory.graph.v1.ClusterExpectRequest\x1a*.llm.memory.graph.v1.ClusterExpectResponse\x12\\\n" +
+	"\x05Debug\x12(.llm.memory.graph.v1.ClusterDebugRequest\x1a).llm.memory.graph.v1.ClusterDebugResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_cluster_proto_rawDescOnce sync.Once
@@ -2105,90 +2353,98 @@ func file_llm_memory_graph_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_llm_memory_graph_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_llm_memory_graph_v1_cluster_proto_goTypes = []any{
 	(ClusterMember_Role)(0),               // 0: llm.memory.graph.v1.ClusterMember.Role
 	(ClusterMember_State)(0),              // 1: llm.memory.graph.v1.ClusterMember.State
 	(ClusterJob_Mode)(0),                  // 2: llm.memory.graph.v1.ClusterJob.Mode
 	(*ClusterMember)(nil),                 // 3: llm.memory.graph.v1.ClusterMember
-	(*ClusterMemberUsage)(nil),            // 4: llm.memory.graph.v1.ClusterMemberUsage
-	(*ClusterStatusRequest)(nil),          // 5: llm.memory.graph.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),         // 6: llm.memory.graph.v1.ClusterStatusResponse
-	(*ClusterMembersRequest)(nil),         // 7: llm.memory.graph.v1.ClusterMembersRequest
-	(*ClusterMembersResponse)(nil),        // 8: llm.memory.graph.v1.ClusterMembersResponse
-	(*ClusterHealthRequest)(nil),          // 9: llm.memory.graph.v1.ClusterHealthRequest
-	(*ClusterHealthResponse)(nil),         // 10: llm.memory.graph.v1.ClusterHealthResponse
-	(*ClusterExpectRequest)(nil),          // 11: llm.memory.graph.v1.ClusterExpectRequest
-	(*ClusterExpectResponse)(nil),         // 12: llm.memory.graph.v1.ClusterExpectResponse
-	(*ClusterRemoveRequest)(nil),          // 13: llm.memory.graph.v1.ClusterRemoveRequest
-	(*ClusterPromoteRequest)(nil),         // 14: llm.memory.graph.v1.ClusterPromoteRequest
-	(*ClusterDemoteRequest)(nil),          // 15: llm.memory.graph.v1.ClusterDemoteRequest
-	(*ClusterChangeResponse)(nil),         // 16: llm.memory.graph.v1.ClusterChangeResponse
-	(*ClusterTransferLeaderRequest)(nil),  // 17: llm.memory.graph.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 18: llm.memory.graph.v1.ClusterTransferLeaderResponse
-	(*ClusterSnapshotRequest)(nil),        // 19: llm.memory.graph.v1.ClusterSnapshotRequest
-	(*ClusterSnapshotResponse)(nil),       // 20: llm.memory.graph.v1.ClusterSnapshotResponse
-	(*ClusterCompactRequest)(nil),         // 21: llm.memory.graph.v1.ClusterCompactRequest
-	(*ClusterCompactResponse)(nil),        // 22: llm.memory.graph.v1.ClusterCompactResponse
-	(*ClusterDigestRequest)(nil),          // 23: llm.memory.graph.v1.ClusterDigestRequest
-	(*ClusterDigestResponse)(nil),         // 24: llm.memory.graph.v1.ClusterDigestResponse
-	(*ClusterFinalizeRequest)(nil),        // 25: llm.memory.graph.v1.ClusterFinalizeRequest
-	(*ClusterFinalizeResponse)(nil),       // 26: llm.memory.graph.v1.ClusterFinalizeResponse
-	(*ClusterJobsRequest)(nil),            // 27: llm.memory.graph.v1.ClusterJobsRequest
-	(*ClusterJobsResponse)(nil),           // 28: llm.memory.graph.v1.ClusterJobsResponse
-	(*ClusterJob)(nil),                    // 29: llm.memory.graph.v1.ClusterJob
-	(*ClusterSetJobRequest)(nil),          // 30: llm.memory.graph.v1.ClusterSetJobRequest
-	(*ClusterSetJobResponse)(nil),         // 31: llm.memory.graph.v1.ClusterSetJobResponse
-	(*durationpb.Duration)(nil),           // 32: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),         // 33: google.protobuf.Timestamp
+	(*ClusterHealthCheck)(nil),            // 4: llm.memory.graph.v1.ClusterHealthCheck
+	(*ClusterMemberUsage)(nil),            // 5: llm.memory.graph.v1.ClusterMemberUsage
+	(*ClusterStatusRequest)(nil),          // 6: llm.memory.graph.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),         // 7: llm.memory.graph.v1.ClusterStatusResponse
+	(*ClusterMembersRequest)(nil),         // 8: llm.memory.graph.v1.ClusterMembersRequest
+	(*ClusterMembersResponse)(nil),        // 9: llm.memory.graph.v1.ClusterMembersResponse
+	(*ClusterHealthRequest)(nil),          // 10: llm.memory.graph.v1.ClusterHealthRequest
+	(*ClusterHealthResponse)(nil),         // 11: llm.memory.graph.v1.ClusterHealthResponse
+	(*ClusterDebugRequest)(nil),           // 12: llm.memory.graph.v1.ClusterDebugRequest
+	(*ClusterDebugResponse)(nil),          // 13: llm.memory.graph.v1.ClusterDebugResponse
+	(*ClusterDebugFile)(nil),              // 14: llm.memory.graph.v1.ClusterDebugFile
+	(*ClusterExpectRequest)(nil),          // 15: llm.memory.graph.v1.ClusterExpectRequest
+	(*ClusterExpectResponse)(nil),         // 16: llm.memory.graph.v1.ClusterExpectResponse
+	(*ClusterRemoveRequest)(nil),          // 17: llm.memory.graph.v1.ClusterRemoveRequest
+	(*ClusterPromoteRequest)(nil),         // 18: llm.memory.graph.v1.ClusterPromoteRequest
+	(*ClusterDemoteRequest)(nil),          // 19: llm.memory.graph.v1.ClusterDemoteRequest
+	(*ClusterChangeResponse)(nil),         // 20: llm.memory.graph.v1.ClusterChangeResponse
+	(*ClusterTransferLeaderRequest)(nil),  // 21: llm.memory.graph.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 22: llm.memory.graph.v1.ClusterTransferLeaderResponse
+	(*ClusterSnapshotRequest)(nil),        // 23: llm.memory.graph.v1.ClusterSnapshotRequest
+	(*ClusterSnapshotResponse)(nil),       // 24: llm.memory.graph.v1.ClusterSnapshotResponse
+	(*ClusterCompactRequest)(nil),         // 25: llm.memory.graph.v1.ClusterCompactRequest
+	(*ClusterCompactResponse)(nil),        // 26: llm.memory.graph.v1.ClusterCompactResponse
+	(*ClusterDigestRequest)(nil),          // 27: llm.memory.graph.v1.ClusterDigestRequest
+	(*ClusterDigestResponse)(nil),         // 28: llm.memory.graph.v1.ClusterDigestResponse
+	(*ClusterFinalizeRequest)(nil),        // 29: llm.memory.graph.v1.ClusterFinalizeRequest
+	(*ClusterFinalizeResponse)(nil),       // 30: llm.memory.graph.v1.ClusterFinalizeResponse
+	(*ClusterJobsRequest)(nil),            // 31: llm.memory.graph.v1.ClusterJobsRequest
+	(*ClusterJobsResponse)(nil),           // 32: llm.memory.graph.v1.ClusterJobsResponse
+	(*ClusterJob)(nil),                    // 33: llm.memory.graph.v1.ClusterJob
+	(*ClusterSetJobRequest)(nil),          // 34: llm.memory.graph.v1.ClusterSetJobRequest
+	(*ClusterSetJobResponse)(nil),         // 35: llm.memory.graph.v1.ClusterSetJobResponse
+	(*durationpb.Duration)(nil),           // 36: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),         // 37: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_cluster_proto_depIdxs = []int32{
 	0,  // 0: llm.memory.graph.v1.ClusterMember.role:type_name -> llm.memory.graph.v1.ClusterMember.Role
 	1,  // 1: llm.memory.graph.v1.ClusterMember.state:type_name -> llm.memory.graph.v1.ClusterMember.State
-	32, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
-	33, // 3: llm.memory.graph.v1.ClusterMember.clock:type_name -> google.protobuf.Timestamp
-	4,  // 4: llm.memory.graph.v1.ClusterMember.usage:type_name -> llm.memory.graph.v1.ClusterMemberUsage
-	32, // 5: llm.memory.graph.v1.ClusterMemberUsage.uptime:type_name -> google.protobuf.Duration
-	3,  // 6: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
-	3,  // 7: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
-	29, // 8: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
-	2,  // 9: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	33, // 10: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
-	33, // 11: llm.memory.graph.v1.ClusterJob.failing_since:type_name -> google.protobuf.Timestamp
-	2,  // 12: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
-	5,  // 13: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
-	7,  // 14: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
-	9,  // 15: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
-	13, // 16: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
-	14, // 17: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
-	15, // 18: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
-	17, // 19: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
-	19, // 20: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
-	21, // 21: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
-	23, // 22: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
-	25, // 23: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
-	27, // 24: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
-	30, // 25: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
-	11, // 26: llm.memory.graph.v1.ClusterService.Expect:input_type -> llm.memory.graph.v1.ClusterExpectRequest
-	6,  // 27: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
-	8,  // 28: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
-	10, // 29: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
-	16, // 30: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	16, // 31: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	16, // 32: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
-	18, // 33: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
-	20, // 34: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
-	22, // 35: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
-	24, // 36: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
-	26, // 37: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
-	28, // 38: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
-	31, // 39: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
-	12, // 40: llm.memory.graph.v1.ClusterService.Expect:output_type -> llm.memory.graph.v1.ClusterExpectResponse
-	27, // [27:41] is the sub-list for method output_type
-	13, // [13:27] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	36, // 2: llm.memory.graph.v1.ClusterMember.last_contact:type_name -> google.protobuf.Duration
+	37, // 3: llm.memory.graph.v1.ClusterMember.clock:type_name -> google.protobuf.Timestamp
+	5,  // 4: llm.memory.graph.v1.ClusterMember.usage:type_name -> llm.memory.graph.v1.ClusterMemberUsage
+	4,  // 5: llm.memory.graph.v1.ClusterMember.checks:type_name -> llm.memory.graph.v1.ClusterHealthCheck
+	36, // 6: llm.memory.graph.v1.ClusterMemberUsage.uptime:type_name -> google.protobuf.Duration
+	3,  // 7: llm.memory.graph.v1.ClusterStatusResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
+	3,  // 8: llm.memory.graph.v1.ClusterMembersResponse.members:type_name -> llm.memory.graph.v1.ClusterMember
+	14, // 9: llm.memory.graph.v1.ClusterDebugResponse.files:type_name -> llm.memory.graph.v1.ClusterDebugFile
+	33, // 10: llm.memory.graph.v1.ClusterJobsResponse.jobs:type_name -> llm.memory.graph.v1.ClusterJob
+	2,  // 11: llm.memory.graph.v1.ClusterJob.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
+	37, // 12: llm.memory.graph.v1.ClusterJob.behind_since:type_name -> google.protobuf.Timestamp
+	37, // 13: llm.memory.graph.v1.ClusterJob.failing_since:type_name -> google.protobuf.Timestamp
+	2,  // 14: llm.memory.graph.v1.ClusterSetJobRequest.mode:type_name -> llm.memory.graph.v1.ClusterJob.Mode
+	6,  // 15: llm.memory.graph.v1.ClusterService.Status:input_type -> llm.memory.graph.v1.ClusterStatusRequest
+	8,  // 16: llm.memory.graph.v1.ClusterService.Members:input_type -> llm.memory.graph.v1.ClusterMembersRequest
+	10, // 17: llm.memory.graph.v1.ClusterService.Health:input_type -> llm.memory.graph.v1.ClusterHealthRequest
+	17, // 18: llm.memory.graph.v1.ClusterService.Remove:input_type -> llm.memory.graph.v1.ClusterRemoveRequest
+	18, // 19: llm.memory.graph.v1.ClusterService.Promote:input_type -> llm.memory.graph.v1.ClusterPromoteRequest
+	19, // 20: llm.memory.graph.v1.ClusterService.Demote:input_type -> llm.memory.graph.v1.ClusterDemoteRequest
+	21, // 21: llm.memory.graph.v1.ClusterService.TransferLeader:input_type -> llm.memory.graph.v1.ClusterTransferLeaderRequest
+	23, // 22: llm.memory.graph.v1.ClusterService.Snapshot:input_type -> llm.memory.graph.v1.ClusterSnapshotRequest
+	25, // 23: llm.memory.graph.v1.ClusterService.Compact:input_type -> llm.memory.graph.v1.ClusterCompactRequest
+	27, // 24: llm.memory.graph.v1.ClusterService.Digest:input_type -> llm.memory.graph.v1.ClusterDigestRequest
+	29, // 25: llm.memory.graph.v1.ClusterService.Finalize:input_type -> llm.memory.graph.v1.ClusterFinalizeRequest
+	31, // 26: llm.memory.graph.v1.ClusterService.Jobs:input_type -> llm.memory.graph.v1.ClusterJobsRequest
+	34, // 27: llm.memory.graph.v1.ClusterService.SetJob:input_type -> llm.memory.graph.v1.ClusterSetJobRequest
+	15, // 28: llm.memory.graph.v1.ClusterService.Expect:input_type -> llm.memory.graph.v1.ClusterExpectRequest
+	12, // 29: llm.memory.graph.v1.ClusterService.Debug:input_type -> llm.memory.graph.v1.ClusterDebugRequest
+	7,  // 30: llm.memory.graph.v1.ClusterService.Status:output_type -> llm.memory.graph.v1.ClusterStatusResponse
+	9,  // 31: llm.memory.graph.v1.ClusterService.Members:output_type -> llm.memory.graph.v1.ClusterMembersResponse
+	11, // 32: llm.memory.graph.v1.ClusterService.Health:output_type -> llm.memory.graph.v1.ClusterHealthResponse
+	20, // 33: llm.memory.graph.v1.ClusterService.Remove:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	20, // 34: llm.memory.graph.v1.ClusterService.Promote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	20, // 35: llm.memory.graph.v1.ClusterService.Demote:output_type -> llm.memory.graph.v1.ClusterChangeResponse
+	22, // 36: llm.memory.graph.v1.ClusterService.TransferLeader:output_type -> llm.memory.graph.v1.ClusterTransferLeaderResponse
+	24, // 37: llm.memory.graph.v1.ClusterService.Snapshot:output_type -> llm.memory.graph.v1.ClusterSnapshotResponse
+	26, // 38: llm.memory.graph.v1.ClusterService.Compact:output_type -> llm.memory.graph.v1.ClusterCompactResponse
+	28, // 39: llm.memory.graph.v1.ClusterService.Digest:output_type -> llm.memory.graph.v1.ClusterDigestResponse
+	30, // 40: llm.memory.graph.v1.ClusterService.Finalize:output_type -> llm.memory.graph.v1.ClusterFinalizeResponse
+	32, // 41: llm.memory.graph.v1.ClusterService.Jobs:output_type -> llm.memory.graph.v1.ClusterJobsResponse
+	35, // 42: llm.memory.graph.v1.ClusterService.SetJob:output_type -> llm.memory.graph.v1.ClusterSetJobResponse
+	16, // 43: llm.memory.graph.v1.ClusterService.Expect:output_type -> llm.memory.graph.v1.ClusterExpectResponse
+	13, // 44: llm.memory.graph.v1.ClusterService.Debug:output_type -> llm.memory.graph.v1.ClusterDebugResponse
+	30, // [30:45] is the sub-list for method output_type
+	15, // [15:30] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_cluster_proto_init() }
@@ -2202,7 +2458,7 @@ func file_llm_memory_graph_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_cluster_proto_rawDesc), len(file_llm_memory_graph_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   29,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -5,6 +5,7 @@ READ_ROUTES = [
     "POST /v1/calls:query",
     "POST /v1/checkpoints/blobs",
     "POST /v1/checkpoints/list",
+    "POST /v1/cluster/debug",
     "POST /v1/cluster/digest",
     "POST /v1/erasure-preview",
     "POST /v1/export",

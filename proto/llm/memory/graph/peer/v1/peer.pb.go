@@ -404,7 +404,9 @@ func (x *ReadIndexReply) GetReason() string {
 }
 
 type StatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Call every other voter first, and fill in unreachable_voters.
+	ProbeVoters   bool `protobuf:"varint,1,opt,name=probe_voters,json=probeVoters,proto3" json:"probe_voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -437,6 +439,13 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StatusRequest) GetProbeVoters() bool {
+	if x != nil {
+		return x.ProbeVoters
+	}
+	return false
 }
 
 type StatusReply struct {
@@ -486,9 +495,13 @@ type StatusReply struct {
 	// It is about to stop, and wants no leadership.
 	Stopping bool `protobuf:"varint,28,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	// Unset in replies of earlier releases.
-	Usage         *StatusReply_Usage `protobuf:"bytes,29,opt,name=usage,proto3" json:"usage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Usage *StatusReply_Usage `protobuf:"bytes,29,opt,name=usage,proto3" json:"usage,omitempty"`
+	// Unset in replies of earlier releases.
+	Health *StatusReply_Health `protobuf:"bytes,40,opt,name=health,proto3" json:"health,omitempty"`
+	// The voters that did not answer this node, if the request set probe_voters.
+	UnreachableVoters []string `protobuf:"bytes,41,rep,name=unreachable_voters,json=unreachableVoters,proto3" json:"unreachable_voters,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
@@ -720,6 +733,20 @@ func (x *StatusReply) GetStopping() bool {
 func (x *StatusReply) GetUsage() *StatusReply_Usage {
 	if x != nil {
 		return x.Usage
+	}
+	return nil
+}
+
+func (x *StatusReply) GetHealth() *StatusReply_Health {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *StatusReply) GetUnreachableVoters() []string {
+	if x != nil {
+		return x.UnreachableVoters
 	}
 	return nil
 }
@@ -1196,6 +1223,70 @@ func (*AwaitDeferredReply) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
+// Health is the health state of the node.
+type StatusReply_Health struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cause of each failing check, by the name of the check.
+	Problems map[string]string `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The optional jobs that it is configured to run as the leader.
+	ConfiguredJobs []string `protobuf:"bytes,2,rep,name=configured_jobs,json=configuredJobs,proto3" json:"configured_jobs,omitempty"`
+	// On the leader: the optional jobs that any voter is configured to run.
+	ExpectedJobs  []string `protobuf:"bytes,3,rep,name=expected_jobs,json=expectedJobs,proto3" json:"expected_jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StatusReply_Health) Reset() {
+	*x = StatusReply_Health{}
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StatusReply_Health) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StatusReply_Health) ProtoMessage() {}
+
+func (x *StatusReply_Health) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StatusReply_Health.ProtoReflect.Descriptor instead.
+func (*StatusReply_Health) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{6, 0}
+}
+
+func (x *StatusReply_Health) GetProblems() map[string]string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *StatusReply_Health) GetConfiguredJobs() []string {
+	if x != nil {
+		return x.ConfiguredJobs
+	}
+	return nil
+}
+
+func (x *StatusReply_Health) GetExpectedJobs() []string {
+	if x != nil {
+		return x.ExpectedJobs
+	}
+	return nil
+}
+
 // Usage is the load since the start of the process, and the disk space.
 type StatusReply_Usage struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -1210,7 +1301,7 @@ type StatusReply_Usage struct {
 
 func (x *StatusReply_Usage) Reset() {
 	*x = StatusReply_Usage{}
-	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1313,7 @@ func (x *StatusReply_Usage) String() string {
 func (*StatusReply_Usage) ProtoMessage() {}
 
 func (x *StatusReply_Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_llm_memory_graph_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1326,7 @@ func (x *StatusReply_Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply_Usage.ProtoReflect.Descriptor instead.
 func (*StatusReply_Usage) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{6, 0}
+	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{6, 1}
 }
 
 func (x *StatusReply_Usage) GetRequests() uint64 {
@@ -1310,8 +1401,9 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eReadIndexReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x0f\n" +
-	"\rStatusRequest\"\xfe\b\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"2\n" +
+	"\rStatusRequest\x12!\n" +
+	"\fprobe_voters\x18\x01 \x01(\bR\vprobeVoters\"\xe1\v\n" +
 	"\vStatusReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1347,7 +1439,16 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"quarantine\x12%\n" +
 	"\x0eleader_refuses\x18\x1b \x01(\bR\rleaderRefuses\x12\x1a\n" +
 	"\bstopping\x18\x1c \x01(\bR\bstopping\x12A\n" +
-	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x1a\xa9\x01\n" +
+	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x12D\n" +
+	"\x06health\x18( \x01(\v2,.llm.memory.graph.peer.v1.StatusReply.HealthR\x06health\x12-\n" +
+	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x1a\xeb\x01\n" +
+	"\x06Health\x12V\n" +
+	"\bproblems\x18\x01 \x03(\v2:.llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntryR\bproblems\x12'\n" +
+	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x12#\n" +
+	"\rexpected_jobs\x18\x03 \x03(\tR\fexpectedJobs\x1a;\n" +
+	"\rProblemsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\xa9\x01\n" +
 	"\x05Usage\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\x04R\brequests\x12\x16\n" +
 	"\x06errors\x18\x02 \x01(\x04R\x06errors\x12\x16\n" +
@@ -1411,7 +1512,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_llm_memory_graph_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
 	(Verdict_Kind)(0),            // 0: llm.memory.graph.peer.v1.Verdict.Kind
 	(*ProposeRequest)(nil),       // 1: llm.memory.graph.peer.v1.ProposeRequest
@@ -1429,31 +1530,35 @@ var file_llm_memory_graph_peer_v1_peer_proto_goTypes = []any{
 	(*ExecuteReply)(nil),         // 13: llm.memory.graph.peer.v1.ExecuteReply
 	(*AwaitDeferredRequest)(nil), // 14: llm.memory.graph.peer.v1.AwaitDeferredRequest
 	(*AwaitDeferredReply)(nil),   // 15: llm.memory.graph.peer.v1.AwaitDeferredReply
-	(*StatusReply_Usage)(nil),    // 16: llm.memory.graph.peer.v1.StatusReply.Usage
+	(*StatusReply_Health)(nil),   // 16: llm.memory.graph.peer.v1.StatusReply.Health
+	(*StatusReply_Usage)(nil),    // 17: llm.memory.graph.peer.v1.StatusReply.Usage
+	nil,                          // 18: llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntry
 }
 var file_llm_memory_graph_peer_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: llm.memory.graph.peer.v1.ProposeReply.verdicts:type_name -> llm.memory.graph.peer.v1.Verdict
 	0,  // 1: llm.memory.graph.peer.v1.Verdict.kind:type_name -> llm.memory.graph.peer.v1.Verdict.Kind
-	16, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
-	1,  // 3: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
-	4,  // 4: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
-	6,  // 5: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
-	8,  // 6: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
-	10, // 7: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
-	12, // 8: llm.memory.graph.peer.v1.PeerService.Execute:input_type -> llm.memory.graph.peer.v1.ExecuteRequest
-	14, // 9: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:input_type -> llm.memory.graph.peer.v1.AwaitDeferredRequest
-	2,  // 10: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
-	5,  // 11: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
-	7,  // 12: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
-	9,  // 13: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
-	11, // 14: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
-	13, // 15: llm.memory.graph.peer.v1.PeerService.Execute:output_type -> llm.memory.graph.peer.v1.ExecuteReply
-	15, // 16: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:output_type -> llm.memory.graph.peer.v1.AwaitDeferredReply
-	10, // [10:17] is the sub-list for method output_type
-	3,  // [3:10] is the sub-list for method input_type
-	3,  // [3:3] is the sub-list for extension type_name
-	3,  // [3:3] is the sub-list for extension extendee
-	0,  // [0:3] is the sub-list for field type_name
+	17, // 2: llm.memory.graph.peer.v1.StatusReply.usage:type_name -> llm.memory.graph.peer.v1.StatusReply.Usage
+	16, // 3: llm.memory.graph.peer.v1.StatusReply.health:type_name -> llm.memory.graph.peer.v1.StatusReply.Health
+	18, // 4: llm.memory.graph.peer.v1.StatusReply.Health.problems:type_name -> llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntry
+	1,  // 5: llm.memory.graph.peer.v1.PeerService.Propose:input_type -> llm.memory.graph.peer.v1.ProposeRequest
+	4,  // 6: llm.memory.graph.peer.v1.PeerService.ReadIndex:input_type -> llm.memory.graph.peer.v1.ReadIndexRequest
+	6,  // 7: llm.memory.graph.peer.v1.PeerService.Status:input_type -> llm.memory.graph.peer.v1.StatusRequest
+	8,  // 8: llm.memory.graph.peer.v1.PeerService.Digest:input_type -> llm.memory.graph.peer.v1.DigestRequest
+	10, // 9: llm.memory.graph.peer.v1.PeerService.Purge:input_type -> llm.memory.graph.peer.v1.PurgeRequest
+	12, // 10: llm.memory.graph.peer.v1.PeerService.Execute:input_type -> llm.memory.graph.peer.v1.ExecuteRequest
+	14, // 11: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:input_type -> llm.memory.graph.peer.v1.AwaitDeferredRequest
+	2,  // 12: llm.memory.graph.peer.v1.PeerService.Propose:output_type -> llm.memory.graph.peer.v1.ProposeReply
+	5,  // 13: llm.memory.graph.peer.v1.PeerService.ReadIndex:output_type -> llm.memory.graph.peer.v1.ReadIndexReply
+	7,  // 14: llm.memory.graph.peer.v1.PeerService.Status:output_type -> llm.memory.graph.peer.v1.StatusReply
+	9,  // 15: llm.memory.graph.peer.v1.PeerService.Digest:output_type -> llm.memory.graph.peer.v1.DigestReply
+	11, // 16: llm.memory.graph.peer.v1.PeerService.Purge:output_type -> llm.memory.graph.peer.v1.PurgeReply
+	13, // 17: llm.memory.graph.peer.v1.PeerService.Execute:output_type -> llm.memory.graph.peer.v1.ExecuteReply
+	15, // 18: llm.memory.graph.peer.v1.PeerService.AwaitDeferred:output_type -> llm.memory.graph.peer.v1.AwaitDeferredReply
+	12, // [12:19] is the sub-list for method output_type
+	5,  // [5:12] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_peer_v1_peer_proto_init() }
@@ -1467,7 +1572,7 @@ func file_llm_memory_graph_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_peer_v1_peer_proto_rawDesc), len(file_llm_memory_graph_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ const (
 	ClusterService_Jobs_FullMethodName           = "/llm.memory.graph.v1.ClusterService/Jobs"
 	ClusterService_SetJob_FullMethodName         = "/llm.memory.graph.v1.ClusterService/SetJob"
 	ClusterService_Expect_FullMethodName         = "/llm.memory.graph.v1.ClusterService/Expect"
+	ClusterService_Debug_FullMethodName          = "/llm.memory.graph.v1.ClusterService/Debug"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -75,6 +76,8 @@ type ClusterServiceClient interface {
 	// Expect sets the intended number of voters, below which the cluster is not healthy. It changes no member.
 	// FAILED_PRECONDITION, reason `MEMBER_STATE`, if the cluster has more voters than that, or the server has no peer port.
 	Expect(ctx context.Context, in *v1.ClusterExpectRequest, opts ...grpc.CallOption) (*v1.ClusterExpectResponse, error)
+	// Debug returns one member's status, settings, metrics and profiles, without secrets or recorded text. It needs no leader.
+	Debug(ctx context.Context, in *v1.ClusterDebugRequest, opts ...grpc.CallOption) (*v1.ClusterDebugResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -225,6 +228,16 @@ func (c *clusterServiceClient) Expect(ctx context.Context, in *v1.ClusterExpectR
 	return out, nil
 }
 
+func (c *clusterServiceClient) Debug(ctx context.Context, in *v1.ClusterDebugRequest, opts ...grpc.CallOption) (*v1.ClusterDebugResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ClusterDebugResponse)
+	err := c.cc.Invoke(ctx, ClusterService_Debug_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -264,6 +277,8 @@ type ClusterServiceServer interface {
 	// Expect sets the intended number of voters, below which the cluster is not healthy. It changes no member.
 	// FAILED_PRECONDITION, reason `MEMBER_STATE`, if the cluster has more voters than that, or the server has no peer port.
 	Expect(context.Context, *v1.ClusterExpectRequest) (*v1.ClusterExpectResponse, error)
+	// Debug returns one member's status, settings, metrics and profiles, without secrets or recorded text. It needs no leader.
+	Debug(context.Context, *v1.ClusterDebugRequest) (*v1.ClusterDebugResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -315,6 +330,9 @@ func (UnimplementedClusterServiceServer) SetJob(context.Context, *v1.ClusterSetJ
 }
 func (UnimplementedClusterServiceServer) Expect(context.Context, *v1.ClusterExpectRequest) (*v1.ClusterExpectResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Expect not implemented")
+}
+func (UnimplementedClusterServiceServer) Debug(context.Context, *v1.ClusterDebugRequest) (*v1.ClusterDebugResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Debug not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -589,6 +607,24 @@ func _ClusterService_Expect_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Debug_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ClusterDebugRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Debug(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_Debug_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Debug(ctx, req.(*v1.ClusterDebugRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -651,6 +687,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Expect",
 			Handler:    _ClusterService_Expect_Handler,
+		},
+		{
+			MethodName: "Debug",
+			Handler:    _ClusterService_Debug_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
