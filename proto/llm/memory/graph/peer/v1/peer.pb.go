@@ -960,9 +960,9 @@ type ExecuteRequest struct {
 	IdempotencyKey   []byte `protobuf:"bytes,8,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	ShortLived       bool   `protobuf:"varint,9,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"`
 	MinRevision      uint64 `protobuf:"varint,10,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
-	// The client's User-Agent and network address.
-	UserAgent     []byte `protobuf:"bytes,11,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
-	Address       string `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
+	// The client's headers without credentials, as alternating names and values, and its network address.
+	Headers       [][]byte `protobuf:"bytes,11,rep,name=headers,proto3" json:"headers,omitempty"`
+	Address       string   `protobuf:"bytes,12,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1067,9 +1067,9 @@ func (x *ExecuteRequest) GetMinRevision() uint64 {
 	return 0
 }
 
-func (x *ExecuteRequest) GetUserAgent() []byte {
+func (x *ExecuteRequest) GetHeaders() [][]byte {
 	if x != nil {
-		return x.UserAgent
+		return x.Headers
 	}
 	return nil
 }
@@ -1473,7 +1473,7 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"PurgeReply\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x18\n" +
-	"\aproblem\x18\x02 \x01(\tR\aproblem\"\x87\x03\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\"\x82\x03\n" +
 	"\x0eExecuteRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\fR\arequest\x12\x16\n" +
@@ -1487,9 +1487,8 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\vshort_lived\x18\t \x01(\bR\n" +
 	"shortLived\x12!\n" +
 	"\fmin_revision\x18\n" +
-	" \x01(\x04R\vminRevision\x12\x1d\n" +
-	"\n" +
-	"user_agent\x18\v \x01(\fR\tuserAgent\x12\x18\n" +
+	" \x01(\x04R\vminRevision\x12\x18\n" +
+	"\aheaders\x18\v \x03(\fR\aheaders\x12\x18\n" +
 	"\aaddress\x18\f \x01(\tR\aaddress\"\x82\x01\n" +
 	"\fExecuteReply\x12\x14\n" +
 	"\x05reply\x18\x01 \x01(\fR\x05reply\x12\x16\n" +
