@@ -59,3 +59,6 @@ const (
 	MinTime = -1 << 63
 	MaxTime = 1<<63 - 1
 )
+
+// MaxBatchCalls bounds the calls of a RecordCalls request.
+const MaxBatchCalls = 1000
