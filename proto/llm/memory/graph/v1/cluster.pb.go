@@ -787,8 +787,10 @@ type ClusterHealthResponse struct {
 	Problems []string `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
 	// How many voters the cluster should have. The automatic removal of a dead voter does not lower it.
 	IntendedVoters int32 `protobuf:"varint,100,opt,name=intended_voters,json=intendedVoters,proto3" json:"intended_voters,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What would become a problem after a change of leader. It does not affect `healthy`.
+	Warnings      []string `protobuf:"bytes,101,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterHealthResponse) Reset() {
@@ -868,6 +870,13 @@ func (x *ClusterHealthResponse) GetIntendedVoters() int32 {
 		return x.IntendedVoters
 	}
 	return 0
+}
+
+func (x *ClusterHealthResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ClusterDebugRequest struct {
@@ -2232,7 +2241,7 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"\x15ClusterMembersRequest\"V\n" +
 	"\x16ClusterMembersResponse\x12<\n" +
 	"\amembers\x18\x01 \x03(\v2\".llm.memory.graph.v1.ClusterMemberR\amembers\"\x16\n" +
-	"\x14ClusterHealthRequest\"\xf4\x01\n" +
+	"\x14ClusterHealthRequest\"\x90\x02\n" +
 	"\x15ClusterHealthResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x16\n" +
@@ -2241,7 +2250,8 @@ const file_llm_memory_graph_v1_cluster_proto_rawDesc = "" +
 	"votersWell\x12+\n" +
 	"\x11failure_tolerance\x18\x05 \x01(\x05R\x10failureTolerance\x12\x1a\n" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12'\n" +
-	"\x0fintended_voters\x18d \x01(\x05R\x0eintendedVoters\"^\n" +
+	"\x0fintended_voters\x18d \x01(\x05R\x0eintendedVoters\x12\x1a\n" +
+	"\bwarnings\x18e \x03(\tR\bwarnings\"^\n" +
 	"\x13ClusterDebugRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12.\n" +
 	"\x13cpu_profile_seconds\x18\x02 \x01(\rR\x11cpuProfileSeconds\"l\n" +

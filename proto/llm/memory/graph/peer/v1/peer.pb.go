@@ -404,9 +404,7 @@ func (x *ReadIndexReply) GetReason() string {
 }
 
 type StatusRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Call every other voter first, and fill in unreachable_voters.
-	ProbeVoters   bool `protobuf:"varint,1,opt,name=probe_voters,json=probeVoters,proto3" json:"probe_voters,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,13 +437,6 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
 	return file_llm_memory_graph_peer_v1_peer_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *StatusRequest) GetProbeVoters() bool {
-	if x != nil {
-		return x.ProbeVoters
-	}
-	return false
 }
 
 type StatusReply struct {
@@ -500,7 +491,7 @@ type StatusReply struct {
 	Usage *StatusReply_Usage `protobuf:"bytes,29,opt,name=usage,proto3" json:"usage,omitempty"`
 	// Unset in replies of earlier releases.
 	Health *StatusReply_Health `protobuf:"bytes,40,opt,name=health,proto3" json:"health,omitempty"`
-	// The voters that did not answer this node, if the request set probe_voters.
+	// The voters that did not answer the latest poll by this node.
 	UnreachableVoters []string `protobuf:"bytes,41,rep,name=unreachable_voters,json=unreachableVoters,proto3" json:"unreachable_voters,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -1337,10 +1328,8 @@ type StatusReply_Health struct {
 	Problems map[string]string `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The optional jobs that it is configured to run as the leader.
 	ConfiguredJobs []string `protobuf:"bytes,2,rep,name=configured_jobs,json=configuredJobs,proto3" json:"configured_jobs,omitempty"`
-	// On the leader: the optional jobs that any voter is configured to run.
-	ExpectedJobs  []string `protobuf:"bytes,3,rep,name=expected_jobs,json=expectedJobs,proto3" json:"expected_jobs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusReply_Health) Reset() {
@@ -1383,13 +1372,6 @@ func (x *StatusReply_Health) GetProblems() map[string]string {
 func (x *StatusReply_Health) GetConfiguredJobs() []string {
 	if x != nil {
 		return x.ConfiguredJobs
-	}
-	return nil
-}
-
-func (x *StatusReply_Health) GetExpectedJobs() []string {
-	if x != nil {
-		return x.ExpectedJobs
 	}
 	return nil
 }
@@ -1508,9 +1490,8 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\x0eReadIndexReply\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"2\n" +
-	"\rStatusRequest\x12!\n" +
-	"\fprobe_voters\x18\x01 \x01(\bR\vprobeVoters\"\x86\f\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x0f\n" +
+	"\rStatusRequest\"\xe1\v\n" +
 	"\vStatusReply\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -1549,11 +1530,10 @@ const file_llm_memory_graph_peer_v1_peer_proto_rawDesc = "" +
 	"\bstopping\x18\x1c \x01(\bR\bstopping\x12A\n" +
 	"\x05usage\x18\x1d \x01(\v2+.llm.memory.graph.peer.v1.StatusReply.UsageR\x05usage\x12D\n" +
 	"\x06health\x18( \x01(\v2,.llm.memory.graph.peer.v1.StatusReply.HealthR\x06health\x12-\n" +
-	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x1a\xeb\x01\n" +
+	"\x12unreachable_voters\x18) \x03(\tR\x11unreachableVoters\x1a\xc6\x01\n" +
 	"\x06Health\x12V\n" +
 	"\bproblems\x18\x01 \x03(\v2:.llm.memory.graph.peer.v1.StatusReply.Health.ProblemsEntryR\bproblems\x12'\n" +
-	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x12#\n" +
-	"\rexpected_jobs\x18\x03 \x03(\tR\fexpectedJobs\x1a;\n" +
+	"\x0fconfigured_jobs\x18\x02 \x03(\tR\x0econfiguredJobs\x1a;\n" +
 	"\rProblemsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\xa9\x01\n" +
