@@ -137,13 +137,13 @@ func (f *forwarder) backoff(ctx context.Context) bool {
 }
 
 // filterForwardable rejects the commands that must not be forwarded: those that another node forwarded here (there is
-// only one hop), and those without a request id, which cannot be retried.
+// only one hop), those that are bound to a term, and those without a request id, which cannot be retried.
 func (f *forwarder) filterForwardable(taken []*proposal) []*proposal {
 	var batch []*proposal
 	for _, p := range taken {
 		switch {
 		case p.completed.Load():
-		case p.onResult != nil:
+		case p.onResult != nil, p.term != 0:
 			p.reject(NoLeader, errNotForwardable)
 		case !fsm.Repeatable(p.command):
 			p.reject(NoLeader, errNotForwardable)
@@ -265,7 +265,7 @@ func (f *forwarder) retryLocalFailure(batch []*proposal, err error) bool {
 	f.onLocalApply(err)
 	var own []*proposal
 	for _, p := range batch {
-		if p.onResult != nil {
+		if p.onResult != nil || p.term != 0 {
 			p.complete(proposalResult{err: err})
 			continue
 		}

@@ -32,6 +32,7 @@ type Node struct {
 	maintenance *maintenance
 
 	encryption encryptionState
+	requests   requestServer
 
 	// joinMu serializes changes of the identity: Found, Adopt and the end of a re-encryption.
 	joinMu sync.Mutex

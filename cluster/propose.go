@@ -50,6 +50,11 @@ type writePath struct {
 // Err set, not an error. Without a leader, Propose waits until ctx ends. Every error is an [*Error], except a
 // *graph.Error for a command that is too large.
 func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
+	return n.ProposeInTerm(ctx, 0, command)
+}
+
+// ProposeInTerm is [Node.Propose], but fails with NoLeader unless this node leads in the term. 0 allows any leader.
+func (n *Node) ProposeInTerm(ctx context.Context, term uint64, command []byte) (fsm.Result, error) {
 	if len(command) > MaxCommandBytes {
 		return fsm.Result{}, &graph.Error{
 			Kind: graph.Exhausted, Message: fmt.Sprintf("command has %d bytes, at most %d", len(command), MaxCommandBytes),
@@ -67,15 +72,20 @@ func (n *Node) Propose(ctx context.Context, command []byte) (fsm.Result, error) 
 	if err := n.health.joinCheck.wait(ctx, n.life.done); err != nil {
 		return fsm.Result{}, err
 	}
-	return n.writes.submit(ctx, command)
+	p := newProposal(command)
+	p.term = term
+	return n.writes.await(ctx, p)
 }
 
 // submit queues a command and waits for its result.
 func (w *writePath) submit(ctx context.Context, command []byte) (fsm.Result, error) {
+	return w.await(ctx, newProposal(command))
+}
+
+func (w *writePath) await(ctx context.Context, p *proposal) (fsm.Result, error) {
 	if err := w.life.failed(); err != nil {
 		return fsm.Result{}, definite(Failed, err)
 	}
-	p := newProposal(command)
 	p.deadline, _ = ctx.Deadline()
 	if err := w.queue.push(p); err == errQueueFull {
 		w.config.Events.refused()
@@ -219,7 +229,7 @@ func (p *proposer) proposeNext(ctx context.Context) bool {
 		<-p.slots
 		return p.forwarder.forwardBatch(ctx)
 	}
-	batch := dropExpired(p.queue.takeBatch())
+	batch := rejectOtherTerms(dropExpired(p.queue.takeBatch()), term)
 	if len(batch) == 0 {
 		<-p.slots // every command was abandoned or has expired
 		return true

@@ -18,6 +18,8 @@ type proposal struct {
 	done chan proposalResult
 	// onResult receives the result instead, for a command that another node forwarded.
 	onResult func(proposalResult)
+	// term, unless it is 0, binds the command to a term of this node as the leader. It is neither forwarded nor retried.
+	term uint64
 	// deadline is when the caller gives up, or zero.
 	deadline time.Time
 	// completed is set once the proposal has a result or was abandoned.

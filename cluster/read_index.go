@@ -244,13 +244,9 @@ func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint,
 	}
 	ctx, cancel := context.WithTimeout(ctx, readIndexTimeout)
 	defer cancel()
-	go func() {
-		select {
-		case <-leaderChanged:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
+	ctx, stop := untilClosed(ctx, leaderChanged)
+	defer stop()
+	sentAt := time.Now()
 	reply, err := graphgrpc.NewPeerServiceClient(conn).ReadIndex(ctx, &peerpb.ReadIndexRequest{
 		NodeId: r.nodeID(), Term: r.raft.CurrentTerm(),
 	})
@@ -260,6 +256,7 @@ func (r *readPath) requestReadIndex(ctx context.Context) (transport.CommitPoint,
 	if reply.Index == 0 {
 		return transport.CommitPoint{}, fmt.Errorf("read index from leader %s: %s", leader.NodeID, reply.Reason)
 	}
+	r.roundTrips.add(time.Since(sentAt))
 	found := transport.CommitPoint{Term: reply.Term, Index: reply.Index}
 	r.peers.transport.NotifyCommit(found)
 	return found, nil
