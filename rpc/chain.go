@@ -38,6 +38,7 @@ func (s *Server) newChain() chain {
 		{"tenant", s.enterTenant},
 		{"audit", s.auditCall},
 		{"snapshot", leaseSnapshot},
+		{"redirect", s.redirectToLeader},
 		{"handler", s.runHandler},
 	}
 }

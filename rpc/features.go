@@ -40,6 +40,7 @@ func (s *Server) newEngine() *txn.Engine {
 		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop,
 		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
 	}
+	e.Cluster, _ = s.log.(txn.Cluster)
 	if cfg.Fleet != nil {
 		e.PluginsSettled = cfg.Fleet.Settled
 	}

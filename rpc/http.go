@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/portmux"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
@@ -75,9 +76,17 @@ func (s *Server) newGateway() (*gateway.Gateway, error) {
 	return gateway.New(cfg)
 }
 
+// serveGateway gives a request one read index if its route makes several calls, as those outside /v1 do.
+func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
+	if !strings.HasPrefix(strings.TrimPrefix(r.URL.Path, s.cfg.HTTP.basePath()), "/v1/") {
+		r = r.WithContext(txn.ShareReadIndex(r.Context()))
+	}
+	s.gateway.ServeHTTP(w, r)
+}
+
 // newGatewayServer returns the HTTP server of the API port. The gateway replaces its timeouts for calls.
 func (s *Server) newGatewayServer() *http.Server {
-	web := s.newHTTPServer(s.gateway)
+	web := s.newHTTPServer(http.HandlerFunc(s.serveGateway))
 	web.ReadTimeout, web.WriteTimeout = s.cfg.RequestTimeout, s.cfg.RequestTimeout+s.cfg.StallTimeout
 	web.Protocols = new(http.Protocols)
 	web.Protocols.SetHTTP1(true)
@@ -98,11 +107,13 @@ func (s *Server) newGatewayServer() *http.Server {
 type transports struct {
 	reflection.GRPCServer
 	gateway *gateway.Gateway
+	peers   *peerHandler
 }
 
 func (t transports) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	t.GRPCServer.RegisterService(desc, impl)
 	t.gateway.RegisterService(desc, impl)
+	t.peers.RegisterService(desc, impl)
 }
 
 // closeGateway closes the HTTP connections, which cancels their calls, and waits for the handlers.

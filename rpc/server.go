@@ -157,9 +157,13 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
 	s.grpc.Precheck = s.refuseUnauthenticated
-	s.registerServices()
+	peers := s.newPeerHandler()
+	s.registerServices(transports{s.grpc, s.gateway, peers})
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {
 		return nil, errors.Join(err, s.Close())
+	}
+	if s.engine.Cluster != nil {
+		s.streams.Go(func() { s.engine.Cluster.ServeRequests(s.stop, peers) })
 	}
 	s.tls.start(s.stop)
 	s.startTenantJob("expiry", s.expire)
@@ -168,8 +172,8 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) registerServices() {
-	services, cfg := transports{s.grpc, s.gateway}, s.cfg
+func (s *Server) registerServices(services transports) {
+	cfg := s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	s.registerFeatures(services)
 	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
@@ -242,6 +246,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		web.Go(func() { _ = s.web.Shutdown(ctx) }) // if it fails, ctx is done
 		s.grpc.GracefulStop()
 		web.Wait()
+		_ = s.engine.AwaitDeferred(ctx) // likewise
 		close(done)
 	}()
 	var err error
@@ -254,6 +259,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	s.closeGateway()
 	s.streams.Wait()
+	s.engine.CancelDeferred()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
 	if s.embedding != nil {
@@ -270,6 +276,7 @@ func (s *Server) Close() error {
 	s.grpc.Stop()
 	s.closeGateway()
 	s.streams.Wait()
+	s.engine.CancelDeferred()
 	s.tls.watching.Wait()
 	s.authenticator.Close()
 	s.audit.Close()

@@ -13,7 +13,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // NewLog returns the replicated log of node as the service uses it.
@@ -21,6 +23,8 @@ func NewLog(node *cluster.Node) rpc.Log { return &logAdapter{node: node} }
 
 // logAdapter implements rpc.Log. Each method calls the node's method of the same name and translates its error.
 type logAdapter struct{ node *cluster.Node }
+
+var _ txn.Cluster = (*logAdapter)(nil)
 
 func (l *logAdapter) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
 	result, err := l.node.Propose(ctx, command)
@@ -32,6 +36,28 @@ func (l *logAdapter) Barrier(ctx context.Context, staleness time.Duration) error
 }
 
 func (l *logAdapter) Ready() error { return LogError(l.node.Ready()) }
+
+func (l *logAdapter) UnconfirmedBarrier(ctx context.Context) uint64 {
+	return l.node.UnconfirmedBarrier(ctx)
+}
+
+func (l *logAdapter) ProposeInTerm(ctx context.Context, term uint64, command []byte) (fsm.Result, error) {
+	result, err := l.node.ProposeInTerm(ctx, term, command)
+	return result, LogError(err)
+}
+
+func (l *logAdapter) AwaitDeferred(ctx context.Context) { l.node.AwaitDeferred(ctx) }
+
+func (l *logAdapter) LeaderDistance() (time.Duration, bool) { return l.node.LeaderDistance() }
+
+func (l *logAdapter) ExecuteOnLeader(ctx context.Context, request *peerpb.ExecuteRequest) (*peerpb.ExecuteReply, error) {
+	reply, err := l.node.ExecuteOnLeader(ctx, request)
+	return reply, LogError(err)
+}
+
+func (l *logAdapter) ServeRequests(ctx context.Context, handler txn.PeerHandler) {
+	l.node.ServeRequests(ctx, handler)
+}
 
 // LogError translates a [*cluster.Error] into an [*rpc.LogError]. It returns any other error, and nil, unchanged.
 func LogError(err error) error {

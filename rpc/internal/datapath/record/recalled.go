@@ -133,6 +133,9 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 		for _, r := range l.receipts(l.blockName(f.text[block.Start:block.End])) {
 			reads = append(reads, r.Items)
 		}
+		if len(reads) == 0 {
+			l.ok(l.txn.RequireDeferred())
+		}
 		for _, item := range l.choose(reads) {
 			add(item, byteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
 		}

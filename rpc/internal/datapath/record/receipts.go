@@ -5,6 +5,7 @@ package record
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -42,7 +43,7 @@ func (d *digester) blockName(folded string) string {
 
 func readsName(sessionKey []byte) string { return "\xffreads" + string(sessionKey) }
 
-// NoteRecall stores the receipt of a reply of Recall. Below feature level 3 it does nothing.
+// NoteRecall stores the receipt of a reply of Recall, if possible after that reply. Below feature level 3 it does nothing.
 func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 	block, places := fold(reply.Text), itemTexts(reply.Text)
 	items := make([]readItem, len(reply.Items))
@@ -55,12 +56,25 @@ func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 			items[i].Text = block.folded(places[i])
 		}
 	}
-	return runPlan(t, func(p *planner) {
+	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		p := newPlanner(t, snap)
 		name := p.blockName(block.text)
-		if !slices.ContainsFunc(p.receipts(name), func(r receipt) bool { return r.fresh && slices.EqualFunc(r.Items, items, sameVersion) }) {
+		var fresh, differs bool
+		for _, r := range p.receipts(name) {
+			same := slices.EqualFunc(r.Items, items, sameVersion)
+			fresh = fresh || same && r.fresh
+			differs = differs || !same
+		}
+		if !fresh {
 			p.putReceipt(name, "", items)
 		}
+		plan := p.plan()
+		if !differs { // otherwise a call would find the other receipt, and not wait for this one
+			plan.DeferAs = fmt.Sprint(name, items)
+		}
+		return plan, p.err
 	})
+	return err
 }
 
 // itemTexts returns where the text of each item is in a block. Only the heading of an item begins a line with a bracket.

@@ -44,6 +44,8 @@ type Call struct {
 	Ticket *admission.Ticket
 	// Revision is that of the reply, 0 until it is known.
 	Revision atomic.Uint64
+	// Redirect is nil unless the request may be run again on the leader.
+	Redirect *Redirect
 	// committed is true once a command of a [Txn] has taken effect for this request.
 	committed atomic.Bool
 }
@@ -60,6 +62,9 @@ func (c *Call) Outcome(err error) error {
 	}
 	return err
 }
+
+// MayHaveCommitted records that another node may have committed a part of the request.
+func (c *Call) MayHaveCommitted() { c.committed.Store(true) }
 
 // SetRevision sets the revision that the reply reports.
 func (c *Call) SetRevision(r graph.Revision) { c.Revision.Store(uint64(r)) }

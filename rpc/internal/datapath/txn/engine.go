@@ -24,6 +24,8 @@ import (
 // rpc.Config also has are documented there.
 type Engine struct {
 	Log Log
+	// Cluster is nil if the log does not offer it.
+	Cluster Cluster
 	// Machine is the state machine that Log applies to.
 	Machine *fsm.Machine
 	Tenants *tenancy.Directory
@@ -46,7 +48,9 @@ type Engine struct {
 	Limit              func() error
 	AwaitErasureReplay bool
 
-	locks locks
+	locks     locks
+	contended contention
+	deferred  deferredWrites
 	// replayed is true once calls need not wait for an erasure replay.
 	replayed       atomic.Bool
 	erasureHistory erasureHistory

@@ -216,20 +216,25 @@ func (e *Engine) afterHookContext(ctx context.Context, size int) (context.Contex
 
 // callerOf returns the caller as plugins see it. Without credentials, a caller is known only by its address.
 func callerOf(ctx context.Context) *plugin.Caller {
-	caller := &plugin.Caller{Tenant: CallOf(ctx).TenantName}
+	caller := &plugin.Caller{Tenant: CallOf(ctx).TenantName, Metadata: PublicHeaders(ctx)}
 	if p, ok := peer.FromContext(ctx); ok {
 		caller.Name = admission.Host(p.Addr)
 	}
+	return caller
+}
+
+// PublicHeaders returns the headers of a call without credentials, sorted by name.
+func PublicHeaders(ctx context.Context) (public []sdk.Field) {
 	headers, _ := metadata.FromIncomingContext(ctx)
 	for name, values := range headers {
 		if !isPrivateHeader(name) {
 			for _, value := range values {
-				caller.Metadata = append(caller.Metadata, sdk.Field{Name: name, Value: value})
+				public = append(public, sdk.Field{Name: name, Value: value})
 			}
 		}
 	}
-	slices.SortStableFunc(caller.Metadata, func(a, b sdk.Field) int { return strings.Compare(a.Name, b.Name) })
-	return caller
+	slices.SortStableFunc(public, func(a, b sdk.Field) int { return strings.Compare(a.Name, b.Name) })
+	return public
 }
 
 // isPrivateHeader reports whether a header is withheld from plugins: anything that may be a credential, and transport

@@ -17,41 +17,68 @@ type lockName struct {
 // locks makes the plans for one name take turns on this node. Correctness does not depend on it: it saves plans that
 // would be refused as stale, and the plugin hooks that they run.
 type locks struct {
-	// held maps a lockName to a channel that is closed when it is unlocked.
-	held sync.Map
+	mu sync.Mutex
+	// last has, for each name, the channel that the last transaction in its queue closes when it unlocks.
+	last map[lockName]chan struct{}
 }
 
 // Lock waits until no other transaction on this node holds one of the names. It ignores empty names.
 func (t *Txn) Lock(names ...string) (unlock func(), err error) {
 	var all []lockName
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) { // in one order, so that two cannot deadlock
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if name != "" {
 			all = append(all, lockName{TenantOf(t.ctx), name})
 		}
 	}
-	return t.engine.locks.lock(t.ctx, all)
+	t.locked = all
+	unlock, err = t.engine.locks.lock(t.ctx, all)
+	if err == nil && t.engine.contended.hasAny(all) && t.redirect() {
+		unlock()
+		return nil, errRedirected
+	}
+	return unlock, err
 }
 
+// lock joins the queues of all names at once, so transactions get their turns in the order of arrival and cannot deadlock.
 func (l *locks) lock(ctx context.Context, all []lockName) (unlock func(), err error) {
-	released, locked := make(chan struct{}), 0
+	released := make(chan struct{})
+	ahead := l.enqueue(all, released)
 	unlock = func() {
-		for _, c := range all[:locked] {
-			l.held.Delete(c)
+		for _, other := range ahead {
+			<-other
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for _, name := range all {
+			if l.last[name] == released {
+				delete(l.last, name)
+			}
 		}
 		close(released)
 	}
-	for locked < len(all) {
-		other, taken := l.held.LoadOrStore(all[locked], released)
-		if !taken {
-			locked++
-			continue
-		}
+	for _, other := range ahead {
 		select {
-		case <-other.(chan struct{}):
+		case <-other:
 		case <-ctx.Done():
-			unlock()
+			go unlock() // those behind it must still wait for those ahead
 			return nil, ctx.Err()
 		}
 	}
 	return unlock, nil
+}
+
+// enqueue returns the channels of the transactions that are directly ahead.
+func (l *locks) enqueue(all []lockName, released chan struct{}) (ahead []chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.last == nil {
+		l.last = map[lockName]chan struct{}{}
+	}
+	for _, name := range all {
+		if other := l.last[name]; other != nil {
+			ahead = append(ahead, other)
+		}
+		l.last[name] = released
+	}
+	return ahead
 }

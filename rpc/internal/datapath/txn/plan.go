@@ -31,6 +31,9 @@ type Plan struct {
 	Atomic bool
 	// ShowDeletes passes the deletions to plugins, because the caller asked for them.
 	ShowDeletes bool
+	// DeferAs, if not empty, lets the plan be committed after Run has returned. Plans with the same name are
+	// interchangeable. A deferred plan is not made again after a conflict, and plugins do not see it.
+	DeferAs string
 }
 
 // A Step is one write of a plan.
@@ -148,7 +151,12 @@ func (t *Txn) commitCommand(p *Plan, records *logpb.WriteRecords, final bool) (f
 	if err != nil {
 		return fsm.Result{}, err
 	}
+	w.term = t.unconfirmed
 	result, err := w.commit(t.ctx, c, encoded)
+	if w.term == 0 {
+		t.unconfirmed = 0
+		t.current = true
+	}
 	if err == nil {
 		CallOf(t.ctx).committed.Store(true)
 	}

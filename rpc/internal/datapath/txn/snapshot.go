@@ -114,12 +114,13 @@ func (e *Engine) awaitConsistency(ctx context.Context) error {
 		return err
 	}
 	if c.Consistency != Local {
-		staleness := c.Staleness
-		if c.Consistency == Linearizable {
-			staleness = 0
-		}
 		ctx, end := tracing.Span(ctx, "read index")
-		err := e.RetryUntilLeader(ctx, func(ctx context.Context) error { return e.Log.Barrier(ctx, staleness) })
+		var err error
+		if c.Consistency == Linearizable {
+			err = e.requestBarrier(ctx)
+		} else {
+			err = e.RetryUntilLeader(ctx, func(ctx context.Context) error { return e.Log.Barrier(ctx, c.Staleness) })
+		}
 		end(err)
 		if err != nil {
 			return err

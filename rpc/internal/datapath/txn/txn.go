@@ -26,6 +26,12 @@ type Txn struct {
 	hooks *hooks
 	// current is true once this node has applied all that was acknowledged before the request.
 	current bool
+	// unconfirmed is the term in which the leader has planned without a read index, until a quorum confirms that term.
+	unconfirmed uint64
+	// locked are the names of the latest Lock.
+	locked []lockName
+	// sawDeferred is true once the deferred writes of all members have been awaited.
+	sawDeferred bool
 }
 
 // Totals are the listed nodes and the edges that plans created, and the sessions that they depended on.
@@ -73,12 +79,26 @@ func (t *Txn) lookupResult() error {
 // View calls read with a linearizable snapshot, whatever consistency the caller asked for: a plan that finds nothing new
 // is acknowledged without a commit. Only the first needs a read index, because a proposal returns after its apply.
 func (t *Txn) View(read func(*Snapshot) error) error {
-	if !t.current {
-		if err := t.engine.Barrier(t.ctx); err != nil {
-			return err
-		}
-		t.current = true
+	if err := t.catchUp(); err != nil {
+		return err
 	}
+	return t.viewLocal(read)
+}
+
+// catchUp waits for a read index, unless this node is known to be current.
+func (t *Txn) catchUp() error {
+	if t.current {
+		return nil
+	}
+	err := t.engine.requestBarrier(t.ctx)
+	t.current = err == nil
+	return err
+}
+
+// AssumeCurrent saves the read index of a transaction that follows a read of the same request.
+func (t *Txn) AssumeCurrent() { t.current = true }
+
+func (t *Txn) viewLocal(read func(*Snapshot) error) error {
 	if err := t.ctx.Err(); err != nil {
 		return err
 	}
@@ -95,31 +115,57 @@ func (t *Txn) View(read func(*Snapshot) error) error {
 const maxAttempts = 256
 
 // Run makes a plan and commits it, again if a concurrent write has changed what it read. It returns the result of the
-// last command.
+// last command. On a follower, a conflict may instead end the handler so that the leader runs it: see [Redirect].
 func (t *Txn) Run(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, error) {
 	for attempt := 1; ; attempt++ {
-		var plan *Plan
-		err := t.View(func(st *Snapshot) (err error) {
-			plan, err = makePlan(st)
-			return err
-		})
-		if err != nil {
-			// An earlier attempt of this request may have committed meanwhile, and be the cause.
-			if failed := t.lookupResult(); failed != nil || t.Replayed == nil {
-				return fsm.Result{}, cmp.Or(failed, err)
-			}
-			return *t.Replayed, nil
+		result, err := t.attempt(makePlan)
+		if _, failed := errors.AsType[*LogError](err); !failed && !errors.Is(err, errAwaitDeferred) {
+			err = cmp.Or(t.confirm(), err)
 		}
-		if t.Totals != nil {
-			for _, s := range plan.Sessions {
-				t.Totals.Sessions[s.ID] = true
+		t.unconfirmed = 0
+		switch {
+		case errors.Is(err, errAwaitDeferred):
+			if err := t.awaitDeferred(); err != nil {
+				return fsm.Result{}, err
 			}
-		}
-		result, err := t.commit(plan)
-		if !HasReason(err, graph.ReasonPlanStale) || attempt == maxAttempts {
+		case !HasReason(err, graph.ReasonPlanStale) || attempt >= maxAttempts:
 			return result, err
+		case t.redirectAfterConflict():
+			return fsm.Result{}, errRedirected
 		}
 	}
+}
+
+// attempt makes one plan and commits it.
+func (t *Txn) attempt(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, error) {
+	if !t.current && t.engine.Cluster != nil {
+		t.unconfirmed = t.engine.Cluster.UnconfirmedBarrier(t.ctx)
+	}
+	view := t.View
+	if t.unconfirmed != 0 {
+		view = t.viewLocal
+	}
+	var plan *Plan
+	err := view(func(st *Snapshot) (err error) {
+		plan, err = makePlan(st)
+		return err
+	})
+	if err != nil {
+		// An earlier attempt of this request may have committed meanwhile, and be the cause.
+		if failed := t.lookupResult(); failed != nil || t.Replayed == nil {
+			return fsm.Result{}, cmp.Or(failed, err)
+		}
+		return *t.Replayed, nil
+	}
+	if t.Totals != nil {
+		for _, s := range plan.Sessions {
+			t.Totals.Sessions[s.ID] = true
+		}
+	}
+	if t.commitLater(plan) {
+		return fsm.Result{}, nil
+	}
+	return t.commit(plan)
 }
 
 // HasReason reports whether an error is a refusal with one of the reasons.

@@ -35,6 +35,8 @@ type Write struct {
 	keyed bool
 	// longLived idempotency keys are kept for a day, others only for the retries of one call.
 	longLived bool
+	// term, unless it is 0, is the only term in which the command may be committed.
+	term uint64
 }
 
 // NewWrite starts a write. Call it before anything modifies req, because the fingerprint must be that of the request as
@@ -188,12 +190,13 @@ func (w *Write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (r
 	ctx, end := tracing.Span(ctx, "propose")
 	defer func() { end(err) }()
 	err = w.engine.RetryUntilLeader(ctx, func(ctx context.Context) error {
-		result, err = w.engine.Log.Propose(ctx, encoded)
+		result, err = w.propose(ctx, encoded)
 		return err
 	})
 	if err != nil {
 		return result, err
 	}
+	w.term = 0 // the commit has confirmed it
 	CallOf(ctx).SetRevision(result.Revision)
 	if result.Err == nil {
 		w.engine.recordCommit(c, result, telemetry.Change{Took: time.Since(start), Tokens: correction})

@@ -53,6 +53,7 @@ func (m *Service) note(ctx context.Context, write func(*txn.Txn) error) []string
 	defer cancel()
 	t, err := m.Graph.Begin(ctx, "linking calls to memories", nil)
 	if err == nil {
+		t.AssumeCurrent()
 		err = write(t)
 	}
 	if err == nil || txn.HasReason(err, "FEATURE_LEVEL") {
