@@ -33,6 +33,9 @@ func TraceTree(t *pb.Trace, o TreeOptions) string {
 	heading := Fields("trace", t.GetTraceId(), "session", t.GetSessionId(), "started", Timestamp(d.start),
 		"environment", oneLine(t.GetEnvironment()), "release", oneLine(t.GetRelease()), "tags", oneLine(strings.Join(t.GetTags(), ", ")))
 	d.lines = []string{strings.TrimRight(heading, "\n"), ""}
+	if t.GetIncomplete() {
+		d.lines = append(d.lines, "incomplete: a request has stored only some of its spans; if it failed, send it again", "")
+	}
 	for _, s := range t.GetSpans() {
 		if _, hasParent := d.drawn[s.ParentSpanId]; !hasParent {
 			d.drawSpan(s, "", "", 0)

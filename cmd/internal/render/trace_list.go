@@ -23,6 +23,9 @@ func TraceTable(traces []*pb.TraceSummary) string {
 		if t.Failed {
 			outcome = strings.TrimSuffix("failed: "+t.Error, ": ")
 		}
+		if t.Incomplete {
+			outcome = "(incomplete) " + outcome
+		}
 		rows = append(rows, []string{
 			t.TraceId, Timestamp(t.StartTime), t.Name, t.User, integer(t.DurationMs), integer(usage.Calls),
 			tokensText(usage, usage.TotalTokens), costText(usage), scoreSummaryText(usage.Scores), t.Question, outcome,

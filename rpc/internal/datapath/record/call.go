@@ -17,11 +17,16 @@ type Batch struct {
 	Executions []*Execution
 	// Spans are planned last, in their order.
 	Spans []*Span
+	// NeedsMore, if set, reports whether the caller has more to commit for an item, whose trace is incomplete until then.
+	// index counts through the calls, the executions and the spans.
+	NeedsMore func(traceID string, index int, r Result) bool
 }
 
 // Results has one entry for each call, execution and span of a batch.
 type Results struct {
 	Calls, Executions, Spans []Result
+	// Marks show the traces that need more as incomplete. The caller removes them with [UpdatePending].
+	Marks []*Pending
 }
 
 // A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same

@@ -15,39 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// MergeSessions moves a session without a key into the one that it belongs to, in one command. Messages that both have
-// become one. It does nothing if either is gone, closed or held. If the first is too large to move, it takes the key and
-// the metadata of the other instead.
-func MergeSessions(t *txn.Txn, m Merge) error {
-	each := func(plan func(p *planner, from, into *session)) error {
-		return runPlan(t, func(p *planner) {
-			from, into := p.session(m.From), p.session(m.Into)
-			if from != into && from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) {
-				plan(p, from, into)
-			}
-		})
-	}
-	err := each(func(p *planner, from, into *session) {
-		if members, ok := p.members(from, 0, graph.MaxMergedNodes); ok {
-			p.current = into
-			p.merge(from, members)
-			p.requireOneCommand()
-		}
-	})
-	if err != nil {
-		return err
-	}
-	return each(func(p *planner, from, into *session) {
-		if p.isKeyed(into.ID) {
-			p.current = from
-			n := p.edit(p.node(from.ID))
-			n.Recording.SessionKeys = p.node(into.ID).Recording.SessionKeys
-			p.put(n, "").SubjectDigests = []byte(from.subjects)
-			p.mergeMetadata(into)
-		}
-	})
-}
-
 func (s *session) rearrangeable() bool { return s != nil && s.active && !s.held && !s.foreign }
 
 // members returns the nodes of a session of a type (0: all), oldest first, or false if there are more than most.
@@ -68,11 +35,10 @@ func (p *planner) members(s *session, t pb.NodeType, most int) (nodes []*pb.Node
 
 // requireOneCommand keeps the writes together, and drops them if they do not fit into a command.
 func (p *planner) requireOneCommand() {
-	size := 0
 	for _, w := range p.writes {
-		w.Continued, size = true, size+proto.Size(w.RecordWrite)+8
+		w.Continued = true
 	}
-	if size > txn.MaxCommandBytes-nodeOverhead*len(p.sessions) {
+	if p.conditionBytes()+stepBytes(p.writes) > txn.MaxCommandBytes {
 		p.writes = nil
 	}
 }
@@ -140,6 +106,7 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 		p.put(n, "")
 	}
 	p.mergeMetadata(from)
+	m.showMerged(members)
 }
 
 // mergeMetadata gives the current session the metadata of another, so that the erasure of a subject still finds its nodes.

@@ -152,7 +152,7 @@ func (p *planner) pendingUntil(until int64) iter.Seq[[]*Pending] {
 				}
 				nodes, bytes = nil, 0
 			}
-			if n := p.read(p.view.NodeAt(e.Position)); n != nil {
+			if n := p.read(p.view.NodeAt(e.Position)); n != nil && !hasKey(n, anyIncompleteKey()) {
 				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
 			}
 		}
@@ -166,11 +166,6 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 		return nil
 	}
 	return runPlan(t, func(p *planner) {
-		for _, g := range remove {
-			for _, id := range g.ids {
-				p.delete(id)
-			}
-		}
 		total, err := p.view.CountNodes(0, pendingType)
 		p.ok(err)
 		type usage struct{ nodes, bytes int }
@@ -199,6 +194,11 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 				u, total = usage{u.nodes + pieces, u.bytes + len(g.Data)}, total+int64(pieces)
 			}
 			used[g.TraceID] = u
+		}
+		for _, g := range remove { // last, because the mark of an incomplete trace must outlast the other writes
+			for _, id := range g.ids {
+				p.delete(id)
+			}
 		}
 		for _, w := range p.writes {
 			w.Continued = false

@@ -5,19 +5,16 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// A plan is committed once it has this many bytes or writes. A single call may exceed both.
-const (
-	planBytes  = 1 << 20
-	planWrites = 2000
-)
-
 // Run stores a batch. It is the one entry point of RecordCall and of OTLP ingestion, and returns when all that it stored
-// is committed. An error concerns the whole batch, of which a part may be stored; sending the batch again is safe.
+// is committed. An error concerns the whole batch, of which some traces may be stored, each whole or marked as
+// incomplete. Sending the batch again is safe.
 func Run(t *txn.Txn, b Batch) (Results, error) {
 	unlock, err := t.Lock(b.conversations()...)
 	if err != nil {
@@ -25,15 +22,17 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 	}
 	defer unlock()
 	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
-	for order := b.order(); len(order) > 0; {
-		done := 0
+	var marks []*Pending
+	for items := b.items(); len(items) > 0; {
+		var parts []*plannedPart
+		var left []*item
+		var kept []*Pending
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			p := newPlanner(t, snap)
-			for done = 0; done < len(order) && p.err == nil && p.bytes < planBytes && len(p.writes) < planWrites; done++ {
-				p.batchItem(b, order[done], &results[order[done]])
-			}
+			parts, left = p.planItems(b, items, results)
+			kept = p.markIncomplete(b, parts, results)
 			plan := p.plan()
-			plan.Final = done == len(order)
+			plan.Final = len(left) == 0
 			if len(results) == 1 {
 				plan.ResultID = results[0].NodeID
 			}
@@ -42,7 +41,11 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		if err != nil {
 			return Results{}, err
 		}
-		order = order[done:]
+		for _, part := range parts {
+			part.committed += part.planned
+		}
+		marks = append(marks, kept...)
+		items = left
 	}
 	for _, result := range results {
 		if result.erasedSessionID == "" {
@@ -54,7 +57,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 	}
 	_ = b.attachScores(t) // the batch is stored whatever happens to them, and score.Expire tries again
 	calls, executions := len(b.Calls), len(b.Calls)+len(b.Executions)
-	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:]}, nil
+	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:], Marks: marks}, nil
 }
 
 // conversations names the sessions that a batch is likely to write to.
@@ -120,6 +123,19 @@ func (p *planner) plan() *txn.Plan {
 		plan.Sessions = append(plan.Sessions, &p.sessions[id].Guard)
 	}
 	return plan
+}
+
+// conditionBytes returns an upper bound of the size of the plan's conditions.
+func (p *planner) conditionBytes() int {
+	return nodeOverhead*len(p.sessions) + 2*graph.LookupKeyBytes*len(p.keys)
+}
+
+// stepBytes returns the size of some writes in a command.
+func stepBytes(steps []*txn.Step) (size int) {
+	for _, s := range steps {
+		size += proto.Size(s.RecordWrite) + len(s.Parts) + txn.EntryOverhead
+	}
+	return size
 }
 
 // runPlan commits a plan that is no part of a batch. It does nothing if apply refuses to change the sessions.

@@ -92,6 +92,10 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 	}
 	p.size = int(req.PageSize)
 	p.reply = &pb.Trace{TraceId: id}
+	p.reply.Incomplete, err = record.Trace{View: p.state.Graph, ID: id}.Incomplete()
+	if err != nil {
+		return nil, err
+	}
 	if !req.WithoutContent {
 		p.texts = &stored.SpanReader{Read: stored.In(p.state.Graph)}
 	}

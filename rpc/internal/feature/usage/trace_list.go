@@ -107,6 +107,10 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 	}
+	t.Incomplete, err = record.Trace{View: l.View.(stored.View), ID: t.TraceId}.Incomplete()
+	if err != nil {
+		return nil, err
+	}
 	if row.tags != "" {
 		t.Tags = cell{tags: row.tags}.tagList()
 	}

@@ -150,6 +150,7 @@ func (r *round) run() error {
 	for _, w := range r.executions {
 		batch.Executions = append(batch.Executions, w.Execution)
 	}
+	batch.NeedsMore = r.needsMore(len(batch.Calls))
 	var results record.Results
 	err := r.storeScopes()
 	if err == nil {
@@ -176,7 +177,7 @@ func (r *round) run() error {
 		}
 	}
 	if err == nil {
-		err = r.updatePending(results.Executions, unplaced)
+		err = r.updatePending(results, unplaced)
 	}
 	for _, t := range r.traces {
 		t.before, t.retry = maps.Clone(t.links), merged && len(t.waiting) > 0
@@ -188,6 +189,26 @@ func (r *round) run() error {
 		t.calls, t.executions, t.spans, t.arrived = nil, nil, nil, parts{}
 	}
 	return err
+}
+
+// needsMore returns the [record.Batch.NeedsMore] of the round: a merge, a move or a tool run that must wait is
+// committed after the batch.
+func (r *round) needsMore(calls int) func(string, int, record.Result) bool {
+	hasMoves := map[string]bool{}
+	for _, s := range r.moves {
+		hasMoves[s.TraceId] = true
+	}
+	return func(traceID string, index int, result record.Result) bool {
+		if i := index - calls; i >= 0 && i < len(r.executions) {
+			return r.startsWaiting(r.executions[i], result)
+		}
+		return result.Merge != nil || hasMoves[traceID]
+	}
+}
+
+// startsWaiting reports whether an execution has matched no invocation and does not wait yet.
+func (r *round) startsWaiting(e waitingExecution, result record.Result) bool {
+	return e.pending == nil && result.Err == nil && result.NodeID == "" && !r.Request.traces[e.TraceID].known[executionID(e.Execution)]
 }
 
 // movesAtOnce bounds the spans that one plan reads in order to move them.
@@ -247,39 +268,28 @@ func (r *round) report(c *record.Call, result record.Result, own bool) {
 
 // merge merges the sessions that turned out to be one, and reports whether there were any.
 func (r *round) merge(results []record.Result) (bool, error) {
-	movedTo := map[string]string{}
-	current := func(id string) string {
-		for movedTo[id] != "" {
-			id = movedTo[id]
-		}
-		return id
-	}
+	var merges []record.Merge
 	for _, result := range results {
-		if result.Merge == nil {
-			continue
-		}
-		if m := (record.Merge{From: current(result.Merge.From), Into: current(result.Merge.Into)}); m.From != m.Into {
-			if err := record.MergeSessions(r.store, m); err != nil {
-				return false, err
-			}
-			movedTo[m.From] = m.Into
+		if result.Merge != nil {
+			merges = append(merges, *result.Merge)
 		}
 	}
-	return len(movedTo) > 0, nil
+	return len(merges) > 0, record.MergeSessions(r.store, merges...)
 }
 
-// updatePending stores what must wait, and deletes the executions that have found their invocations and the links that
-// are kept now. The spans of the unplaced traces are not kept.
-func (r *round) updatePending(results []record.Result, unplaced map[string]bool) error {
-	var add, remove []*record.Pending
+// updatePending stores what must wait. It deletes the executions that have found their invocations, the links that are kept
+// now, and the marks of incomplete traces. The spans of the unplaced traces are not kept.
+func (r *round) updatePending(results record.Results, unplaced map[string]bool) error {
+	var add []*record.Pending
+	remove := results.Marks
 	var unmatched []*record.Execution
-	for i, result := range results {
+	for i, result := range results.Executions {
 		switch e := r.executions[i]; {
 		case e.pending != nil && (result.Err != nil || result.NodeID != ""):
 			remove = append(remove, e.pending)
 		case result.Err != nil:
 			r.reject(min(len(e.SpanID), 1), e.SpanID, result.Err) // one without a span is a part of a call
-		case e.pending == nil && result.NodeID == "" && !r.Request.traces[e.TraceID].known[executionID(e.Execution)]:
+		case r.startsWaiting(e, result):
 			unmatched = append(unmatched, e.Execution)
 		}
 	}

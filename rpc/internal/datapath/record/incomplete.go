@@ -1,0 +1,120 @@
+package record
+
+// This file marks a trace as incomplete between the first and the last commit of a request's part of it. A mark is a
+// pending node that does not expire. It holds the digest of the part's last item, so a retry removes it and other requests
+// leave it.
+
+import (
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// incompleteLevel is the feature level of the marks.
+const incompleteLevel = 4
+
+// incompleteKey derives from the key of a trace's spans, so that the deletion of their session finds the marks.
+func incompleteKey(traceID string) []byte { return graph.PendingKey(spansKey(traceID)) }
+
+// anyIncompleteKey is a key of every mark. It saves a lookup for each trace while there is none.
+func anyIncompleteKey() []byte { return stored.PlainKey("incomplete traces") }
+
+func (it *item) digest() []byte { return stored.PlainKey("item", it.name) }
+
+// Incomplete reports whether a request has stored only some of what it has of the trace.
+func (t Trace) Incomplete() (bool, error) {
+	n, err := first(stored.Lookup(t.View, incompleteKey(t.ID)))
+	return n != nil, err
+}
+
+// markIncomplete begins the plan with a mark for each part that its first command may leave unfinished, and ends it with the
+// deletion of those that it finishes. It returns the marks of the parts that the caller of [Run] finishes.
+func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result) (kept []*Pending) {
+	if len(results) == 1 && b.NeedsMore == nil {
+		return nil
+	}
+	isAtomic := p.keepTogether()
+	if p.snap.System().FeatureLevel < incompleteLevel {
+		return nil
+	}
+	var creates []*txn.Step
+	for _, part := range parts {
+		if part.traceID == "" {
+			continue
+		}
+		isPlanned := part.committed+part.planned == len(part.items)
+		needsMore := b.NeedsMore != nil && slices.ContainsFunc(part.items, func(it *item) bool {
+			return b.NeedsMore(part.traceID, it.index, results[it.index])
+		})
+		ids := p.incompleteMarks(part.part)
+		if ids == nil && part.wrote && (!isPlanned || needsMore || !isAtomic && len(part.items) > 1) {
+			if n := part.newMark(); n != nil {
+				creates = append(creates, &txn.Step{RecordWrite: txn.Create(n)})
+				ids = []string{n.Id}
+			}
+		}
+		switch {
+		case !isPlanned || ids == nil:
+		case needsMore:
+			kept = append(kept, &Pending{TraceID: part.traceID, ids: ids})
+		default:
+			for _, id := range ids {
+				p.writes = append(p.writes, &txn.Step{RecordWrite: txn.Delete(id), Continued: true})
+			}
+		}
+	}
+	p.writes = append(creates, p.writes...)
+	return kept
+}
+
+// newMark returns the mark of a part, or nil if no retry could remove it.
+func (t *part) newMark() *pb.Node {
+	var last *item
+	for _, it := range t.items {
+		if it.name != "" && (last == nil || !it.mayBeAdopted) {
+			last = it
+		}
+	}
+	if last == nil {
+		return nil
+	}
+	keys := [][]byte{graph.PendingKey(traceKey(t.traceID)), incompleteKey(t.traceID), anyIncompleteKey()}
+	return &pb.Node{Id: txn.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: last.digest()}}
+}
+
+// incompleteMarks returns the ids of the stored marks that name an item of a part.
+func (p *planner) incompleteMarks(t *part) (ids []string) {
+	if len(p.positions(0, anyIncompleteKey(), 1)) == 0 {
+		return nil
+	}
+	byDigest := map[string][]string{}
+	for _, at := range p.positions(0, incompleteKey(t.traceID), MaxPendingOfTrace) {
+		if n := p.nodeAt(at); n != nil {
+			digest := string(n.GetRecording().GetPending())
+			byDigest[digest] = append(byDigest[digest], n.Id)
+		}
+	}
+	for i := 0; i < len(t.items) && len(byDigest) > 0; i++ {
+		digest := string(t.items[i].digest())
+		ids = append(ids, byDigest[digest]...)
+		delete(byDigest, digest)
+	}
+	return ids
+}
+
+// maxAtomicBytes leaves a command the space for its marks and for the framing of chunks.
+const maxAtomicBytes = txn.MaxCommandBytes - 512<<10
+
+// keepTogether puts all writes into one command, or returns false if they do not fit.
+func (p *planner) keepTogether() bool {
+	if p.conditionBytes()+stepBytes(p.writes) > maxAtomicBytes || len(p.writes)*writeBytes > maxAtomicBytes {
+		return false
+	}
+	for _, w := range p.writes {
+		w.Continued = true
+	}
+	return true
+}
