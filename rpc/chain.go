@@ -33,6 +33,7 @@ func (s *Server) newChain() chain {
 		{"identity", s.identify},
 		{"headers", s.setReplyHeaders},
 		{"metadata", parseMetadata},
+		{"work", s.scheduleWork},
 		{"messages", accountMessages},
 		{"availability", s.checkAvailability},
 		{"tenant", s.enterTenant},
@@ -216,6 +217,9 @@ func accountMessages(ctx context.Context, c *call, next chain) (err error) {
 		return next.run(ctx, c)
 	}
 	if err := c.Ticket.Received(c.unary.request); err != nil {
+		return err
+	}
+	if err := c.Ticket.AwaitTurnFor(c.unary.request); err != nil {
 		return err
 	}
 	if err := next.run(ctx, c); err != nil {

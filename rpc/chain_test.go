@@ -27,7 +27,7 @@ func TestChainOrder(t *testing.T) {
 	want := []string{
 		"metrics", "refusals", "status", "recover",
 		"admission", "identity",
-		"headers", "metadata", "messages", "availability", "tenant", "audit", "snapshot", "redirect", "handler",
+		"headers", "metadata", "work", "messages", "availability", "tenant", "audit", "snapshot", "redirect", "handler",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)

@@ -37,6 +37,9 @@ type Config struct {
 	ConnectionIdle, ConnectionAge time.Duration
 	// MaxCalls bounds the calls in flight, streams included, over all connections; more are refused.
 	MaxCalls int
+	// MaxBatches is how many full batches are handled at once, at most 1024; more wait briefly or are refused. 0 selects
+	// two for each core, up to 16.
+	MaxBatches int
 	// RequestBudget bounds the bytes of the requests and replies over 4 KiB that are in flight, over all connections.
 	// They use about three times that much memory.
 	RequestBudget int64
@@ -137,6 +140,9 @@ const (
 	DefaultStallTimeout   = time.Minute
 )
 
+// maxBatches is the highest Config.MaxBatches.
+const maxBatches = 1024
+
 // minAuditRetention is the lowest Config.AuditRetention.
 const minAuditRetention = 1000
 
@@ -167,6 +173,9 @@ func (c Config) Validate() error {
 	}
 	if c.MaxCalls < 1 || c.MaxSnapshots < 1 {
 		problems = append(problems, fmt.Errorf("max calls is %d and max snapshots is %d, both must be at least 1", c.MaxCalls, c.MaxSnapshots))
+	}
+	if c.MaxBatches < 0 || c.MaxBatches > maxBatches {
+		problems = append(problems, fmt.Errorf("max batches is %d, must be 1 to %d, or 0 for two for each core", c.MaxBatches, maxBatches))
 	}
 	if c.ConnectionIdle < 0 || c.ConnectionAge < 0 {
 		problems = append(problems, fmt.Errorf("connection idle timeout is %v and max age is %v, neither may be negative (0 means never)", c.ConnectionIdle, c.ConnectionAge))

@@ -140,7 +140,7 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	if err := im.server.engine.CheckUnscreenedImport(ctx, req.Nodes, req.WithoutPlugins); err != nil {
 		return err
 	}
-	im.startCommit(body, propose)
+	im.startCommit(ctx, body, propose)
 	return nil
 }
 
@@ -213,7 +213,7 @@ func checkImport(req *pb.ImportRequest) error {
 }
 
 // startCommit commits a chunk in the background; wait waits for it.
-func (im *importStream) startCommit(body [sha256.Size]byte, propose func() (fsm.Result, error)) {
+func (im *importStream) startCommit(ctx context.Context, body [sha256.Size]byte, propose func() (fsm.Result, error)) {
 	done := make(chan chunkResult, 1)
 	im.inFlight = func() error {
 		o := <-done
@@ -230,10 +230,12 @@ func (im *importStream) startCommit(body [sha256.Size]byte, propose func() (fsm.
 		im.done.EdgesUnchanged += o.imported.EdgesUnchanged
 		return nil
 	}
+	release := txn.CallOf(ctx).Ticket.DetachTurn()
 	go func() {
 		var o chunkResult
 		defer func() {
 			o.panicked = recover()
+			release()
 			done <- o
 		}()
 		result, err := propose()

@@ -24,6 +24,7 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
@@ -89,6 +90,7 @@ func (s *Server) redirectToLeader(ctx context.Context, c *call, next chain) erro
 		c.Redirect = nil
 	}
 	err = s.runOnLeader(ctx, c, encoded)
+	admission.ObserveRoundTrip(ctx, distance)
 	failure, failed := errors.AsType[*LogError](err)
 	if !failed || !failure.NotProposed && !repeatable {
 		return err
@@ -170,7 +172,7 @@ func newReply(fullMethod string) (proto.Message, error) {
 }
 
 // followerStages are the stages that a redirected request has passed on its follower, and skips on the leader.
-var followerStages = []string{"metrics", "refusals", "identity", "headers", "metadata", "messages", "tenant", "audit", "redirect"}
+var followerStages = []string{"metrics", "refusals", "identity", "headers", "metadata", "work", "messages", "tenant", "audit", "redirect"}
 
 // peerHandler serves the requests of other members.
 type peerHandler struct {

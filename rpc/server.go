@@ -128,7 +128,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	}
 	s.admission = admission.New(admission.Config{
 		MaxCalls: cfg.MaxCalls, MaxSnapshots: cfg.MaxSnapshots, RequestBudget: cfg.RequestBudget, PartialBudget: cfg.PartialBudget,
-		RequestTimeout: cfg.RequestTimeout, StallTimeout: cfg.StallTimeout, Logger: s.logger,
+		RequestTimeout: cfg.RequestTimeout, StallTimeout: cfg.StallTimeout, MaxBatches: cfg.MaxBatches, Logger: s.logger,
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
@@ -157,6 +157,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
 	s.grpc.Precheck = s.refuseUnauthenticated
+	s.grpc.IsQueued = isQueued
 	peers := s.newPeerHandler()
 	s.registerServices(transports{s.grpc, s.gateway, peers})
 	if err := checkRoleTable(s.grpc.GetServiceInfo()); err != nil {

@@ -181,6 +181,7 @@ func sentinelRows() []struct {
 		message string
 	}{
 		{admission.ErrOverBudget, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
+		{admission.ErrQueueFull, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManyCalls, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{admission.ErrTooManySnapshots, statusRow{codes.ResourceExhausted, "OVERLOADED", time.Second}, ""},
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
@@ -223,7 +224,7 @@ func toStatus(err error) (st error, corrupt bool) {
 	}
 	var refusal *graph.Error
 	if errors.As(err, &refusal) {
-		return graphStatus(refusal, meta), false
+		return graphStatus(refusal, quotaDelay(err), meta), false
 	}
 	var log *LogError
 	if errors.As(err, &log) && log.Kind == Interrupted && errors.Is(err, context.DeadlineExceeded) {
@@ -273,6 +274,12 @@ func metadataOf(err error) map[string]string {
 			meta["not_proposed"] = "true"
 		}
 	}
+	switch {
+	case errors.Is(err, admission.ErrQueueFull):
+		meta[gateway.ExhaustedKey] = "queue"
+	case errors.Is(err, admission.ErrOverBudget):
+		meta[gateway.ExhaustedKey] = "memory"
+	}
 	var extra *txn.MetadataError
 	if errors.As(err, &extra) {
 		for k, v := range extra.Metadata {
@@ -282,8 +289,18 @@ func metadataOf(err error) map[string]string {
 	return meta
 }
 
-func graphStatus(r *graph.Error, meta map[string]string) error {
+// quotaDelay returns how long the quota of requests will refuse a retry, or 0 for another error.
+func quotaDelay(err error) time.Duration {
+	var rate *tenancy.RateError
+	if errors.As(err, &rate) {
+		return rate.RetryAfter
+	}
+	return 0
+}
+
+func graphStatus(r *graph.Error, minRetry time.Duration, meta map[string]string) error {
 	a := refusalRow(r)
+	a.retry = max(a.retry, minRetry)
 	reason := r.Reason
 	if reason == "" {
 		reason = a.reason

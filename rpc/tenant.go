@@ -34,9 +34,8 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	}
 	switch {
 	case !isLoad(c.fullMethod): // reflection is not load
-	case txn.ContinuesRead(ctx): // the request has been counted
 	case c.stream == nil:
-		err = t.Admit(c.Caller(), time.Now())
+		err = t.Admit(ctx, c.Caller(), time.Now())
 	default:
 		var done func()
 		if done, err = t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel); err == nil {

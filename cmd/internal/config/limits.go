@@ -12,6 +12,7 @@ import (
 // limits holds the bounds on connections, calls, memory and the Raft log.
 type limits struct {
 	maxConnections, maxPerAddress, maxCalls, maxSnapshots int
+	maxBatches                                            int
 	requestMemory, partialMemory, maxLogBytes             Size
 	requestTimeout, stallTimeout                          time.Duration
 	auditRetention                                        uint64
@@ -44,6 +45,8 @@ func (l *limits) addFlags(cmd *cobra.Command) {
 		"make a client reconnect after this long; 0 disables (GRPC_MAX_CONNECTION_AGE_MS)")
 	f.IntVar(&l.maxCalls, "max-calls", l.maxCalls,
 		"maximum number of calls in flight, including streams (GRPC_MAX_CALLS)")
+	f.IntVar(&l.maxBatches, "max-batches", 0,
+		"number of full batches of spans, calls or records that are handled at once; 0 is two for each core, up to 16")
 	f.DurationVar(&l.requestTimeout, "request-timeout", l.requestTimeout,
 		"deadline for calls that arrive without one (REQUEST_TIMEOUT_MS)")
 	f.DurationVar(&l.stallTimeout, "stall-timeout", l.stallTimeout,
@@ -66,6 +69,7 @@ func (l *limits) apply(c *rpc.Config) {
 	c.ConnectionIdle, c.ConnectionAge = l.connectionIdle, l.connectionAge
 	c.AuditRetention = l.auditRetention
 	c.MaxCalls, c.MaxSnapshots = l.maxCalls, l.maxSnapshots
+	c.MaxBatches = l.maxBatches
 	c.RequestTimeout, c.StallTimeout = l.requestTimeout, l.stallTimeout
 	c.RequestBudget, c.PartialBudget = int64(l.requestMemory), int64(l.partialMemory)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // Log is the replicated log, as the server needs it.
@@ -75,9 +76,14 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 	if e.InTouch != nil && e.InTouch().Err() != nil {
 		noLeaderSince = noLeaderSince.Add(shortLeaderWait - e.LeaderTimeout) // the node has already waited that long
 	}
+	isSlow := false
 	for {
 		attempt, cancel := context.WithDeadline(ctx, noLeaderSince.Add(e.LeaderTimeout))
+		start := time.Now()
 		err := op(attempt)
+		if err == nil {
+			admission.ObserveRoundTrip(ctx, time.Since(start))
+		}
 		timedOut := attempt.Err() != nil
 		cancel()
 		var log *LogError
@@ -94,10 +100,13 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: fmt.Errorf("%w: %w", ctx.Err(), err)}
 		case timedOut && log.Kind == Interrupted && e.Log.Ready() == nil:
 			noLeaderSince = time.Now()
+			isSlow = true
 		case timedOut && (log.Kind == NoLeader || log.Kind == Interrupted):
 			return e.noLeaderError(notProposed)
 		case log.Kind == NoLeader:
 			sleep(ctx, leaderRetryDelay)
+		case log.Kind == Overloaded && log.NotProposed && isSlow && !notProposed:
+			sleep(ctx, leaderRetryDelay) // the slow attempt is still in the log, so a refusal would be untrue
 		default:
 			return &LogError{Kind: log.Kind, NotProposed: notProposed, RetryAfter: log.RetryAfter, Err: log.Err}
 		}

@@ -27,12 +27,6 @@ func ShareRead(ctx context.Context, consumer string) (_ context.Context, release
 	return context.WithValue(ctx, sharedReadKey{}, shared), func() { shared.release() }
 }
 
-// ContinuesRead reports whether an earlier call of the same request has opened the snapshot of this one.
-func ContinuesRead(ctx context.Context) bool {
-	shared := sharedReadOf(ctx)
-	return shared != nil && shared.nodes != nil
-}
-
 func sharedReadOf(ctx context.Context) *sharedRead {
 	shared, _ := ctx.Value(sharedReadKey{}).(*sharedRead)
 	return shared

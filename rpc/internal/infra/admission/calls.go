@@ -24,6 +24,10 @@ type Ticket struct {
 	// cancel releases the deadline of a unary call. It is nil for a stream.
 	cancel  context.CancelFunc
 	claimed atomic.Bool
+	// hasDeadline is true if the caller of a unary call has set one.
+	hasDeadline bool
+	// work is nil unless the call is scheduled.
+	work *work
 }
 
 type ticketKey struct{}
@@ -43,6 +47,7 @@ func (c *Controller) Admit(ctx context.Context, streaming bool) (context.Context
 		timeout := c.cfg.RequestTimeout
 		if left, set := TimeLeft(ctx); set {
 			timeout = min(left, maxUnaryTime)
+			t.hasDeadline = true
 		}
 		ctx, t.cancel = context.WithTimeout(ctx, timeout)
 	}

@@ -54,14 +54,22 @@ func MaxRequestBytes(d protoreflect.MessageDescriptor) int {
 	return graph.MaxRequestBytes
 }
 
+func isOversized(v any, bytes int) bool {
+	m, ok := v.(protobuf.Message)
+	return ok && bytes > graph.MaxRequestBytes && bytes > MaxRequestBytes(m.ProtoReflect().Descriptor())
+}
+
 // Unmarshal never fails for a protobuf message. The receiver must take over the bytes reserved for the message
 // (takeReserved) and check decodeError.
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
+	if deferred, ok := v.(*deferredRequest); ok {
+		return deferred.receive(c, data)
+	}
 	m, ok := v.(protobuf.Message)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
 	}
-	if data.Len() > graph.MaxRequestBytes && data.Len() > MaxRequestBytes(m.ProtoReflect().Descriptor()) {
+	if isOversized(m, data.Len()) {
 		c.budget.release(takeReserved(m))
 		protobuf.Reset(m)
 		annotate(m, oversizedField, int64(data.Len()))

@@ -5,8 +5,9 @@
 // gRPC the package also enforces the limits below the interceptors, where gRPC has none of its own: when a call's
 // headers arrive, in the codec, and on the connection.
 //
-// A call over a limit is refused at once, never queued, because a waiting call keeps its memory. Refusals are plain Go
-// errors: the package knows no status codes, metrics or handlers.
+// A call over one of these limits is refused at once. Writes whose work grows with their size also take turns, and wait
+// for a bounded time while they are still encoded: see [Ticket.Schedule]. Refusals are plain Go errors: the package knows
+// no status codes, metrics or handlers.
 package admission
 
 import (
@@ -20,6 +21,7 @@ import (
 // Config sets the limits. Each field has the meaning of the field of rpc.Config with the same name.
 type Config struct {
 	MaxCalls, MaxSnapshots       int
+	MaxBatches                   int
 	RequestBudget, PartialBudget int64 // bytes
 	RequestTimeout, StallTimeout time.Duration
 	Logger                       hclog.Logger // nil for none
@@ -34,6 +36,8 @@ type Controller struct {
 	cfg    Config
 	budget *budget
 	conns  *connTracker
+	// Small writes have their own queue, so that they never wait for a batch to end.
+	batches, smallWrites *workQueue
 	// calls counts the admitted calls, and snapshots those of them that hold a store snapshot while they send.
 	calls, snapshots atomic.Int64
 	// lastUnreadScan is when closeUnread last scanned the connections, in Unix nanoseconds.
@@ -45,7 +49,7 @@ func New(cfg Config) *Controller {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	c := &Controller{cfg: cfg}
+	c := &Controller{cfg: cfg, batches: newWorkQueue(cfg), smallWrites: newWorkQueue(cfg)}
 	c.budget = &budget{limit: cfg.RequestBudget, onFull: c.closeUnread}
 	c.conns = newConnTracker(cfg.PartialBudget, func(peer net.Addr, bytes int64) {
 		notify(cfg.OnPartialClose)

@@ -21,6 +21,9 @@ type GRPCServer struct {
 	// Precheck, if set, is called before the request of a unary call is read, and may block. Its error is a gRPC status,
 	// and ends the call unseen by any interceptor. Set it before Serve.
 	Precheck func(ctx context.Context, method string) error
+	// IsQueued, if set, reports whether the interceptor calls [Ticket.Schedule] for a unary method. Its large requests are
+	// then decoded in [Reservation.Received]. Set it before Serve.
+	IsQueued func(method string) bool
 	// streaming has an entry for each registered method, by full name: whether it is a stream. It is read-only once the
 	// server serves.
 	streaming map[string]bool
@@ -95,8 +98,16 @@ func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc
 		}
 		t := ticketOf(ctx)
 		reply, err := handler(srv, ctx, func(v any) error {
-			err := decode(v)
-			t.replace(takeReserved(v))
+			into := v
+			if s.IsQueued != nil && s.IsQueued(method) {
+				deferred := &deferredRequest{ticket: t, message: v}
+				t.DecodeWith(deferred.decode)
+				into = deferred
+			}
+			err := decode(into)
+			if bytes := takeReserved(v); bytes > 0 {
+				t.replace(bytes)
+			}
 			return err
 		}, interceptor)
 		if err != nil {

@@ -63,19 +63,13 @@ func (l *Load) update(row *logpb.Tenant) {
 	}
 }
 
-// Admit counts a unary call, or refuses it.
-func (l *Load) Admit(c Caller, now time.Time) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.admitLocked(c, now)
-}
-
 func (l *Load) admitLocked(c Caller, now time.Time) error {
 	if err := c.Refusal(l.row); err != nil {
 		return err
 	}
 	if l.limiter != nil && !l.limiter.AllowN(now, 1) {
-		return l.quotaErrorLocked(ReasonRequestQuota, "requests_per_second", "start %d calls per second", l.row.MaxRequestsPerSecond)
+		refusal := l.quotaErrorLocked(ReasonRequestQuota, "requests_per_second", "start %d calls per second", l.row.MaxRequestsPerSecond)
+		return &RateError{refusal, time.Second / time.Duration(l.row.MaxRequestsPerSecond)}
 	}
 	slot := &l.window[uint64(now.Unix())%windowSeconds]
 	if slot.second != now.Unix() {

@@ -150,6 +150,9 @@ func (b *body) read(scanner *jsonScanner) (message []byte, last bool, err error)
 		if len(message)+len(chunk) > b.limit {
 			return nil, false, b.tooLarge()
 		}
+		if err := b.refuseEarly(len(message), len(message)+len(chunk)); err != nil {
+			return nil, false, err
+		}
 		if cap(message)-len(message) < len(chunk) {
 			message = slices.Grow(message, max(len(chunk), min(len(message), b.expected()-len(message))))
 		}
@@ -159,6 +162,19 @@ func (b *body) read(scanner *jsonScanner) (message []byte, last bool, err error)
 			return message, false, err
 		}
 	}
+}
+
+// refuseEarly checks the queue when a message outgrows a small batch, so that a refusal costs no memory or decompression.
+// It then discards the rest: a client whose upload fails may not read the reply.
+func (b *body) refuseEarly(before, now int) error {
+	if before > admission.SmallBatchBytes || now <= admission.SmallBatchBytes {
+		return nil
+	}
+	err := b.x.ticket.CheckQueue(max(now, int(min(b.x.r.ContentLength, int64(b.limit)))))
+	if err != nil {
+		_, _ = io.CopyN(io.Discard, b, int64(b.limit)) // the refusal stands in any case
+	}
+	return err
 }
 
 // expected returns an upper bound of the size of a message.

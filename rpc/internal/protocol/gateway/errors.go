@@ -30,6 +30,9 @@ const (
 	ReasonGRPCOverHTTP     = "GRPC_NEEDS_OWN_CONNECTION"
 )
 
+// ExhaustedKey is the ErrorInfo metadata that names what an overloaded node lacks.
+const ExhaustedKey = "exhausted"
+
 const reasonTooLarge = "REQUEST_TOO_LARGE"
 
 // statusByReason lists the refusals for which HTTP has a more precise status than that of their gRPC code.
@@ -59,6 +62,8 @@ type errorBody struct {
 	Details []json.RawMessage `json:"details"`
 	// retry is the delay of RetryInfo, or 0.
 	retry time.Duration
+	// isShed is true if the ErrorInfo has ExhaustedKey.
+	isShed bool
 }
 
 func newErrorBody(st *status.Status) *errorBody {
@@ -68,6 +73,7 @@ func newErrorBody(st *status.Status) *errorBody {
 		switch d := detail.(type) {
 		case *errdetails.ErrorInfo:
 			e.Reason = d.GetReason()
+			e.isShed = d.GetMetadata()[ExhaustedKey] != ""
 		case *errdetails.RetryInfo:
 			e.retry = d.GetRetryDelay().AsDuration()
 		case *errdetails.BadRequest:
@@ -113,6 +119,9 @@ func (x *exchange) fail(err error) {
 	}
 	if httpStatus == http.StatusTooManyRequests && e.retry == 0 {
 		httpStatus = http.StatusBadRequest // exporters retry every 429
+	}
+	if e.isShed {
+		httpStatus = http.StatusServiceUnavailable // Python's exporter 1.38 drops the batch after a 429
 	}
 	p := st.Proto()
 	p.Message = strings.ToValidUTF8(p.GetMessage(), "\uFFFD")

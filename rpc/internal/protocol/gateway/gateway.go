@@ -19,6 +19,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
 // A Chain is the request chain of the server. The errors that its functions return are gRPC statuses.
@@ -156,7 +157,7 @@ func (x *exchange) dispatch() (err error) {
 	}
 	for _, m := range g.mounts {
 		if rest, ok := strings.CutPrefix(path, m.path); ok && (rest == "" || rest[0] == '/') {
-			m.handler.ServeHTTP(prefixRedirects(x.w, g.cfg.BasePath), x.r)
+			m.handler.ServeHTTP(prefixRedirects(x.w, g.cfg.BasePath), x.r.WithContext(tenancy.WithRequest(x.r.Context())))
 			return nil
 		}
 	}

@@ -8,6 +8,9 @@ import (
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
 // A Request is a request to the API of another product. Its context has the deadline of a call, and the caller's
@@ -47,7 +50,7 @@ func (x *exchange) serveAPI(serve func(*Request) (Reply, error)) error {
 	x.ticket = ticket
 	// The handler's calls are admitted separately, so they get only the deadline of this ticket.
 	deadline, _ := admitted.Deadline()
-	ctx, cancel := context.WithDeadline(outgoingContext(x.r), deadline)
+	ctx, cancel := context.WithDeadline(tenancy.WithRequest(outgoingContext(x.r)), deadline)
 	defer cancel()
 	reply, err := serve(&Request{Request: x.r.WithContext(ctx), x: x})
 	if err != nil {
@@ -78,6 +81,12 @@ func IsNotFound(err error) bool {
 	return runtime.HTTPStatusFromCode(status.Code(err)) == http.StatusNotFound
 }
 
+// ScheduleBatch makes the read of the body wait for the tenant's turn, which then covers all calls with the returned
+// context. The handler must call done.
+func (r *Request) ScheduleBatch(tenant string) (_ context.Context, done func()) {
+	return r.x.ticket.Schedule(r.Context(), tenant, admission.Batch)
+}
+
 // ReadJSON returns a body of at most limit bytes after decompression, within the limits on the shape of JSON.
 func (r *Request) ReadJSON(limit int) ([]byte, error) {
 	scanner := &jsonScanner{}
@@ -101,6 +110,9 @@ func (r *Request) read(b *body, scanner *jsonScanner) ([]byte, error) {
 		return nil, err
 	}
 	_ = r.x.control.SetReadDeadline(time.Time{}) // the body is read, and a timeout would cancel the request
+	if err := r.x.ticket.AwaitTurn(r.Context(), len(message)); err != nil {
+		return nil, err
+	}
 	return message, r.Reserve(len(message))
 }
 

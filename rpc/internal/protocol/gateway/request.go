@@ -61,8 +61,11 @@ func (x *exchange) receiveFrom(b *body, req proto.Message) error {
 	return setLastEventID(req.ProtoReflect(), x.r.Header.Get("Last-Event-ID"))
 }
 
-// decode reserves memory for a message and decodes it. scanner has seen the message, or is nil if that is protobuf.
+// decode waits for the turn of a message, reserves memory and decodes it. scanner has seen it, or is nil for protobuf.
 func (x *exchange) decode(data []byte, scanner *jsonScanner, req proto.Message, times timeTexts) error {
+	if err := x.ticket.AwaitTurn(x.r.Context(), len(data)); err != nil {
+		return err
+	}
 	if scanner == nil {
 		if err := x.ticket.GrowToDecode(data, req.ProtoReflect().Descriptor()); err != nil {
 			return err

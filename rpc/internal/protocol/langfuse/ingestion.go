@@ -30,6 +30,7 @@ func (e *event) text(member string) string { return message.JSONText(e.Body[memb
 
 // ingest stores a batch of events. Storing an event twice changes nothing, so SDKs may send a batch again.
 func (a *API) ingest(r *request) (any, error) {
+	defer r.scheduleBatch()()
 	var body struct{ Batch []json.RawMessage }
 	if err := r.decode(&body); err != nil {
 		return nil, err

@@ -47,6 +47,12 @@ type request struct {
 	warnings []string
 }
 
+// scheduleBatch makes the request wait for its turn before its body is decoded. The handler must call done.
+func (r *request) scheduleBatch() (done func()) {
+	r.ctx, done = r.sent.ScheduleBatch(r.project)
+	return done
+}
+
 // hold charges the reply of a call to the request, which keeps it.
 func (r *request) hold(reply proto.Message, err error) error {
 	if err != nil {

@@ -34,6 +34,7 @@ func (a *API) scores() graphgrpc.ScoreServiceClient { return graphgrpc.NewScoreS
 
 // createScores stores one score, or a list.
 func (a *API) createScores(r *request) (any, error) {
+	defer r.scheduleBatch()()
 	var body any
 	if err := r.decode(&body); err != nil {
 		return nil, err
