@@ -1,5 +1,5 @@
 # OTLP ingestion against server processes.
-.PHONY: test-otlp bench-otlp bench-calls
+.PHONY: test-otlp bench-otlp bench-calls bench-overload
 
 OTLP_VENV    := $(BIN)/otlp-venv
 PHOENIX_VENV := $(BIN)/phoenix-venv
@@ -23,3 +23,6 @@ bench-otlp: build $(RELEASE_BIN) $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## r
 
 bench-calls: build $(RELEASE_BIN) ## replay real conversations through RecordCall and AddPrompt: CPU and allocations per call beside the last release and the floor
 	$(INGEST_BENCH) -bench '$(or $(ROWS),ReplayCalls|ReplayPrompts)' ./jepsen/internal/otlp
+
+bench-overload: build ## measure throughput, memory and the p99 of reads and small writes when idle, at capacity and at ten times that: about two minutes (ARGS='-phase 1m')
+	$(INGEST_BENCH) -bench Overload ./jepsen/internal/otlp $(ARGS)
