@@ -41,6 +41,8 @@ type Call struct {
 	Service, TraceID, SpanID string
 	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
 	ParentSpanID string
+	// Reporter names the instrumentation. Reports without common ids are merged only if both have one, and those differ.
+	Reporter string
 	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
 	SharedSpan bool
 	// Amendment marks a report that only completes a known call, and is otherwise ignored.
@@ -140,6 +142,8 @@ type Result struct {
 	LikelyDuplicateOf string
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *Merge
+	// hasOtherReports is true if the response has reports of several reporters.
+	hasOtherReports bool
 	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
 	// lacked it, is in this session.
 	erasedSessionID string

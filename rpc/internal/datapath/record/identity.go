@@ -22,6 +22,11 @@ type call struct {
 	output       *message.Message
 	outputDigest []byte
 	choice       int
+	// report is nil if the response has it already. evidenceKeys are the lookup keys that it needs.
+	report       *pb.CallReport
+	evidenceKeys [][]byte
+	// redundant is an earlier response of the call that gives way to another reporter's, or nil.
+	redundant *pb.Node
 }
 
 type inputMessage struct {
@@ -149,8 +154,11 @@ func (p *planner) findCall(c *call, own *session) *pb.Node {
 			if onlyContent && p.namesOtherUser(n.SessionId, c) {
 				continue
 			}
-			if n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && !isOtherAttempt(c, n, i == 0) &&
-				(i == 0 && !hasOtherID(n, byID) || i == 1 && !p.contradicts(c, n)) {
+			if n.GetResponse() == nil || n.Recording.Call == nil || !p.mayShare(c, own, n.SessionId) {
+				continue
+			}
+			consistent := !isOtherAttempt(c, n, i == 0) && (i == 0 && !hasOtherID(n, byID) || i == 1 && !p.contradicts(c, n))
+			if consistent || isResent(c, n) {
 				return n
 			}
 		}
@@ -182,7 +190,8 @@ func (p *planner) findNested(c *call, own *session) *pb.Node {
 		return nil
 	}
 	same := func(n *pb.Node) bool {
-		return n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && agrees(c, n)
+		return n.GetResponse() != nil && n.Recording.Call != nil && p.mayShare(c, own, n.SessionId) && agrees(c, n) &&
+			!isPairedElsewhere(c, n)
 	}
 	if c.ParentSpanID != "" {
 		if n := p.newest(spanKey(c, c.ParentSpanID)); same(n) && !hasKey(n, childKey(c, c.ParentSpanID)) {

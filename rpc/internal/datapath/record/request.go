@@ -78,6 +78,7 @@ const usageWarningMetadata = "usage_warning"
 
 // describe adds what the bodies of a request say about the call. stated is the request's own usage.
 func (c *Call) describe(output message.Response, stated message.Counts) {
+	c.Reporter = recordCallReporter
 	c.SharedSpan = c.SpanID != ""
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
 		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)

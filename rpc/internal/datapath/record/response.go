@@ -58,11 +58,7 @@ func (p *planner) call(reported *Call) (err error) {
 	}
 	for c.choice = 1; c.choice < len(replies); c.choice++ {
 		c.output, c.outputDigest = &replies[c.choice], p.message(replies[c.choice])
-		known = p.findCall(c, p.current)
-		if known.GetSessionId() != p.current.ID {
-			known = nil
-		}
-		p.respond(c, known)
+		p.respond(c, p.findChoice(c, p.node(id)))
 	}
 	p.linkRecalled(c)
 	for _, e := range executions {
@@ -70,6 +66,7 @@ func (p *planner) call(reported *Call) (err error) {
 	}
 	n := p.node(id)
 	p.result.SessionID, p.result.NodeID = p.current.ID, id
+	p.result.hasOtherReports = len(stored.Call(n).GetReports()) > 1
 	p.result.ContinuationToken = p.continuationToken(c, n)
 	p.result.PromptID, p.result.ToolInvocationIDs = n.GetResponse().GetPromptId(), n.GetRecording().GetToolInvocationIds()
 	return nil
@@ -124,6 +121,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	linksPrompt := p.nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	p.identify(n, c)
+	p.addReport(n, c)
 	p.putResponse(n, c, addsOutput && (!implied || refreshes(n, *c.output)))
 	if addsOutput && !n.Recording.Refused {
 		if !implied || lacksCalls {

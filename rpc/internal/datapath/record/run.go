@@ -55,6 +55,9 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 			return Results{}, err
 		}
 	}
+	if err := b.joinSessions(t, results); err != nil {
+		return Results{}, err
+	}
 	_ = b.attachScores(t) // the batch is stored whatever happens to them, and score.Expire tries again
 	calls, executions := len(b.Calls), len(b.Calls)+len(b.Executions)
 	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:], Marks: marks}, nil

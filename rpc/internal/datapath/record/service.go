@@ -226,6 +226,9 @@ func (p *contextPage) readTrace(reply *pb.GetContextResponse) (err error) {
 		span, err = Trace{p.view, reply.TraceId}.Span(reply.SpanId)
 		reply.Warnings = stored.Span(span).GetWarnings()
 	}
+	if id := p.seen.Response.GetResponse().GetMetadata().GetCustom()[duplicateMetadata]; id != "" {
+		reply.Warnings = append(reply.Warnings, DuplicateWarning(id))
+	}
 	if err == nil {
 		reply.Documents, err = p.seen.Documents(p.view)
 	}

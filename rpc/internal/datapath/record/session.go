@@ -117,7 +117,7 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 			return nil, &graph.Error{Kind: graph.NotFound, Message: "Session not found: " + id, ResourceType: "session", ResourceName: id}
 		}
 	}
-	known = p.findCall(c, own)
+	known = p.findReported(c, own)
 	related := p.session(known.GetSessionId())
 	if known == nil {
 		related = p.related(c)

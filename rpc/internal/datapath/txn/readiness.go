@@ -26,6 +26,9 @@ func (e *Engine) RequireLevel2(ctx context.Context, action string) error {
 // TraceLevel is the feature level of spans, documents, and the labels, times and cost of a call.
 const TraceLevel = 3
 
+// ReportLevel is the feature level of a call's reports and host, and of one-hour cache writes and their price.
+const ReportLevel = 4
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -52,6 +55,8 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 		}
 	}
 	switch level {
+	case ReportLevel:
+		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call")
 	case TraceLevel:
 		return e.RequireLevel(ctx, level, "storing spans, documents, pinned memories, or the labels, start time or cost of a call,")
 	case 2:
@@ -65,6 +70,8 @@ func levelOf(n *pb.Node) uint32 {
 	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
+	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
+		return ReportLevel
 	case r.GetMemory().GetPinned(), len(r.GetRecalled()) > 0, r.GetPromptVersion() != nil:
 		return TraceLevel
 	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,

@@ -255,6 +255,9 @@ func (r *round) report(c *record.Call, result record.Result, own bool) {
 	for _, refusal := range result.Refused {
 		r.reject(0, c.SpanID, fmt.Errorf("a plugin refused %s: %s", refusal.Field, refusal.Reason))
 	}
+	if result.LikelyDuplicateOf != "" && result.Err == nil {
+		r.warn(c.SpanID, record.DuplicateWarning(result.LikelyDuplicateOf), true)
+	}
 	switch t := r.Request.traces[c.TraceID]; {
 	case result.Err == nil:
 	case own:

@@ -56,6 +56,8 @@ type Request struct {
 	traces map[string]*trace
 	// order has the traces as they first appear.
 	order []*trace
+	// instrumentation is the name of the scope whose spans are being read.
+	instrumentation string
 	// definitions is shared by the spans.
 	definitions map[string]any
 	// recognizer is nil if every span is read whole.
@@ -137,6 +139,7 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 	for _, resource := range req.GetResourceSpans() {
 		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
 		for _, scope := range resource.GetScopeSpans() {
+			r.instrumentation = scope.GetScope().GetName()
 			for _, raw := range r.addPartials(scope.GetSpans(), shared) {
 				if hexID(raw.GetTraceId(), traceIDBytes) == "" || hexID(raw.GetSpanId(), spanIDBytes) == "" {
 					r.reject(1, "", errIDs)
@@ -200,6 +203,7 @@ func (r *Request) addSpan(got reading) {
 	s, l := got.span, got.link
 	t := r.trace(s.traceID)
 	if got.call != nil {
+		got.call.Reporter = "scope " + r.instrumentation
 		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
 	} else if got.execution != nil {
 		t.executions = append(t.executions, got.execution)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 )
 
 // The reasons of warnings. They are the values of a metric's label, and docs/OTLP.md lists them.
@@ -29,7 +30,7 @@ const (
 
 // Reasons lists the reasons of warnings.
 func Reasons() []string {
-	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential}
+	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, record.DuplicateReason}
 }
 
 // maxWarnings bounds the warnings of a span.

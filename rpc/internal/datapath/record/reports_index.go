@@ -1,0 +1,139 @@
+package record
+
+// This file finds the responses that another reporter may have stored for a call. An evidence key is the digest of a
+// time bucket and of the call's question, answer or token counts, followed by a lane. The first reporter of a digest
+// has the first lane to itself, and all others share the second. So the equal calls of a single reporter neither read
+// nor conflict with each other.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const (
+	// Two reports whose ends are at most evidenceWindow apart have keys in a common bucket.
+	evidenceBucket = int64(16 * time.Second)
+	evidenceWindow = int64(5 * time.Second)
+	// After its digest, a key has a byte for the lane and 4 for the reporter of the first lane.
+	evidenceDigestBytes = graph.LookupKeyBytes - 5
+	firstLane           = 1
+	sharedLane          = 2
+	// maxLaneCandidates and maxTraceCandidates bound the stored responses that are read of a lane and of a trace.
+	maxLaneCandidates  = 256
+	maxTraceCandidates = 8
+	// A lane with more than maxGuardedLane responses is no condition of a plan, which might otherwise never commit.
+	maxGuardedLane = 16
+)
+
+// evidenceDigests returns the digests that a report is indexed under.
+func (p *planner) evidenceDigests(s side) (digests [][]byte) {
+	var evidence []string
+	if s.Answer != nil {
+		evidence = append(evidence, "answer"+string(s.Answer))
+	}
+	if s.dated() && s.Question != nil {
+		evidence = append(evidence, "question"+string(s.Question))
+	}
+	if s.dated() && (s.hasTokens() || s.failed) {
+		evidence = append(evidence, fmt.Sprint("tokens", s.promptTokens, s.completionTokens))
+	}
+	for bucket := (s.end - evidenceWindow/2) / evidenceBucket; bucket <= (s.end+evidenceWindow/2)/evidenceBucket; bucket++ {
+		for _, e := range evidence {
+			digests = append(digests, p.sum("evidence", e, strconv.FormatInt(bucket, 10))[:evidenceDigestBytes])
+		}
+	}
+	return digests
+}
+
+func laneKey(digest []byte, lane byte, reporter uint32) []byte {
+	return binary.BigEndian.AppendUint32(append(slices.Clip(digest), lane), reporter)
+}
+
+// candidates returns the responses to compare a report with, and sets the call's evidence keys. overflow is a response
+// of a lane that was too long to read, or nil.
+func (p *planner) candidates(c *call, s side) (found []*pb.Node, overflow *pb.Node) {
+	for _, digest := range p.evidenceDigests(s) {
+		key, shared := laneKey(digest, firstLane, s.Reporter), laneKey(digest, sharedLane, 0)
+		lanes := [][]byte{shared}
+		if !p.isIndexed(digest) {
+			lanes = nil
+			p.guard(s, digest)
+		} else if !p.isIndexed(key) {
+			lanes = append(lanes, key[:evidenceDigestBytes+1])
+			key = shared
+		}
+		c.evidenceKeys = append(c.evidenceKeys, key)
+		for _, lane := range lanes {
+			found = append(found, p.plannedUnder(lane)...)
+			positions := p.positions(0, lane, maxLaneCandidates)
+			for _, at := range positions {
+				found = append(found, p.nodeAt(at))
+			}
+			if len(positions) <= maxGuardedLane {
+				p.guard(s, lane)
+			} else if len(positions) == maxLaneCandidates {
+				overflow = found[len(found)-1]
+			}
+		}
+	}
+	if c.CallID != "" {
+		found = slices.AppendSeq(found, p.lookup(callKey(c.CallID, 0), maxCandidates))
+	}
+	if c.TraceID != "" {
+		limit := len(found) + maxTraceCandidates
+		for n := range p.lookup(traceKey(c.TraceID), maxCandidates) {
+			found = append(found, n)
+			if len(found) == limit {
+				break
+			}
+		}
+	}
+	return found, overflow
+}
+
+// guard makes the plan depend on the first index entry under a prefix. An undated report is never merged by its
+// evidence, and needs no condition.
+func (p *planner) guard(s side, prefix []byte) {
+	if !s.dated() {
+		return
+	}
+	p.keys[string(prefix)] = 0
+	for _, at := range p.positions(0, prefix, 1) {
+		p.keys[string(prefix)] = at
+	}
+}
+
+// isIndexed reports whether a stored or planned node has a key with a prefix.
+func (p *planner) isIndexed(prefix []byte) bool {
+	return len(p.positions(0, prefix, 1)) > 0 ||
+		slices.ContainsFunc(p.index[indexKey("", prefix)], func(planned indexed) bool { return planned.has(prefix) })
+}
+
+// plannedUnder returns the nodes that the plan has given a key with a prefix.
+func (p *planner) plannedUnder(prefix []byte) (nodes []*pb.Node) {
+	for _, planned := range p.index[indexKey("", prefix)] {
+		if planned.has(prefix) {
+			nodes = append(nodes, p.node(planned.id))
+		}
+	}
+	return nodes
+}
+
+func (i indexed) has(prefix []byte) bool { return i.key[:len(prefix)] == string(prefix) }
+
+// addEvidenceKeys gives a response one key for each digest. Half of its keys are reserved for the ids of its reports.
+func addEvidenceKeys(n *pb.Node, keys [][]byte) {
+	for _, key := range keys {
+		sameDigest := func(other []byte) bool { return bytes.HasPrefix(other, key[:evidenceDigestBytes]) }
+		if len(n.Recording.Keys) < graph.MaxLookupKeys/2 && !slices.ContainsFunc(n.Recording.Keys, sameDigest) {
+			addKey(n, key)
+		}
+	}
+}

@@ -1,0 +1,230 @@
+package record_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+type change = func(*record.Call)
+
+// report returns the span of a call. The first letter of its id is its reporter.
+func report(id string, changes ...change) *record.Call {
+	c := &record.Call{Reporter: id[:1], TraceID: "t", SpanID: id, ParentSpanID: "root", Model: "gpt-4o"}
+	for _, apply := range append([]change{during(0, 1000), asks("When?"), answers("At noon."), counts(20, 3)}, changes...) {
+		apply(c)
+	}
+	return c
+}
+
+func during(startMs, endMs int64) change {
+	const origin = 1_772_366_399_000 // a second before a new time bucket, and before the clock of the graph
+	return func(c *record.Call) { c.Start, c.End = time.UnixMilli(origin+startMs), time.UnixMilli(origin+endMs) }
+}
+
+func asks(text string) change {
+	return func(c *record.Call) { c.Input = []message.Message{message.NewText(message.User, text)} }
+}
+
+func answers(text string) change {
+	return func(c *record.Call) { c.Output = []message.Message{message.NewText(message.Assistant, text)} }
+}
+
+func counts(prompt, completion int64) change {
+	return func(c *record.Call) { c.Usage = &message.Usage{Prompt: prompt, Completion: completion} }
+}
+
+func by(key, user string) change {
+	return func(c *record.Call) { c.SessionMetadata = map[string]string{key: user} }
+}
+
+func keyed(key string) change    { return func(c *record.Call) { c.SessionKey = key } }
+func below(span string) change   { return func(c *record.Call) { c.ParentSpanID = span } }
+func withID(id string) change    { return func(c *record.Call) { c.CallID = id } }
+func ofModel(name string) change { return func(c *record.Call) { c.Model = name } }
+func ownTrace(c *record.Call)    { c.TraceID = c.SpanID }
+func noTokens(c *record.Call)    { c.Usage = nil }
+func noContent(c *record.Call)   { c.Input, c.Output = nil, nil }
+func undated(c *record.Call)     { c.Start, c.End = time.Time{}, time.Time{} }
+func twoChoices(c *record.Call) {
+	c.Output = append(c.Output, message.NewText(message.Assistant, "At one."))
+}
+
+func fails(c *record.Call) {
+	c.Error = "429 from " + c.Reporter
+	c.Output, c.Usage = nil, nil
+}
+
+func wrapped(c *record.Call) {
+	c.Reporter = "RecordCall"
+	c.TraceID, c.SpanID, c.ParentSpanID = "", "", ""
+}
+
+func (r *rig) run(calls ...*record.Call) []record.Result {
+	r.t.Helper()
+	t := txntest.Must(r.Begin(r.t.Context(), "", nil))(r.t)
+	results := txntest.Must(record.Run(t, record.Batch{Calls: calls}))(r.t).Calls
+	for _, result := range results {
+		txntest.Must(result, result.Err)(r.t)
+	}
+	return results
+}
+
+// wantResponses sends reports in random orders and batches, and then again.
+func wantResponses(t *testing.T, want int, warned bool, cases map[string][]*record.Call) {
+	for name, calls := range cases {
+		for seed := range 2 * len(calls) * (len(calls) - 1) {
+			t.Run(fmt.Sprint(name, " seed ", seed), func(t *testing.T) {
+				r := start(t)
+				slices.Reverse(calls)
+				if seed%2 == 0 {
+					rand.New(rand.NewPCG(uint64(seed), 0)).Shuffle(len(calls), func(i, j int) { calls[i], calls[j] = calls[j], calls[i] })
+				}
+				var results []record.Result
+				for batch := range slices.Chunk(calls, 1+seed/2%len(calls)) {
+					results = append(results, r.run(batch...)...)
+				}
+				if got := slices.ContainsFunc(results, func(r record.Result) bool { return r.LikelyDuplicateOf != "" }); got != warned {
+					t.Errorf("reported as a likely duplicate: got %v, want %v", got, warned)
+				}
+				if slices.ContainsFunc(r.run(calls...), func(r record.Result) bool { return r.Merged }) {
+					t.Error("a resent report counts as merged")
+				}
+				if got := r.Count(stored.ResponseType); got != want {
+					t.Errorf("got %d responses, want %d", got, want)
+				}
+			})
+		}
+	}
+}
+
+func TestTwoReportsOfOneCallAreOneCall(t *testing.T) {
+	inner, garbled := during(100, 990), answers(`{"generations": ["At noon."]}`)
+	wantResponses(t, 1, false, map[string][]*record.Call{
+		"siblings":           {report("a"), report("b", inner, ofModel("openai/gpt-4o-2024-08-06"))},
+		"a late ancestor":    {report("a", during(0, 60_000)), report("b", inner, below("chain"))},
+		"two root spans":     {report("a", ownTrace, below("")), report("b", inner, below(""))},
+		"only tokens":        {report("a", wrapped), report("b", inner, noContent)},
+		"only the answer":    {report("a", noTokens, asks("[{}]")), report("b", inner)},
+		"estimated tokens":   {report("a", counts(18, 4)), report("b", inner)},
+		"a garbled parent":   {report("a", noTokens, asks("[{}]"), garbled), report("b", inner, below("a"))},
+		"a garbled answer":   {report("a", garbled), report("b", inner, wrapped, withID("msg_1"))},
+		"an invented id":     {report("a", withID("run-1")), report("b", inner, withID("chatcmpl-1"))},
+		"a failure":          {report("a", fails), report("b", inner, fails, noContent)},
+		"a wrapped failure":  {report("a", fails), report("b", inner, fails, wrapped, keyed("k"))},
+		"one user, two keys": {report("a", by("user_id", "ada")), report("b", inner, wrapped, by("user", "ada"))},
+		"three reporters":    {report("a"), report("b", inner, noContent), report("c", inner, wrapped)},
+	})
+}
+
+func TestRealRepeatsStayApart(t *testing.T) {
+	first, second := during(0, 400), during(401, 1000)
+	wantResponses(t, 2, false, map[string][]*record.Call{
+		"one reporter":      {report("a1"), report("a2")},
+		"in a row":          {report("a", first), report("b", second)},
+		"two ids":           {report("a", withID("msg_1")), report("b", withID("msg_2"))},
+		"two questions":     {report("a"), report("b", asks("Where?"), answers("Here."))},
+		"two users":         {report("a", by("user_id", "ada")), report("b", wrapped, by("user", "bob"))},
+		"a short answer":    {report("a", asks("<a>")), report("b", wrapped, asks("<b>"))},
+		"an inner retry":    {report("a"), report("b1", first, fails), report("b2", second)},
+		"two failures":      {report("a", fails), report("b1", first, fails), report("b2", second, fails)},
+		"parallel pairs":    {report("a1"), report("a2"), report("b1"), report("b2")},
+		"nested pairs":      {report("a1"), report("a2"), report("b1", below("a1")), report("b2", below("a2"))},
+		"choices of a call": {report("a", twoChoices), report("b", twoChoices)},
+	})
+}
+
+func TestALikelyDuplicateIsReported(t *testing.T) {
+	wantResponses(t, 2, true, map[string][]*record.Call{
+		"two session keys":   {report("a", keyed("k")), report("b", wrapped, keyed("other"))},
+		"two models":         {report("a"), report("b", ofModel("gpt-4o-mini"))},
+		"two answers":        {report("a"), report("b", answers("At one."))},
+		"two requests":       {report("a"), report("b", ownTrace)},
+		"nothing to compare": {report("a"), report("b", noContent, noTokens)},
+		"no times":           {report("a"), report("b", wrapped, undated)},
+	})
+	r := start(t)
+	results := r.run(report("a"), report("b", answers("At one.")))
+	want := record.DuplicateWarning(results[0].NodeID)
+	if got := r.context(results[1].NodeID).Warnings; len(got) != 1 || got[0].Message != want.Message {
+		t.Errorf("got the warnings %v, want %v", got, want)
+	}
+}
+
+func TestAWrappedCallTakesItsSpanIntoItsSession(t *testing.T) {
+	r := start(t)
+	session := r.turn("k", "Hi", "a:Hello").SessionId
+	r.run(report("a"))
+	got := r.run(report("b", wrapped, keyed("k")))[0]
+	if !got.Merged || got.SessionID != session || r.context(got.NodeID).SessionId != session {
+		t.Errorf("got %+v, want a merged call in session %s", got, session)
+	}
+}
+
+func TestACallThatArrivesInPartsIsMerged(t *testing.T) {
+	r := start(t)
+	r.run(report("a", keyed("k"), noTokens, func(c *record.Call) {
+		c.Reporter = "" // as in log records
+		c.Output = nil
+	}))
+	want := r.run(report("b", wrapped, keyed("k")))[0].NodeID
+	got := r.run(report("a", keyed("k"), noContent))[0].NodeID
+	if n := r.Count(stored.ResponseType); got != want || n != 1 {
+		t.Errorf("got response %s of %d, want only %s", got, n, want)
+	}
+	r.wantContext(got, "When?")
+}
+
+func TestEqualCallsOfOneReporterDoNotReadEachOther(t *testing.T) {
+	r := start(t)
+	var reads []int
+	for i := range 20 {
+		call := obj{"session_key": fmt.Sprint(i), "input": "Hi", "output": "Hello", "end_time": report("a").End}
+		n, _, err := r.service.Cost(t.Context(), callRequest(t, call))
+		reads = append(reads, txntest.Must(n, err)(t))
+		r.record(call)
+	}
+	if slices.Max(reads) > reads[1] {
+		t.Errorf("the reads of a call grow: %v", reads)
+	}
+}
+
+// interleaved commits another report between the plan of a call and its commit, as another node would.
+type interleaved struct {
+	txn.Log
+	before func()
+}
+
+func (l interleaved) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
+	l.before()
+	return l.Log.Propose(ctx, command)
+}
+
+func TestConcurrentReportsAreMerged(t *testing.T) {
+	for earlier := range 2 {
+		for _, pair := range [][]*record.Call{{report("a"), report("b", wrapped)}, {report("b", wrapped), report("a")}} {
+			r := start(t)
+			for range earlier {
+				r.run(report("a0", ownTrace, during(-900, -100)))
+			}
+			log := r.Log
+			r.Log = interleaved{log, func() {
+				r.Log = log
+				r.run(pair[0])
+			}}
+			if got := r.run(pair[1])[0]; !got.Merged || r.Count(stored.ResponseType) != earlier+1 {
+				t.Errorf("%s after %d equal calls: got %+v, want it merged", pair[1].Reporter, earlier, got)
+			}
+		}
+	}
+}
