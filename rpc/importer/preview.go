@@ -153,7 +153,8 @@ func (c timedCall) repeats(inner timedCall) bool {
 	return isSame || !c.hasModel && !c.hasUsage && inner.hasModel && inner.hasUsage
 }
 
-// doubledCalls counts the calls that repeat another, and describes one. Ingestion merges only a span and its direct child.
+// doubledCalls counts the calls that repeat another, and describes one. Ingestion merges sibling spans only if
+// the file names their instrumentations.
 func (f *traceFindings) doubledCalls() (n int, example string) {
 	const maxCompared = 16
 	for _, trace := range slices.Sorted(maps.Keys(f.timed)) {

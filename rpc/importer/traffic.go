@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -29,7 +30,7 @@ const (
 )
 
 func eventSize(e records.Event) int {
-	return proto.Size(e.Call) + proto.Size(e.Span) + proto.Size(e.Resource) + proto.Size(e.Logs) + 4*recordOverhead
+	return proto.Size(e.Call) + proto.Size(e.Span) + proto.Size(e.Resource) + proto.Size(e.Logs) + len(e.Scope) + 4*recordOverhead
 }
 
 // A recorder sends events, and counts what they give in a preview.
@@ -231,20 +232,25 @@ func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
 // encodeEvents returns events as one message, and the position of each call.
 func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []string, err error) {
 	t, logs := &pb.ImportTraffic{}, &logspb.LogsData{}
-	traces, scopes := &tracepb.TracesData{}, map[*resourcepb.Resource]*tracepb.ScopeSpans{}
+	type sender struct {
+		resource *resourcepb.Resource
+		scope    string
+	}
+	traces, scopes := &tracepb.TracesData{}, map[sender]*tracepb.ScopeSpans{}
 	for _, e := range events {
+		from := sender{e.Resource, e.Scope}
 		switch {
 		case e.Call != nil:
 			t.Calls, positions = append(t.Calls, e.Call), append(positions, e.Where)
 		case e.Logs != nil:
 			logs.ResourceLogs = append(logs.ResourceLogs, e.Logs)
-		case scopes[e.Resource] == nil:
-			scopes[e.Resource] = &tracepb.ScopeSpans{}
+		case scopes[from] == nil:
+			scopes[from] = &tracepb.ScopeSpans{Scope: &commonpb.InstrumentationScope{Name: e.Scope}}
 			traces.ResourceSpans = append(traces.ResourceSpans,
-				&tracepb.ResourceSpans{Resource: e.Resource, ScopeSpans: []*tracepb.ScopeSpans{scopes[e.Resource]}})
+				&tracepb.ResourceSpans{Resource: e.Resource, ScopeSpans: []*tracepb.ScopeSpans{scopes[from]}})
 			fallthrough
 		default:
-			scopes[e.Resource].Spans = append(scopes[e.Resource].Spans, e.Span)
+			scopes[from].Spans = append(scopes[from].Spans, e.Span)
 		}
 	}
 	if t.Logs, err = proto.Marshal(logs); err == nil {

@@ -15,7 +15,9 @@ type Event struct {
 	Span     *tracepb.Span
 	Resource *resourcepb.Resource
 	Logs     *logspb.ResourceLogs
-	Trace    string
+	// Scope is the name of the instrumentation that made Span, if the file has it.
+	Scope string
+	Trace string
 	// Scores are those of the trace, on its first event.
 	Scores []*pb.Score
 	// Request is the position of its OTLP request. Two are never joined, because the first report of a call sets its times.

@@ -203,7 +203,7 @@ func (r *Request) addSpan(got reading) {
 	s, l := got.span, got.link
 	t := r.trace(s.traceID)
 	if got.call != nil {
-		got.call.Reporter = "scope " + r.instrumentation
+		got.call.Reporter = "scope " + cmp.Or(r.instrumentation, s.attributes.text("otel.scope.name", "otel.library.name"))
 		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
 	} else if got.execution != nil {
 		t.executions = append(t.executions, got.execution)

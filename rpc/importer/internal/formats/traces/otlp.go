@@ -52,6 +52,7 @@ func (OTLP) Read(it *input.Item, out *records.Builder) error {
 				for _, s := range scope.GetSpans() {
 					e := otlpEvent(where, s.GetTraceId(), otlp.SessionKey(s))
 					e.Span, e.Resource = s, resource.Resource
+					e.Scope = scope.GetScope().GetName()
 					events = append(events, e)
 				}
 			}
