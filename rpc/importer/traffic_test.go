@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
@@ -152,5 +153,49 @@ func TestTracesAndObservationsInTwoFilesAreOneCall(t *testing.T) {
 	}, Options{DryRun: true})
 	if err != nil || got.Sessions != 1 || got.Responses != 1 {
 		t.Errorf("got %+v, %v; want one session and one response", got, err)
+	}
+}
+
+func TestImportedCallsCostWhatWasBilled(t *testing.T) {
+	const (
+		asked  = `{"role":"user","content":"Q"}`
+		openAI = `{"object":"chat.completion","model":"gpt-4o","service_tier":"default",` +
+			`"choices":[{"message":{"role":"assistant","content":"A"}}],"usage":{"prompt_tokens":100000,"completion_tokens":0}}`
+		claude = `{"type":"message","role":"assistant","model":"claude-sonnet-4-5","content":[{"type":"text","text":"A"}],"usage":` +
+			`{"input_tokens":0,"cache_creation_input_tokens":100000,"cache_creation":{"ephemeral_1h_input_tokens":100000}}}`
+		gemini = `{"modelVersion":"gemini-2.5-pro","candidates":[{"content":{"role":"model","parts":[{"text":"A"}]}}],` +
+			`"usageMetadata":{"promptTokenCount":100000}}`
+		logged = `"request":{"model":"m","messages":[` + asked + `]},"response":`
+	)
+	scope := func(id string) string {
+		return `{"scope":{"name":"` + id + `"},"spans":[{"traceId":"` + strings.Repeat("1", 32) + `","spanId":"` + strings.Repeat(id, 16) +
+			`","startTimeUnixNano":"1772366399000000000","endTimeUnixNano":"1772366400000000000","attributes":[` +
+			`{"key":"gen_ai.operation.name","value":{"stringValue":"chat"}},{"key":"gen_ai.request.model","value":{"stringValue":"gpt-4o"}},` +
+			`{"key":"gen_ai.usage.input_tokens","value":{"intValue":100000}}]}]}`
+	}
+	for text, want := range map[string]float64{
+		`{"custom_id":"a","response":{"status_code":200,"body":` + openAI + `}}`:     0.125,
+		`{"custom_id":"a",` + logged + openAI + `}`:                                  0.125,
+		`{"custom_id":"a","result":{"type":"succeeded","message":` + claude + `}}`:   0.3,
+		`{"key":"a","response":` + gemini + `}`:                                      0.0625,
+		`{"messages":[` + asked + `,` + claude + `]}`:                                0.6,
+		`{` + logged + claude + `}`:                                                  0.6,
+		`{"api_base":"https://llm.example.com",` + logged + openAI + `}`:             0,
+		`{"provider":"acme","messages":[` + asked + `,` + claude + `]}`:              0,
+		`{"resourceSpans":[{"scopeSpans":[` + scope("a") + `,` + scope("b") + `]}]}`: 0.25,
+	} {
+		var got []float64
+		r := &reader{source: textSource("log.jsonl", text), problem: func(_, format string, args ...any) { t.Errorf(format, args...) }}
+		err := r.eachStored(t, func(g Graph) error {
+			for _, n := range g.Nodes {
+				if n.GetResponse() != nil {
+					got = append(got, *cmp.Or(usage.NewPricer(nil).Cost(n), new(0.0)))
+				}
+			}
+			return nil
+		})
+		if err != nil || !slices.Equal(got, []float64{want}) {
+			t.Errorf("%s: got the costs %v and the error %v, want %v", text, got, err, want)
+		}
 	}
 }

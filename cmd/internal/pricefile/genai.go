@@ -14,7 +14,7 @@ import (
 const timeOfDayWarning = "models whose prices by time of day are left out"
 
 // genAIAmounts are the keys of amounts: per million tokens, and per thousand calls.
-var genAIAmounts = [...]string{"input_mtok", "output_mtok", "cache_read_mtok", "cache_write_mtok", "requests_kcount"}
+var genAIAmounts = [...]string{"input_mtok", "output_mtok", "cache_read_mtok", "cache_write_mtok", "requests_kcount", "cache_write_1h_mtok"}
 
 // genAIMakers are the providers whose prices apply to a name without a provider, in order of precedence.
 var genAIMakers = []string{

@@ -14,9 +14,13 @@ import (
 )
 
 var (
-	// liteLLMAmounts are the keys of amounts. A suffix may add an input size and a service tier.
-	liteLLMAmounts = []string{"input_cost_per_token", "output_cost_per_token", "cache_read_input_token_cost", "cache_creation_input_token_cost"}
-	liteLLMKey     = regexp.MustCompile(`^(` + strings.Join(liteLLMAmounts, "|") + `)(?:_above_(\d+)k_tokens)?(?:_([a-z]{1,32}))?$`)
+	// liteLLMAmounts maps keys to their index in amounts. A suffix may add an input size and a service tier.
+	liteLLMAmounts = map[string]int{
+		"input_cost_per_token": 0, "output_cost_per_token": 1, "cache_read_input_token_cost": 2,
+		"cache_creation_input_token_cost": 3, "cache_creation_input_token_cost_above_1hr": 5,
+	}
+	liteLLMKey = regexp.MustCompile(
+		`^(` + strings.Join(slices.Sorted(maps.Keys(liteLLMAmounts)), "|") + `)(?:_above_(\d+)k_tokens)?(?:_([a-z]{1,32}))?$`)
 
 	liteLLMModes = []string{"", "chat", "responses", "completion", "embedding", "rerank"}
 	// liteLLMMakers prefix their own models, which applications also name without the prefix.
@@ -96,6 +100,9 @@ func liteLLMSheet(entry map[string]any) (sheet, error) {
 	base := s[condition{}].or(amounts{2: cached, 4: perCall})
 	whole := sheet{condition{}: base}
 	for c, a := range s {
+		if a[5] == nil && base[5] != nil && a[0] != nil && base[0] != nil && *base[0] > 0 { // it scales with the input
+			a[5] = new(*base[5] / *base[0] * *a[0])
+		}
 		if a[0] != nil || a[1] != nil {
 			whole[c] = a.or(s[condition{service: c.service}]).or(base)
 		}
@@ -119,7 +126,7 @@ func (s sheet) addLiteLLM(entry map[string]any, above float64) error {
 			return err
 		}
 		a := s[c]
-		a[slices.Index(liteLLMAmounts, m[1])] = price
+		a[liteLLMAmounts[m[1]]] = price
 		s[c] = a
 	}
 	return nil

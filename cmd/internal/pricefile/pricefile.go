@@ -80,6 +80,19 @@ func (f *File) CheckCurrency(table *pb.PriceTable) error {
 	return fmt.Errorf("its prices are in %.8q, and the price table is in %s", f.currency, table.GetCurrency())
 }
 
+// DropHourPrices removes the prices of one-hour cache writes, and reports whether there were any.
+func (f *File) DropHourPrices() (dropped bool) {
+	for _, p := range f.Request.Prices {
+		dropped = dropped || p.CacheCreationHour != nil
+		p.CacheCreationHour = nil
+		for _, t := range p.Tiers {
+			dropped = dropped || t.CacheCreationHour != nil
+			t.CacheCreationHour = nil
+		}
+	}
+	return dropped
+}
+
 // Warnings says what was left out.
 func (f *File) Warnings() (warnings []string) {
 	for _, reason := range slices.Sorted(maps.Keys(f.losses)) {
@@ -96,7 +109,7 @@ func Price(model string, tiers []*pb.PriceTier) *pb.ModelPrice {
 	t := tiers[0]
 	return &pb.ModelPrice{
 		Model: model, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
-		Tiers: tiers[1:],
+		CacheCreationHour: t.CacheCreationHour, Tiers: tiers[1:],
 	}
 }
 
@@ -115,8 +128,9 @@ type condition struct {
 	above   float64
 }
 
-// amounts are the prices of input, output, cached input and cache creation per million tokens, and that of a call.
-type amounts [5]*float64
+// amounts are the prices of input, output, cached input and cache creation per million tokens, that of a call, and
+// that of one-hour cache creation.
+type amounts [6]*float64
 
 // or fills the absent amounts from others.
 func (a amounts) or(other amounts) amounts {
@@ -148,6 +162,7 @@ func (f *File) tiers(model string, sheets map[string]sheet) (tiers []*pb.PriceTi
 			}
 			a := sheets[date][c].or(amounts{new(0.0), new(0.0)})
 			t := &pb.PriceTier{FromDate: date, ServiceTier: c.service, Input: a[0], Output: a[1], CachedInput: a[2], CacheCreation: a[3], PerCall: a[4]}
+			t.CacheCreationHour = a[5]
 			if c.above != 0 {
 				t.AboveInputTokens = int32(tierSizes[i])
 			}

@@ -99,3 +99,17 @@ func TestABadFileNamesItsFault(t *testing.T) {
 		}
 	}
 }
+
+func TestOneHourCachePricesAreRead(t *testing.T) {
+	f, err := Read([]byte(`{"m": {"input_cost_per_token": 3e-6, "input_cost_per_token_batches": 1.5e-6,
+		"cache_creation_input_token_cost_above_1hr": 6e-6}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p := f.Request.Prices[0]; p.GetCacheCreationHour() != 6 || p.Tiers[0].GetCacheCreationHour() != 3 {
+		t.Errorf("got %v, want 6, and 3 in a batch", p)
+	}
+	if !f.DropHourPrices() || f.DropHourPrices() {
+		t.Error("the prices were not dropped exactly once")
+	}
+}

@@ -15,7 +15,10 @@ const maxUpdatedPrices = 50
 func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 	add := func(prices []*pb.ModelPrice, currency, source string) {
 		for _, p := range prices {
-			base := &pb.PriceTier{Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall}
+			base := &pb.PriceTier{
+				Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall,
+				CacheCreationHour: p.CacheCreationHour,
+			}
 			for _, t := range append([]*pb.PriceTier{base}, p.Tiers...) {
 				above := ""
 				if t.AboveInputTokens > 0 {
@@ -24,7 +27,7 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 				if t.Input != nil {
 					rows = append(rows, []string{
 						p.Model, decimal(t.Input), decimal(t.Output), decimal(t.CachedInput), decimal(t.CacheCreation), decimal(t.PerCall),
-						t.FromDate, above, t.ServiceTier, currency, source,
+						t.FromDate, above, t.ServiceTier, currency, source, decimal(t.CacheCreationHour),
 					})
 				}
 			}
@@ -32,7 +35,14 @@ func PriceRows(table *pb.PriceTable) (heading []string, rows [][]string) {
 	}
 	add(table.GetPrices(), table.GetCurrency(), "own")
 	add(table.GetDefaultPrices(), "USD", "list")
-	return strings.Fields("model input output cached_input cache_creation per_call from_date above_input_tokens service_tier currency source"), rows
+	heading = strings.Fields("model input output cached_input cache_creation per_call from_date above_input_tokens service_tier currency source")
+	if slices.ContainsFunc(rows, func(row []string) bool { return row[len(heading)] != decimal(nil) }) {
+		return append(heading, "cache_creation_hour"), rows
+	}
+	for i := range rows {
+		rows[i] = rows[i][:len(heading)]
+	}
+	return heading, rows
 }
 
 // PriceTable formats a price table, and says whether the list prices apply.

@@ -62,7 +62,7 @@ func newPriceListCommand(p *cli.Program) *cobra.Command {
 }
 
 func newPriceSetCommand(p *cli.Program) *cobra.Command {
-	var cached, creation, perCall *string
+	var cached, creation, creationHour, perCall *string
 	tier := &pb.PriceTier{}
 	return p.Client(cli.Verb{
 		Use: "set MODEL INPUT_PRICE OUTPUT_PRICE", Short: "Set what a million tokens of a model cost", Args: cobra.ExactArgs(3), Kind: cli.Plain,
@@ -75,6 +75,7 @@ names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`
 			f := cmd.Flags()
 			f.Var(cli.OptionalText{Value: &cached}, "cached-input", "price of input that was read from the provider's cache (default: INPUT_PRICE)")
 			f.Var(cli.OptionalText{Value: &creation}, "cache-creation", "price of input that was written to that cache (default: INPUT_PRICE)")
+			f.Var(cli.OptionalText{Value: &creationHour}, "cache-creation-hour", "price of a cache write that lasts one hour (default: --cache-creation)")
 			f.Var(cli.OptionalText{Value: &perCall}, "per-call", "price of each call, in addition to its tokens")
 			f.StringVar(&tier.FromDate, "from", "", "only for calls from this date on, in UTC, such as 2026-03-01")
 			f.Int32Var(&tier.AboveInputTokens, "above", 0, "only for calls with more input tokens than this, such as 200000")
@@ -93,6 +94,7 @@ names at providers: gpt-4o covers azure/gpt-4o-2024-08-06, but not gpt-4o-mini.`
 			}
 			tier.Input, tier.Output, tier.PerCall = parse("INPUT_PRICE", &args[1]), parse("OUTPUT_PRICE", &args[2]), parse("--per-call", perCall)
 			tier.CachedInput, tier.CacheCreation = parse("--cached-input", cached), parse("--cache-creation", creation)
+			tier.CacheCreationHour = parse("--cache-creation-hour", creationHour)
 			if err != nil {
 				return err
 			}
@@ -144,7 +146,12 @@ func newPriceLoadCommand(p *cli.Program) *cobra.Command {
 			for _, warning := range file.Warnings() {
 				fmt.Fprintf(c.Stderr, "warning: %s\n", render.Sanitize(warning))
 			}
-			return updatePrices(ctx, c, file.Request)
+			err = updatePrices(ctx, c, file.Request)
+			if s, _, ok := cli.Remote(err); ok && cli.ReasonOf(s) == "FEATURE_LEVEL" && file.DropHourPrices() {
+				fmt.Fprintln(c.Stderr, "warning: the prices of one-hour cache writes are left out: they need feature level 4")
+				return updatePrices(ctx, c, file.Request)
+			}
+			return err
 		},
 	})
 }

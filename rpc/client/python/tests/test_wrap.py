@@ -300,3 +300,11 @@ def test_the_program_in_the_readme_runs(url: str, model: str, key: str) -> None:
     program = readme.split("```python\n")[1].split("```")[0].replace("Is it raining?", f"q-{key}")
     env = os.environ | {"OPENAI_API_KEY": "none", "OPENAI_BASE_URL": model, "MEMORY_GRAPH_ADDRESS": url}
     assert f"q-{key}" in subprocess.check_output([sys.executable, "-c", program], env=env, text=True)
+
+
+@pytest.mark.parametrize("name", ["openai chat stream", "anthropic messages", "google generate"])
+def test_a_call_names_its_host(name: str, model: str, graph: Client, key: str) -> None:
+    run(name, wrap(sdk(name, model), graph, session_key=key), False, f"q-{key}")
+    assert memory_graph.flush()
+    node = graph.request("GET", f"/v1/nodes/{graph.get_context(f'q-{key}')['response_id']}")
+    assert node["recording"]["call"]["host"] == "127.0.0.1"

@@ -87,13 +87,13 @@ export class Capture {
 
   /** Returns an embedding call, without its texts and vectors. */
   #embedding(input: Json, response: string): Call {
-    const { session_key, session_metadata, agent, environment, release, tags } = this.request.fields;
+    const { session_key, session_metadata, agent, environment, release, tags, host } = this.request.fields;
     const reply = object(parse(response));
     const { prompt_tokens, total_tokens } = object(reply.usage);
     const tokens = prompt_tokens || total_tokens;
     const model = reply.model || input.model;
     return {
-      ...{ session_key, session_metadata, agent, environment, release, tags },
+      ...{ session_key, session_metadata, agent, environment, release, tags, host },
       embedding: true,
       model: typeof model === "string" ? model : undefined,
       usage: tokens ? { prompt_tokens: tokens } : undefined,

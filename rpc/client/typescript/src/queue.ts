@@ -135,6 +135,9 @@ export class Queue {
         } else if (error.field.startsWith("output") && call.output !== undefined) {
           this.#warnRarely("output", `dropped the output of a call (${entry.label}): ${error.message}`);
           call.output = undefined;
+        } else if (error.field === "host" && call.host !== undefined) {
+          this.#warnRarely("host", `dropped the host of a call (${entry.label}): ${error.message}`);
+          call.host = undefined;
         } else {
           throw error;
         }

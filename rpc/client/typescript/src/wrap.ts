@@ -108,5 +108,11 @@ function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: Requ
     return undefined;
   }
   const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
-  return new Capture(queue, { kind, body: init.body, model: match[3], fields: currentFields(defaults) });
+  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...currentFields(defaults), host: hostOf(address) } });
+}
+
+/** Returns the host name of a URL, unless it is one that the server assumes. */
+function hostOf(address: string): string | undefined {
+  const host = /^\w+:\/\/(?:[^/?#]*@)?([^/?#]+)/.exec(address)?.[1];
+  return host === "api.openai.com" || host === "api.anthropic.com" ? undefined : host;
 }

@@ -215,3 +215,10 @@ test("the package imports only its own files, so it loads outside Node.js", asyn
     assert.doesNotMatch(await readFile(dist + file, "utf8"), /from "[^.]|\bimport\(|\brequire\(/, file);
   }
 });
+
+test("a call names its host", async () => {
+  await session("host", () => openai.chat.completions.create({ messages, model: "m" }));
+  const body = { session_id: (await summary("host")).id, node_type: "NODE_TYPE_RESPONSE" };
+  const { nodes } = await graph.post("/v1/nodes:query", { body });
+  assert.equal(nodes[0].recording.call.host, "127.0.0.1");
+});

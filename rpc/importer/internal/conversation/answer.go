@@ -79,7 +79,9 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 	}
 	if r := streamOf(raw); r != nil {
 		list := fromParsed(where, r.Messages)
-		return withDetails(list, Details{Model: r.Model, Usage: records.UsageFrom(r.Usage), failure: r.Error,
+		usage := records.UsageFrom(r.Usage)
+		usage.HourWrites, usage.Tier = r.HourWrites, r.ServiceTier
+		return withDetails(list, Details{Model: r.Model, Usage: usage, failure: r.Error,
 			Time: s.Time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)
 	}
 	if raw[0] != '[' {

@@ -56,6 +56,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, s.Spec.Metadata...)),
 		Metadata:        callMetadata(records.Flatten(c.metadata().Without("model", "error"))),
+		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
 	}
 	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.
 	if given := cmp.Or(call.id, parsed.ID); given != "" && len(given) <= graph.MaxNameBytes && (c.answered == nil || call.id != "") {
@@ -78,6 +79,9 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 			"prompt_tokens_details":     map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation},
 			"completion_tokens_details": map[string]any{"reasoning_tokens": u.Reasoning},
 		})
+		if u.HourWrites > 0 {
+			req.Usage.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
+		}
 	}
 	req.StartTime = call.start
 	if latency := time.Duration(answer.latencyMs) * time.Millisecond; latency > 0 {

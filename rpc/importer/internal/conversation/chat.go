@@ -199,9 +199,15 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 		}
 	}
 	d := detailsIn(c.rest)
+	if url := c.rest.FirstText("url"); strings.Contains(url, "://") && strings.Contains(url, "/v1") { // a logged API request
+		d.host = message.Host(url, d.host)
+	}
 	d.Time, d.failure = s.Time(c.rest, "endTime", "end_time", "completed_at", "response_time_utc"), ErrorIn(c.rest)
 	d.Time = cmp.Or(d.Time, s.Time(c.answered, records.TimeKeys()...))
 	d.latencyMs = cmp.Or(d.latencyMs, records.Elapsed(call.start, d.Time))
+	for _, m := range call.input {
+		m.host = cmp.Or(m.host, d.host)
+	}
 	last := len(call.input) - 1
 	if last >= 0 && call.output == nil && call.input[last].Role == message.Assistant {
 		// The item describes its last answer, or sums up all; either way the tokens count once.
@@ -212,7 +218,18 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 		call.output = withDetails(call.output, d, name)
 		call.start = cmp.Or(call.start, call.output[0].Time)
 	}
+	if isBatchResult(c.rest) {
+		for _, m := range call.output {
+			m.Usage.Tier = "batch"
+		}
+	}
 	return call
+}
+
+// isBatchResult recognizes the envelopes of the batch APIs of OpenAI and Anthropic, Bedrock, Vertex AI, and Gemini. The
+// response inside may state the standard tier.
+func isBatchResult(f jsonvalue.Fields) bool {
+	return slices.ContainsFunc([]string{"custom_id", "recordId", "processed_time"}, f.Present) || len(f) == 1 && f.Present("key")
 }
 
 // readMember reads an answer with what its conversation says about it.

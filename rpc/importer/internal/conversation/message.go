@@ -53,6 +53,8 @@ type Details struct {
 	Model, finish, failure string
 	Usage                  records.Usage
 	latencyMs              int64
+	// host is who served the call, and tier its service tier.
+	host, tier string
 }
 
 // fill takes from other what d lacks.
@@ -60,6 +62,15 @@ func (d *Details) fill(other Details) {
 	d.Time, d.Model, d.finish = cmp.Or(d.Time, other.Time), cmp.Or(d.Model, other.Model), cmp.Or(d.finish, other.finish)
 	d.failure, d.Usage, d.latencyMs = cmp.Or(d.failure, other.failure), d.Usage.Or(other.Usage),
 		cmp.Or(d.latencyMs, other.latencyMs)
+	d.host = message.Host(d.host, other.host)
+	d.tier = message.ServiceTier(d.tier, other.tier)
+}
+
+// billedUsage returns the usage with the service tier of the call.
+func (d *Details) billedUsage() records.Usage {
+	u := d.Usage
+	u.Tier = message.ServiceTier(u.Tier, d.tier)
+	return u
 }
 
 func detailsIn(f jsonvalue.Fields) Details {
@@ -68,6 +79,10 @@ func detailsIn(f jsonvalue.Fields) Details {
 		finish: f.FirstText("finish_reason", "stop_reason", "finishReason", "stopReason", "done_reason"),
 		Usage:  records.UsageIn(f), latencyMs: cmp.Or(f.Whole("latency_ms"), f.Whole("duration_ms"),
 			f.Whole("latencyMs"), f.Whole("total_duration")/1e6),
+		host: message.HostIn(f.FirstText), tier: f.FirstText("service_tier"),
+	}
+	if d.host == "" && f.Present("eval_count") {
+		d.host = "ollama"
 	}
 	for _, key := range []string{"response_metadata", "llm_output", "generation_info", "metrics", "info", "modelInfo"} {
 		if inner := f.Object(key); inner != nil {

@@ -130,7 +130,7 @@ func (t *Transcript) addResponse(m *Message, p message.Message) {
 	}
 	key := t.key(m)
 	spec := records.ResponseSpec{Where: m.Where, Key: key, Text: p.Text(), Time: m.Time,
-		Model: cmp.Or(m.Model, t.Settings.Model), Usage: m.Usage,
+		Model: cmp.Or(m.Model, t.Settings.Model), Usage: m.billedUsage(), Provider: m.host,
 		LatencyMs: m.latencyMs, FinishReason: m.finish, Custom: m.customFor(p)}
 	if m.failure != "" {
 		spec.FinishReason = cmp.Or(m.finish, "error")

@@ -162,7 +162,7 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 	if spec.Provider != "" {
 		AddMetadata(custom, []Pair{Entry("provider", spec.Provider)})
 	}
-	AddMetadata(custom, slices.Concat(spec.Custom, Prefixed("usage.", Flatten(spec.Usage.Details))))
+	AddMetadata(custom, slices.Concat(spec.Usage.billing(), spec.Custom, Prefixed("usage.", Flatten(spec.Usage.Details))))
 	if to == s.start && to.Node.Timestamp == nil {
 		to.Node.Timestamp = cmp.Or(s.Record.CreatedAt, spec.Time)
 	}

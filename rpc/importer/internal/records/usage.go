@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -16,6 +17,9 @@ type Usage struct {
 	// Total is the file's own; the record has the sum if that is larger.
 	Prompt, Completion, Total        int64
 	Cached, CacheCreation, Reasoning int64
+	// HourWrites and Tier are those of [message.Counts].
+	HourWrites int64
+	Tier       string
 	// Details has the file's other counts, for custom metadata.
 	Details jsonvalue.Fields
 }
@@ -43,18 +47,24 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 	}
 	counts := make(map[string]any, len(f))
 	for key, raw := range f {
-		if raw[0] == '{' {
+		if raw[0] == '{' || key == "cacheDetails" {
 			counts[key] = raw
 		} else if n := f.Whole(key); n <= message.MaxTokens {
 			counts[key] = n
 		}
 	}
-	parsed, err := message.ParseUsage(counts)
+	for _, key := range []string{"service_tier", "serviceTier", "trafficType", "traffic_type"} {
+		if f.Present(key) {
+			counts[key] = f.FirstText(key)
+		}
+	}
+	parsed, err := message.ReadUsage(counts, false)
 	if err != nil { // a nested count is invalid
 		maps.DeleteFunc(counts, func(key string, _ any) bool { return f[key][0] == '{' })
-		parsed, _ = message.ParseUsage(counts)
+		parsed, _ = message.ReadUsage(counts, false)
 	}
-	u := UsageFrom(parsed)
+	u := UsageFrom(parsed.Usage)
+	u.HourWrites, u.Tier = parsed.HourWrites, parsed.Tier
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
 		f.Whole("total_token_count"))
 	u.Details = f.Without(append(BaseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count",
@@ -99,6 +109,25 @@ func (u Usage) Or(other Usage) Usage {
 		return u
 	}
 	return other
+}
+
+// billing returns the metadata that a price depends on, where it is not the default.
+func (u Usage) billing() (pairs []Pair) {
+	if tier := u.SpecialTier(); tier != "" {
+		pairs = append(pairs, Entry("service_tier", tier))
+	}
+	if u.HourWrites > 0 {
+		pairs = append(pairs, Entry(message.HourWritesMetadata, strconv.FormatInt(u.HourWrites, 10)))
+	}
+	return pairs
+}
+
+// SpecialTier returns the service tier, or "" for the standard one.
+func (u Usage) SpecialTier() string {
+	if tier := message.ServiceTier(u.Tier); tier != "default" && tier != "standard" {
+		return tier
+	}
+	return ""
 }
 
 func (u Usage) record() *pb.TokenUsage {

@@ -91,6 +91,11 @@ type Call struct {
 	ServiceTier string
 	sent        *pb.SentRequest
 
+	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour. They
+	// are stored from feature level 4 on.
+	Host       string
+	HourWrites int64
+
 	// resent stands for the part of the request that was recognized. Input lacks its messages.
 	resent resent
 	// shortened is set if the request left out the input of an earlier call.

@@ -52,7 +52,7 @@ func embeddingSpan(c *Call) (*Span, error) {
 	return &Span{SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
 		StartTime: timestamp(c.Start), EndTime: timestamp(c.End), Failed: c.Error != "", Error: clip(c.Error, maxErrorBytes),
-		Agent: c.Agent, Labels: c.Labels.Or(Labels{}).Stored(),
+		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(Labels{}).Stored(),
 	}}, nil
 }
 

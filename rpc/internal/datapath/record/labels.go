@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // MaxTags bounds the tags of a call.
@@ -55,7 +56,7 @@ func (v *validator) labels(l Labels) {
 	}
 }
 
-// describeCall adds the fields of feature level 3 that no earlier report of a call had, except its texts.
+// describeCall adds the fields of feature levels 3 and 4 that no earlier report of a call had, except its texts.
 func (p *planner) describeCall(recorded *pb.ModelCall, c *call) {
 	if !p.keepsTraces() {
 		return
@@ -73,6 +74,10 @@ func (p *planner) describeCall(recorded *pb.ModelCall, c *call) {
 		recorded.TimeToFirstTokenMs = new(c.FirstToken.Milliseconds())
 	}
 	recorded.Cost, recorded.ServiceTier = cmp.Or(recorded.Cost, c.Cost), cmp.Or(recorded.ServiceTier, c.ServiceTier)
+	if p.keepsReports() {
+		recorded.Host = message.Host(recorded.Host, c.Host)
+		recorded.HourCacheTokens = max(recorded.HourCacheTokens, c.HourWrites)
+	}
 }
 
 // labelCall adds the labels and the managed prompt of a report, and reports whether plugins must see the response again.

@@ -39,6 +39,8 @@ func DuplicateWarning(responseID string) *pb.Warning {
 	}
 }
 
+func (p *planner) keepsReports() bool { return p.snap.System().FeatureLevel >= txn.ReportLevel }
+
 // checksum is 0 for the empty name.
 func checksum(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
@@ -128,7 +130,7 @@ func (p *planner) userDigest(user string, r *pb.CallReport) []byte {
 // result's LikelyDuplicateOf.
 func (p *planner) findReported(c *call, own *session) *pb.Node {
 	known := p.findCall(c, own)
-	if c.Reporter == "" || p.snap.System().FeatureLevel < txn.ReportLevel {
+	if c.Reporter == "" || !p.keepsReports() {
 		return known
 	}
 	earlier := reportOf(known, c)
@@ -171,6 +173,7 @@ func (p *planner) isRedundant(partial, other *pb.Node) bool {
 func (p *planner) absorb(n, redundant *pb.Node) {
 	to, from := n.Recording.Call, redundant.Recording.Call
 	to.Labels = LabelsOf(to.Labels).Or(LabelsOf(from.Labels)).Stored()
+	to.Host = message.Host(to.Host, from.Host)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
 	if to.PromptName == "" {
 		to.PromptName, to.PromptVersion = from.PromptName, from.PromptVersion

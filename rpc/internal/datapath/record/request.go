@@ -57,6 +57,10 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	parameters, _ := v.decode("parameters", structpb.NewStructValue(req.GetParameters()), 0).(map[string]any)
 	maps.Copy(c.Parameters, input.Parameters)
 	maps.Copy(c.Parameters, parameters)
+	v.name("host", req.GetHost())
+	v.name("service_tier", req.GetServiceTier())
+	c.Host = message.Host(req.GetHost())
+	c.ServiceTier = req.GetServiceTier()
 	c.describe(output, stated)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
@@ -84,7 +88,9 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
 	name, version := message.StoredPrompt(c.Parameters)
 	c.PromptName, c.PromptVersion = clip(name, graph.MaxNameBytes), clip(version, graph.MaxNameBytes)
-	c.ServiceTier = message.ServiceTier(output.ServiceTier, stated.Tier)
+	requestedTier, _ := c.Parameters["service_tier"].(string)
+	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, requestedTier)
+	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
 	c.usageProblem = output.UsageProblem
 	if stated.Usage != nil {
 		c.usageProblem = stated.Problem()

@@ -176,6 +176,9 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 	if len(p.result.Refused) > 0 {
 		kept.Warnings = append(kept.Warnings, &pb.Warning{Reason: "refused", Message: "a plugin refused a text of the span or of its documents"})
 	}
+	if !p.keepsReports() {
+		kept.Host = ""
+	}
 	if p.repeatsNested(kept) {
 		kept.TokenUsage = nil
 	}

@@ -147,6 +147,7 @@ func (p *planner) clearUpdated(n *pb.Node, c *call) {
 	}
 	if wins("usage_details") && c.Usage != nil {
 		r.TokenUsage = &pb.TokenUsage{}
+		recorded.HourCacheTokens = 0
 	}
 	if wins("cost_details") {
 		recorded.Cost = nil

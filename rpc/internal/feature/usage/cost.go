@@ -9,7 +9,7 @@ import (
 
 // NewPricer returns the pricer for a tenant's price table, which may be nil.
 func NewPricer(row *logpb.Prices) *Pricer {
-	p := &Pricer{currency: currencyOf(row), own: newPriceTable(row.GetPrices()), rates: map[string][]*rate{}}
+	p := &Pricer{currency: currencyOf(row), own: newPriceTable(row.GetPrices()), rates: map[hostedModel]hostedRates{}}
 	if defaultsApply(row) {
 		p.listed = listPrices().table
 	}

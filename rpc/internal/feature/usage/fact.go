@@ -2,6 +2,9 @@ package usage
 
 import (
 	"cmp"
+	"slices"
+	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -9,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 const (
@@ -133,10 +137,10 @@ func (f *fact) setChatCall(n *pb.Node) {
 	f.totals = single(call.GetFailed() || metadata.GetFinishReason() == "error", metadata.GetLatencyMs(),
 		call != nil && !stored.Unstated(n, "latency_ms"))
 	f.setTokens(n.GetResponse().GetTokenUsage())
+	f.setBilling(call, metadata.GetCustom())
 	if call == nil {
 		return
 	}
-	f.serviceTier = normalServiceTier(call.ServiceTier)
 	if ms := call.GetTimeToFirstTokenMs(); call.TimeToFirstTokenMs != nil && ms >= 0 && ms <= maxAmount {
 		f.counters[firstTokenSum], f.firstTokens = ms, histogram{{binOf(ms), 1}}
 	}
@@ -144,6 +148,25 @@ func (f *fact) setChatCall(n *pb.Node) {
 		f.statesCost = true
 		f.setStated(cost)
 	}
+}
+
+// setBilling sets the host, the service tier and the one-hour cache writes of a call whose tokens are set. An imported
+// response has no call, and states them in its metadata.
+func (f *fact) setBilling(call *pb.ModelCall, custom map[string]string) {
+	f.host = message.Host(call.GetHost(), custom["provider"])
+	f.serviceTier = normalServiceTier(call.GetServiceTier())
+	hourWrites, written := call.GetHourCacheTokens(), f.counters[cacheCreationTokens]
+	if call == nil {
+		f.serviceTier = normalServiceTier(cmp.Or(custom["service_tier"], custom["usage.service_tier"]))
+		hourWrites, _ = strconv.ParseInt(custom[message.HourWritesMetadata], 10, 64) // 0 if it is absent
+	}
+	// Many instrumentations drop the counts by lifetime, but have the request.
+	breakpoints := call.GetSent().GetBreakpoints()
+	isShort := func(b *pb.CacheBreakpoint) bool { return float64(b.TtlSeconds) < time.Hour.Seconds() }
+	if hourWrites == 0 && len(breakpoints) > 0 && !slices.ContainsFunc(breakpoints, isShort) {
+		hourWrites = written
+	}
+	f.counters[hourCacheTokens] = min(amount(hourWrites), written)
 }
 
 var spanCallKinds = map[string]callKind{"embedding": embeddingCall, "reranker": rerankCall}
@@ -164,6 +187,7 @@ func (f *fact) setSpanCall(s *pb.StoredSpan) {
 	}
 	f.model, f.kind, f.totals = statedModel(s.Model), spanCallKinds[s.Kind], single(s.Failed, ms, false)
 	f.setLabels(s.Labels)
+	f.host = message.Host(s.Host)
 	u := s.TokenUsage
 	if u.PromptTokens == 0 && u.CompletionTokens == 0 { // these calls have no output, so some providers state only a total
 		u = &pb.TokenUsage{PromptTokens: u.TotalTokens}
@@ -191,6 +215,7 @@ func (f *fact) setTokens(u *pb.TokenUsage) {
 func (f *fact) setLostTokens(n int64) {
 	c := &f.counters
 	c[lostTokens], c[rewrittenTokens] = amount(n), min(amount(n), c[cacheCreationTokens])
+	c[hourRewrittenTokens] = min(c[rewrittenTokens], c[hourCacheTokens])
 }
 
 // A deriver reads facts from the graph during one step of the indexer.

@@ -58,11 +58,25 @@ func parsePriceList(text string) (*priceList, error) {
 			Model: head, Input: t.Input, Output: t.Output, CachedInput: t.CachedInput, CacheCreation: t.CacheCreation, PerCall: t.PerCall,
 		})
 	}
+	for _, p := range prices {
+		addHourPrices(p)
+	}
 	update, err := PriceUpdate(&pb.UpdatePricesRequest{Prices: prices})
 	list.prices = update.GetPrices()
 	slices.SortFunc(list.prices, func(a, b *pb.ModelPrice) int { return strings.Compare(a.Model, b.Model) })
 	list.table = newPriceTable(list.prices)
 	return list, err
+}
+
+// addHourPrices applies Anthropic's rule that a one-hour cache write costs twice the input, in every tier.
+func addHourPrices(p *pb.ModelPrice) {
+	if !strings.HasPrefix(p.Model, "claude-") || p.CacheCreation == nil {
+		return
+	}
+	p.CacheCreationHour = new(2 * p.GetInput())
+	for _, t := range p.Tiers {
+		t.CacheCreationHour = new(2 * t.GetInput())
+	}
 }
 
 func parseAmounts(words []string) (*pb.PriceTier, error) {

@@ -53,14 +53,14 @@ func PriceUpdate(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 		if err != nil {
 			return nil, err
 		}
-		if base := baseTier(p); len(tiers) == 0 || cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.PerCall) != nil {
+		if base := baseTier(p); len(tiers) == 0 || cmp.Or(p.Input, p.Output, p.CachedInput, p.CacheCreation, p.CacheCreationHour, p.PerCall) != nil {
 			if err := checkAmounts(field, base); err != nil {
 				return nil, err
 			}
 		}
 		u.Prices = append(u.Prices, &pb.ModelPrice{
 			Model: name, Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation,
-			PerCall: p.PerCall, Tiers: tiers,
+			CacheCreationHour: p.CacheCreationHour, PerCall: p.PerCall, Tiers: tiers,
 		})
 	}
 	for i, model := range req.GetRemove() {
@@ -102,6 +102,7 @@ func normalTiers(prefix string, given []*pb.PriceTier) (tiers []*pb.PriceTier, e
 		t := &pb.PriceTier{
 			FromDate: g.FromDate, AboveInputTokens: g.AboveInputTokens, ServiceTier: normalServiceTier(g.ServiceTier),
 			Input: g.Input, Output: g.Output, CachedInput: g.CachedInput, CacheCreation: g.CacheCreation, PerCall: g.PerCall,
+			CacheCreationHour: g.CacheCreationHour,
 		}
 		_, dateErr := time.Parse(time.DateOnly, t.FromDate)
 		switch {
@@ -138,7 +139,7 @@ func checkAmounts(prefix string, t *pb.PriceTier) error {
 		required bool
 	}{
 		{"input", t.Input, true}, {"output", t.Output, true}, {"cached_input", t.CachedInput, false},
-		{"cache_creation", t.CacheCreation, false}, {"per_call", t.PerCall, false},
+		{"cache_creation", t.CacheCreation, false}, {"cache_creation_hour", t.CacheCreationHour, false}, {"per_call", t.PerCall, false},
 	} {
 		switch {
 		case f.value == nil && f.required:

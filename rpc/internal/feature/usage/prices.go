@@ -47,7 +47,10 @@ func defaultsApply(row *logpb.Prices) bool {
 
 // baseTier returns the prices of a model that have no condition.
 func baseTier(p *pb.ModelPrice) *pb.PriceTier {
-	return &pb.PriceTier{Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall}
+	return &pb.PriceTier{
+		Input: p.Input, Output: p.Output, CachedInput: p.CachedInput, CacheCreation: p.CacheCreation, PerCall: p.PerCall,
+		CacheCreationHour: p.CacheCreationHour,
+	}
 }
 
 // A rate is a tier of a model's price, or its base.
@@ -73,7 +76,14 @@ func (r *rate) cost(t *totals) (sum float64, priced int64) {
 	}
 	tokens := float64(c[uncachedTokens])*r.GetInput() + float64(c[cachedTokens])**cmp.Or(r.CachedInput, r.Input) +
 		float64(c[cacheCreationTokens])**cmp.Or(r.CacheCreation, r.Input) + float64(c[completionTokens])*r.GetOutput()
+	tokens += float64(c[hourCacheTokens]) * r.hourSurcharge()
 	return tokens/1e6 + float64(priced)*r.GetPerCall(), priced
+}
+
+// hourSurcharge returns how much more a cache write costs if it lasts one hour.
+func (r *rate) hourSurcharge() float64 {
+	written := cmp.Or(r.CacheCreation, r.Input)
+	return *cmp.Or(r.CacheCreationHour, written) - *written
 }
 
 // appendRates appends the rates of a valid price, or of nil, in the order in which they are tried.
@@ -97,8 +107,8 @@ func appendRates(rates []*rate, p *pb.ModelPrice, listed bool) []*rate {
 type Pricer struct {
 	currency    string
 	own, listed priceTable
-	// rates caches by model, with the tenant's own rates first.
-	rates map[string][]*rate
+	// rates caches the results of ratesOf.
+	rates map[hostedModel]hostedRates
 }
 
 // line decides how the calls of a cell on a UTC day are priced: by the tenant's price, else by the cost that they
@@ -107,16 +117,17 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	if c.class() != callClass {
 		return line{isTool: c.tool != "", score: c.score, label: c.label}
 	}
-	rates, ok := p.rates[c.model]
+	m := hostedModel{c.host, c.model}
+	hosted, ok := p.rates[m]
 	if !ok {
-		rates = appendRates(appendRates(nil, p.own.find(c.model), false), p.listed.find(c.model), true)
-		p.rates[c.model] = rates
+		hosted = p.ratesOf(m)
+		p.rates[m] = hosted
 	}
 	stated := c.statesCost && p.currency == usd
-	for _, r := range rates {
+	for _, r := range hosted.rates {
 		if r.covers(c.billing, dayBucket) {
-			return line{model: c.model, kind: c.kind, rate: r, stated: r.listed && stated}
+			return line{model: c.model, host: c.host, kind: c.kind, rate: r, stated: r.listed && stated}
 		}
 	}
-	return line{model: c.model, kind: c.kind, stated: stated}
+	return line{model: hosted.name, kind: c.kind, stated: stated}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 6
+const format = 7
 
 // The kinds of derived rows.
 const (
@@ -90,6 +90,7 @@ type billing struct {
 	// size is the highest of tierSizes that the input exceeds, or 0.
 	size        int64
 	serviceTier string
+	host        string
 	statesCost  bool
 }
 
@@ -135,7 +136,8 @@ func (c cell) append(b []byte) []byte {
 	if c.statesCost {
 		kind |= 1
 	}
-	return appendText(appendNumber(appendNumber(b, kind), c.size), c.serviceTier)
+	b = appendNumber(appendNumber(b, kind), c.size)
+	return appendText(appendText(b, c.serviceTier), c.host)
 }
 
 // A projection is a rollup's choice of dimensions. Most queries need few, and whole cells can be as many as the calls.
@@ -265,7 +267,7 @@ func (d *decoder) cell() cell {
 	if kind < 0 || kind>>1 > int64(sessionScore) {
 		kind, d.rest, d.err = 0, nil, errCorrupt
 	}
-	c.billing = billing{kind: callKind(kind >> 1), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text()}
+	c.billing = billing{kind: callKind(kind >> 1), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text(), host: d.text()}
 	return c
 }
 

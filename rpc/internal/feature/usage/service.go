@@ -150,6 +150,9 @@ func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) 
 	if err := u.Graph.RequireLevel(ctx, 2, "setting a price"); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(update.Prices, hasHourPrice) {
+		return u.Graph.RequireLevel(ctx, txn.ReportLevel, "setting the price of one-hour cache writes")
+	}
 	isNew := slices.ContainsFunc(update.Prices, func(p *pb.ModelPrice) bool { return p.PerCall != nil || len(p.Tiers) > 0 })
 	if !isNew && update.Defaults == nil && update.Currency == nil {
 		return nil
@@ -161,4 +164,8 @@ func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) 
 		return nil
 	}
 	return err
+}
+
+func hasHourPrice(p *pb.ModelPrice) bool {
+	return p.CacheCreationHour != nil || slices.ContainsFunc(p.Tiers, func(t *pb.PriceTier) bool { return t.CacheCreationHour != nil })
 }

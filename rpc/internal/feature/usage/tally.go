@@ -12,7 +12,7 @@ import (
 
 // A line is the calls of a group that are priced alike, its tool invocations, or its scores of one name and label.
 type line struct {
-	model        string
+	model, host  string
 	kind         callKind
 	isTool       bool
 	score, label string
@@ -34,7 +34,8 @@ func (l line) compare(other line) int {
 		}
 		return -2
 	}
-	return cmp.Or(strings.Compare(l.model, other.model), cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)))
+	return cmp.Or(strings.Compare(l.model, other.model), strings.Compare(l.host, other.host),
+		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)))
 }
 
 // cost returns what the calls of a line cost, and how many of them that covers.
@@ -56,7 +57,7 @@ func (l line) lostCost(t *totals) float64 {
 	c, input := &t.counters, l.rate.Input
 	cached, written := *cmp.Or(l.rate.CachedInput, input), *cmp.Or(l.rate.CacheCreation, input)
 	return (float64(c[lostTokens]-c[rewrittenTokens])*max(0, *input-cached) +
-		float64(c[rewrittenTokens])*max(0, written-cached)) / 1e6
+		float64(c[rewrittenTokens])*max(0, written-cached) + float64(c[hourRewrittenTokens])*l.rate.hourSurcharge()) / 1e6
 }
 
 // needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.

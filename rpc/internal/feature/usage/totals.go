@@ -28,6 +28,9 @@ const (
 	rewrittenTokens // the part of it that was written to the cache again
 	numericScores
 	scoreUnits // the whole part of their values; the fractions are stored like a stated cost
+	// The shares of cacheCreationTokens and of rewrittenTokens that were cached for one hour.
+	hourCacheTokens
+	hourRewrittenTokens
 	numCounters
 )
 

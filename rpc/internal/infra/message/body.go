@@ -70,6 +70,8 @@ type Response struct {
 	// UsageProblem describes the counts that Usage does not account for.
 	UsageProblem string
 	ServiceTier  string
+	// HourWrites is that of [Counts].
+	HourWrites int64
 	// Referenced is the member that names input which the provider keeps.
 	Referenced string
 	// Error is the text of an error body.
@@ -112,7 +114,8 @@ func ParseResponse(v any) (Response, error) {
 	}
 	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
 	counts, problem := readUsage(o.object(key), false)
-	r.Usage, r.UsageProblem, r.ServiceTier = counts.Usage, counts.Problem(), ServiceTier(o.text("service_tier"), counts.Tier)
+	r.Usage, r.UsageProblem, r.HourWrites = counts.Usage, counts.Problem(), counts.HourWrites
+	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return r, problem.under(".%s", key).orNil()
 }
 

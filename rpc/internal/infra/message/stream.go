@@ -34,7 +34,9 @@ func Assemble(events []any) (r Response, ok bool) {
 	for _, index := range slices.Sorted(maps.Keys(s.choices)) {
 		s.Messages = append(s.Messages, s.choices[index].message())
 	}
-	s.Usage, _ = ParseUsage(s.usage) // a count that is not a number is not stated
+	counts, _ := readUsage(s.usage, false) // a count that is not a number is not stated
+	s.Usage, s.HourWrites = counts.Usage, counts.HourWrites
+	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok
 }
 
@@ -69,6 +71,7 @@ func (s *stream) choice(index any) *streamedChoice {
 func (s *stream) add(o object) {
 	for _, from := range []object{o, o.object("message", "response", "metadata")} {
 		s.ID, s.Model = cmp.Or(s.ID, from.text("id", "responseId")), cmp.Or(s.Model, from.text("model", "modelVersion"))
+		s.ServiceTier = ServiceTier(from.text("service_tier"), s.ServiceTier)
 		for key, count := range from.object("usage", "usageMetadata") {
 			if count != nil {
 				s.usage[key] = count

@@ -24,6 +24,9 @@ type Usage struct {
 // MaxTokens bounds each count, so that sums cannot overflow.
 const MaxTokens = 1 << 48
 
+// HourWritesMetadata is the metadata in which an imported response has [Counts.HourWrites].
+const HourWritesMetadata = "usage.cache_creation.ephemeral_1h_input_tokens"
+
 // Counts is all that a usage object says.
 type Counts struct {
 	// Usage is nil if the object has no known count other than a total.
@@ -36,6 +39,8 @@ type Counts struct {
 	Unknown []string
 	// Tier is the service tier that the object names.
 	Tier string
+	// HourWrites is the share of the cache writes that lasts one hour.
+	HourWrites int64
 }
 
 // Problem describes the counts that Usage does not account for, or is empty.
@@ -159,6 +164,12 @@ func readUsage(o object, included bool) (Counts, *Error) {
 	}
 	t := &tally{included: included, subtracted: o["input"] != nil, ranks: map[field]int{}}
 	t.Tier = o.text("service_tier", "serviceTier")
+	if tier, ok := strings.CutPrefix(o.text("trafficType", "traffic_type"), "ON_DEMAND_"); ok { // Vertex AI
+		t.Tier = tier
+	}
+	for _, written := range o.objects("cacheDetails") { // Bedrock
+		t.add("ephemeral_"+written.text("ttl"), written["inputTokens"])
+	}
 	t.addMembers(o, "", 0)
 	if t.err != nil {
 		return Counts{}, t.err
@@ -198,8 +209,11 @@ func (t *tally) add(path string, v any) {
 		return
 	}
 	t.Tier, t.tierNamed = cmp.Or(t.Tier, tier), t.tierNamed || tier != ""
+	if strings.Contains(name, "_1h") && !strings.Contains(name, "cost") {
+		t.HourWrites = max(t.HourWrites, n)
+	}
 	switch {
-	case strings.Contains(name, "ephemeral_"):
+	case strings.Contains(name, "ephemeral_"), strings.HasSuffix(name, "creation_1h"), strings.HasSuffix(name, "creation_5m"):
 		t.byLifetime = detail{input: min(t.byLifetime.input+n, MaxTokens), beside: t.subtracted}
 	case !known:
 		if n > 0 && t.countsTokens(name) {

@@ -45,6 +45,8 @@ func (s *span) call() *record.Call {
 	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, request.whole.name("previous_response_id"))
 	c.PromptName, c.PromptVersion = s.managedPrompt(asked, request.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
+	c.Host = s.host(asked)
+	c.HourWrites = s.hourWrites
 	c.Output = s.output(c, reply)
 	c.Input = s.input(c, request, reply)
 	if member := cmp.Or(message.Referenced(asked), message.Referenced(request.whole), reply.referenced); member != "" {

@@ -151,6 +151,7 @@ func (s *span) countCall(kept *pb.StoredSpan) {
 	hasResults := len(a.indexed("embedding.embeddings.")) > 0
 	if counted || hasResults || kept.Kind == "reranker" || s.failed || a["openinference.span.kind"] == nil {
 		kept.TokenUsage = &pb.TokenUsage{PromptTokens: input, TotalTokens: input}
+		kept.Host = s.host(nil)
 	}
 }
 

@@ -29,6 +29,8 @@ type span struct {
 	// firstChunk is the time of the first event of a stream, and tier the service tier that the token counts name.
 	firstChunk time.Time
 	tier       string
+	// hourWrites is the share of the cache writes that lasts one hour.
+	hourWrites int64
 	// warnings say what was not understood, or was cut.
 	warnings []*pb.Warning
 	// notes are the warnings that are not for the exporter.

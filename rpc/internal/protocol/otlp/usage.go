@@ -51,6 +51,7 @@ func (s *span) usage(r reply) *message.Usage {
 			s.warn(tokens, "%s", problem)
 		}
 		s.tier = cmp.Or(s.tier, c.Tier)
+		s.hourWrites = max(s.hourWrites, c.HourWrites)
 	}
 	return u
 }
@@ -114,6 +115,30 @@ func (s *span) serviceTier(r reply, parameters object) string {
 	return message.ServiceTier(a.text("openai.response.service_tier", "gen_ai.openai.response.service_tier"), r.tier, s.tier,
 		metadata.text("serviceTier"), a.text("openai.request.service_tier", "gen_ai.openai.request.service_tier"),
 		parameters.text("service_tier"))
+}
+
+// host returns who served a call, or "". parameters may be nil.
+func (s *span) host(parameters object) string {
+	a := s.attributes
+	stated := a.text("gen_ai.provider.name", "gen_ai.system", "llm.provider", "llm.system", "ai.model.provider")
+	address := a.text("server.address", "gen_ai.openai.api_base", "openai.api_base", "url.full")
+	names := []string{address, message.HostIn(parameters.text), stated}
+	if address != "" {
+		return message.Host(names...)
+	}
+	for _, source := range []string{"metadata", "langfuse.observation.metadata", "langsmith.metadata"} {
+		var metadata object
+		if stated == "" { // decoding it costs more than the rest
+			metadata = a.object(source)
+		}
+		names = append(names, message.HostIn(func(members ...string) (value string) {
+			for _, member := range members {
+				value = cmp.Or(value, metadata.text(member), unquote(a.text(source+"."+member)))
+			}
+			return value
+		}))
+	}
+	return message.Host(names...)
 }
 
 // amount returns the first of the values that is a finite number and not negative.

@@ -51,7 +51,7 @@ def _chat(events: list[Json]) -> tuple[Json, bool]:
     choices: dict[int, Json] = {}
     open_calls: dict[tuple[int, int], Json] = {}
     for event in events:
-        body |= {name: event[name] for name in ("id", "model", "usage") if event.get(name)}
+        body |= {name: event[name] for name in ("id", "model", "usage", "service_tier") if event.get(name)}
         for part in event.get("choices") or []:
             index = part.get("index") or 0
             choice = choices.setdefault(index, {"index": index, "message": {"role": "assistant"}})

@@ -23,7 +23,9 @@ Kind = Literal["chat", "compaction", "embedding"]
 MAX_RESPONSE_BYTES = 64 << 20
 _ABANDONED = (GeneratorExit, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
-_EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", "release", "tags")
+_EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", "release", "tags", "host")
+# The server assumes these, so a call need not name them.
+_DEFAULT_HOSTS = (None, "api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com")
 _PROCESS = uuid.uuid4().hex
 
 
@@ -134,13 +136,17 @@ class Capture:
 
     _unfinished: dict[int, Any] = {}  # until __init__ has succeeded
 
-    def __init__(self, target: Target, request: bytes, model: str | None = None, kind: Kind = "chat") -> None:
+    def __init__(
+        self, target: Target, request: bytes, model: str | None = None, kind: Kind = "chat", host: str | None = None
+    ) -> None:
         self._recorder = target.recorder
         _frameworks.observe()
         run = _run.current()
         fields = _run.call_fields(target.fields, run)
         if (run is None or run.handoffs is None) and b"transfer_to_" in request:
             fields = fields | {"infer_handoffs": True}
+        if host not in _DEFAULT_HOSTS:
+            fields = fields | {"host": host}
         self._trail = run.trail() if run and kind == "chat" else None
         self.exchange = Exchange(fields, request, model, kind, time.time())
         self._size = 0

@@ -27,7 +27,7 @@ POLL_SECONDS = 0.05
 LOG_INTERVAL_SECONDS = 10.0
 _MAX_LOGGED_SESSIONS = 10
 # A call is worth recording without these, if the server refuses them: it is older, or they exceed a limit.
-_OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs")
+_OPTIONAL = ("output", "documents", "agent", "infer_handoffs", "handoffs", "host")
 
 
 # What to call at exit for each model call that has not ended, so that it is recorded as far as it got.

@@ -2,9 +2,10 @@
 
 import re
 from typing import Any
+from urllib.parse import urlsplit
 
 from . import _json
-from ._capture import Capture, Target
+from ._capture import Capture, Kind, Target
 from ._recorder import log
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
@@ -16,7 +17,8 @@ def attach(client: Any, target: Target) -> None:
     if isinstance(recording := getattr(api.request, "__self__", None), _Recording):
         recording.target = target
         return
-    recording = _Recording({name: getattr(api, name) for name in _METHODS}, target)
+    base_url = getattr(getattr(api, "_http_options", None), "base_url", None) or ""
+    recording = _Recording({name: getattr(api, name) for name in _METHODS}, target, urlsplit(base_url).hostname)
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
 
@@ -30,8 +32,9 @@ def _event(response: Any) -> bytes:
 
 
 class _Recording:
-    def __init__(self, inner: dict[str, Any], target: Target) -> None:
+    def __init__(self, inner: dict[str, Any], target: Target, host: str | None) -> None:
         self.inner, self.target = inner, target
+        self.host = host
 
     def _begin(
         self, http_method: str = "", path: str = "", request_dict: Any = None, *_: Any, **__: Any
@@ -40,7 +43,8 @@ class _Recording:
             match = _MODEL_CALL.search(path)
             if not match:
                 return None
-            return Capture(self.target, _json.encode(request_dict), match[1], "embedding" if match[2] else "chat")
+            kind: Kind = "embedding" if match[2] else "chat"
+            return Capture(self.target, _json.encode(request_dict), match[1], kind, self.host)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

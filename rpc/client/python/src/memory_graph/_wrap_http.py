@@ -45,7 +45,7 @@ class _Recording:
             if not match:
                 return None
             kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
-            return Capture(self._target, request.content, match["model"], kind)
+            return Capture(self._target, request.content, match["model"], kind, request.url.host)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

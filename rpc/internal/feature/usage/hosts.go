@@ -1,0 +1,86 @@
+package usage
+
+// This file decides which prices apply at the host that served a call.
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// listPriceHosts are the makers, and the clouds and gateways that are taken to pass on the list price of a model that only
+// its maker can run. A private address with such a model is a proxy.
+var listPriceHosts = []string{
+	"anthropic", "cohere", "deepseek", "gemini", "mistral", "openai", "voyage", "xai",
+	"azure", "bedrock", "vertex_ai", "openrouter", "vercel_ai_gateway", message.LocalHost,
+}
+
+// openModels are the listed families with public weights, by the only host at which their list price applies.
+var openModels = map[string]*regexp.Regexp{
+	"cohere":   regexp.MustCompile(`^command-`),
+	"deepseek": regexp.MustCompile(`^deepseek-`),
+	"mistral":  regexp.MustCompile(`^[a-z]+[sx]tral-`),
+}
+
+// chargesListPrice reports whether a host, which may be unstated, charges the list price of a model.
+func chargesListPrice(host string, price *pb.ModelPrice) bool {
+	provider := message.Provider(host)
+	if provider == "" {
+		return true
+	}
+	for maker, family := range openModels {
+		if family.MatchString(price.GetModel()) {
+			return provider == maker
+		}
+	}
+	return slices.Contains(listPriceHosts, provider)
+}
+
+// hostInName returns the first prefix of a model's name that says who served it, or "".
+func hostInName(model string) string {
+	parts := strings.Split(normalModel(model), "/")
+	for _, prefix := range parts[:len(parts)-1] {
+		if strings.HasPrefix(prefix, "arn:aws") {
+			return "bedrock"
+		}
+		if message.Provider(prefix) != "" {
+			return prefix
+		}
+	}
+	return ""
+}
+
+// A hostedModel is a model at a host, which may be unstated.
+type hostedModel struct{ host, model string }
+
+// hostedRates are the rates of a hostedModel, with the tenant's own first.
+type hostedRates struct {
+	// name is the name to set a price for. It has the host if the model has a list price only elsewhere.
+	name  string
+	rates []*rate
+}
+
+func (p *Pricer) ratesOf(m hostedModel) hostedRates {
+	name, listed := m.model, p.listed.find(m.model)
+	switch {
+	case !chargesListPrice(hostInName(m.model), listed):
+		listed = nil
+	case listed != nil && !chargesListPrice(m.host, listed):
+		listed = nil
+		name = message.Provider(m.host) + "/" + m.model
+	}
+	return hostedRates{name, appendRates(appendRates(nil, p.own.findAt(m), false), listed, true)}
+}
+
+// findAt returns the price of HOST/MODEL, else that of the model at any host, or nil.
+func (t priceTable) findAt(m hostedModel) *pb.ModelPrice {
+	for _, host := range []string{m.host, message.Provider(m.host)} {
+		if p := t.find(host + "/" + m.model); host != "" && strings.HasPrefix(p.GetModel(), host+"/") {
+			return p
+		}
+	}
+	return t.find(m.model)
+}
