@@ -6625,13 +6625,13 @@ func (x *ModelCall) GetHourCacheTokens() int64 {
 type CallReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A checksum of the instrumentation's name.
-	Reporter uint32 `protobuf:"fixed32,1,opt,name=reporter,proto3" json:"reporter,omitempty"`
+	Reporter uint32 `protobuf:"varint,1,opt,name=reporter,proto3" json:"reporter,omitempty"`
 	// In Unix nanoseconds; 0 if unknown.
-	Start int64 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"`
-	End   int64 `protobuf:"fixed64,3,opt,name=end,proto3" json:"end,omitempty"`
+	Start int64 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	End   int64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Checksums of the ids of its span and of that span's parent; 0 if it has none.
-	Span       uint32 `protobuf:"fixed32,4,opt,name=span,proto3" json:"span,omitempty"`
-	ParentSpan uint32 `protobuf:"fixed32,5,opt,name=parent_span,json=parentSpan,proto3" json:"parent_span,omitempty"`
+	Span       uint32 `protobuf:"varint,4,opt,name=span,proto3" json:"span,omitempty"`
+	ParentSpan uint32 `protobuf:"varint,5,opt,name=parent_span,json=parentSpan,proto3" json:"parent_span,omitempty"`
 	// Keyed digests of the last user message, the answer and the user.
 	Question []byte `protobuf:"bytes,6,opt,name=question,proto3" json:"question,omitempty"`
 	Answer   []byte `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`
@@ -8048,11 +8048,11 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05_cost\"\x97\x02\n" +
 	"\n" +
 	"CallReport\x12\x1a\n" +
-	"\breporter\x18\x01 \x01(\aR\breporter\x12\x14\n" +
-	"\x05start\x18\x02 \x01(\x10R\x05start\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\x10R\x03end\x12\x12\n" +
-	"\x04span\x18\x04 \x01(\aR\x04span\x12\x1f\n" +
-	"\vparent_span\x18\x05 \x01(\aR\n" +
+	"\breporter\x18\x01 \x01(\rR\breporter\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x03R\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x03R\x03end\x12\x12\n" +
+	"\x04span\x18\x04 \x01(\rR\x04span\x12\x1f\n" +
+	"\vparent_span\x18\x05 \x01(\rR\n" +
 	"parentSpan\x12\x1a\n" +
 	"\bquestion\x18\x06 \x01(\fR\bquestion\x12\x16\n" +
 	"\x06answer\x18\a \x01(\fR\x06answer\x12\x12\n" +
