@@ -97,7 +97,11 @@ func (p *planner) bestMatch(c *call, known *pb.Node, own *session) (best reportM
 		if n.GetResponse() == nil || n.Id == known.GetId() || n.Recording.GetInferred() || reportOf(n, c) != nil {
 			continue
 		}
-		for _, r := range stored.Call(n).GetReports() {
+		reports := stored.Call(n).GetReports()
+		if len(reports) > maxReports || shareReporter(reports, stored.Call(known).GetReports()) { // an import may have more
+			continue
+		}
+		for _, r := range reports {
 			other := p.storedSide(n, r)
 			if compareTimes(s, other) == disjoint {
 				continue
@@ -119,6 +123,12 @@ func (p *planner) bestMatch(c *call, known *pb.Node, own *session) (best reportM
 		return reportMatch{response: overflow, verdict: likelySameCall}
 	}
 	return best
+}
+
+func shareReporter(a, b []*pb.CallReport) bool {
+	return slices.ContainsFunc(a, func(r *pb.CallReport) bool {
+		return slices.ContainsFunc(b, func(other *pb.CallReport) bool { return r.Reporter == other.Reporter })
+	})
 }
 
 // highestVerdict limits a verdict by whom a call and a response belong to.
