@@ -67,8 +67,10 @@ func saturate(ctx context.Context, c *cluster.Cluster, node *cluster.Node, expor
 		for range exportersPerConnection {
 			exporters.Add(ctx, conn)
 		}
-		if err := workload.Pause(ctx, exporterInterval); err != nil {
-			return err
+		for start := time.Now(); time.Since(start) < exporterInterval && exporters.Refusals.Load() == 0; {
+			if err := workload.Pause(ctx, askAgain); err != nil {
+				return err
+			}
 		}
 	}
 	if exporters.Refusals.Load() == 0 {
