@@ -10,10 +10,12 @@ import (
 	"testing"
 	"time"
 
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -72,6 +74,28 @@ func TestAFullQueueRefusesBatchesBeforeDecoding(t *testing.T) {
 	w.sendEvents(updatedTrace()...)
 	r.wantContext(r.turn("chat", "q", "a:"+long).ResponseId, "q")
 	r.sending(keyTenant, "acme").ingest(spans(chatSpan(1, 1, 0, long, "a:of another tenant")))
+}
+
+func TestASaturatedNodeCommitsInSmallerSteps(t *testing.T) {
+	r := start(t, oneBatch, withoutSearch)
+	r.createTenant("acme", nil)
+	var all []*tracepb.Span
+	for trace := range byte(8) {
+		all = append(all, longTrace(trace+1, 1, 100_000)...)
+	}
+	if !r.exportUpTo(2, spans(all...)) {
+		t.Error("an idle node needs more than one commit after that of the session keys")
+	}
+	defer r.takeTurn(1 << 20)()
+	defer r.takeTurn(DefaultRequestBudget / 4)()
+	largest := 0
+	r.log.set(func() { r.log.meddle = func(c *logpb.Command) { largest = max(largest, proto.Size(c)) } })
+	r.sending(keyTenant, "acme").ingest(spans(all...))
+	r.log.set(func() {
+		if largest > 400_000 {
+			t.Errorf("a command has %d bytes, want about 256 KiB", largest)
+		}
+	})
 }
 
 func TestAnImportWaitsForItsTurn(t *testing.T) {

@@ -14,6 +14,8 @@ const (
 	// single item may exceed both.
 	planBytes    = 1 << 20
 	maxPlanBytes = 2 << 20
+	// saturatedPlanBytes replaces planBytes under overload, when each read and small write waits for the plans before it.
+	saturatedPlanBytes = planBytes / 4
 	// A write counts as at least writeBytes, and a call is expected to write callBytes.
 	writeBytes = 512
 	planWrites = planBytes / writeBytes
@@ -93,12 +95,16 @@ type plannedPart struct {
 // planItems plans as many whole parts as fit. It returns them, and the items that are left.
 func (p *planner) planItems(b Batch, items []*item, results []Result) (parts []*plannedPart, left []*item) {
 	begun := map[*part]*plannedPart{}
+	target := planBytes
+	if len(items) > 1 && p.txn.IsSaturated() {
+		target = saturatedPlanBytes
+	}
 	expected := 0
 	isFull := false
 	for _, it := range items {
 		size := max(p.bytes, len(p.writes)*writeBytes)
 		current := begun[it.part]
-		isFull = isFull || current == nil && size+expected >= planBytes
+		isFull = isFull || current == nil && size+expected >= target
 		if p.err != nil || size >= maxPlanBytes || current == nil && isFull {
 			left = append(left, it)
 			continue

@@ -168,6 +168,9 @@ func (t *Txn) attempt(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, erro
 	return t.commit(plan)
 }
 
+// IsSaturated reports whether this node has more batches than it can run.
+func (t *Txn) IsSaturated() bool { return CallOf(t.ctx).Ticket.IsSaturated() }
+
 // HasReason reports whether an error is a refusal with one of the reasons.
 func HasReason(err error, reasons ...string) bool {
 	var refusal *graph.Error

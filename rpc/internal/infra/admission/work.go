@@ -170,6 +170,9 @@ func (t *Ticket) DetachTurn() (release func()) {
 	return held.release
 }
 
+// IsSaturated reports whether batches are waiting for their turn on this node. The ticket may be nil.
+func (t *Ticket) IsSaturated() bool { return t != nil && t.controller.batches.hasWaiting() }
+
 // ObserveRoundTrip reports how long a successful request to the log took.
 func ObserveRoundTrip(ctx context.Context, took time.Duration) {
 	if w, ok := ctx.Value(workKey{}).(*work); ok {

@@ -153,6 +153,12 @@ func (q *workQueue) limitLocked() float64 {
 	return float64(q.capacity) * min(max(stretch, 1), maxStretch)
 }
 
+func (q *workQueue) hasWaiting() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(q.tenants, func(w *tenantWork) bool { return len(w.waiting) > 0 })
+}
+
 // isFull reports whether a turn would be refused now.
 func (q *workQueue) isFull(t *turn) bool {
 	q.mu.Lock()
