@@ -87,7 +87,7 @@ func (n *raftNode) pollVoter(ctx context.Context, s raft.Server) *voterStatus {
 		n.logger.Debug("voter status request failed", "voter", s.ID, "error", err)
 		return nil
 	}
-	n.peers.setHasSpace(s.ID, reply.HasRoom)
+	n.peers.voters.answered(s.ID, reply)
 	took := time.Since(sent)
 	here := wall.Add(took / 2).UnixNano()
 	return &voterStatus{server: s, reply: reply, ahead: time.Duration(reply.WallClock - here)}

@@ -91,6 +91,9 @@ type Config struct {
 	// Totals returns the completed calls, failed calls and accepted writes of the node's server, which [Node.PeerStatus]
 	// reports. It may be nil.
 	Totals func() (requests, errors, writes uint64)
+	// OptionalJobs maps each job of the leader that needs settings to what this node lacks for it, or to "" if it is
+	// configured. See [Health].
+	OptionalJobs map[string]string
 	// Logger receives the log of Raft and of the node. Nil discards it.
 	Logger hclog.Logger
 	// Timing of Raft, LAN when zero.

@@ -31,12 +31,14 @@ func (n *Node) openSpaceGuard() error {
 }
 
 // onSpaceChanged reports that the disk has become full or has space again. When it is full, queued commands are
-// rejected.
+// rejected unless they can be forwarded.
 func (n *Node) onSpaceChanged(s reserve.State) {
 	args := []any{"folder", s.Folder, "free_bytes", s.Free, "reserve_bytes", s.Reserve, "resume_bytes", s.Resume}
 	if s.Refusing {
-		n.logger.Error("disk is full: this node refuses writes and still serves reads", args...)
-		n.writes.rejectQueued(&reserve.FullError{State: s})
+		n.logger.Error("disk is full: this node refuses writes that it cannot forward, and still serves reads", args...)
+		if !n.health.canForward() {
+			n.writes.rejectQueued(&reserve.FullError{State: s})
+		}
 	} else {
 		n.logger.Info("disk has free space again: this node accepts writes", args...)
 	}
@@ -60,7 +62,33 @@ func (w *writePath) rejectQueued(cause error) {
 	}
 }
 
-// Limit returns the restriction on a node that is ready, or nil. While writes are refused, the error wraps a
+// minForwardingBytes is the free space that a follower needs to forward writes. It takes their results from its own log,
+// so it must be able to store the entries.
+const minForwardingBytes = 64 << 20
+
+// writeRefusal returns a NoRoom error if the disk keeps this node from accepting writes.
+func (h *health) writeRefusal() error {
+	if err := h.space.Refusal(); err != nil && !h.canForward() {
+		return definite(NoRoom, err)
+	}
+	return nil
+}
+
+// canForward reports whether a node below its disk reserve may pass writes to another leader. A refusal would save no
+// space, because a follower stores the writes of all nodes.
+func (h *health) canForward() bool {
+	leader, _ := h.knownLeader.get()
+	return leader.NodeID != "" && leader.NodeID != h.nodeID() && !h.leaderIsFull() &&
+		!h.space.IsMet() && h.space.State().Free >= minForwardingBytes
+}
+
+// leaderIsFull reports whether the leader is another node, and its disk was full at the latest poll.
+func (h *health) leaderIsFull() bool {
+	leader, _ := h.knownLeader.get()
+	return h.peers != nil && h.peers.isFull(raft.ServerID(leader.NodeID))
+}
+
+// Limit returns the restriction on a node that is ready, or nil. While the disk is below its reserve, the error wraps a
 // [*reserve.FullError].
 func (n *Node) Limit() error {
 	if err := n.health.space.Refusal(); err != nil {

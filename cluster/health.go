@@ -3,12 +3,13 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
 // health is the part of a Node that decides whether it may serve. A node serves nothing once it has failed, is
-// shutting down, is quarantined or was removed, and accepts no writes while its disk is full.
+// shutting down, is quarantined or was removed, and commits no writes while its disk is full.
 type health struct {
 	*raftNode
 	life *lifecycle
@@ -21,6 +22,8 @@ type health struct {
 	serving    *servingState
 	contact    *leaderContact
 	joinCheck  joinCheck
+	// service is nil until the API server has started.
+	service atomic.Pointer[ServiceChecks]
 }
 
 func newHealth(base *raftNode, life *lifecycle, queue *queue) *health {

@@ -66,10 +66,7 @@ func (l *leadership) transferIfDiskFull(ctx context.Context, c clockCheck) bool 
 	if l.health.space.Refusal() == nil || l.otherVoters() == 0 {
 		return false
 	}
-	target := mostUpToDate(c.voters, func(v voterStatus) bool {
-		return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" &&
-			l.isNearlyCaughtUp(v.reply.LastLogIndex) && c.isInSync(v)
-	})
+	target := mostUpToDate(c.voters, func(v voterStatus) bool { return l.canLead(v, c) })
 	if target == nil {
 		l.logger.Warn("disk is full and no other voter is known to have free space: this node stays leader and refuses writes")
 		return false

@@ -39,6 +39,8 @@ type leadership struct {
 	lastApplied atomic.Pointer[clockReading]
 	// failedTransfers maps a voter's node id to the latest failedTransfer to it.
 	failedTransfers sync.Map
+	// lastHealthTransfer is the time of the latest attempt by transferIfUnhealthy. Only watchVoters uses it.
+	lastHealthTransfer time.Time
 }
 
 // watchLeadership follows Raft's leadership notifications and maintains leaderReady.

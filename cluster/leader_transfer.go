@@ -140,12 +140,13 @@ func (l *leadership) beginTransfer(nodeID string) raft.Future {
 
 // A candidate is a possible transfer target.
 type candidate struct {
-	nodeID                                       string
-	responsive, behind, nearlyCaughtUp, hasSpace bool
-	match                                        uint64
+	nodeID                                                string
+	responsive, behind, nearlyCaughtUp, hasSpace, healthy bool
+	match                                                 uint64
 }
 
-// better ranks candidates by, in order: responded recently, not behind, nearly caught up, has disk space, longest log.
+// better ranks candidates by, in order: responded recently, not behind, nearly caught up, has disk space, passes all
+// health checks, longest log.
 func (c candidate) better(o candidate) bool {
 	switch {
 	case c.responsive != o.responsive:
@@ -156,6 +157,8 @@ func (c candidate) better(o candidate) bool {
 		return c.nearlyCaughtUp
 	case c.hasSpace != o.hasSpace:
 		return c.hasSpace
+	case c.healthy != o.healthy:
+		return c.healthy
 	}
 	return c.match > o.match
 }
@@ -188,8 +191,12 @@ func (l *leadership) bestTransferTarget() string {
 			a = transport.Ack{}
 		}
 		responsive := known && time.Since(a.SentAt) < l.config.Timing.Heartbeat
-		if c := (candidate{string(s.ID), responsive, l.isBehind(string(s.ID)), l.isNearlyCaughtUp(a.Match),
-			!l.peers.isFull(s.ID), a.Match}); best.nodeID == "" || c.better(best) {
+		c := candidate{
+			nodeID: string(s.ID), responsive: responsive, behind: l.isBehind(string(s.ID)), match: a.Match,
+			nearlyCaughtUp: l.isNearlyCaughtUp(a.Match), hasSpace: !l.peers.isFull(s.ID),
+			healthy: len(l.peers.voters.get(s.ID).reply.GetHealth().GetProblems()) == 0,
+		}
+		if best.nodeID == "" || c.better(best) {
 			best = c
 		}
 	}

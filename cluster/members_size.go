@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
@@ -93,4 +95,9 @@ func (m *Members) IntendedVoters() int {
 		return w.size.Voters()
 	}
 	return 0
+}
+
+// RemovalDelay returns how long a member must be down before this node, as the leader, removes it.
+func (m *Members) RemovalDelay() time.Duration {
+	return cmp.Or(m.config.Settings.Grace, membership.DefaultGrace)
 }

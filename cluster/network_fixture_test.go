@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"syscall"
@@ -28,6 +29,8 @@ type network struct {
 	links   map[*link]struct{}
 	// crashed holds the addresses whose process has exited, until a port is opened there again.
 	crashed map[string]bool
+	// firewalled holds the directed links on which no connection can be opened.
+	firewalled map[[2]string]bool
 	// streams counts the Raft streams dialled, by target address.
 	streams map[string]int
 }
@@ -35,7 +38,7 @@ type network struct {
 func newNetwork() *network {
 	return &network{
 		ports: map[string]*memoryPort{}, cut: map[[2]string]bool{}, changed: make(chan struct{}),
-		links: map[*link]struct{}{}, crashed: map[string]bool{}, streams: map[string]int{},
+		links: map[*link]struct{}{}, crashed: map[string]bool{}, streams: map[string]int{}, firewalled: map[[2]string]bool{},
 	}
 }
 
@@ -132,6 +135,19 @@ func (w *network) refuse(address string) (putBack func()) {
 	}
 }
 
+// firewall resets the connections that one address opens to another. Those opened by the other still work.
+func (w *network) firewall(from, to string) {
+	w.mu.Lock()
+	w.firewalled[[2]string{from, to}] = true
+	links := maps.Clone(w.links)
+	w.mu.Unlock()
+	for l := range links {
+		if l.from == from && l.to == to {
+			l.Close()
+		}
+	}
+}
+
 // crashLinks ends every link of an address.
 func (w *network) crashLinks(address string) {
 	w.mu.Lock()
@@ -188,7 +204,7 @@ func (w *network) dial(ctx context.Context, from, to string, listener func(*memo
 func (w *network) link(c net.Conn, from, to string) (net.Conn, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.crashed[from] || w.crashed[to] {
+	if w.crashed[from] || w.crashed[to] || w.firewalled[[2]string{from, to}] {
 		return nil, errors.Join(fmt.Errorf("dial %s: %w", to, syscall.ECONNRESET), c.Close())
 	}
 	l := &link{Conn: c, network: w, from: from, to: to, closed: make(chan struct{})}

@@ -115,6 +115,7 @@ func (n *Node) open() error {
 	n.servePeers()
 	n.writes.startProposer(proposing, n.leadership.stampClock())
 	n.life.background.Go(func() { n.leadership.watchLeadership(ctx) })
+	n.life.background.Go(func() { n.watchHealth(ctx) })
 	n.life.background.Go(func() { n.maintenance.runGC(ctx) })
 	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
 	n.life.background.Go(func() { n.maintenance.runReclaim(ctx) })

@@ -35,7 +35,7 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		FeatureLevel: sys.FeatureLevel, MaxFeatureLevel: fsm.FeatureLevel, Version: n.config.Version,
 		Servers: uint32(len(n.members().Servers)), ReadReplica: n.config.Peers != nil && n.config.Peers.ReadReplica,
 		Ready: n.Ready() == nil, Stopping: n.life.stopping.Load(), StartId: n.duplicates.startID[:],
-		RunningFor: int64(time.Since(n.life.startedAt)),
+		RunningFor: int64(time.Since(n.life.startedAt)), Health: n.healthReply(),
 	}
 	disk := n.Disk()
 	reply.Usage = &peerpb.StatusReply_Usage{DiskFreeBytes: disk.Free, DiskReserveBytes: disk.Reserve}
@@ -49,6 +49,7 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 		reply.Quarantine = errors.Unwrap(why).Error()
 	}
 	if n.peers != nil {
+		reply.UnreachableVoters = n.peers.voters.unreachable()
 		reply.CommandsForwarded = n.writes.forwarder.forwarded.Load()
 		reply.ReadIndexesAsked = n.reads.followerBatcher.requests.Load()
 		reply.ReadIndexesAnswered = n.reads.served.Load()

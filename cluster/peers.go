@@ -21,12 +21,11 @@ type peers struct {
 	addresses *addressBook
 	server    *grpc.Server
 	serving   sync.WaitGroup
+	voters    voterTable
 
-	// mu guards the fields below. connections is keyed by node id, or by address if the id is unknown. full holds the
-	// voters whose disk was full when they were last polled.
+	// mu guards the fields below. connections is keyed by node id, or by address if the id is unknown.
 	mu          sync.Mutex
 	connections map[string]connection
-	full        map[raft.ServerID]bool
 	closed      bool
 }
 
@@ -44,7 +43,7 @@ func (n *Node) openPeers() error {
 	if err != nil {
 		return fmt.Errorf("peer port: %w", err)
 	}
-	p := &peers{port: port, connections: map[string]connection{}, full: map[raft.ServerID]bool{}}
+	p := &peers{port: port, connections: map[string]connection{}, voters: voterTable{voters: map[raft.ServerID]polledVoter{}}}
 	p.addresses = &addressBook{self: raft.ServerID(n.Identity().NodeID), own: raft.ServerAddress(port.Address()),
 		members: n.members, known: map[raft.ServerID]string{}}
 	n.life.closers.add(p.close)
@@ -116,6 +115,7 @@ func (n *Node) startPeerLoops(ctx context.Context) {
 	n.life.background.Go(func() { n.reads.followerBatcher.run(ctx) })
 	n.life.background.Go(func() { n.reads.refreshReadIndex(ctx) })
 	n.life.background.Go(func() { n.leadership.runLeaderLoops(ctx) })
+	n.life.background.Go(func() { n.leadership.watchVoters(ctx) })
 	n.life.background.Go(func() { n.consistency.runConsistencyChecks(ctx) })
 	n.life.background.Go(func() { n.duplicates.watchForDuplicate(ctx) })
 	n.life.background.Go(func() { n.failover.watchLeaderProcess(ctx) })
@@ -164,20 +164,10 @@ func (p *peers) connect(nodeID, address string) (*grpc.ClientConn, error) {
 	return conn, err
 }
 
-func (p *peers) setHasSpace(id raft.ServerID, has bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if has {
-		delete(p.full, id)
-		return
-	}
-	p.full[id] = true
-}
-
+// isFull reports whether a voter's disk was full when it last answered a poll.
 func (p *peers) isFull(id raft.ServerID) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.full[id]
+	reply := p.voters.get(id).reply
+	return reply != nil && !reply.HasRoom
 }
 
 // maxConnections is the number of connections above which those to non-members are closed.

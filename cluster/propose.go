@@ -66,8 +66,8 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, command []byte) (
 	if err := n.Unfit(); err != nil {
 		return fsm.Result{}, err
 	}
-	if err := n.health.space.Refusal(); err != nil {
-		return fsm.Result{}, definite(NoRoom, err)
+	if err := n.health.writeRefusal(); err != nil {
+		return fsm.Result{}, err
 	}
 	if err := n.health.joinCheck.wait(ctx, n.life.done); err != nil {
 		return fsm.Result{}, err

@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+)
+
+// Raft needs only the connections that the leader opens, so it keeps a leader that followers cannot call. Such a leader
+// transfers leadership, and so does one that lacks the settings of a job. The target must be strictly better: connected
+// to more voters or, with no fewer, able to run every job. So a lasting fault cannot move leadership in a circle, and the
+// intervals bound the transfers that a changing fault causes.
+const (
+	// healthTransferInterval is the least time between two attempts by one node.
+	healthTransferInterval = 30 * time.Second
+	// A node leads at least this long before it transfers leadership because it is unreachable, or lacks a job.
+	unreachableTransferDelay = readyWithin
+	jobsTransferDelay        = time.Minute
+)
+
+// transferIfUnhealthy transfers leadership if this node is the leader and a poll shows a better one.
+func (l *leadership) transferIfUnhealthy(ctx context.Context, poll clockCheck) {
+	if !l.leaderReady.isReady() || l.ledSince.Load() == nil || time.Since(l.lastHealthTransfer) < healthTransferInterval {
+		return
+	}
+	target, cause := l.healthierVoter(poll, time.Since(*l.ledSince.Load()))
+	if target == nil {
+		return
+	}
+	l.lastHealthTransfer = time.Now()
+	err := l.transferWithRetries(ctx, string(target.server.ID))
+	l.logger.Warn("transferring leadership: "+cause, "to", target.server.ID, "error", err)
+}
+
+// healthierVoter returns the voter that should replace this leader and the reason, or nil.
+func (l *leadership) healthierVoter(poll clockCheck, ledFor time.Duration) (target *voterStatus, cause string) {
+	self := &peerpb.StatusReply{NodeId: l.nodeID()}
+	all := []*peerpb.StatusReply{self}
+	for _, v := range poll.voters {
+		all = append(all, v.reply)
+	}
+	own := connectedVoters(self, all)
+	quorum := len(l.voterIDs())/2 + 1
+	eligible := func(v voterStatus, connected int) bool {
+		// An earlier release does not report which voters it reaches.
+		return v.reply.Health != nil && l.canLead(v, poll) && connectedVoters(v.reply, all) >= max(connected, quorum)
+	}
+	if ledFor >= unreachableTransferDelay && slices.ContainsFunc(all, l.cannotForward) {
+		target = mostUpToDate(poll.voters, func(v voterStatus) bool { return eligible(v, own+1) })
+		return target, "followers cannot reach the peer port of this node"
+	}
+	if missing := l.checkJobs(); missing != nil && ledFor >= jobsTransferDelay {
+		target = mostUpToDate(poll.voters, func(v voterStatus) bool {
+			return eligible(v, own) && len(v.reply.Health.Problems) == 0 && len(l.missingJobs(v.reply.Health.ConfiguredJobs)) == 0
+		})
+		return target, "this node " + missing.Error()
+	}
+	return nil, ""
+}
+
+// cannotForward reports whether a voter follows this node and has been unable to call it for some time.
+func (l *leadership) cannotForward(r *peerpb.StatusReply) bool {
+	return r.LeaderId == l.nodeID() && r.GetHealth().GetProblems()[CheckLeader] != "" &&
+		slices.Contains(r.UnreachableVoters, l.nodeID())
+}
+
+// connectedVoters counts the voters that would serve under a leader, itself included: each must be able to call the other.
+func connectedVoters(leader *peerpb.StatusReply, voters []*peerpb.StatusReply) (count int) {
+	for _, v := range voters {
+		if !slices.Contains(v.UnreachableVoters, leader.NodeId) && !slices.Contains(leader.UnreachableVoters, v.NodeId) {
+			count++
+		}
+	}
+	return count
+}
+
+// canLead reports whether a voter could take over quickly, and would not transfer leadership back.
+func (l *leadership) canLead(v voterStatus, poll clockCheck) bool {
+	return v.reply.HasRoom && !v.reply.Stopping && v.reply.Quarantine == "" &&
+		l.isNearlyCaughtUp(v.reply.LastLogIndex) && poll.isInSync(v)
+}
