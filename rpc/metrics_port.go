@@ -83,11 +83,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *Server) serveReady(w http.ResponseWriter, _ *http.Request) {
-	err := s.serving()
-	if err == nil && s.cfg.Awaits != nil {
-		err = s.cfg.Awaits()
-	}
-	s.serveState(w, "ready", "not ready", err)
+	s.serveState(w, "ready", "not ready", s.ready())
 }
 
 func (s *Server) serveState(w http.ResponseWriter, good, bad string, why error) {
@@ -119,7 +115,7 @@ const page = `<!doctype html>
 <ul>
 <li><a href="/metrics">/metrics</a> for Prometheus</li>
 <li><a href="/health">/health</a>: is this node serving?</li>
-<li><a href="/ready">/ready</a>: is it serving and, if it should be a voter, voting?</li>
+<li><a href="/ready">/ready</a>: is it serving, with its indexes built and, if it should be a voter, voting?</li>
 </ul>
 </body>
 </html>

@@ -166,6 +166,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.engine.Cluster != nil {
 		s.streams.Go(func() { s.engine.Cluster.ServeRequests(s.stop, peers) })
 	}
+	s.startHealth()
 	s.tls.start(s.stop)
 	s.startTenantJob("expiry", s.expire)
 	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)
@@ -282,35 +283,6 @@ func (s *Server) Close() error {
 	s.authenticator.Close()
 	s.audit.Close()
 	return nil
-}
-
-// electionTime is how long a node without a leader still reports that it serves. Otherwise all nodes would report
-// NOT_SERVING during every election, and clients that use health checks would fail instead of waiting.
-const electionTime = time.Second
-
-// serving returns nil if this node is ready, or lost its leader less than electionTime ago, and otherwise the reason.
-func (s *Server) serving() error {
-	if s.stop.Err() != nil {
-		return txn.ErrStopping
-	}
-	err, now := s.log.Ready(), int64(time.Since(s.started))
-	if err == nil && s.engine.ErasureReplayPending() {
-		return txn.ErrErasureReplay
-	}
-	if err == nil {
-		s.served.Store(true)
-		s.lostLeader.Store(0)
-		return nil
-	}
-	var log *LogError
-	if !errors.As(err, &log) || log.Kind != NoLeader || !s.served.Load() {
-		return err
-	}
-	s.lostLeader.CompareAndSwap(0, now)
-	if since := s.lostLeader.Load(); since == 0 || now-since < int64(electionTime) {
-		return nil
-	}
-	return err
 }
 
 // cache returns the statistics of the store's cache.

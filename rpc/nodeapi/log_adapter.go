@@ -59,6 +59,13 @@ func (l *logAdapter) ServeRequests(ctx context.Context, handler txn.PeerHandler)
 	l.node.ServeRequests(ctx, handler)
 }
 
+func (l *logAdapter) SetServiceChecks(checks cluster.ServiceChecks) { l.node.SetServiceChecks(checks) }
+
+func (l *logAdapter) Health() (read, write, indexes error) {
+	h := l.node.Health()
+	return h.Read, h.Write, h.Indexes
+}
+
 // LogError translates a [*cluster.Error] into an [*rpc.LogError]. It returns any other error, and nil, unchanged.
 func LogError(err error) error {
 	var failed *cluster.Error

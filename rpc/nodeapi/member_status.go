@@ -25,7 +25,7 @@ const (
 	memberStatusTimeout = 2 * time.Second
 	// A member is unhealthy if its last contact with the leader is older than maxLeaderSilence, or if it is more than
 	// maxLag log entries behind.
-	maxLeaderSilence = 5 * time.Second
+	maxLeaderSilence = cluster.MaxLeaderSilence
 	maxLag           = 20_000
 )
 
@@ -58,16 +58,18 @@ func (a *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, err
 	if err != nil {
 		return nil, err
 	}
+	removalDelay := membership.DefaultGrace
 	if a.members != nil {
+		removalDelay = a.members.RemovalDelay()
 		if why := a.members.Outside(); why != "" {
 			return &pb.ClusterHealthResponse{Problems: []string{why}}, nil
 		}
 	}
-	return withIntendedSize(clusterHealth(s.Leader.NodeID, a.listMembers(ctx, s)), a.intendedVoters(s.Members)), nil
+	return withIntendedSize(clusterHealth(s.Leader.NodeID, a.listMembers(ctx, s), removalDelay), a.intendedVoters(s.Members)), nil
 }
 
 // clusterHealth derives the cluster's health from the status of its members.
-func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealthResponse {
+func clusterHealth(leader string, members []*pb.ClusterMember, removalDelay time.Duration) *pb.ClusterHealthResponse {
 	r := &pb.ClusterHealthResponse{Leader: leader}
 	for _, m := range members {
 		healthy := m.Problem == ""
@@ -79,11 +81,13 @@ func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealth
 		}
 		if !healthy {
 			r.Problems = append(r.Problems, fmt.Sprintf("%s at %s: %s", m.Id, m.Address, m.Problem))
+		} else if leader != "" {
+			addFailedChecks(r, m)
 		}
 	}
 	r.FailureTolerance = r.VotersWell - (r.Voters/2 + 1)
 	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, isUnreachableVoter) {
-		r.Problems = append(r.Problems, unreachableVoterAdvice(r, members)...)
+		r.Problems = append(r.Problems, unreachableVoterAdvice(r, members, removalDelay)...)
 	}
 	if leader == "" {
 		r.Problems = append([]string{"no leader: writes and linearizable reads are blocked"}, r.Problems...)
@@ -96,9 +100,32 @@ func clusterHealth(leader string, members []*pb.ClusterMember) *pb.ClusterHealth
 	return r
 }
 
+// addFailedChecks reports the failing checks of a member that replicates and votes, so they do not lower the failure
+// tolerance. The write check adds nothing: it fails with the read check, or with a disk that is reported as full.
+func addFailedChecks(r *pb.ClusterHealthResponse, m *pb.ClusterMember) {
+	failed := map[string]string{}
+	for _, c := range m.Checks {
+		failed[c.Name] = c.Problem
+	}
+	add := func(to *[]string, problem string) {
+		if problem != "" {
+			*to = append(*to, m.Id+": "+problem)
+		}
+	}
+	if read := failed[cluster.CheckRead]; read != "" {
+		add(&r.Problems, "cannot read or write: "+cmp.Or(failed[cluster.CheckLeader], read))
+	}
+	add(&r.Problems, failed[cluster.CheckIndexes])
+	if m.Id == r.Leader {
+		add(&r.Problems, failed[cluster.CheckJobs])
+	} else {
+		add(&r.Warnings, failed[cluster.CheckJobs])
+	}
+}
+
 // unreachableVoterAdvice says what to do about unreachable voters. Clusters have an odd size, so a replacement that
 // already votes shows as an even number of voters with one unhealthy, or as a healthy voter with the lost one's name.
-func unreachableVoterAdvice(r *pb.ClusterHealthResponse, members []*pb.ClusterMember) (advice []string) {
+func unreachableVoterAdvice(r *pb.ClusterHealthResponse, members []*pb.ClusterMember, delay time.Duration) (advice []string) {
 	oneExtraVoter := r.Voters%2 == 0 && r.VotersWell == r.Voters-1
 	needsNode := false
 	for _, lost := range members {
@@ -110,7 +137,7 @@ func unreachableVoterAdvice(r *pb.ClusterHealthResponse, members []*pb.ClusterMe
 			continue
 		}
 		advice = append(advice, fmt.Sprintf("%d healthy voters are enough without %s; the leader removes a replaced voter "+
-			"after %v of downtime, or remove it now: memory-graph cluster remove %[2]s", r.VotersWell, lost.Id, membership.DefaultGrace))
+			"after %v of downtime, or remove it now: memory-graph cluster remove %[2]s", r.VotersWell, lost.Id, delay))
 	}
 	if needsNode {
 		advice = append(advice, "if a voter is permanently lost, join a new node to replace it, "+
@@ -181,7 +208,9 @@ func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 	problems := make([]error, len(members))
 	var waiting sync.WaitGroup
 	for i, m := range members {
-		if m.Id != s.NodeID {
+		if m.Id == s.NodeID {
+			replies[i] = a.node.OwnPeerStatus()
+		} else {
 			waiting.Go(func() { replies[i], problems[i] = a.node.PeerStatus(ctx, m.Id, m.Address) })
 		}
 	}
@@ -191,12 +220,10 @@ func (a *localAdmin) fillStatuses(ctx context.Context, s cluster.Status, members
 		committed, leader = max(committed, r.GetCommitted()), cmp.Or(leader, r.GetLeaderId())
 	}
 	for i, m := range members {
+		fillPeerStatus(m, replies[i], problems[i], leader)
+		fillUsage(m, replies[i])
 		if m.Id == s.NodeID {
-			a.fillLocalStatus(s, m, leader)
-			fillUsage(m, a.node.OwnPeerStatus())
-		} else {
-			fillPeerStatus(m, replies[i], problems[i], leader)
-			fillUsage(m, replies[i])
+			a.fillLocalStatus(m)
 		}
 		// An unreachable member reports no applied index, so its lag is the worst case.
 		m.Lag = committed - min(committed, m.Applied)
@@ -222,11 +249,9 @@ func fillUsage(m *pb.ClusterMember, r *peerpb.StatusReply) {
 // quarantinedPrefix begins the problem text of a quarantined member.
 const quarantinedPrefix = "quarantined: "
 
-// fillLocalStatus fills in the status of this node. leader is the leader according to any member, or empty if there is
-// none. Without a leader, lack of contact is not a member's own problem: any member that responds can vote.
-func (a *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, leader string) {
-	m.State, m.Applied, m.Version, m.MaxFeatureLevel = raftState(s.State), s.Applied, a.version, fsm.FeatureLevel
-	m.LastContact = lastContact(s.LastContact)
+// fillLocalStatus adds what only this node can report: other members do not list a node that has left their cluster.
+func (a *localAdmin) fillLocalStatus(m *pb.ClusterMember) {
+	m.Version = a.version
 	if a.members == nil {
 		m.Address = "" // the Raft address of a single node is a placeholder that is never dialled
 	}
@@ -237,15 +262,11 @@ func (a *localAdmin) fillLocalStatus(s cluster.Status, m *pb.ClusterMember, lead
 		m.Problem = errors.Unwrap(why).Error()
 	case errors.Is(notReady, cluster.ClusterMismatch):
 		m.Problem = errors.Unwrap(notReady).Error()
-	case s.Disk.Refusing:
-		m.Problem = "disk too full for writes"
-	case leader != "" && leader != s.NodeID && s.LastContact > maxLeaderSilence:
-		m.Problem = fmt.Sprintf("last contact with the leader %v ago", s.LastContact.Round(time.Millisecond))
 	}
 }
 
-// fillPeerStatus fills in the status of another node from its reply, or marks it unreachable. See fillLocalStatus for
-// leader.
+// fillPeerStatus fills in the status of a member from its reply, or marks it unreachable. leader is the leader according to
+// any member, or empty. Without a leader, lack of contact is not a member's own problem: any member that responds can vote.
 func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leader string) {
 	if err != nil {
 		m.State, m.Problem = pb.ClusterMember_STATE_UNREACHABLE, "unreachable: "+trimGRPCPrefix(err)
@@ -258,6 +279,11 @@ func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leade
 		return
 	}
 	m.State = raftState(r.GetState())
+	if r.Health != nil {
+		for name := range (cluster.Health{}).Checks() {
+			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: r.Health.Problems[name]})
+		}
+	}
 	switch last := time.Duration(r.GetLastContact()); {
 	case r.GetQuarantine() != "":
 		m.Problem = quarantinedPrefix + r.GetQuarantine()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -30,7 +31,7 @@ func TestHealthOfMembers(t *testing.T) {
 		{"a", []*pb.ClusterMember{voter("a", ""), {Id: "r", Role: pb.ClusterMember_ROLE_NON_VOTER, Problem: "gone"}}, false, 1, 0, "gone"},
 	}
 	for i, tt := range tests {
-		h := clusterHealth(tt.leader, tt.members)
+		h := clusterHealth(tt.leader, tt.members, time.Minute)
 		first := ""
 		if len(h.Problems) > 0 {
 			first = h.Problems[0]
@@ -50,10 +51,10 @@ func TestHealthExplainsHowToReplaceAVoter(t *testing.T) {
 	tells := func(h *pb.ClusterHealthResponse) bool {
 		return strings.Contains(strings.Join(h.Problems, "\n"), "cluster remove NODE")
 	}
-	if h := clusterHealth("a", members); !tells(h) {
+	if h := clusterHealth("a", members, time.Minute); !tells(h) {
 		t.Errorf("got %v, want the command", h)
 	}
-	if h := clusterHealth("", members[1:]); tells(h) {
+	if h := clusterHealth("", members[1:], time.Minute); tells(h) {
 		t.Errorf("without a leader the removal would be refused: got %v", h)
 	}
 }
@@ -117,9 +118,32 @@ func TestHealthAsksForANewNodeOnlyUntilTheReplacementVotes(t *testing.T) {
 				Id: id, Role: pb.ClusterMember_ROLE_VOTER, State: pb.ClusterMember_STATE_UNREACHABLE, Problem: "unreachable",
 			})
 		}
-		got := strings.Join(clusterHealth("a-1", members).Problems, "\n")
+		got := strings.Join(clusterHealth("a-1", members, time.Minute).Problems, "\n")
 		if strings.Contains(got, "new node") != tt.asks || !tt.asks && !strings.Contains(got, "cluster remove c-1") {
 			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}
+
+func TestFailedChecksAreReportedWithoutLoweringTheTolerance(t *testing.T) {
+	for _, tt := range []struct {
+		leader           string
+		failed           map[string]string
+		problem, warning string
+	}{
+		{"b", map[string]string{"read": "stale", "leader": "blocked"}, "a: cannot read or write: blocked", ""},
+		{"b", map[string]string{"leader": "in an election"}, "", ""},
+		{"b", map[string]string{"indexes": "building"}, "a: building", ""},
+		{"a", map[string]string{"jobs": "no vault"}, "a: no vault", ""},
+		{"b", map[string]string{"jobs": "no vault"}, "", "a: no vault"},
+	} {
+		const voter = pb.ClusterMember_ROLE_VOTER
+		members := []*pb.ClusterMember{{Id: "a", Role: voter}, {Id: "b", Role: voter}, {Id: "c", Role: voter}}
+		fillPeerStatus(members[0], &peerpb.StatusReply{HasRoom: true, Health: &peerpb.StatusReply_Health{Problems: tt.failed}}, nil, tt.leader)
+		h := clusterHealth(tt.leader, members, time.Minute)
+		if strings.Join(h.Problems, "|") != tt.problem || strings.Join(h.Warnings, "|") != tt.warning ||
+			h.Healthy != (tt.problem == "") || h.FailureTolerance != 1 {
+			t.Errorf("%+v: got %v", tt, h)
 		}
 	}
 }

@@ -60,7 +60,8 @@ type Indexer struct {
 	logger    hclog.Logger
 	consumers []Consumer
 	// wake signals to Run that a reader waits.
-	wake chan struct{}
+	wake    chan struct{}
+	targets buildTargets
 
 	// stepping is held during a step. It guards suspended and building.
 	stepping sync.Mutex

@@ -1,0 +1,58 @@
+package derived
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+)
+
+// readyLag is how many nodes an index may lack and still count as built. A reader waits only briefly for that many.
+const readyLag = 256
+
+// buildTargets holds the position that each consumer must have reached to count as built.
+type buildTargets struct {
+	mu sync.Mutex
+	// epoch is that of the store. A new one means that a snapshot has replaced the rows.
+	epoch     uint64
+	positions map[string]uint64
+}
+
+// Ready returns an error that wraps [ErrBehind] while an index is being built or rebuilt. An index must cover the nodes
+// that the store had at the first call, and all that it has covered before. Lag behind later writes does not count: under
+// load, that would make all replicas unready together.
+func (x *Indexer) Ready() (behind error) {
+	t := &x.targets
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	epoch := x.store.Epoch()
+	sn := x.store.Snapshot()
+	defer sn.Close()
+	if sn.System().FeatureLevel < featureLevel {
+		return nil
+	}
+	batch, err := sn.Derived()
+	if err != nil {
+		return fmt.Errorf("%w: its state is unreadable", ErrBehind) // Run logs the cause
+	}
+	if t.positions == nil || t.epoch != epoch {
+		t.epoch = epoch
+		t.positions = map[string]uint64{}
+		for _, c := range x.consumers {
+			t.positions[c.Name] = sn.System().Position
+		}
+	}
+	for _, c := range x.consumers {
+		var cursor uint64
+		set := c.find(batch.Sets)
+		if set != nil {
+			cursor = uint64(set.Cursor)
+		}
+		target := max(t.positions[c.Name], cursor)
+		t.positions[c.Name] = target
+		failed := set == nil && x.Failures.Load() > 0
+		if failed || cursor+readyLag < target {
+			behind = cmp.Or(behind, fmt.Errorf("%w: %s covers %d%% of the data on this node", ErrBehind, c.Name, 100*cursor/(target+1)))
+		}
+	}
+	return behind
+}
