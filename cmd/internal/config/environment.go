@@ -79,6 +79,7 @@ var envBindings = [...]envBinding{
 	{name: "JOIN", flag: "join"},
 	{name: "BOOTSTRAP_EXPECT", flag: "bootstrap-expect"},
 	{name: "READ_REPLICA", flag: "read-replica"},
+	{name: "DEAD_VOTER_DELAY", flag: "dead-voter-delay"},
 	{name: "RAFT_TIMING", flag: "raft-timing"},
 	{name: ClusterSecretFileVariable, flag: "cluster-secret-file"},
 	{name: "PEER_CERT_PATH", flag: "peer-cert"},

@@ -102,6 +102,7 @@ func TestFlagBeforeEnvironmentBeforeDefault(t *testing.T) {
 		"JOIN":                             {"a,b:1", "[a,b:1]", "c", "[c]"},
 		"BOOTSTRAP_EXPECT":                 {"3", "3", "0", "0"},
 		"READ_REPLICA":                     {"true", "true", "false", "false"},
+		"DEAD_VOTER_DELAY":                 {"10m", "10m0s", "1h", "1h0m0s"},
 		"RAFT_TIMING":                      {"wan", "wan", "lan", "lan"},
 		"CLUSTER_SECRET_FILE":              {"secret", "secret", "other", "other"},
 		"PEER_CERT_PATH":                   {"a.pem", "a.pem", "b.pem", "b.pem"},

@@ -9,11 +9,13 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
 )
 
@@ -43,6 +45,7 @@ type Peers struct {
 	Join                     []string
 	BootstrapExpect          int
 	ReadReplica              bool
+	DeadVoterDelay           time.Duration
 	timing                   raftTiming
 	SecretFile               string
 	// certificates are the operator's TLS files for the peer port. Without them, certificates are derived from the
@@ -79,6 +82,8 @@ func (c *Peers) AddFlags(cmd *cobra.Command) {
 		"number of nodes that bootstrap a new cluster together; 0 joins an existing cluster (BOOTSTRAP_EXPECT)")
 	f.BoolVar(&c.ReadReplica, "read-replica", false,
 		"replicate all data and serve reads, but never vote (READ_REPLICA)")
+	f.DurationVar(&c.DeadVoterDelay, "dead-voter-delay", membership.DefaultGrace,
+		"how long a member must be down before the leader removes it, if three voters remain; at least 1s (DEAD_VOTER_DELAY)")
 	f.Var(&c.timing, "raft-timing",
 		"Raft timeouts: lan for nodes in one location, wan for distant nodes; "+
 			"sets how soon an unresponsive leader is replaced (RAFT_TIMING)")
@@ -209,6 +214,7 @@ func (c *Peers) validate(server *Config) error {
 		"such as --peer-addr 10.0.0.1:%s", DefaultPeerPort)
 	problems.addIf(c.BootstrapExpect < 0 || c.BootstrapExpect > maxBootstrapExpect,
 		"--bootstrap-expect is %d, use 0 to %d", c.BootstrapExpect, maxBootstrapExpect)
+	problems.addIf(c.DeadVoterDelay < time.Second, "--dead-voter-delay is %v, use at least 1s", c.DeadVoterDelay)
 	problems.addIf(c.BootstrapExpect > 0 && c.ReadReplica,
 		"--bootstrap-expect and --read-replica are mutually exclusive: a read replica cannot bootstrap a cluster")
 	for _, a := range []struct {

@@ -64,7 +64,7 @@ func newPeering(c *config.Config, logger hclog.Logger, ports *listeners, counts 
 	}
 	members, err := cluster.NewMembers(cluster.MembersConfig{
 		Expect: c.Peers.BootstrapExpect, Joins: len(c.Peers.Join) > 0, ReadReplica: c.Peers.ReadReplica,
-		APIAddress: apiAddress(c, ports),
+		APIAddress: apiAddress(c, ports), Settings: membership.Settings{Grace: c.Peers.DeadVoterDelay},
 		Events: membership.Events{Reconciled: reconciled, Changed: func(kind membership.ChangeKind, _ membership.NodeID, err error) {
 			counts.MemberChange(kind.String(), err)
 		}},
