@@ -112,6 +112,9 @@ type Call struct {
 	addresses []string
 }
 
+// Addresses returns the servers that the command was given.
+func (c *Call) Addresses() []string { return c.addresses }
+
 // Client makes a command of a verb: it reads the flags, connects, runs and closes.
 func (p *Program) Client(v Verb) *cobra.Command {
 	var c Connection
@@ -212,12 +215,17 @@ func (c *Connection) addFlags(cmd *cobra.Command, k Kind, formats ...render.Form
 	}
 	switch k {
 	case Read, Streaming, Download:
-		f.StringVar(&c.consistency, "consistency", "", "read consistency: linearizable (the server's default), bounded or local")
+		c.AddConsistencyFlag(cmd)
 		f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the node has applied at least this revision")
 	case Write:
 		f.StringVar(&c.IdempotencyKey, "idempotency-key", "", "key that makes the command safe to repeat: it takes effect only once")
 	case Upload, Plain, Watching:
 	}
+}
+
+// AddConsistencyFlag adds --consistency.
+func (c *Connection) AddConsistencyFlag(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&c.consistency, "consistency", "", "read consistency: linearizable (the server's default), bounded or local")
 }
 
 // Context puts the time limit and the request metadata of the flags into the context.

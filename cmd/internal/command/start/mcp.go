@@ -141,6 +141,9 @@ func mcpClient(p *cli.Program, cmd *cobra.Command, run func(context.Context, *rp
 	f.StringVar(&c.Tenant, "tenant", "", "tenant to act for; only an operator may name another than its own (environment "+cli.TenantVariable+")")
 	f.StringArrayVar(&metadata, "metadata", nil, "key=value that new memories get and recalled sessions must have; may be repeated")
 	cli.AddNamespaceFlag(cmd, &b.Namespace, "keep the memories under this prefix")
+	if cmd.Name() != "import" { // it writes
+		c.AddConsistencyFlag(cmd)
+	}
 	local.add(cmd)
 	p.AddSecurityFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("address", "local-dir")

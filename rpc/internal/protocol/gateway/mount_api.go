@@ -50,7 +50,7 @@ func (x *exchange) serveAPI(serve func(*Request) (Reply, error)) error {
 	x.ticket = ticket
 	// The handler's calls are admitted separately, so they get only the deadline of this ticket.
 	deadline, _ := admitted.Deadline()
-	ctx, cancel := context.WithDeadline(tenancy.WithRequest(outgoingContext(x.r)), deadline)
+	ctx, cancel := context.WithDeadline(tenancy.WithRequest(outgoingContext(x.r, x.r.Method == http.MethodGet)), deadline)
 	defer cancel()
 	reply, err := serve(&Request{Request: x.r.WithContext(ctx), x: x})
 	if err != nil {

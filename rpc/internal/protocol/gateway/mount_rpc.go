@@ -26,11 +26,11 @@ type JSONRPC struct {
 const decodedCopies = 6
 
 // MountJSONRPC is [Gateway.Mount] with the admission and the body limits of a call. The handler's context has the
-// caller's credential and tenant as outgoing metadata.
+// caller's credential, tenant and consistency level as outgoing metadata. It must drop that level for the reads of a write.
 func (g *Gateway) MountJSONRPC(path string, h JSONRPC) {
 	g.Mount(path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := &exchange{gateway: g, w: w, r: r, control: http.NewResponseController(w), jsonRPC: true}
-		ctx := outgoingContext(r)
+		ctx := outgoingContext(r, true)
 		if err := h.Authenticate(ctx); err != nil {
 			x.fail(err)
 		} else if err := x.serveJSONRPC(ctx, h); err != nil {
@@ -40,10 +40,10 @@ func (g *Gateway) MountJSONRPC(path string, h JSONRPC) {
 }
 
 // outgoingContext returns the context in which a mounted handler makes calls for the caller of a request.
-func outgoingContext(r *http.Request) context.Context {
+func outgoingContext(r *http.Request, keepConsistency bool) context.Context {
 	md := requestMetadata(r.Header)
 	md.Delete("idempotency-key") // the calls of a request cannot share one
-	if r.Method != http.MethodGet {
+	if !keepConsistency {
 		md.Delete("memory-graph-consistency") // its writes may depend on fresh reads
 	}
 	return metadata.NewOutgoingContext(r.Context(), md)

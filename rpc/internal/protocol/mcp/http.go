@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
@@ -39,7 +40,11 @@ func NewHandler(conn grpc.ClientConnInterface, version string) http.Handler {
 		} else if err := c.readQuery(r.URL.RawQuery); err != nil {
 			refuse(w, http.StatusBadRequest, err.Error())
 		} else {
-			transport.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), clientKey{}, c)))
+			ctx := context.WithValue(r.Context(), clientKey{}, c)
+			if level := r.URL.Query().Get("consistency"); level != "" { // for clients that cannot set a header
+				ctx = withConsistency(ctx, level)
+			}
+			transport.ServeHTTP(w, r.WithContext(ctx))
 		}
 	})
 }
@@ -67,8 +72,12 @@ func (c *Client) readQuery(raw string) error {
 	for name, values := range query {
 		if key, ok := strings.CutPrefix(name, "metadata."); ok && key != "" && len(values) == 1 {
 			c.Metadata[key] = values[0]
+		} else if name == "consistency" && len(values) == 1 {
+			if !slices.Contains([]string{"linearizable", "bounded", "local"}, values[0]) {
+				return fmt.Errorf("consistency %.80q is unknown; use linearizable, bounded or local", values[0])
+			}
 		} else if name != "namespace" {
-			return fmt.Errorf("the parameter %.80q is unknown or repeated; use namespace=PATH and metadata.KEY=VALUE", name)
+			return fmt.Errorf("the parameter %.80q is unknown or repeated; use consistency=LEVEL, namespace=PATH and metadata.KEY=VALUE", name)
 		}
 	}
 	for element := range strings.FieldsFuncSeq(strings.Join(query["namespace"], "/"), func(r rune) bool { return r == '/' }) {

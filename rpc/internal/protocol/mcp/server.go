@@ -19,6 +19,7 @@ import (
 	"github.com/google/jsonschema-go/jsonschema"
 	sdk "github.com/modelcontextprotocol/go-sdk/mcp"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -116,6 +117,9 @@ func addTool[In, Out any](s *server, name string, e effect, description string, 
 	}, func(ctx context.Context, _ *sdk.CallToolRequest, in In) (*sdk.CallToolResult, Out, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
+		if e != reads {
+			ctx = withConsistency(ctx, "linearizable") // what a tool writes depends on what it has read
+		}
 		out, err := run(s.clientOf(ctx), ctx, in)
 		if err != nil {
 			return nil, out, explain(err)
@@ -135,6 +139,16 @@ func addTool[In, Out any](s *server, name string, e effect, description string, 
 		}
 		return result, out, nil
 	})
+}
+
+// withConsistency sets the consistency level of the calls that are made with ctx.
+func withConsistency(ctx context.Context, level string) context.Context {
+	md, ok := metadata.FromOutgoingContext(ctx)
+	if !ok {
+		md = metadata.MD{}
+	}
+	md.Set("memory-graph-consistency", level)
+	return metadata.NewOutgoingContext(ctx, md)
 }
 
 // dropNulls makes an argument that is null absent, before the schema is checked. Models send null for what they omit.
