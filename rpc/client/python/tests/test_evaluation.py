@@ -48,6 +48,14 @@ def test_a_chat_prompt_compiles_in_one_pass(graph: Client, key: str) -> None:
         prompt.compile(tone="", history="text")
 
 
+def test_a_prompt_read_sends_its_consistency_and_is_cached_by_it(graph: Client, key: str) -> None:
+    graph.create_prompt(key, "Hello", labels="production")
+    assert graph.get_prompt(key, consistency="local").content == "Hello"
+    unknown: Any = "nearby"
+    with pytest.raises(memory_graph.InvalidArgument, match="memory-graph-consistency"):
+        graph.get_prompt(key, consistency=unknown)
+
+
 def test_the_cache_follows_labels_and_outlasts_the_server(
     graph: Client, url: str, key: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,6 +14,8 @@ export interface PromptOptions {
   cacheTtlMs?: number;
   /** Used if the prompt is neither cached nor available. */
   fallback?: string | PromptMessage[];
+  /** With `local` a node answers from its own state, even without a quorum. Each level is cached separately. */
+  consistency?: "linearizable" | "bounded" | "local";
 }
 
 const maxCached = 1000;
@@ -106,13 +108,14 @@ export class PromptCache {
     for (const [key, { reply }] of this.#entries) this.#entries.set(key, { reply });
   }
 
-  async get(name: string, { version, label, cacheTtlMs = 60_000, fallback }: PromptOptions): Promise<Prompt> {
+  async get(name: string, { version, label, cacheTtlMs = 60_000, fallback, consistency }: PromptOptions): Promise<Prompt> {
     const query = { name, version, label: label ?? (version === undefined ? "production" : undefined) };
-    const entry = this.#entry(JSON.stringify(query));
+    const entry = this.#entry(JSON.stringify([query, consistency]));
+    const headers = consistency && { "memory-graph-consistency": consistency };
     const canServe = () => entry.reply !== undefined || fallback !== undefined;
     const load = async (waits: boolean) => {
       try {
-        entry.reply = await this.client.get("/v1/prompt", { query, timeoutMs: canServe() ? fetchMs : undefined });
+        entry.reply = await this.client.get("/v1/prompt", { query, headers, timeoutMs: canServe() ? fetchMs : undefined });
       } catch (error) {
         const status = error instanceof MemoryGraphError ? error.status : "";
         if (status === "NOT_FOUND") entry.reply = undefined;

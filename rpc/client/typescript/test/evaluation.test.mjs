@@ -20,6 +20,12 @@ before(async () => {
 });
 after(() => (started.server.kill("SIGKILL"), model.close()));
 
+test("a prompt read sends its consistency, and is cached by it", async () => {
+  await graph.createPrompt({ name: "local", text: "Hello", labels });
+  assert.equal((await graph.getPrompt("local", { consistency: "local" })).content, "Hello");
+  await assert.rejects(graph.getPrompt("local", { consistency: "nearby" }), /memory-graph-consistency/);
+});
+
 test("a chat prompt compiles in one pass, and its calls and scores count for it", async () => {
   const messages = [{ role: "system", content: "Be {{ tone }}." }, { type: "placeholder", name: "history" }];
   await graph.createPrompt({ name: "team/chat", messages, labels, config: { z: 1, a: 2 } });

@@ -19,7 +19,7 @@ from ._errors import MemoryGraphError, Unavailable, error_from_reply
 from ._evaluation import AwaitingCalls, BlockingCalls, EvaluationCalls
 from ._events import Feed
 from ._experiments import Evaluators, Experiment, Task
-from ._prompts import Cache, Content, Lookup, Prompt
+from ._prompts import Cache, Consistency, Content, Lookup, Prompt, Query
 from ._retry import Attempts, Nodes, Request
 from .types import Event, PromptVersion, RunPage
 
@@ -144,13 +144,15 @@ class Client(_Base, BlockingCalls):
         label: str | None = None,
         cache_ttl: float = 60.0,
         fallback: Content | None = None,
+        consistency: Consistency | None = None,
     ) -> Prompt:
         """Return a prompt, by default the version with the label `production`.
 
         After `cache_ttl` seconds the cached version is still returned, and refreshed in the background; with 0 every
         call asks the server first. `fallback` is used if the prompt is neither cached nor available.
+        With `consistency="local"` a node answers from its own state, even without a quorum.
         """
-        lookup = Lookup(self._prompts, name, version, label, cache_ttl, fallback)
+        lookup = Lookup(self._prompts, Query(name, version, label, consistency), cache_ttl, fallback)
 
         def fetch() -> None:
             with lookup.fetching():
@@ -258,9 +260,10 @@ class AsyncClient(_Base, AwaitingCalls):
         label: str | None = None,
         cache_ttl: float = 60.0,
         fallback: Content | None = None,
+        consistency: Consistency | None = None,
     ) -> Prompt:
         """As Client.get_prompt."""
-        lookup = Lookup(self._prompts, name, version, label, cache_ttl, fallback)
+        lookup = Lookup(self._prompts, Query(name, version, label, consistency), cache_ttl, fallback)
 
         async def fetch() -> None:
             with lookup.fetching():

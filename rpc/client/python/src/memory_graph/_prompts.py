@@ -8,13 +8,14 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 from . import _json, types
 from ._errors import InvalidArgument, MemoryGraphError, NotFound
 from ._retry import Request
 
 Content = str | Sequence[Mapping[str, Any]]
+Consistency = Literal["linearizable", "bounded", "local"]
 MAX_CACHED = 1000
 FETCH_SECONDS = 2.0  # if a cached version or a fallback can be served instead
 _VARIABLE = re.compile(r"\{\{ *([^{}\s]{1,64}) *\}\}")
@@ -81,6 +82,15 @@ def template_of(prompt: Prompt) -> dict[str, str] | None:
     return None if prompt.is_fallback else {"name": prompt.name, "version": str(prompt.version)}
 
 
+class Query(NamedTuple):
+    """The key of the cache. It has the consistency, so that a stale reply is served only to callers who accept one."""
+
+    name: str
+    version: int | None
+    label: str | None
+    consistency: Consistency | None
+
+
 @dataclass
 class _Entry:
     prompt: Prompt | None = None
@@ -93,10 +103,11 @@ class Cache:
     """It needs no lock: at worst, two threads fetch the same prompt."""
 
     def __init__(self) -> None:
-        self._entries: dict[tuple[str, int | None, str | None], _Entry] = {}
+        self._entries: dict[Query, _Entry] = {}
 
-    def entry(self, name: str, version: int | None, label: str | None) -> _Entry:
-        key = (name, version, "production" if version is None and label is None else label)
+    def entry(self, key: Query) -> _Entry:
+        if key.version is None and key.label is None:
+            key = key._replace(label="production")
         if key not in self._entries and len(self._entries) >= MAX_CACHED:
             self._entries.pop(min(self._entries.copy().items(), key=lambda item: item[1].checked or 0)[0], None)
         return self._entries.setdefault(key, _Entry())
@@ -104,20 +115,21 @@ class Cache:
     def invalidate(self, name: str) -> None:
         """Replace the entries of a name, so that a fetch that began before a write cannot store its reply."""
         for key, entry in self._entries.copy().items():
-            if key[0] == name:
+            if key.name == name:
                 self._entries[key] = _Entry(entry.prompt)
 
 
 class Lookup:
     """One get_prompt. The client fetches now if `waits` is set, and in the background if `refreshes` is."""
 
-    def __init__(
-        self, cache: Cache, name: str, version: int | None, label: str | None, ttl: float, fallback: Content | None
-    ) -> None:
-        entry, now = cache.entry(name, version, label), time.monotonic()
+    def __init__(self, cache: Cache, query: Query, ttl: float, fallback: Content | None) -> None:
+        name = query.name
+        entry = cache.entry(query)
+        now = time.monotonic()
         self._entry, self._name, self._prompt = entry, name, entry.prompt
         self._fallback = None if fallback is None else Prompt(name, 0, fallback)
-        self.request = Request("GET", "/v1/prompt", params={"name": name, "version": version, "label": label})
+        params = {"name": name, "version": query.version, "label": query.label}
+        self.request = Request("GET", "/v1/prompt", params=params, consistency=query.consistency)
         can_serve = bool(self._prompt or self._fallback)
         if can_serve:
             self.request = replace(self.request, max_timeout=FETCH_SECONDS)

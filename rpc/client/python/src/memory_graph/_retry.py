@@ -48,6 +48,7 @@ class Request:
     # The most seconds for the call, if the caller can do without the reply. The nodes share them.
     max_timeout: float = math.inf
     on_reply: Callable[[], None] = lambda: None
+    consistency: str | None = None
 
 
 class Nodes:
@@ -89,6 +90,8 @@ class Attempts:
         if self._repeatable:
             seconds = min(seconds, self._attempt_timeout)
         headers = {"memory-graph-timeout": f"{min(seconds, MAX_SERVER_TIMEOUT_SECONDS):.3f}s"}
+        if self._request.consistency:
+            headers["memory-graph-consistency"] = self._request.consistency
         if self._key:
             headers["Idempotency-Key"] = self._key
             if not self._request.idempotency_key:
