@@ -94,7 +94,7 @@ var layers = []layer{
 	{dir: "cluster/gossip", dirs: []string{"cluster/gossip", "cluster/peer/secret"}, modules: []string{protobuf, memberlist, hclog}, forbidden: []string{"net/http"}},
 	{
 		dir: "rpc", dirs: []string{"rpc", "cluster", "fsm", "graph", "proto"},
-		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, goMetrics, hclog, uuid, otelProto, xtime},
+		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, promCommon, goMetrics, hclog, uuid, otelProto, xtime},
 	},
 	{dir: "rpc/internal/infra/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
 	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{hclog}},

@@ -38,6 +38,11 @@ type sizeSetter interface {
 	Expect(context.Context, *pb.ClusterExpectRequest) (*pb.ClusterExpectResponse, error)
 }
 
+// A debugger is a [Cluster] that implements ClusterService.Debug.
+type debugger interface {
+	Debug(context.Context, *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error)
+}
+
 // A failureLister is a [Cluster] that lists the jobs that are failing on this node.
 type failureLister interface{ LocalFailures() []*pb.ClusterJob }
 
@@ -185,6 +190,22 @@ func (a *clusterService) Expect(ctx context.Context, req *pb.ClusterExpectReques
 	return a.UnimplementedClusterServiceServer.Expect(ctx, req)
 }
 
+// MaxCPUProfileSeconds bounds the CPU profile of ClusterService.Debug.
+const MaxCPUProfileSeconds = 60
+
+func (a *clusterService) Debug(ctx context.Context, req *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error) {
+	if err := checkOptionalNodeID(req.GetNodeId()); err != nil {
+		return nil, err
+	}
+	if seconds := req.GetCpuProfileSeconds(); seconds > MaxCPUProfileSeconds {
+		return nil, graph.Invalidf("cpu_profile_seconds", "is %d, at most %d", seconds, MaxCPUProfileSeconds)
+	}
+	if c, ok := a.cluster.(debugger); ok {
+		return c.Debug(ctx, req)
+	}
+	return a.UnimplementedClusterServiceServer.Debug(ctx, req)
+}
+
 func (a *clusterService) Jobs(ctx context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {
 	if c, ok := a.cluster.(failureLister); ok && req.GetLocalFailures() {
 		return &pb.ClusterJobsResponse{Jobs: c.LocalFailures()}, nil
@@ -251,6 +272,10 @@ func (p *peerClusterService) Finalize(ctx context.Context, req *pb.ClusterFinali
 
 func (p *peerClusterService) Expect(ctx context.Context, req *pb.ClusterExpectRequest) (*pb.ClusterExpectResponse, error) {
 	return withStatus(p.admin.Expect(ctx, req))
+}
+
+func (p *peerClusterService) Debug(ctx context.Context, req *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error) {
+	return withStatus(p.admin.Debug(ctx, req))
 }
 
 func (p *peerClusterService) Jobs(ctx context.Context, req *pb.ClusterJobsRequest) (*pb.ClusterJobsResponse, error) {

@@ -22,6 +22,7 @@ const (
 	transferLeader  = graphgrpc.ClusterService_TransferLeader_FullMethodName
 	clusterSnapshot = graphgrpc.ClusterService_Snapshot_FullMethodName
 	clusterCompact  = graphgrpc.ClusterService_Compact_FullMethodName
+	clusterDebug    = graphgrpc.ClusterService_Debug_FullMethodName
 	clusterDigest   = graphgrpc.ClusterService_Digest_FullMethodName
 	clusterFinalize = graphgrpc.ClusterService_Finalize_FullMethodName
 	clusterExpect   = graphgrpc.ClusterService_Expect_FullMethodName
@@ -37,6 +38,7 @@ func memberCases() []Case {
 		{Name: "the_leader_is_a_member_that_votes", Section: "cluster", Run: leaderIsAVoter, Calls: []string{clusterStatus, clusterMembers, clusterHealth}},
 		{Name: "every_member_tells_its_digest", Section: "cluster", Run: membersTellDigests, Calls: []string{clusterMembers, clusterDigest}},
 		{Name: "a_snapshot_of_a_member_reaches_what_was_written", Section: "cluster", Run: snapshotReaches, Calls: []string{clusterSnapshot}},
+		{Name: "a_member_reports_its_diagnostics", Section: "cluster", Run: memberReportsDiagnostics, Calls: []string{clusterDebug}},
 		{Name: "the_leader_runs_the_jobs", Section: "cluster", Run: leaderRunsJobs, Calls: []string{clusterJobs, clusterStatus, clusterSetJob}},
 		{Name: "finalizing_twice_changes_nothing", Section: "cluster", Run: finalizeTwice, Calls: []string{clusterFinalize}},
 		{Name: "the_intended_size_is_at_least_one", Section: "cluster", Run: intendedSizeIsPositive, Calls: []string{clusterExpect}},
@@ -100,6 +102,18 @@ func snapshotReaches(t *testing.T, e *Env) {
 	if s.GetIndex() == 0 || s.GetFirstLogIndex() > s.GetIndex()+1 {
 		t.Errorf("snapshot is %v", s)
 	}
+}
+
+func memberReportsDiagnostics(t *testing.T, e *Env) {
+	client := graphgrpc.NewClusterServiceClient(e.Conn)
+	var names []string
+	for _, f := range patiently(t, client.Debug, &graphpb.ClusterDebugRequest{}).GetFiles() {
+		if len(f.GetContent()) > 0 {
+			names = append(names, f.GetName())
+		}
+	}
+	wantEqual(t, "files", []string{"status.json", "settings.yaml", "goroutines.txt", "heap.pprof", "metrics.txt"}, names)
+	refusal(client.Debug(t.Context(), &graphpb.ClusterDebugRequest{CpuProfileSeconds: 61}))(t, codes.InvalidArgument)
 }
 
 func leaderRunsJobs(t *testing.T, e *Env) {

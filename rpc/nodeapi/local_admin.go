@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
@@ -28,6 +29,8 @@ type localAdmin struct {
 	jobs     JobRunner
 	failures *jobfailure.Tracker
 	version  string
+	// diagnostics is nil until the API server has started.
+	diagnostics atomic.Pointer[diagnostics]
 }
 
 // reconciler returns the membership reconciler, which makes membership changes. It is nil on a node without peers.

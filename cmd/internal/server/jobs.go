@@ -113,23 +113,38 @@ func (j *leaderJobs) open(node *cluster.Node) {
 // duties returns the leader's jobs that consume no events. Their names are replicated state: never change them.
 func (j *leaderJobs) duties() []jobs.Duty {
 	return []jobs.Duty{
-		optional(j.config.Archive.URL != "", "no vault on this node; set --vault-url",
-			jobs.Duty{Name: "archival", Run: func(ctx context.Context) { j.archiver.Run(ctx) }}),
-		optional(j.config.Backups.To != "", "no backup repository; set --backup-to",
-			jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
-		optional(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url",
-			jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
-		optional(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules",
-			jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
+		j.optional(jobs.Duty{Name: "archival", Run: func(ctx context.Context) { j.archiver.Run(ctx) }}),
+		j.optional(jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
+		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
+		j.optional(jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
 		{Name: "retention", Run: j.runRetention},
 		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.eraser.Run(ctx) }},
 		{Name: jobs.ArchiveDeletion},
 	}
 }
 
+// missingSettings maps each job that needs settings to what this node lacks for it, or to "" if it is configured.
+func (j *leaderJobs) missingSettings() map[string]string {
+	unless := func(configured bool, missing string) string {
+		if configured {
+			return ""
+		}
+		return missing
+	}
+	return map[string]string{
+		"archival":     unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
+		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
+		"embedding":    unless(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url"),
+		"extraction":   unless(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules"),
+		registryJob:    unless(j.registry != nil, "no registry on this node; set --registry-url"),
+		observatoryJob: unless(j.observatory != nil, "no observatory on this node; set --observatory-url"),
+	}
+}
+
 // optional returns d if it is configured, and otherwise a duty that only reports what is missing.
-func optional(configured bool, missing string, d jobs.Duty) jobs.Duty {
-	if configured {
+func (j *leaderJobs) optional(d jobs.Duty) jobs.Duty {
+	missing := j.missingSettings()[d.Name]
+	if missing == "" {
 		return d
 	}
 	return jobs.Duty{Name: d.Name, Describe: func() string { return missing }}

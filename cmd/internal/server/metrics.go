@@ -1,6 +1,7 @@
 package server
 
 import (
+	"iter"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +20,11 @@ func newRaftCollector() (prometheus.Collector, error) {
 		return nil, err
 	}
 	return registry, telemetry.MeasureRaft(sink)
+}
+
+// healthMetrics returns the gauges of the node's health state.
+func healthMetrics(node *cluster.Node) prometheus.Collector {
+	return telemetry.NewHealthGauges(func() iter.Seq2[string, error] { return node.Health().Checks() })
 }
 
 // diskMetrics returns the source of the node's disk gauges.

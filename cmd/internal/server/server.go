@@ -41,6 +41,8 @@ type Options struct {
 	Logger hclog.Logger
 	// Plugins are the plugins that are compiled into the program.
 	Plugins []func() sdk.Plugin
+	// Settings are the redacted settings that `cluster debug` collects.
+	Settings string
 	// OnReady is called once, when the node serves reads and writes. An error stops the server. It is not called on a
 	// node that is quarantined or removed.
 	OnReady func(context.Context, Endpoints) error
@@ -90,6 +92,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	nodeConfig := cfg.Node(logger, failed.report)
 	nodeConfig.Events, nodeConfig.Totals, nodeConfig.Store.MaxOpenFiles = nodeEvents(counts, admin), counts.Totals, files.tables
+	nodeConfig.OptionalJobs = jobs.missingSettings()
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {
 		return err
@@ -119,9 +122,8 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	}
 	defer closing(&err, server.Close)
 	defer reloadTLSOnSIGHUP(cfg, server)()
-	if err := server.Metrics().Registry().Register(raftMetrics); err != nil {
-		return fmt.Errorf("register the Raft metrics: %w", err)
-	}
+	server.Metrics().Registry().MustRegister(raftMetrics, healthMetrics(node))
+	admin.SetDiagnostics(opts.Settings, server.Metrics().Registry())
 
 	plugins.start()
 	defer jobs.stop()

@@ -24,7 +24,7 @@ func newClusterCommand(p *cli.Program) *cobra.Command {
 		newClusterStatusCommand(p), newClusterMembersCommand(p), newClusterHealthCommand(p), newClusterTopCommand(p),
 		newClusterChangeCommand(p, removal()), newClusterChangeCommand(p, promotion()), newClusterChangeCommand(p, demotion()),
 		newTransferLeaderCommand(p), newClusterSnapshotCommand(p), newClusterDigestCommand(p), newClusterFinalizeCommand(p),
-		newClusterExpectCommand(p), newClusterCompactCommand(p), newClusterJobsCommand(p),
+		newClusterExpectCommand(p), newClusterCompactCommand(p), newClusterJobsCommand(p), newClusterDebugCommand(p),
 		newClusterRecoverCommand(p), newClusterLocalCommand(p), newClusterSecretCommand(p))
 	cmd.Long = `cluster inspects and manages a cluster. You can send any command to any member; it forwards the request to the
 leader or to another member if necessary.
@@ -179,7 +179,8 @@ func healthText(h *pb.ClusterHealthResponse) string {
 	if h.GetVoters() == 0 { // the node that answers is no member
 		voters = ""
 	}
-	return render.Fields("cluster", health, "leader", h.GetLeader(), "voters", voters, "problems", strings.Join(h.GetProblems(), "\n"))
+	return render.Fields("cluster", health, "leader", h.GetLeader(), "voters", voters,
+		"problems", strings.Join(h.GetProblems(), "\n"), "warnings", strings.Join(h.GetWarnings(), "\n"))
 }
 
 // A memberChange is a command that changes one member.

@@ -33,9 +33,13 @@ func RunAsServer(p *cli.Program, cmd *cobra.Command, cfg *config.Config) {
 		if err := cfg.GenerateOwnKey(); err != nil {
 			return err
 		}
+		settings, err := cfg.Shareable(cmd, from)
+		if err != nil {
+			return err
+		}
 		logger := cfg.NewLogger(p.Stderr)
 		return server.Run(cmd.Context(), *cfg, server.Options{
-			Logger: logger, Plugins: p.CompiledIn,
+			Logger: logger, Plugins: p.CompiledIn, Settings: settings,
 			OnReady: func(ctx context.Context, at server.Endpoints) error {
 				return Welcome(ctx, p, *cfg, logger, at.API, at.Metrics, at.PeerFields)
 			},
