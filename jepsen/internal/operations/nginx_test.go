@@ -4,21 +4,25 @@ package operations
 
 import (
 	"bufio"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/cookiejar"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -34,7 +38,7 @@ scgi_temp_path tmp;
 %s}`
 )
 
-// proxied is a node behind nginx.
+// proxied is nginx and its clients.
 type proxied struct {
 	binary, dir, url string
 	web              *http.Client
@@ -42,30 +46,57 @@ type proxied struct {
 	graph graphgrpc.MemoryGraphServiceClient
 }
 
-// startProxied runs the shipped configuration with other ports and directories, and a read timeout of 20 s.
-func startProxied(t *testing.T) *proxied {
-	node, front := freeAddress(t), freeAddress(t)
-	p := &proxied{binary: binary(t), dir: t.TempDir(), url: "https://" + front + "/graph"}
+// newProxied creates the keys and certificates.
+func newProxied(t *testing.T) *proxied {
+	if os.Getenv("MEMORY_GRAPH_TEST_PROXY") == "" {
+		t.Skip("slow, and needs nginx: make test-proxy runs it")
+	}
+	p := &proxied{binary: binary(t), dir: t.TempDir()}
 	check(t, os.WriteFile(filepath.Join(p.dir, "key"), []byte(proxiedKey), 0o600))
 	p.run(t, "", "tls", "--dir", ".")
 	p.run(t, "", "tls", "server", "127.0.0.1", "--name", "proxy", "--dir", ".")
-	_, port, _ := net.SplitHostPort(node)
-	start(t, p.dir, p.binary, "server", "--data-dir", "data", "--disk-reserve", "0", "--grpc-port", port, "--metrics-port", "0",
-		"--tls-cert", "server.pem", "--tls-key", "server.key", "--api-keys-file", "key", "--base-path", "/graph/")
-	eventually(t, func() error { return exec.Command(p.binary, "health", "--probe", "--address", node).Run() })
+	return p
+}
 
-	site := strings.NewReplacer("127.0.0.1:50051", node, "listen 443", "listen "+front, "/etc/nginx/tls", p.dir,
-		"/var/log/nginx", p.dir, "610s", "20s").Replace(readFile(t, "../../../deploy/nginx/memory-graph.conf"))
+// startNode returns the address of a new node, which listens but may not be ready.
+func (p *proxied) startNode(t *testing.T, args ...string) string {
+	address := freeAddress(t)
+	_, port, _ := net.SplitHostPort(address)
+	start(t, p.dir, p.binary, append([]string{
+		"server", "--data-dir", "data" + port, "--disk-reserve", "0", "--grpc-port", port, "--metrics-port", "0",
+		"--tls-cert", "server.pem", "--tls-key", "server.key", "--api-keys-file", "key", "--base-path", "/graph/",
+	}, args...)...)
+	awaitListener(t, address)
+	return address
+}
+
+func awaitListener(t *testing.T, address string) {
+	eventually(t, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
+// startNginx runs the shipped configuration with other ports and directories, and a read timeout of 20 s. A request that
+// needs a temporary file fails, because a file has the name of their directory.
+func (p *proxied) startNginx(t *testing.T, nodes ...string) {
+	front := freeAddress(t)
+	p.url = "https://" + front + "/graph"
+	site := strings.NewReplacer("127.0.0.1:50051", strings.Join(nodes, "; server "), "listen 443", "listen "+front,
+		"/etc/nginx/tls", p.dir, "/var/log/nginx", p.dir, "610s", "20s").Replace(readFile(t, "../../../deploy/nginx/memory-graph.conf"))
 	check(t, os.WriteFile(filepath.Join(p.dir, "nginx.conf"), fmt.Appendf(nil, nginxMain, site), 0o600))
+	check(t, os.WriteFile(filepath.Join(p.dir, "tmp"), nil, 0o600))
 	start(t, p.dir, "nginx", "-p", p.dir, "-c", "nginx.conf", "-e", "stderr")
-	eventually(t, func() error { return exec.Command(p.binary, "health", "--probe", "--address", p.url).Run() })
+	awaitListener(t, front)
 
 	config := must(client.TLSFiles{CA: filepath.Join(p.dir, "ca.pem")}.Load())(t)
 	conn := must(grpc.NewClient(front, grpc.WithTransportCredentials(credentials.NewTLS(config))))(t)
 	t.Cleanup(func() { check(t, conn.Close()) })
 	p.graph = graphgrpc.NewMemoryGraphServiceClient(conn)
 	p.web = &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: true}, Jar: must(cookiejar.New(nil))(t)}
-	return p
 }
 
 // run runs a command that has the proxy's URL and no TLS setting: the CA is among the system's.
@@ -100,14 +131,70 @@ func wantPart(t *testing.T, got, want string) {
 	}
 }
 
+// TestNginx has one node that serves, and one that has no leader.
 func TestNginx(t *testing.T) {
-	if os.Getenv("MEMORY_GRAPH_TEST_PROXY") == "" {
-		t.Skip("slow, and needs nginx: make test-proxy runs it")
-	}
-	p := startProxied(t)
+	p := newProxied(t)
+	check(t, os.WriteFile(filepath.Join(p.dir, "secret"), []byte(p.run(t, "", "cluster", "secret")), 0o600))
+	leaderless := p.startNode(t, "--peer-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0", "--bootstrap-expect", "3",
+		"--cluster-secret-file", "secret")
+	node := p.startNode(t)
+	eventually(t, func() error { return exec.Command(p.binary, "health", "--probe", "--address", node).Run() })
+	p.startNginx(t, leaderless, node)
+	p.run(t, "", "health", "--probe", "--address", p.url)
+	t.Run("each write succeeds once", p.testWrites)
 	t.Run("HTTP", p.testHTTP)
 	t.Run("commands", p.testCommands)
 	t.Run("idle streams", p.testIdleStreams)
+}
+
+func (p *proxied) testWrites(t *testing.T) {
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+proxiedKey)
+	for range 20 {
+		wantPart(t, readReply(t, p.open(t, "POST /v1/sessions", "{}", "*/*")), "200 OK")
+		must(p.graph.CreateSession(ctx, &pb.CreateSessionRequest{}))(t)
+	}
+	if got := must(p.graph.GetMetrics(ctx, &emptypb.Empty{}))(t).TotalSessions; got != 40 {
+		t.Errorf("got %d sessions, want 40", got)
+	}
+}
+
+// TestNginxKeepsNodesInService that shed load, that are all unready, or whose release has no probe. The nodes are fakes,
+// which answer with a fixed status before they read the body.
+func TestNginxKeepsNodesInService(t *testing.T) {
+	p := newProxied(t)
+	certificate := must(tls.LoadX509KeyPair(filepath.Join(p.dir, "server.pem"), filepath.Join(p.dir, "server.key")))(t)
+	var probeStatus, status, received atomic.Int64
+	var nodes []string
+	for range 3 {
+		node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/ready" {
+				w.WriteHeader(int(probeStatus.Load()))
+				return
+			}
+			received.Add(1)
+			w.Header().Set("Retry-After", "2")
+			w.Header().Set("Connection", "close")
+			w.WriteHeader(int(status.Load()))
+		}))
+		node.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		node.StartTLS()
+		t.Cleanup(node.Close)
+		nodes = append(nodes, node.Listener.Addr().String())
+	}
+	p.startNginx(t, nodes...)
+	for _, c := range [][2]int64{{204, 429}, {204, 503}, {403, 503}, {403, 200}, {404, 200}, {204, 200}} {
+		probeStatus.Store(c[0])
+		status.Store(c[1])
+		for range 10 {
+			for line, size := range map[string]int{"GET /v1/sessions": 0, "POST /v1/calls": 100 << 10, "POST /v1/traces": 2 << 20} {
+				reply := p.open(t, line, strings.Repeat(" ", size), "*/*")
+				got := readReply(t, reply)
+				if times := received.Swap(0); times != 1 || reply.StatusCode != int(c[1]) || reply.Header.Get("Retry-After") != "2" {
+					t.Fatalf("statuses %v: %s reached the nodes %d times, and got %s", c, line, times, got)
+				}
+			}
+		}
+	}
 }
 
 func (p *proxied) testHTTP(t *testing.T) {
