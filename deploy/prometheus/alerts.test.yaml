@@ -34,6 +34,25 @@ tests:
         eval_time: 15m
         exp_samples: [{ labels: '{alertname="MemoryGraphHasNoLeader",job="mg",severity="critical"}', value: 1 }]
 
+  - name: a failing health check names its node
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_cluster_leader_known{job="mg",instance="a"}', values: 1x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="a",check="leader"}', values: 0x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="a",check="jobs"}', values: 1x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="b",check="indexes"}', values: 0x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="c",check="jobs"}', values: 0x40 }
+      - { series: 'memory_graph_cluster_leader_known{job="leaderless",instance="d"}', values: 0x40 }
+      - { series: 'memory_graph_health_check{job="leaderless",instance="d",check="read"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="MemoryGraphNodeCannotServe",instance="a"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphIndexNotReady",instance="b"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphJobNotConfigured",instance="c"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphHasNoLeader"}', value: 1 }
+
   - name: all nodes are gone
     interval: 1m
     input_series:

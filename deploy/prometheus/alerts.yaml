@@ -31,6 +31,33 @@ groups:
           summary: Member {{ $labels.member }} has not answered the leader for {{ $value | humanizeDuration }}.
           description: The cluster tolerates fewer failures now. Start the node again, or replace it.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-member-is-down-or-lags
+      - alert: MemoryGraphNodeCannotServe
+        # A cluster without a leader has an alert of its own, and so has a full disk.
+        expr: >-
+          min by (job, namespace, instance) (memory_graph_health_check{check=~"read|leader"}) == 0
+          and on (job, namespace) max by (job, namespace) (memory_graph_cluster_leader_known) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read or write, although the cluster has a leader."
+          description: It cannot reach the leader, or has not caught up. `memory-graph cluster health` gives the cause.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
+      - alert: MemoryGraphIndexNotReady
+        expr: min by (job, namespace, instance) (memory_graph_health_check{check="indexes"}) == 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not built its indexes."
+          description: Search, recall or usage queries fail on this node. `memory-graph cluster health` shows the progress.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
+      - alert: MemoryGraphJobNotConfigured
+        expr: min by (job, namespace, instance) (memory_graph_health_check{check="jobs"}) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} lacks the settings of a job that another voter has."
+          description: The job stops while this node is the leader. `memory-graph cluster health` names the setting.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
       - alert: MemoryGraphVotersMissing
         # Only the leader's view counts: a removed node that still runs has an old one.
         expr: >-
@@ -93,7 +120,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.instance }} is full, and the node refuses writes.
+          summary: The disk of {{ $labels.instance }} is full, and the node refuses writes that it cannot forward.
           description: Free some space or grow the disk. The node resumes by itself.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#full-disk
       - alert: MemoryGraphDiskFillsUp
