@@ -65,6 +65,10 @@ func (f *fakeCluster) Digest(_ context.Context, req *pb.ClusterDigestRequest) (*
 	return &pb.ClusterDigestResponse{Digest: "d"}, f.ask("digest " + req.GetNodeId())
 }
 
+func (f *fakeCluster) Debug(_ context.Context, req *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error) {
+	return &pb.ClusterDebugResponse{}, f.ask("debug " + req.GetNodeId())
+}
+
 func (f *fakeCluster) Finalize(context.Context) (*pb.ClusterFinalizeResponse, error) {
 	return &pb.ClusterFinalizeResponse{FeatureLevel: 1}, f.ask("finalize")
 }
@@ -131,6 +135,10 @@ func clusterCallsOf() []clusterCall {
 		}},
 		{"digest ", false, func(ctx context.Context, c client, id string) error {
 			_, err := c.Digest(ctx, &pb.ClusterDigestRequest{NodeId: id})
+			return err
+		}},
+		{"debug ", false, func(ctx context.Context, c client, id string) error {
+			_, err := c.Debug(ctx, &pb.ClusterDebugRequest{NodeId: id})
 			return err
 		}},
 		{"finalize", false, func(ctx context.Context, c client, _ string) error {
