@@ -117,10 +117,11 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
 	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/rawjson"},
+	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},
 	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/message", dirs: []string{"rpc/internal/infra/rawjson"}, modules: []string{xtext}},
 	{dir: "rpc/internal/datapath/record", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
-	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/infra/python", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
 	{dir: "rpc/internal/infra/textdiff", modules: []string{udiff}},
 	{dir: "rpc/internal/feature/score", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/feature/quarantine", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
@@ -130,7 +131,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/protocol/ingest", dirs: feature("rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/protocol/ingest", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/infra/python", "rpc/internal/protocol/ingest", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{

@@ -63,16 +63,16 @@ func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
 			}
 		}
 	case HasRole(plain, message.Assistant) && recipient != "" && recipient != "all":
-		plain["tool_calls"] = jsonvalue.ListOf([]json.RawMessage{jsonvalue.Fields{"name": jsonvalue.Quote(recipient),
+		plain["tool_calls"] = rawjson.ListOf([]json.RawMessage{jsonvalue.Fields{"name": jsonvalue.Quote(recipient),
 			"arguments": jsonvalue.Quote(joinLines(parts))}.Encode()})
 		plain["import_item"], parts = json.RawMessage("true"), nil
 	case HasRole(plain, message.Assistant) && !plain.Present("import_item") && joinLines(parts) == "" &&
-		jsonvalue.FirstFields(jsonvalue.ListOf(parts)) == nil:
+		jsonvalue.FirstFields(rawjson.ListOf(parts)) == nil:
 		plain["role"] = jsonvalue.Quote("system") // an empty placeholder, which writes nothing
 	}
 	plain["content"] = jsonvalue.Quote("")
 	if parts != nil {
-		plain["content"] = jsonvalue.ListOf(parts)
+		plain["content"] = rawjson.ListOf(parts)
 	}
 	maps.DeleteFunc(plain, func(_ string, raw json.RawMessage) bool { return raw == nil })
 	return plain

@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // resultHeader matches "[read_file for 'a.txt'] Result:".
@@ -75,5 +76,5 @@ func pairResults(answer, next jsonvalue.Fields) (jsonvalue.Fields, jsonvalue.Fie
 	for i, id := range ids {
 		rest = append(rest, ResultPart(id, outputs[i], StatesFailure(outputs[i])))
 	}
-	return answer.With("content", jsonvalue.ListOf(answerParts)), next.With("content", jsonvalue.ListOf(rest))
+	return answer.With("content", rawjson.ListOf(answerParts)), next.With("content", rawjson.ListOf(rest))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // This file joins a request with the answer that follows it as a value of its own, or as the chunks of a stream.
@@ -53,7 +54,7 @@ func streamAnswer(chunks []json.RawMessage) member {
 	if len(chunks) == 1 && !message.IsChunk(chunks[0]) {
 		return member{"response", chunks[0]}
 	}
-	return member{"response", jsonvalue.ListOf(chunks)}
+	return member{"response", rawjson.ListOf(chunks)}
 }
 
 // JoinAnswer completes a request with the item that holds its answer.

@@ -11,9 +11,10 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // UsualKeys maps other spellings and names of a member, as jsonvalue.PlainKey gives them, to the name that the readers use.
@@ -90,7 +91,7 @@ func inUsualShape(f jsonvalue.Fields, role message.Role) jsonvalue.Fields {
 			}
 		}
 		if changed {
-			f = f.With(key, jsonvalue.ListOf(parts))
+			f = f.With(key, rawjson.ListOf(parts))
 		}
 	}
 	if role == message.Assistant {
@@ -151,7 +152,7 @@ func withSteps(f jsonvalue.Fields) jsonvalue.Fields {
 	if steps == nil {
 		return f
 	}
-	return f.With(key, jsonvalue.ListOf(append(PartsOf(f[key]), steps...)))
+	return f.With(key, rawjson.ListOf(append(PartsOf(f[key]), steps...)))
 }
 
 // PartsOf returns a content as a list of parts.
@@ -228,7 +229,7 @@ func withImpliedRoles(s *records.Builder, messages []jsonvalue.Fields, where str
 // one of the role tool holds a call with its result.
 func toolEvalSteps(s *records.Builder, answer jsonvalue.Fields, where string) (list []*Message) {
 	add := func(parts ...json.RawMessage) {
-		list = append(list, ReadMessage(s, jsonvalue.Fields{"content": jsonvalue.ListOf(parts)}, where, message.Assistant))
+		list = append(list, ReadMessage(s, jsonvalue.Fields{"content": rawjson.ListOf(parts)}, where, message.Assistant))
 	}
 	var walk func(*jsonvalue.Branch)
 	walk = func(b *jsonvalue.Branch) {

@@ -217,15 +217,6 @@ func FirstFields(raw json.RawMessage) Fields {
 	return f
 }
 
-// ListOf encodes values as a JSON array.
-func ListOf(values []json.RawMessage) json.RawMessage {
-	list := []byte{'['}
-	for _, v := range values {
-		list = append(append(list, v...), ',')
-	}
-	return append(bytes.TrimSuffix(list, []byte{','}), ']')
-}
-
 // Value is a member as text: a string as it reads, anything else verbatim, null and nothing as "".
 func (f Fields) Value(key string) string {
 	if s, ok := f.Text(key); ok {
@@ -251,15 +242,4 @@ func (f Fields) Merged(key string) Fields {
 	all := f.Without(key)
 	maps.Copy(all, f.EmbeddedObject(key))
 	return all
-}
-
-// TextJSON is a text as JSON, with no character escaped that need not be.
-func TextJSON(text string) json.RawMessage {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(text); err != nil {
-		panic(err) // texts always marshal
-	}
-	return bytes.TrimSpace(b.Bytes())
 }

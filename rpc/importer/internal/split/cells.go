@@ -8,8 +8,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 )
 
 // This file reads the cells in which databases and pandas write a missing value, a number or a list.

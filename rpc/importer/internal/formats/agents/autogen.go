@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // AutoGen reads recorded chat completions of AutoGen: {mode, messages, response}. The records of a file are one session,
@@ -215,7 +216,7 @@ func autogenBlocks(content json.RawMessage) *conversation.Blocks {
 		}
 	}
 	if list != nil {
-		content = jsonvalue.ListOf(list)
+		content = rawjson.ListOf(list)
 	}
 	return conversation.ReadBlocks(content)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // CopilotCLI reads the event log of GitHub Copilot CLI: {type, data, id, timestamp} on each line.
@@ -56,7 +57,7 @@ func (CopilotCLI) Read(it *input.Item, out *records.Builder) error {
 		case "tool.execution_complete":
 			text := cmp.Or(conversation.ErrorIn(data), data.Object("result").Value("content"), data.FirstText("result"))
 			result := conversation.ResultPart(data.Value("toolCallId"), text, data.Value("success") == "false")
-			role, data = message.Tool, data.Only("timestamp").With("content", jsonvalue.ListOf([]json.RawMessage{result}))
+			role, data = message.Tool, data.Only("timestamp").With("content", rawjson.ListOf([]json.RawMessage{result}))
 			t.Settings.Model = cmp.Or(t.Settings.Model, line.Fields.Object("data").Value("model"))
 		case "":
 			out.Problem(line.Where, "is not an event: it has no type")
@@ -129,7 +130,7 @@ func toolRounds(metadata jsonvalue.Fields) (answers []jsonvalue.Fields) {
 					conversation.StatesFailure(text)))
 			}
 		}
-		answers = append(answers, jsonvalue.Fields{"content": jsonvalue.ListOf(parts)}.With("thinking",
+		answers = append(answers, jsonvalue.Fields{"content": rawjson.ListOf(parts)}.With("thinking",
 			round.Object("thinking")["text"]))
 	}
 	return answers
@@ -172,5 +173,5 @@ func displayedParts(response json.RawMessage) json.RawMessage {
 			}
 		}
 	}
-	return jsonvalue.ListOf(append(parts, jsonvalue.Quote(text.String())))
+	return rawjson.ListOf(append(parts, jsonvalue.Quote(text.String())))
 }

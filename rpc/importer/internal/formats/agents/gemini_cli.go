@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // GeminiCLI reads the sessions that Gemini CLI keeps: {sessionId, startTime, messages: [{type: user or gemini, content, toolCalls, …}]}.
@@ -103,7 +104,7 @@ func (GeminiCLILog) Read(it *input.Item, out *records.Builder) error {
 func (t *googleTalk) cliMessage(where, key string, m jsonvalue.Fields) {
 	content := m["content"]
 	if m.Object("content") != nil { // a single part
-		content = jsonvalue.ListOf([]json.RawMessage{content})
+		content = rawjson.ListOf([]json.RawMessage{content})
 	}
 	b := conversation.ReadBlocks(content)
 	conversation.ReportFaults(t.Session.Builder, where, b)

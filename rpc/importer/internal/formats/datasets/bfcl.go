@@ -12,8 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -233,7 +233,7 @@ func (t *bfclTask) ask(where string, turn int, raw json.RawMessage) {
 	for i, raw := range messages {
 		m, err := jsonvalue.ParseFields(raw)
 		if text, ok := (jsonvalue.Fields{"": raw}).Text(""); ok {
-			m, err = jsonvalue.Fields{"role": json.RawMessage(`"user"`), "content": jsonvalue.TextJSON(text)}, nil
+			m, err = jsonvalue.Fields{"role": json.RawMessage(`"user"`), "content": rawjson.TextJSON(text)}, nil
 		}
 		text, _ := m.TextOrRaw("content")
 		switch role := m.FirstText("role"); {

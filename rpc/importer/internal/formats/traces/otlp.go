@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -110,7 +111,7 @@ func currentOTLP(f jsonvalue.Fields) json.RawMessage {
 				all[i] = f.Encode()
 			}
 		}
-		return jsonvalue.ListOf(all)
+		return rawjson.ListOf(all)
 	}
 	padID := func(span jsonvalue.Fields) {
 		if id := span.FirstText("traceId"); id != "" && !strings.HasSuffix(id, "=") { // not base64

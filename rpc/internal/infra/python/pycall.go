@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // A Call is a call as a Python expression says it, "mv(source='a', destination='b')", with its arguments as JSON.
@@ -65,7 +65,7 @@ func (c Call) Arguments(parameters []string) (string, bool) {
 		values = append(append([]json.RawMessage{}, c.positional...), values...)
 	case n > 0:
 		names = append([]string{"args"}, names...)
-		values = append([]json.RawMessage{jsonvalue.ListOf(c.positional)}, values...)
+		values = append([]json.RawMessage{rawjson.ListOf(c.positional)}, values...)
 	}
 	var b bytes.Buffer
 	seen := make(map[string]bool)
@@ -78,7 +78,7 @@ func (c Call) Arguments(parameters []string) (string, bool) {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		b.Write(jsonvalue.TextJSON(name))
+		b.Write(rawjson.TextJSON(name))
 		b.WriteByte(':')
 		b.Write(values[i])
 	}
@@ -154,13 +154,13 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 	switch b := p.next(); {
 	case b == '[':
 		list, _, err := p.list('[', ']', depth)
-		return jsonvalue.ListOf(list), err
+		return rawjson.ListOf(list), err
 	case b == '(':
 		list, comma, err := p.list('(', ')', depth)
 		if err == nil && len(list) == 1 && !comma {
 			return list[0], nil
 		}
-		return jsonvalue.ListOf(list), err
+		return rawjson.ListOf(list), err
 	case b == '{':
 		return p.dictionary(depth)
 	case b == '"' || b == '\'':
@@ -259,7 +259,7 @@ func (p *python) texts() (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	return jsonvalue.TextJSON(all.String()), nil
+	return rawjson.TextJSON(all.String()), nil
 }
 
 func (p *python) quoted(into *strings.Builder) error {
