@@ -200,6 +200,7 @@ func goldenLogs() map[string][]*logpb.Command {
 		"create_api_key": with(raise(2), anAPIKey("key-1")),
 		"revoke_api_key": with(raise(2), anAPIKey("key-1"), anAPIKey("key-2"), revokeAPIKey("key-1")),
 		"update_prices":  with(raise(2), updatePrices(nil, "b", "a", "c"), updatePrices([]string{"b"})),
+		"set_aliases":    with(raise(4), setAliases("customer")),
 		"create_tenant":  with(aTenant("acme")),
 		"update_tenant": with(aTenant("acme"), updateTenant(&logpb.UpdateTenant{
 			Id: goldenTenant, Suspended: proto.Bool(true), MaxStoredBytes: proto.Int64(0), MaxRequestsPerSecond: proto.Int64(5), MaxStreams: proto.Int64(6),

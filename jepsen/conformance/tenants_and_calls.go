@@ -73,7 +73,17 @@ func tenantAndCallCases() []Case {
 			Calls: []string{exportTraces, exportLogs, graphgrpc.TraceService_GetTrace_FullMethodName, graphgrpc.TraceService_ListSpans_FullMethodName,
 				graphgrpc.TraceService_ListTraces_FullMethodName,
 				graphgrpc.TraceService_PutMedia_FullMethodName, graphgrpc.TraceService_GetMedia_FullMethodName}},
+		{Name: "a_tenant_names_its_own_attributes", Section: "otlp", Run: ownAliases,
+			Calls: []string{graphgrpc.TraceService_GetAliases_FullMethodName, graphgrpc.TraceService_SetAliases_FullMethodName}},
 	}
+}
+
+func ownAliases(t *testing.T, e *Env) {
+	ctx, _ := e.newTenant(t)
+	traces, names := graphgrpc.NewTraceServiceClient(e.Conn), &graphpb.Aliases{User: []string{"shop.customer"}}
+	must(traces.SetAliases(ctx, names))(t)
+	wantEqual(t, "aliases", names, must(traces.GetAliases(ctx, &graphpb.GetAliasesRequest{}))(t))
+	refusal(traces.SetAliases(ctx, &graphpb.Aliases{User: []string{"."}}))(t, codes.InvalidArgument)
 }
 
 // newTenant creates a tenant for one case, and returns a context whose calls act in it.

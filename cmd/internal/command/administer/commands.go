@@ -1,5 +1,5 @@
-// Package administer holds the commands that manage data and access: export, erase, archive, audit, key, tenant, price
-// and plugin.
+// Package administer holds the commands that manage data and access: export, erase, archive, audit, key, tenant, price,
+// alias and plugin.
 package administer
 
 import (
@@ -12,6 +12,7 @@ import (
 func Commands(p *cli.Program) []*cobra.Command {
 	return []*cobra.Command{
 		newPriceCommand(p),
+		newAliasCommand(p),
 		newExportCommand(p),
 		newPluginCommand(p),
 		newArchiveCommand(p),

@@ -14,7 +14,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -31,6 +33,7 @@ type Graph interface {
 	TimeRead() func()
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
 	RequireLevel(ctx context.Context, level uint32, action string) error
+	ProposeInternal(context.Context, graph.Tenant, *logpb.Command) (fsm.Result, error)
 }
 
 // Service implements TraceService.
