@@ -52,6 +52,7 @@ func (p *planner) call(reported *Call) (err error) {
 		return p.err
 	}
 	p.reindex()
+	p.hideScopeOfCall(c)
 	id := p.respond(c, known)
 	if !p.checkContinued(c) {
 		return p.err

@@ -5,7 +5,6 @@ package record
 import (
 	"cmp"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -172,6 +171,7 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 		}
 	}
 	kept := n.Recording.Span
+	p.hideNestedScope(kept, s)
 	kept.Documents = p.storeDocuments(s.Documents, firstTime(timeOrZero(s.EndTime), p.snap.Now))
 	if len(p.result.Refused) > 0 {
 		kept.Warnings = append(kept.Warnings, &pb.Warning{Reason: "refused", Message: "a plugin refused a text of the span or of its documents"})
@@ -183,17 +183,6 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 		kept.TokenUsage = nil
 	}
 	return n
-}
-
-// hideMaskedScope removes the attributes that repeat a session key or a user which the session does not store as it was
-// sent. A plugin may mask those only as session metadata.
-func (p *planner) hideMaskedScope(kept *pb.StoredSpan, s *Span) {
-	metadata := p.node(p.current.ID).GetSession().GetMetadata()
-	for key, sent := range map[string]string{SessionKeyMetadata: s.SessionKey, UserMetadata: s.User} {
-		if p.txn.HasPlugins() && sent != "" && metadata[key] != sent {
-			maps.DeleteFunc(kept.Attributes, func(_, value string) bool { return value == sent })
-		}
-	}
 }
 
 // screenFiles passes the encoded text files in the content of a span to the plugins. A session that must have no binary

@@ -1,0 +1,91 @@
+package record
+
+// This file removes the copies of a session key or a user from spans and their calls. A plugin may mask those only as
+// session metadata.
+
+import (
+	"maps"
+	"regexp"
+	"strconv"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// maskedID replaces such a copy inside another value.
+const maskedID = "[masked]"
+
+// maskedScope returns those of a key and a user that the current session does not store as they were sent.
+func (p *planner) maskedScope(sessionKey, user string) (ids []string) {
+	if !p.txn.HasPlugins() {
+		return nil
+	}
+	metadata := p.node(p.current.ID).GetSession().GetMetadata()
+	if sessionKey != "" && metadata[SessionKeyMetadata] != sessionKey {
+		ids = append(ids, sessionKey)
+	}
+	if user != "" && metadata[UserMetadata] != user {
+		ids = append(ids, user)
+	}
+	return ids
+}
+
+// hideMaskedScope removes the attributes that are a masked id.
+func (p *planner) hideMaskedScope(kept *pb.StoredSpan, s *Span) {
+	for _, id := range p.maskedScope(s.SessionKey, s.User) {
+		maps.DeleteFunc(kept.Attributes, func(_, value string) bool { return value == id })
+	}
+}
+
+// hideNestedScope replaces the masked ids that plugins left inside the attributes and the input of a span.
+func (p *planner) hideNestedScope(kept *pb.StoredSpan, s *Span) {
+	for _, id := range p.maskedScope(s.SessionKey, s.User) {
+		kept.Input = hideID(kept.Input, id)
+		for key, value := range kept.Attributes {
+			kept.Attributes[key] = hideID(value, id)
+		}
+	}
+}
+
+// hideScopeOfCall replaces the masked ids in the metadata and the parameters of a span's call.
+func (p *planner) hideScopeOfCall(c *call) {
+	if c.SpanID == "" || c.SharedSpan {
+		return
+	}
+	for _, id := range p.maskedScope(c.SessionKey, c.SessionMetadata[UserMetadata]) {
+		hidden := *c.Call // the report may be planned again
+		hidden.Metadata, hidden.Parameters = maps.Clone(c.Metadata), maps.Clone(c.Parameters)
+		for key, value := range hidden.Metadata {
+			hidden.Metadata[key] = hideID(value, id)
+		}
+		maps.DeleteFunc(hidden.Parameters, func(_ string, v any) bool {
+			text := message.JSONText(v)
+			return v == id || text != id && hideID(text, id) != text
+		})
+		c.Call = &hidden
+	}
+}
+
+// hideID replaces a text that is an id, the quoted id in JSON or a Python literal, and a member "…id" that has it as a number.
+func hideID(text, id string) string {
+	if text == id {
+		return maskedID
+	}
+	const quoted = `"` + maskedID + `"`
+	text = strings.ReplaceAll(text, string(rawjson.TextJSON(id)), quoted)
+	text = strings.ReplaceAll(text, strconv.QuoteToASCII(id), quoted)
+	if !strings.Contains(text, id) {
+		return text
+	}
+	text = strings.NewReplacer(`'`+id+`'`, `'`+maskedID+`'`, `\"`+id+`\"`, `\"`+maskedID+`\"`).Replace(text)
+	return numericID.ReplaceAllStringFunc(text, func(member string) string {
+		if parts := numericID.FindStringSubmatch(member); parts[2] == id {
+			return parts[1] + quoted
+		}
+		return member
+	})
+}
+
+var numericID = regexp.MustCompile(`(?i)((?:id|user)["']: ?)([\d.e]+)`)
