@@ -45,19 +45,25 @@ func ParseRequest(v any) (Request, error) {
 	system, err := ParseSystem(o.value(systemMembers...))
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
+	r.Parameters = Parameters(o)
+	return r, err
+}
+
+// Parameters returns the sampling and format settings of a request body, or nil.
+func Parameters(request map[string]any) (parameters map[string]any) {
 	names := parameterMembers
-	if isStored {
+	if Referenced(request) == "prompt" {
 		names = append(slices.Clip(names), "prompt")
 	}
 	for _, name := range names {
-		if o[name] != nil {
-			if r.Parameters == nil {
-				r.Parameters = map[string]any{}
+		if request[name] != nil {
+			if parameters == nil {
+				parameters = map[string]any{}
 			}
-			r.Parameters[name] = o[name]
+			parameters[name] = request[name]
 		}
 	}
-	return r, err
+	return parameters
 }
 
 // A Response is what a model returned.

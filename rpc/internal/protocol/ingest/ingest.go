@@ -45,7 +45,11 @@ func Traffic(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportR
 	}
 	var noCache *record.Cache // an import would evict the histories of live conversations
 	r := recorder{e, t, noCache.For(tenant), done.Traffic}
-	if err := r.telemetry(ctx, req.Traffic, o.For(ctx, e)); err != nil {
+	o, err = o.For(t)
+	if err != nil {
+		return err
+	}
+	if err := r.telemetry(ctx, req.Traffic, o); err != nil {
 		return err
 	}
 	if err := r.calls(ctx, req.Traffic.Calls); err != nil {

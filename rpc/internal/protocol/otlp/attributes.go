@@ -12,11 +12,13 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -197,4 +199,86 @@ func timeOf(nanos uint64) time.Time {
 		return time.Time{}
 	}
 	return time.Unix(0, int64(min(nanos, math.MaxInt64))).UTC()
+}
+
+// maxKeyLevels bounds the levels that unflatten makes of a key.
+const maxKeyLevels = 12
+
+// A branch is an object that unflatten is building, as opposed to the value of an attribute, which it must not change.
+type branch map[string]any
+
+// unflatten nests the members whose keys have dots, and makes a list of members that are numbered from 0. The value of a
+// key that also begins other keys becomes their sibling "value".
+func unflatten(flat map[string]any) object {
+	root := branch{}
+	for _, key := range slices.Sorted(maps.Keys(flat)) {
+		into, path := root, strings.SplitN(key, ".", maxKeyLevels)
+		for _, name := range path[:len(path)-1] {
+			next, exists := into[name].(branch)
+			if !exists {
+				next = branch{}
+				if into[name] != nil {
+					next["value"] = into[name]
+				}
+				into[name] = next
+			}
+			into = next
+		}
+		into[path[len(path)-1]] = flat[key]
+	}
+	return asObject(root.finish())
+}
+
+func (b branch) finish() any {
+	for name, v := range b {
+		if inner, ok := v.(branch); ok {
+			b[name] = inner.finish()
+		}
+	}
+	var list []any
+	for b[strconv.Itoa(len(list))] != nil {
+		list = append(list, b[strconv.Itoa(len(list))])
+	}
+	if list != nil && len(list) == len(b) {
+		return list
+	}
+	return map[string]any(b)
+}
+
+// structured is decoded, and also reads JSON that was encoded twice, and lists and dictionaries as Python prints them.
+func structured(v any) any {
+	text, isText := v.(string)
+	if !isText {
+		return v
+	}
+	text = unquote(text)
+	if !looksLikeJSON(text) {
+		return text
+	}
+	if d, err := decodeJSON(text); err == nil {
+		return d
+	}
+	if len(text) <= maxValueBytes {
+		if raw, ok := python.ParseRepr(text); ok {
+			return decoded(string(raw))
+		}
+	}
+	return text
+}
+
+// wordsOf splits a name into lower-case words, at separators and where a capital begins one.
+func wordsOf(name string) []string {
+	var b strings.Builder
+	letters := []rune(name[max(0, len(name)-graph.MaxNameBytes):])
+	for i, c := range letters {
+		if i > 0 && unicode.IsUpper(c) && (unicode.IsLower(letters[i-1]) || i+1 < len(letters) && unicode.IsLower(letters[i+1])) {
+			b.WriteByte(' ')
+		}
+		b.WriteRune(unicode.ToLower(c))
+	}
+	return strings.FieldsFunc(b.String(), func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) })
+}
+
+func hasAny(words []string, wanted ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(wanted, word) })
 }

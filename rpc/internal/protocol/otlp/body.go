@@ -12,9 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// requestKeys are the attributes that hold a whole request, or any other input.
-var requestKeys = []string{"input.value", "langfuse.observation.input", "request_data", "gcp.vertex.agent.llm_request"}
-
 type requestBody struct {
 	// messages is nil if the body has none. isData then says that the body is the application's own JSON.
 	messages, system any
@@ -25,7 +22,7 @@ type requestBody struct {
 
 // toolsOf returns the tool definitions of a request. Gemini has them in groups, within its configuration.
 func toolsOf(request object) []any {
-	tools := asList(request["tools"])
+	tools := slices.Clip(asList(firstValue(structured(request["tools"]), request.object("toolConfig")["tools"])))
 	for _, group := range asList(request.object("config")["tools"]) {
 		tools = append(tools, asList(asObject(group)["function_declarations"])...)
 	}
@@ -56,8 +53,14 @@ func readRequest(v any) requestBody {
 	}
 	return requestBody{
 		messages: plainMessages(o.value("messages", "input", "contents", "prompt")), tools: toolsOf(o), whole: o,
-		system: firstValue(o.value("system", "instructions", "system_instruction"), o.object("config").value("system_instruction")),
+		system: systemOf(o),
 	}
+}
+
+// systemOf returns the system prompt that a request has beside its messages, or nil.
+func systemOf(request object) any {
+	return firstValue(request.value("system", "instructions", "system_instruction", "systemInstruction", "system_prompt", "systemPrompt"),
+		request.object("config").value("system_instruction", "systemInstruction"))
 }
 
 // requestMembers are the members of a request that may be text or a list without being a part of the input.
@@ -142,6 +145,9 @@ type reply struct {
 	tier, referenced string
 }
 
+// textReplyKeys hold a raw reply or else the output itself.
+var textReplyKeys = slices.DeleteFunc(slices.Clone(keysOf[rawReply]), func(key string) bool { return !slices.Contains(keysOf[spanOutput], key) })
+
 // readReply reads a reply body. a are the attributes of its span.
 func readReply(v any, a object) reply {
 	o := asObject(v)
@@ -178,7 +184,7 @@ func readReply(v any, a object) reply {
 	case isMessageList(v), isItem(o):
 		return reply{messages: plainMessages(v)}
 	default: // the model's own text, which may be JSON
-		return reply{messages: a.value("output.value", "langfuse.observation.output")}
+		return reply{messages: a.value(textReplyKeys...)}
 	}
 	r.id, r.model = o.name("id", "response_id", "responseId"), o.name("model", "model_version", "modelVersion")
 	r.previousID, r.instructions = o.name("previous_response_id"), o.value("instructions")

@@ -13,17 +13,18 @@ import (
 func (s *span) call() *record.Call {
 	a := s.attributes
 	s.bodies = map[string]any{}
-	request := readRequest(s.body(requestKeys...))
-	reply := readReply(s.body("output.value", "langfuse.observation.output", "response_data", "gcp.vertex.agent.llm_response"), a)
+	request := readRequest(s.body(keysOf[rawRequest]...))
+	reply := readReply(s.body(keysOf[rawReply]...), a)
+	if !request.isData {
+		s.request = request.whole
+	}
 	asked := s.requested()
 	c := &record.Call{
 		Service: s.resource.name("service.name"), TraceID: s.traceID, SpanID: s.id, ParentSpanID: s.parentID, Start: s.start, End: s.end,
-		CallID: s.short("the response id", cmp.Or(a.text("gen_ai.response.id", "ai.response.id"), reply.id)),
+		CallID: s.short("the response id", cmp.Or(s.text(responseID), reply.id)),
 		Model: s.short("the model", cmp.Or(
-			a.text("gen_ai.response.model", "ai.response.model", "llm.response.model_name", "llm.model_name", "langfuse.observation.model.name"),
-			reply.model, a.text("gen_ai.request.model", "ai.model.id", "llm.request.model_name"),
-			asked.text(modelMembers...), request.whole.text(modelMembers...))),
-		FinishReason: cmp.Or(a.name("llm.finish_reason", "ai.response.finishReason"), reply.finishReason),
+			s.text(responseModel), reply.model, s.text(requestModel), asked.text(modelMembers...), request.whole.text(modelMembers...))),
+		FinishReason: cmp.Or(a.name(keysOf[finishReason]...), reply.finishReason),
 		Usage:        s.usage(reply), Template: s.template(), Metadata: s.metadata(), Cost: s.cost(reply), FirstToken: s.firstToken(),
 		Tools: s.tools(), Parameters: maps.Clone(asked),
 	}
@@ -38,18 +39,21 @@ func (s *span) call() *record.Call {
 	if s.failed {
 		c.Error = cmp.Or(s.errorText(), "error")
 	}
-	s.scope().apply(c)
 	for _, key := range notParameters {
 		delete(c.Parameters, key)
 	}
 	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, request.whole.name("previous_response_id"))
 	c.PromptName, c.PromptVersion = s.managedPrompt(asked, request.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
+	s.readContent(c, request, reply)
 	c.Host = s.host(asked)
 	c.HourWrites = s.hourWrites
-	c.Output = s.output(c, reply)
-	c.Input = s.input(c, request, reply)
-	if member := cmp.Or(message.Referenced(asked), message.Referenced(request.whole), reply.referenced); member != "" {
+	if len(asked) == 0 && s.request["model"] != nil {
+		c.Parameters = message.Parameters(s.request)
+	}
+	s.own = s.scope()
+	s.own.apply(c)
+	if member := cmp.Or(message.Referenced(asked), message.Referenced(s.request), reply.referenced); member != "" {
 		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
 	}
 	c.Incomplete = s.incomplete
@@ -74,7 +78,7 @@ var notParameters = []string{
 
 // requested returns the parameters of a call as the library reports them.
 func (s *span) requested() object {
-	if o := s.attributes.object("llm.invocation_parameters", "langfuse.observation.model.parameters"); o != nil {
+	if o := s.attributes.object(keysOf[parameterObject]...); o != nil {
 		return o
 	}
 	return s.attributes.below("gen_ai.request.")
@@ -82,7 +86,7 @@ func (s *span) requested() object {
 
 func (s *span) tools() (tools []any) {
 	a := s.attributes
-	list := a.value("gen_ai.tool.definitions", "ai.prompt.tools")
+	list := s.value(toolList)
 	listed := s.definition(list)
 	if !isAbsent(listed) && asList(listed) == nil {
 		s.leaveOut("the list of tool definitions", whyNot(listed, errNoList))

@@ -172,6 +172,9 @@ func TestConventions(t *testing.T) {
 }
 
 func FuzzTranslationIsDeterministic(f *testing.F) {
+	for _, c := range shapes {
+		f.Add(c.span)
+	}
 	for _, c := range conventions {
 		f.Add(c.span)
 	}

@@ -4,11 +4,8 @@ package otlp
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -24,8 +21,12 @@ func (s *span) parse(what string, v any, fallback message.Role) []message.Messag
 	}
 	messages, err := message.Parse(v, fallback)
 	if err == nil {
+		if list := asList(v); fallback == message.User && len(list) > 1 && slices.ContainsFunc(list, lacksRole) {
+			s.doubt("the input has messages without a role")
+		}
 		return messages
 	}
+	s.incomplete = s.incomplete || fallback == message.User
 	items, failures := asList(v), 0
 	for i, item := range items {
 		some, err := message.Parse([]any{item}, fallback)
@@ -39,6 +40,9 @@ func (s *span) parse(what string, v any, fallback message.Role) []message.Messag
 		}
 	}
 	if failures == len(items) && !isMessageList(v) && asObject(v)["role"] == nil { // any JSON is valid content
+		if fallback == message.User {
+			s.keptAsText()
+		}
 		return []message.Message{message.NewText(fallback, message.JSONText(v))}
 	}
 	path, _, _ := strings.Cut(err.Error(), ": ") // the rest may quote the message
@@ -55,56 +59,16 @@ func (s *span) decodeAttribute(key string) any {
 	if text, ok := v.(string); ok && looksLikeJSON(text) {
 		var err error
 		v, err = decodeJSON(text)
+		if err != nil && asList(structured(text)) != nil {
+			v, err = structured(text), nil
+		}
 		s.leaveOut(key, err)
 		s.remember(text, v)
 	}
 	return v
 }
 
-// choices reads gen_ai.output.messages, in which each message is one choice. Some libraries send a message for each item
-// of one reply instead. Those come from the Responses API, which has no choices, or have fewer finish reasons.
-func (s *span) choices(callID string) []message.Message {
-	const key = "gen_ai.output.messages"
-	v, reasons := s.decodeAttribute(key), s.finishReasons()
-	if len(asList(v)) < 2 {
-		return s.parse(key, v, message.Assistant)
-	}
-	messages, err := message.ParseChoices(v)
-	isItem := func(m message.Message) bool {
-		return m.Role != message.Assistant || m.Has(message.Reasoning) && len(m.Parts) == 1 && m.ToolCalls == nil
-	}
-	if count, _ := s.attributes.count("gen_ai.request.choice.count"); err != nil ||
-		count < 2 && (count == 1 || len(reasons) == 1 || strings.HasPrefix(callID, "resp_") || slices.ContainsFunc(messages, isItem)) {
-		return s.parse(key, v, message.Assistant)
-	}
-	for i := range min(len(messages), len(reasons)) {
-		messages[i].FinishReason = cmp.Or(messages[i].FinishReason, message.NormalizeFinishReason(reasons[i]))
-	}
-	return messages
-}
-
-// parseText reads an attribute of the first GenAI conventions, which holds messages as JSON or else plain text.
-func (s *span) parseText(key string, role message.Role) []message.Message {
-	if messages, err := message.Parse(s.attributes.decoded(key), ""); err == nil {
-		return messages
-	}
-	text := s.attributes.text(key)
-	if isCutOff(text) {
-		s.warn(cutBySender, "%s is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT", key)
-		s.incomplete = s.incomplete || role == message.User
-	}
-	return []message.Message{message.NewText(role, text)}
-}
-
-// first returns the first list of messages that is not empty.
-func first(sources ...func() []message.Message) []message.Message {
-	for _, source := range sources {
-		if messages := source(); len(messages) > 0 {
-			return messages
-		}
-	}
-	return nil
-}
+func hasSubstance(m message.Message) bool { return hasContent(m) || len(m.ToolCalls) > 0 }
 
 func hasContent(m message.Message) bool { return len(m.Parts) > 0 && m.Text() != redacted }
 
@@ -116,25 +80,32 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 		system = a.value("gen_ai.system_instructions")
 	}
 	flattened := func() []message.Message { return s.flattened("llm.input_messages.", "gen_ai.prompt.", message.User) }
-	input := first(
-		func() []message.Message {
-			return s.parse("gen_ai.input.messages", s.decodeAttribute("gen_ai.input.messages"), message.User)
-		},
-		func() []message.Message {
-			return s.parse("ai.prompt.messages", s.decodeAttribute("ai.prompt.messages"), message.User)
-		},
-		func() []message.Message { return s.eventMessages(false) },
-	)
+	var input []message.Message
+	for _, key := range keysOf[messageList] {
+		if len(input) == 0 {
+			input = s.parseInput(c, key, s.decodeAttribute(key), false)
+		}
+	}
+	if len(input) == 0 {
+		input = s.eventMessages(false)
+	}
 	if len(input) == 0 && !s.truncated {
 		input = flattened()
 	}
 	isRaw := len(input) == 0 && body.messages != nil
 	if isRaw {
-		input, system = s.parse("the input", body.messages, message.User), firstValue(system, body.system, r.instructions)
+		input = s.parseInput(c, "the input", body.messages, body.whole.value(modelMembers...) != nil)
+		system = firstValue(system, body.system, r.instructions)
 		if c.Tools == nil || s.truncated && body.tools != nil {
 			c.Tools = body.tools
 		}
 	} else if len(input) > 0 {
+		if asList(body.messages) == nil && body.whole["model"] == nil && wrapsMessages(input) {
+			s.keptAsText()
+		}
+		if !input[0].Role.IsInstruction() && !slices.ContainsFunc(input, message.Message.HasPlaceholder) {
+			system = firstValue(system, body.system)
+		}
 		var replaced bool
 		input, replaced = s.withRaw(input, body.messages, message.User)
 		if !replaced && s.skipsParts() {
@@ -150,7 +121,7 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 		}
 	}
 	if len(input) == 0 {
-		input, isRaw = s.plainInput(body)
+		input, isRaw = s.plainInput(c, body)
 	}
 	if !slices.ContainsFunc(input, hasContent) { // without content, the roles alone would match every other call
 		return nil
@@ -160,15 +131,27 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 	return input
 }
 
+// parseInput is parse for an input, which may be one text. isRequest says that it is a member of a provider's request.
+func (s *span) parseInput(c *record.Call, what string, v any, isRequest bool) []message.Message {
+	if list := asList(v); len(list) == 1 && asObject(list[0]) == nil && !isScalar(list[0]) {
+		v = list[0]
+	}
+	if text, isText := v.(string); isText && !isAbsent(text) {
+		s.checkText(c, text, isRequest)
+	}
+	return s.parse(what, v, message.User)
+}
+
 // plainInput returns the input of a span that has no messages. isRaw says that it is the request body.
-func (s *span) plainInput(body requestBody) (input []message.Message, isRaw bool) {
-	input = first(
-		func() []message.Message { return s.parseText("gen_ai.prompt", message.User) },
-		func() []message.Message {
-			return s.parse("llm.prompts", s.attributes.decoded("llm.prompts"), message.User)
-		},
-	)
+func (s *span) plainInput(c *record.Call, body requestBody) (input []message.Message, isRaw bool) {
+	if prompt := s.attributes.decoded("gen_ai.prompt"); asObject(prompt) == nil {
+		input = s.parseInput(c, "gen_ai.prompt", prompt, false)
+	}
+	if len(input) == 0 {
+		input = s.parseInput(c, "llm.prompts", s.attributes.decoded("llm.prompts"), true)
+	}
 	if len(input) == 0 && body.isData {
+		s.keptAsText()
 		return []message.Message{message.NewText(message.User, message.JSONText(map[string]any(body.whole)))}, true
 	}
 	return input, false
@@ -196,65 +179,6 @@ func (s *span) withSystem(input []message.Message, system any) []message.Message
 // maxSystemMessages bounds the messages in which a system prompt is looked for.
 const maxSystemMessages = 16
 
-// checkInput marks an input that shows that something is missing from it.
-func (s *span) checkInput(c *record.Call, input []message.Message, isRaw bool) {
-	if slices.ContainsFunc(input, message.Message.HasPlaceholder) {
-		s.lacks(incomplete, "the input has a placeholder for content that was hidden or is stored elsewhere")
-	}
-	// The SDK cuts all values to one length, and the raw request reaches it first.
-	if text, _ := s.attributes.value(requestKeys...).(string); isCutOff(text) && (isRaw || s.hasValueOfLength(text)) {
-		s.lacks(cutBySender, "the input is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
-	}
-	hasCalls := c.PreviousCallID != ""
-	for _, m := range input {
-		hasCalls = hasCalls || len(m.ToolCalls) > 0
-		if m.Role == message.Tool && !hasCalls { // as in every history of OpenLIT
-			s.incomplete = true
-			s.note(incomplete, "the input has tool results without their calls")
-			return
-		}
-	}
-}
-
-// isCutOff reports whether a text is the beginning of a JSON object, or of a list of them.
-func isCutOff(text string) bool {
-	if !strings.HasPrefix(text, `{"`) && !strings.HasPrefix(text, `[{`) || isClosed(text) {
-		return false
-	}
-	_, err := decodeJSON(text)
-	return errors.Is(err, errCutOff)
-}
-
-// isClosed is a cheap test that nearly all valid JSON passes, and little that is cut off.
-func isClosed(text string) bool {
-	return text[len(text)-1] == text[0]+2 && strings.Count(text, "{") == strings.Count(text, "}") // } is { + 2, and ] is [ + 2
-}
-
-// hasValueOfLength reports whether a flattened input message has a value with as many characters as a text.
-func (s *span) hasValueOfLength(text string) bool {
-	length := utf8.RuneCountInString(text)
-	for _, v := range s.attributes.below("llm.input_messages.") {
-		if value, _ := v.(string); utf8.RuneCountInString(value) == length {
-			return true
-		}
-	}
-	return false
-}
-
-// skipsParts reports whether OpenInference left out parts of a user's message: it has none, or their numbers have a gap.
-func (s *span) skipsParts() bool {
-	for _, o := range s.attributes.indexed("llm.input_messages.") {
-		if o["message.role"] != "user" || o["message.content"] != nil || o["message.tool_call_id"] != nil {
-			continue
-		}
-		count := len(o.indexed("message.contents."))
-		if count == 0 || o.below(fmt.Sprintf("message.contents.%d.", count-1)) == nil || o.below("message.contents.0.") == nil {
-			return true
-		}
-	}
-	return false
-}
-
 func firstValue(values ...any) any {
 	for _, v := range values {
 		if v != nil {
@@ -264,8 +188,20 @@ func firstValue(values ...any) any {
 	return nil
 }
 
-func (s *span) output(c *record.Call, r reply) []message.Message {
-	a := s.attributes
+// statedOutput returns the output in the attributes or events that conventions have for output messages.
+func (s *span) statedOutput(callID string) []message.Message {
+	messages := s.choices(callID)
+	if !slices.ContainsFunc(messages, hasSubstance) {
+		messages = s.vercelOutput()
+	}
+	if !slices.ContainsFunc(messages, hasSubstance) {
+		messages = s.eventMessages(true)
+	}
+	return messages
+}
+
+// output returns the first reading of the output that lacks nothing, or else the fullest.
+func (s *span) output(c *record.Call, r reply) (best []message.Message) {
 	fromBody := func() []message.Message { return s.parse("the output", r.messages, message.Assistant) }
 	flattened := func() []message.Message {
 		messages := s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)
@@ -277,25 +213,37 @@ func (s *span) output(c *record.Call, r reply) []message.Message {
 	if _, isText := r.messages.(string); s.truncated && !isText { // text has no tool calls, and may begin with the role
 		flattened, fromBody = fromBody, flattened
 	}
-	return asOutput(first(
-		func() []message.Message { return s.choices(c.CallID) },
-		func() []message.Message {
-			text, calls := a.value("ai.response.text", "ai.response.object"), s.decodeAttribute("ai.response.toolCalls")
-			if text == nil && calls == nil {
-				return nil
-			}
-			m := map[string]any{"role": "assistant", "content": text, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}
-			return s.parse("ai.response", m, message.Assistant)
-		},
-		func() []message.Message { return s.eventMessages(true) },
-		flattened, fromBody,
-		func() []message.Message { return s.parseText("gen_ai.completion", message.Assistant) },
-	))
+	stated := func() []message.Message { return s.statedOutput(c.CallID) }
+	for _, source := range []func() []message.Message{stated, flattened, fromBody, s.completion} {
+		messages := source()
+		isHidden := slices.ContainsFunc(messages, func(m message.Message) bool { return m.Text() == redacted })
+		best = fuller(best, asOutput(messages))
+		if isHidden || !lacksOutput(best, c.FinishReason) {
+			break
+		}
+	}
+	return best
+}
+
+// lacksOutput reports whether an output is empty, or has none of the tool calls that its finish reason announces.
+func lacksOutput(output []message.Message, reason string) bool {
+	return len(output) == 0 || output[0].ToolCalls == nil && message.NormalizeFinishReason(cmp.Or(reason, output[0].FinishReason)) == "tool_calls"
+}
+
+// fuller completes one reading of an output with another.
+func fuller(output, other []message.Message) []message.Message {
+	if len(output) == 0 {
+		return other
+	}
+	if len(output) == 1 && len(other) == 1 && output[0].ToolCalls == nil {
+		output[0].ToolCalls = other[0].ToolCalls
+	}
+	return output
 }
 
 // asOutput drops messages whose content was not captured, and corrects roles that an output cannot have.
 func asOutput(messages []message.Message) []message.Message {
-	messages = slices.DeleteFunc(messages, func(m message.Message) bool { return !hasContent(m) && len(m.ToolCalls) == 0 })
+	messages = slices.DeleteFunc(messages, func(m message.Message) bool { return !hasSubstance(m) })
 	for i, m := range messages {
 		if m.Role != message.Tool {
 			messages[i].Role = message.Assistant

@@ -78,7 +78,7 @@ func (s *span) dropCredentials(a object, isCall bool) object {
 			a[key] = urlCredential.ReplaceAllString(text, "$1$2")
 			dropped = a[key] != text
 		} else {
-			dropped = dropCredential(a, key, false, isCall && slices.Contains(requestKeys, key))
+			dropped = dropCredential(a, key, false, isCall && (slices.Contains(keysOf[rawRequest], key) || looksLikeJSON(text) && !isCarrier(key)))
 		}
 		if dropped {
 			changed = append(changed, key)

@@ -40,13 +40,14 @@ func (r *Request) addEvaluations(raw *tracepb.Span, resource object) {
 		return
 	}
 	s := newSpan(raw, resource)
+	s.aliases = r.options.aliases
 	own := &pb.Score{TraceId: s.traceID, SpanId: s.id}
 	// A span that has ended is scored by a later one, which links to it.
 	kind := s.attributes.text("openinference.span.kind")
 	if links := raw.GetLinks(); len(links) == 1 && (kind == "EVALUATOR" || s.keptKind(s.kind()) == "") {
 		own = &pb.Score{TraceId: hexID(links[0].GetTraceId(), traceIDBytes), SpanId: hexID(links[0].GetSpanId(), spanIDBytes)}
 	}
-	targets := []*pb.Score{own, {TraceId: own.TraceId}, {SessionKey: s.identifier(sessionKeys)}}
+	targets := []*pb.Score{own, {TraceId: own.TraceId}, {SessionKey: s.identify().Session}}
 	for i, scope := range []string{"", "trace.", "session."} {
 		for _, form := range []string{"annotation", "evaluation"} {
 			for _, item := range s.attributes.indexed(scope + form + "s.") {
@@ -79,7 +80,7 @@ func (r *Request) addEvaluationRecord(s *span, body any) {
 	s.addAttributes(asObject(body))
 	target := &pb.Score{TraceId: s.traceID, SpanId: s.id}
 	if s.traceID == "" {
-		target = &pb.Score{SessionKey: s.identifier(sessionKeys)}
+		target = &pb.Score{SessionKey: s.identify().Session}
 	}
 	r.addEvaluation(s, eventFields(s.attributes), eventTarget(s.attributes, target), 1)
 }

@@ -75,6 +75,7 @@ func (s *span) eventMessages(output bool) (all []message.Message) {
 			messages, err := parseEvent(e.name, e.body)
 			if err != nil {
 				s.warn(unreadable, "%s was not understood, and is kept as JSON", e.name)
+				s.incomplete = s.incomplete || !output
 				messages = []message.Message{message.NewText(cmp.Or(eventRoles[e.name], message.Assistant), message.JSONText(map[string]any(e.body)))}
 			}
 			all = append(all, messages...)

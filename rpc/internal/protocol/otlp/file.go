@@ -4,11 +4,7 @@ import tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 // SessionKey returns the conversation or thread that a span itself names, or "".
 func SessionKey(raw *tracepb.Span) string {
-	s := newSpan(raw, nil)
-	if key := s.identifier(sessionKeys); key != "" {
-		return key
-	}
-	return s.threadScope().Session
+	return newSpan(raw, nil).identify().Session
 }
 
 // CallID returns the provider's id of the response that a span reports, or "".

@@ -5,7 +5,6 @@ package otlp
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -20,6 +19,9 @@ func (s *span) flattened(openInference, openLLMetry string, fallback message.Rol
 	}
 	if list == nil {
 		for _, o := range s.attributes.indexed(openLLMetry) {
+			if fallback == message.User && len(list) > 0 && o["role"] == nil {
+				s.doubt("the input has messages without a role")
+			}
 			list = append(list, openLLMetryMessage(o, fallback))
 		}
 	}
@@ -29,77 +31,6 @@ func (s *span) flattened(openInference, openLLMetry string, fallback message.Rol
 func roleOf(name string, fallback message.Role) string {
 	role, _ := message.ParseRole(name)
 	return cmp.Or(string(role), name, string(fallback))
-}
-
-// hostedCalls are the items of the Responses API that OpenInference flattens into a tool call with only their type and id.
-var hostedCalls = []string{"web_search_call", "file_search_call", "code_interpreter_call", "image_generation_call"}
-
-// openInferencePart returns a part of a message in a form that package message reads, or nil if it has no content.
-func openInferencePart(p object) map[string]any {
-	p = p.below("message_content.")
-	for _, kind := range []string{"image", "audio", "video", "document"} {
-		if media := object(p.below(kind + "." + kind + ".")); media.value("url") != nil {
-			return map[string]any{"type": "media", "modality": kind, "url": media["url"], "media_type": media["mime_type"]}
-		}
-	}
-	switch kind, text := p.text("type"), p.text("text"); {
-	case kind == "reasoning":
-		return map[string]any{"type": kind, "text": text}
-	case text != "":
-		return map[string]any{"type": "text", "text": text}
-	case kind == "text", strings.HasPrefix(kind, "tool_"), len(p) == 0: // a tool call is also in message.tool_calls
-		return nil
-	}
-	return p
-}
-
-func openInferenceMessage(o object, fallback message.Role) map[string]any {
-	var parts, calls []any
-	for _, p := range o.indexed("message.contents.") {
-		if part := openInferencePart(p); part != nil {
-			parts = append(parts, part)
-		}
-		if transcript := p.text("message_content.audio.audio.transcript"); transcript != "" {
-			parts = append(parts, map[string]any{"type": "text", "text": transcript})
-		}
-	}
-	// message.content repeats the text of the parts, if they have any.
-	if text := o.text("message.content"); text != "" && !slices.ContainsFunc(parts, func(p any) bool { return asObject(p)["type"] == "text" }) {
-		parts = append(parts, map[string]any{"type": "text", "text": text})
-	}
-	for _, c := range o.indexed("message.tool_calls.") {
-		name, arguments := c.text("tool_call.function.name"), c["tool_call.function.arguments"]
-		if arguments == nil && slices.Contains(hostedCalls, name) {
-			parts = append(parts, map[string]any{"type": name, "id": c["tool_call.id"], "status": "completed"})
-		} else {
-			calls = append(calls, map[string]any{"id": c["tool_call.id"], "name": name, "arguments": arguments})
-		}
-	}
-	if name := o["message.function_call_name"]; name != nil {
-		calls = append(calls, map[string]any{"name": name, "arguments": o["message.function_call_arguments_json"]})
-	}
-	m := object{
-		"role": roleOf(o.text("message.role"), fallback), "name": o["message.name"], "tool_call_id": o["message.tool_call_id"],
-		"content": o.text("message.content"), "tool_calls": calls,
-	}
-	if parts != nil {
-		m["content"] = parts
-	}
-	if m["tool_call_id"] != nil && message.Role(m.text("role")).IsPrompt() {
-		m["role"] = "tool"
-	}
-	return m
-}
-
-func openLLMetryMessage(o object, fallback message.Role) map[string]any {
-	var calls []any
-	for _, c := range o.indexed("tool_calls.") {
-		calls = append(calls, map[string]any(c))
-	}
-	return map[string]any{
-		"role": roleOf(o.text("role"), fallback), "content": blocksOrText(o.value("content", "user")), "tool_calls": calls,
-		"tool_call_id": o["tool_call_id"], "finish_reason": o["finish_reason"],
-	}
 }
 
 var (

@@ -25,12 +25,6 @@ const (
 	maxErrorBytes   = 4096
 )
 
-// conventionPrefixes has the beginnings of the attributes of the conventions that this package reads.
-var conventionPrefixes = []string{
-	"gen_ai.", "openinference.", "llm.", "langfuse.", "traceloop.", "ai.", "embedding.", "retrieval.documents.", "reranker.",
-	"gcp.vertex.agent.", "input.value", "output.value", "request_data",
-}
-
 // otherKinds maps the kinds that conventions name to ours, for spans that are neither a model call, a tool run nor an agent.
 var otherKinds = map[string]string{
 	"chain": "chain", "workflow": "chain", "task": "chain", "invoke_workflow": "chain", "execute_task": "chain", "prompt": "chain",
@@ -43,10 +37,10 @@ var otherKinds = map[string]string{
 func (s *span) keptKind(k kind) string {
 	a := s.attributes
 	if k != otherSpan {
-		return map[kind]string{modelSpan: "llm", toolSpan: "tool", agentSpan: "agent"}[k]
+		return map[kind]string{modelSpan: "llm", toolSpan: "tool", agentSpan: "agent", suspectSpan: "other"}[k]
 	}
-	for _, key := range []string{"openinference.span.kind", "gen_ai.operation.name", "langfuse.observation.type", "llm.request.type", "traceloop.span.kind"} {
-		if known := otherKinds[strings.ToLower(a.text(key))]; known != "" {
+	for _, attribute := range kindAttributes {
+		if known := otherKinds[strings.ToLower(a.text(attribute.key))]; known != "" {
 			return known
 		}
 	}
@@ -64,7 +58,7 @@ func (s *span) keptKind(k kind) string {
 		return "" // baggage copies attributes of a convention onto such spans
 	}
 	for key := range a {
-		if slices.ContainsFunc(conventionPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
+		if slices.ContainsFunc(keysOf[namespace], func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
 			return "other"
 		}
 	}
@@ -83,7 +77,7 @@ func (s *span) labels(ai bool) record.Labels {
 			a.text("langfuse.environment", "deployment.environment.name", "deployment.environment", "gen_ai.environment")))
 		l.Release = cmp.Or(l.Release, s.short("the release", a.text("langfuse.release", "service.version")))
 	}
-	for _, key := range []string{"tag.tags", "langfuse.trace.tags", "langfuse.tags", "ai.telemetry.metadata.tags"} {
+	for _, key := range keysOf[tagList] {
 		v := s.attributes.decoded(key)
 		list := asList(v)
 		if errors.Is(whyNot(v, nil), errCutOff) {
@@ -157,14 +151,8 @@ func (s *span) countCall(kept *pb.StoredSpan) {
 
 // The attributes that hold the input and the output of a span.
 var (
-	inputKeys = []string{
-		"input.value", "langfuse.observation.input", "traceloop.entity.input", "gen_ai.task.input", "gen_ai.tool.call.arguments",
-		"gen_ai.retrieval.query.text", "ai.toolCall.args", "ai.toolCall.input", "tool_arguments", "gcp.vertex.agent.tool_call_args",
-	}
-	outputKeys = []string{
-		"output.value", "langfuse.observation.output", "traceloop.entity.output", "gen_ai.task.output", "gen_ai.tool.call.result",
-		"ai.toolCall.result", "ai.toolCall.output", "tool_response", "gcp.vertex.agent.tool_response",
-	}
+	inputKeys  = slices.Concat(keysOf[spanInput], keysOf[toolArguments], []string{"gen_ai.retrieval.query.text"})
+	outputKeys = slices.Concat(keysOf[spanOutput], keysOf[toolResult])
 )
 
 // take returns the first of some attributes as text, and removes it and those of the others that repeat it.

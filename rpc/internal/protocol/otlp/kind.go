@@ -3,6 +3,9 @@ package otlp
 // This file decides what a span is about.
 
 import (
+	"cmp"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -14,24 +17,9 @@ const (
 	modelSpan
 	toolSpan
 	agentSpan
+	// suspectSpan looks like a model call, but has too little that can be read to record one.
+	suspectSpan
 )
-
-// kinds has the attributes by which a convention says what a span is about. The first that a span has decides. Libraries
-// invent values for an open one, so there a value that is not listed leaves the decision to the evidence.
-var kinds = []struct {
-	key    string
-	open   bool
-	values map[string]kind
-}{
-	{"openinference.span.kind", false, map[string]kind{"llm": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-	{"gen_ai.operation.name", true, map[string]kind{
-		"chat": modelSpan, "text_completion": modelSpan, "generate_content": modelSpan, "call_llm": modelSpan, "responses": modelSpan,
-		"completion": modelSpan, "chat.completions": modelSpan, "execute_tool": toolSpan, "invoke_agent": agentSpan,
-	}},
-	{"langfuse.observation.type", false, map[string]kind{"generation": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-	{"llm.request.type", true, map[string]kind{"chat": modelSpan, "completion": modelSpan}},
-	{"traceloop.span.kind", false, map[string]kind{"llm": modelSpan, "tool": toolSpan, "agent": agentSpan}},
-}
 
 // stepWords are in the names of operations around or beside model calls, which repeat their messages and add up their tokens.
 var stepWords = []string{
@@ -39,23 +27,7 @@ var stepWords = []string{
 	"memory", "guard", "eval", "moderation", "count_tokens",
 }
 
-var (
-	modelKeys        = []string{"gen_ai.request.model", "gen_ai.response.model", "llm.model_name", "langfuse.observation.model.name"}
-	inputMessageKeys = []string{
-		"gen_ai.input.messages", "gen_ai.prompt", "gen_ai.prompt.0.content", "gen_ai.prompt.0.role", "llm.input_messages.0.message.role",
-		"llm.prompts", "request_data",
-	}
-	outputMessageKeys = []string{
-		"gen_ai.output.messages", "gen_ai.completion", "gen_ai.completion.0.content", "gen_ai.completion.0.role",
-		"llm.output_messages.0.message.role",
-	}
-	// resultKeys show that a model answered, if the span also names a model or an operation.
-	resultKeys = []string{
-		"gen_ai.usage.input_tokens", "gen_ai.usage.output_tokens", "gen_ai.usage.prompt_tokens", "gen_ai.usage.completion_tokens",
-		"gen_ai.usage.total_tokens", "llm.token_count.prompt", "llm.token_count.completion", "langfuse.observation.usage_details",
-		"langfuse.observation.output", "gen_ai.response.id", "gen_ai.response.finish_reasons", "gcp.vertex.agent.llm_request",
-	}
-)
+var modelKeys = slices.Concat(keysOf[requestModel], keysOf[responseModel])
 
 func containsAny(name string, words ...string) bool {
 	name = strings.ToLower(name)
@@ -64,49 +36,143 @@ func containsAny(name string, words ...string) bool {
 
 func (s *span) kind() kind {
 	k := s.statedKind()
-	if k == modelSpan && (s.isEmbedding() || s.isInfrastructure() && !s.hasMessages() && s.attributes.value(resultKeys...) == nil) {
+	if (k == modelSpan || k == suspectSpan) && (s.isEmbedding() || s.hasOnlyBaggage()) {
 		return otherSpan
 	}
 	return k
 }
 
+// statedKind returns the kind that a convention states, or else the one that the evidence shows.
 func (s *span) statedKind() kind {
-	a := s.attributes
-	if s.isPreliminary() || s.isWrapper() {
-		return otherSpan
-	}
-	if operation := a.text("ai.operationId"); operation == "ai.toolCall" {
-		return toolSpan
-	} else if strings.HasSuffix(operation, ".doGenerate") || strings.HasSuffix(operation, ".doStream") {
-		return modelSpan
-	} else if operation != "" {
+	if slices.ContainsFunc(knownConventions, func(c convention) bool { return c.isRepeat != nil && c.isRepeat(s) }) {
 		return otherSpan
 	}
 	hasOperation := false
-	for _, k := range kinds {
-		value := strings.ToLower(a.text(k.key))
+	for _, k := range kindAttributes {
+		value := strings.ToLower(s.attributes.text(k.key))
 		if value == "" || value == "unknown" {
 			continue
 		}
-		if stated, listed := k.values[value]; listed || !k.open || containsAny(value, stepWords...) {
+		stated := cmp.Or(k.values[value], k.values[path.Ext(value)])
+		if stated != otherSpan || !k.open || containsAny(value, stepWords...) {
 			return stated
 		}
 		hasOperation = true
 	}
-	switch {
-	case !hasOperation && a["gen_ai.tool.name"] != nil:
+	if !hasOperation && s.attributes["gen_ai.tool.name"] != nil {
 		return toolSpan
-	case !hasOperation && containsAny(s.name, "embed", "rerank", "agent"), !s.showsCall(hasOperation):
+	}
+	label := s.ownLabel()
+	switch {
+	case label == stepLabel:
+		return otherSpan
+	case s.showsCall(hasOperation) && (hasOperation || label == modelLabel || !containsAny(s.name, "embed", "rerank", "agent")):
+		return modelSpan
+	case s.isInfrastructure() && label != modelLabel:
 		return otherSpan
 	}
-	return modelSpan
+	return s.kindByShape(label)
+}
+
+// A label is what the words of a name or of an unknown library's span type suggest.
+type label int
+
+const (
+	noLabel label = iota
+	// chatLabel is a word that applications also use for their own requests.
+	chatLabel
+	modelLabel
+	stepLabel
+)
+
+// labelOf goes by the last word that says anything: "agent.llm" is a model call, and "LLMChain" is not.
+func labelOf(name string) (l label) {
+	for _, word := range wordsOf(name) {
+		begins := func(prefix string) bool { return strings.HasPrefix(word, prefix) }
+		switch {
+		case word == "llm", word == "generation", word == "model" && l == chatLabel:
+			l = modelLabel
+		case slices.ContainsFunc(stepWords, begins), begins("embed"), begins("rerank"), begins("pipeline"), begins("pars"), begins("rout"):
+			l = stepLabel
+		case l == noLabel && (word == "chat" || word == "inference" || word == "model" || begins("completion")):
+			l = chatLabel
+		}
+	}
+	return l
+}
+
+// ownLabel returns what a library that follows no convention states as the type of a span.
+func (s *span) ownLabel() (l label) {
+	for key, v := range s.attributes {
+		if endsWith(key, "spanattributes") {
+			v = asObject(decoded(v)).value("type", "kind")
+		} else if !endsWith(key, "spantype", "spankind", "runtype", "observationtype", "operationtype", "operationname", "operation") &&
+			(!endsWith(key, "type", "kind") || len(wordsOf(key)) > 2 || labelOf(key) != noLabel || key == "error.type") {
+			continue
+		}
+		text, _ := v.(string)
+		l = max(l, labelOf(text))
+	}
+	return l
+}
+
+// kindByShape decides about a span that no convention explains. A function around a call has some of its values too, so
+// a span that does not state its type needs both a request and what only a provider returns.
+func (s *span) kindByShape(stated label) kind {
+	e := s.gather(true)
+	s.found = e
+	model := cmp.Or(s.attributes.text(modelKeys...), e.model)
+	hasModel, hasUsage := model != "", e.usage != nil || s.value(resultEvidence) != nil
+	hasInput, hasAnswer := e.input != nil || e.prompt != "", e.answer != nil || e.answerText != ""
+	named := labelOf(s.name)
+	switch {
+	case containsAny(model, "embed", "rerank"):
+		return otherSpan
+	case stated == modelLabel && (hasUsage || e.isReplyBody || e.input != nil && hasAnswer || hasModel && (hasInput || s.failed)),
+		stated == chatLabel && hasModel && hasUsage:
+		return modelSpan
+	case stated == modelLabel:
+		return suspectSpan
+	case named == stepLabel, e.isState:
+		return otherSpan
+	case e.isWhole && (e.isReplyBody || hasModel && (hasUsage || s.failed || e.answer != nil) || hasUsage && hasAnswer),
+		hasModel && hasUsage && hasInput && hasAnswer && !e.isReplyBody:
+		return modelSpan
+	case e.isReplyBody, e.usage != nil && (hasModel || hasInput || hasAnswer),
+		hasModel && (e.input != nil || e.unread != "" || hasInput && hasAnswer),
+		named != noLabel && (hasModel && (hasInput || hasAnswer) || e.usage != nil || e.isWhole && e.answer != nil),
+		stated == chatLabel && hasModel && (s.failed || hasInput || hasAnswer),
+		named == modelLabel && (hasInput && hasAnswer || e.unread != ""):
+		return suspectSpan
+	}
+	return otherSpan
+}
+
+// modelEndpoint matches the paths at which providers serve models.
+var modelEndpoint = regexp.MustCompile(`(?i)(/completions|/v1/messages|/responses|generateContent|/converse(-stream)?)(\?|$)`)
+
+// hasOnlyBaggage reports whether an HTTP or database span states an operation only because baggage copied it there. A
+// provider's SDK has HTTP attributes too, but does not name its span after the method as HTTP instrumentations do.
+func (s *span) hasOnlyBaggage() bool {
+	if !s.isInfrastructure() || s.hasMessages() || s.value(resultEvidence) != nil || s.value(rawRequest) != nil || s.found != nil {
+		return false
+	}
+	a := s.attributes
+	if s.isServer || s.isLeaf() || !strings.EqualFold(a.text("http.request.method", "http.method"), "POST") {
+		return true
+	}
+	url := a.text("url.path", "url.full", "http.url")
+	if hasAny(wordsOf(s.name), "post", "http") {
+		return !s.failed || !modelEndpoint.MatchString(url)
+	}
+	return a.value(modelKeys...) == nil
 }
 
 // showsCall reports whether a span of no known kind has the evidence of a model call. The name of a model is none:
 // baggage copies it to every span of a request.
 func (s *span) showsCall(hasOperation bool) bool {
 	a := s.attributes
-	model, hasResult := a.text(modelKeys...), a.value(resultKeys...) != nil
+	model, hasResult := a.text(modelKeys...), a.value(keysOf[resultEvidence]...) != nil
 	switch {
 	case s.hasInput(): // OpenLIT gives any decorated function an output message
 		// LangChain's span of a prompt template has the messages that it formatted.
@@ -115,24 +181,28 @@ func (s *span) showsCall(hasOperation bool) bool {
 		return model != "" || hasOperation
 	}
 	// A call without content that failed, or whose content is in log records.
-	return model != "" && (hasOperation && (s.failed || s.hasOutput()) || strings.HasSuffix(s.name, " "+model) ||
-		s.failed && a.value("gen_ai.provider.name", "gen_ai.system") != nil)
+	hasProvider := a.value("gen_ai.provider.name", "gen_ai.system") != nil
+	operation, namesModel := strings.CutSuffix(s.name, " "+model)
+	if hasOperation {
+		return model != "" && (s.failed || s.hasOutput() || namesModel && labelOf(operation) != stepLabel)
+	}
+	return model != "" && hasProvider && !s.isInfrastructure() && (s.failed || namesModel && genAI.kinds[0].values[operation] == modelSpan)
 }
 
 func (s *span) hasMessages() bool { return s.hasInput() || s.hasOutput() }
 
 func (s *span) hasInput() bool {
-	return s.attributes.value(inputMessageKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return eventRoles[e.name] != "" })
+	return s.value(inputEvidence) != nil || slices.ContainsFunc(s.events, func(e event) bool { return eventRoles[e.name] != "" })
 }
 
 func (s *span) hasOutput() bool {
-	return s.attributes.value(outputMessageKeys...) != nil || slices.ContainsFunc(s.events, func(e event) bool { return e.name == choiceEvent })
+	return s.value(outputEvidence) != nil || slices.ContainsFunc(s.events, func(e event) bool { return e.name == choiceEvent })
 }
 
 // isEmbedding reports whether a span embeds or reranks. Some libraries give those the kind of a model call.
 func (s *span) isEmbedding() bool {
 	a := s.attributes
-	for _, k := range kinds {
+	for _, k := range kindAttributes {
 		if containsAny(a.text(k.key), "embed", "rerank") {
 			return true
 		}

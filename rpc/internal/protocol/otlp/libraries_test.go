@@ -81,19 +81,24 @@ const flatQuestion = "llm.input_messages.0.message.role=user\nllm.input_messages
 
 // The shapes are those in the source of the libraries.
 var libraries = map[string]struct{ span, want string }{
-	"a role of the application": {`gen_ai.input.messages=[{"role":"critic","parts":[{"type":"text","content":"Q"}]}]`, "critic:Q"},
-	"a flattened role":          {"llm.input_messages.0.message.role=critic\nllm.input_messages.0.message.content=Q", "critic:Q"},
+	"a role of the application": {`gen_ai.input.messages=[{"role":"critic","parts":[{"type":"text","content":"Q"}]}]`,
+		"critic:Q complete=false warning=incomplete"},
+	"a flattened role": {"llm.input_messages.0.message.role=critic\nllm.input_messages.0.message.content=Q",
+		"critic:Q complete=false warning=incomplete"},
 	"one message that is not understood": {`gen_ai.input.messages=[{"role":"user","content":"Q"},{"role":"user","content":[7]}]`,
-		`user:Q user:{"content":[7],"role":"user"} warning=unreadable`},
+		`user:Q user:{"content":[7],"role":"user"} complete=false warning=unreadable`},
 	"choices": {`gen_ai.output.messages=[{"role":"assistant","parts":[{"type":"tool_call","name":"f"}]},{"role":"assistant","parts":[{"type":"tool_call","name":"g"}]}]`,
 		">assistant:<f> >assistant:<g>"},
 	"items of one reply": {`gen_ai.response.id=resp_1
 		gen_ai.output.messages=[{"role":"assistant","parts":[{"type":"tool_call","name":"f"}]},{"role":"assistant","parts":[{"type":"tool_call","name":"g"}]}]`,
 		">assistant:<f><g>"},
-	"the arguments of a function": {`langfuse.observation.input={"args":["Q"],"kwargs":{}}`, `user:{"args":["Q"],"kwargs":{}}`},
-	"messages as an argument":     {`langfuse.observation.input={"args":[],"kwargs":{"messages":[{"role":"user","content":"Q"}]}}`, "user:Q"},
-	"variables":                   {`input.value={"input":"Q","context":"D","id":12345678901234567891}`, `user:{"context":"D","id":12345678901234567891,"input":"Q"}`},
-	"a list of data":              {`langfuse.observation.input=[1,{"a":2}]`, `user:[1,{"a":2}]`},
+	"the arguments of a function": {`langfuse.observation.input={"args":["Q"],"kwargs":{}}`,
+		`user:{"args":["Q"],"kwargs":{}} complete=false warning=unreadable`},
+	"messages as an argument": {`langfuse.observation.input={"args":[],"kwargs":{"messages":[{"role":"user","content":"Q"}]}}`, "user:Q"},
+	"variables": {`input.value={"input":"Q","context":"D","id":12345678901234567891}`,
+		`user:{"context":"D","id":12345678901234567891,"input":"Q"} complete=false warning=unreadable`},
+	"a list of data": {`langfuse.observation.input=[1,{"a":2}]`,
+		`user:[1,{"a":2}] complete=false warning=unreadable`},
 	"a PDF in the raw request": {flatQuestion + `input.value={"messages":[{"role":"user","content":[{"type":"text","text":"Q"},` +
 		`{"type":"file","file":{"file_data":"data:application/pdf;base64,AAAA"}}]}]}`, "user:Q[fileAAAA]"},
 	"a hidden image stays hidden": {`llm.input_messages.0.message.role=user

@@ -44,6 +44,9 @@ func (t *trace) loadLinks(kept record.Trace) error {
 			return err
 		}
 	}
+	if err := t.findAnswers(kept); err != nil {
+		return err
+	}
 	if !t.hasBareExecution() {
 		return nil
 	}
@@ -131,11 +134,13 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 func (t *trace) linkOf(s *pb.StoredSpan) *link {
 	l := &link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
 	l.Agent, l.Labels = s.Agent, record.LabelsOf(s.Labels)
+	l.unanswered = hasReason(s.Warnings, noAnswer)
 	if s.EndTime != nil {
 		l.End = s.EndTime.AsTime()
 	}
 	if first := t.links[s.ScopeSpanId]; first != nil {
 		l.Session, l.User = first.Session, first.User
+		l.SessionRank, l.UserRank = first.SessionRank, first.UserRank
 	}
 	return l
 }

@@ -41,10 +41,8 @@ func (s *span) template() *record.Template {
 func (s *span) managedPrompt(requests ...object) (name, version string) {
 	a := s.attributes
 	linked := a.object("ai.telemetry.metadata.langfusePrompt")
-	name = cmp.Or(a.text("gen_ai.prompt.name", "langfuse.observation.prompt.name", "langfuse.prompt.name", "traceloop.prompt.key", "prompt.id"),
-		linked.text("name"))
-	version = cmp.Or(a.text("gen_ai.prompt.version", "langfuse.observation.prompt.version", "langfuse.prompt.version",
-		"traceloop.prompt.version", "llm.prompt_template.version"), linked.text("version"))
+	name = cmp.Or(s.text(promptName), a.text("prompt.id"), linked.text("name"))
+	version = cmp.Or(s.text(promptVersion), a.text("llm.prompt_template.version"), linked.text("version"))
 	for _, request := range requests {
 		if name == "" {
 			name, version = message.StoredPrompt(request)
@@ -68,7 +66,7 @@ var metadataSources = []string{
 // metadata returns the provider, and what the application attached by the means of its convention.
 func (s *span) metadata() map[string]string {
 	a, kept := s.attributes, map[string]string{}
-	if provider := a.name("gen_ai.provider.name", "gen_ai.system", "llm.provider", "llm.system", "ai.model.provider"); provider != "" {
+	if provider := a.name(keysOf[providerName]...); provider != "" {
 		kept["provider"] = provider
 	}
 	for _, source := range metadataSources {

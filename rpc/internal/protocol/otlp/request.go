@@ -38,8 +38,8 @@ type Options struct {
 	WithoutContent bool
 	// Warn, if not nil, is called for each warning and each rejection.
 	Warn func(reason, message string)
-	// withoutThreads is set below feature level 3, so that every node of the cluster picks the same session for a span.
-	withoutThreads bool
+	// aliases are those of the tenant, at the feature level of the cluster.
+	aliases aliases
 }
 
 // A Request is the translation of an export request, and its outcome.
@@ -170,13 +170,11 @@ func (r *Request) read(raw *tracepb.Span, resource object) reading {
 }
 
 func (r *Request) translate(s *span, raw *tracepb.Span) reading {
+	s.aliases = r.options.aliases
 	k := s.kind()
 	l := s.link(k)
-	if !r.options.withoutThreads && !s.partial {
-		s.addThread(l)
-	}
 	if l.Kind != "" {
-		s.dropCredentials(s.attributes, k == modelSpan)
+		s.dropCredentials(s.attributes, k == modelSpan || k == suspectSpan)
 		s.checkValues(raw, k)
 	}
 	got := reading{span: s, kind: k, link: l}
@@ -188,8 +186,17 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		s.definitions = r.definitions
 		c := s.call()
 		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
+		l.scope = l.or(s.own)
+		s.checkAnswer(c)
+		l.unanswered = hasReason(s.warnings, noAnswer)
+	case suspectSpan:
+		s.warn(unreadable, "the span looks like a model call, but none could be read from it; unless another span reports the call, "+
+			"set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages")
 	case toolSpan:
 		got.execution = s.execution()
+	}
+	if k != modelSpan && k != toolSpan && s.mayAnswer() {
+		l.source = s
 	}
 	got.ofCall = len(s.warnings)
 	got.kept = s.kept(l, got.call, raw, !r.options.WithoutContent)
@@ -239,7 +246,7 @@ func (r *Request) addLogs(req *logscollector.ExportLogsServiceRequest) {
 		for _, scope := range resource.GetScopeLogs() {
 			for _, raw := range scope.GetLogRecords() {
 				s := &span{
-					attributes: attributesOf(raw.GetAttributes(), 0), resource: shared,
+					attributes: attributesOf(raw.GetAttributes(), 0), resource: shared, aliases: r.options.aliases,
 					traceID: hexID(raw.GetTraceId(), traceIDBytes), id: hexID(raw.GetSpanId(), spanIDBytes),
 					end: timeOf(cmp.Or(raw.GetTimeUnixNano(), raw.GetObservedTimeUnixNano())),
 				}

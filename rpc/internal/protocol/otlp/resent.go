@@ -17,11 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// The attributes that hold the input as a list in JSON text, and the beginnings of those that hold a flattened one.
-var (
-	listKeys          = []string{"gen_ai.input.messages", "ai.prompt.messages"}
-	flattenedPrefixes = []string{"llm.input_messages.", "gen_ai.prompt."}
-)
+// flattenedPrefixes begin the attributes that hold a flattened input.
+var flattenedPrefixes = []string{"llm.input_messages.", "gen_ai.prompt."}
 
 // A textCopy is the input as JSON text in one attribute.
 type textCopy struct {
@@ -114,8 +111,8 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 		v.addFlattened(prefix, index, field, kv.GetValue())
 		return
 	}
-	switch isBody := slices.Contains(requestKeys, key); {
-	case isBody, slices.Contains(listKeys, key):
+	switch isBody := slices.Contains(keysOf[rawRequest], key); {
+	case isBody, slices.Contains(keysOf[messageList], key):
 		text := textCopy{key, message.SplitRequest([]byte(text))}
 		isSecond := slices.ContainsFunc(v.texts, func(other textCopy) bool { return other.key == key }) || isBody && v.body.Split != nil
 		if text.Split == nil || isSecond || !isBody && text.List != "" {
@@ -126,7 +123,7 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 		if isBody {
 			v.body = text
 		}
-	case strings.HasPrefix(key, "llm.tools."), key == "gen_ai.tool.definitions", key == "ai.prompt.tools":
+	case strings.HasPrefix(key, "llm.tools."), slices.Contains(keysOf[toolList], key):
 		v.definitions = v.definitions.ThenAttribute(key, text)
 	}
 }

@@ -24,17 +24,9 @@ const (
 )
 
 var (
-	// carriers are the attributes that hold messages, tool definitions or documents, and flattenedCarriers begin the rest.
-	carriers = slices.Concat(inputKeys[:4], outputKeys[:4], []string{
-		"gen_ai.input.messages", "gen_ai.output.messages", "gen_ai.system_instructions", "gen_ai.prompt", "gen_ai.completion",
-		"gen_ai.tool.definitions", "gen_ai.retrieval.documents", "llm.prompts", "ai.prompt.messages", "ai.prompt.tools", "ai.response.text",
-		"ai.response.object", "ai.response.toolCalls", "ai.response.reasoning", "request_data", "response_data", "events",
-		"gcp.vertex.agent.llm_request", "gcp.vertex.agent.llm_response", eventsKey,
-	})
-	flattenedCarriers = []string{
-		"llm.input_messages.", "llm.output_messages.", "llm.tools.", "llm.request.functions.", "gen_ai.prompt.", "gen_ai.completion.",
-		"retrieval.documents.",
-	}
+	// bodyKeys are the attributes that hold an input or an output of any form.
+	bodyKeys = slices.Concat(keysOf[spanInput], keysOf[spanOutput], keysOf[rawRequest], keysOf[rawReply])
+	carriers = slices.Concat(bodyKeys, keysOf[messageList], keysOf[toolList], keysOf[otherContent], []string{eventsKey})
 
 	// structural are the members whose value, if it is a short word, describes a message and is no text of it.
 	structural = []string{"role", "type", "block_type", "object", "finish_reason", "modality", "mime_type", "media_type", "event.name", "gen_ai.system"}
@@ -65,7 +57,7 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	if s.status != "" && s.status != clip(s.errorText(), maxErrorBytes) {
 		a[statusKey] = s.status
 	}
-	if c == nil && documents == nil || slices.ContainsFunc(s.warnings, func(w *pb.Warning) bool { return w.Reason == unreadable }) {
+	if c == nil && documents == nil || hasReason(s.warnings, unreadable) {
 		return a
 	}
 	held := &textSet{texts: map[string]bool{}}
@@ -79,11 +71,14 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 		held.add(d.Id, d.Source, d.Text)
 	}
 	for key, v := range a {
-		if !slices.Contains(carriers, key) && !isFlattenedCarrier(key) {
+		if !isCarrier(key) && (isScalar(v) || !s.found.holds(key)) {
 			continue
 		}
 		if text, isText := v.(string); isText && !held.texts[text] && s.bodies[text] != nil {
 			v = s.bodies[text]
+		}
+		if text, isText := v.(string); isText && !held.texts[text] && s.found.holds(key) {
+			v = structured(text)
 		}
 		if rest, hasText := held.prune(key, v, 0); hasText {
 			a[key] = rest
@@ -94,8 +89,9 @@ func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Docume
 	return a
 }
 
-func isFlattenedCarrier(key string) bool {
-	return slices.ContainsFunc(flattenedCarriers, func(prefix string) bool {
+// isCarrier reports whether a convention has messages, tool definitions or documents in an attribute.
+func isCarrier(key string) bool {
+	return slices.Contains(carriers, key) || slices.ContainsFunc(keysOf[flattenedContent], func(prefix string) bool {
 		rest, ok := strings.CutPrefix(key, prefix)
 		return ok && rest != "" && '0' <= rest[0] && rest[0] <= '9'
 	})

@@ -38,10 +38,7 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 	if err != nil {
 		return nil, err
 	}
-	r, err := FromTraces(req, t.Options.For(ctx, t.Graph), t.Cache.For(tenant))
-	if err == nil {
-		err = ingest(ctx, t.Graph, r)
-	}
+	r, err := ingest(ctx, t.Graph, t.Options, func(o Options) (*Request, error) { return FromTraces(req, o, t.Cache.For(tenant)) })
 	if err != nil {
 		return nil, err
 	}
@@ -52,10 +49,14 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 	return reply, nil
 }
 
-// For returns the options at the feature level of a graph.
-func (o Options) For(ctx context.Context, g Graph) Options {
-	o.withoutThreads = txn.HasReason(g.RequireLevel(ctx, txn.TraceLevel, action), "FEATURE_LEVEL")
-	return o
+// For returns the options with the aliases of a transaction's tenant, at the feature level of its cluster.
+func (o Options) For(store *txn.Txn) (Options, error) {
+	err := store.View(func(snap *txn.Snapshot) error {
+		own, err := snap.Aliases(snap.Tenant)
+		o.aliases = newAliases(snap.System().FeatureLevel, own)
+		return err
+	})
+	return o, err
 }
 
 // LogsService implements the OTLP service for log records.
@@ -67,10 +68,7 @@ type LogsService struct {
 
 // Export stores log records.
 func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsServiceRequest) (*logscollector.ExportLogsServiceResponse, error) {
-	r, err := FromLogs(req, l.Options)
-	if err == nil {
-		err = ingest(ctx, l.Graph, r)
-	}
+	r, err := ingest(ctx, l.Graph, l.Options, func(o Options) (*Request, error) { return FromLogs(req, o) })
 	if err != nil {
 		return nil, err
 	}
@@ -83,15 +81,23 @@ func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsS
 
 const action = "OTLP ingestion"
 
-func ingest(ctx context.Context, g Graph, r *Request) error {
+// ingest translates a request with the options of its tenant, and stores it.
+func ingest(ctx context.Context, g Graph, o Options, translate func(Options) (*Request, error)) (*Request, error) {
 	store, err := g.Begin(ctx, action, nil)
+	if err == nil {
+		o, err = o.For(store)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := translate(o)
 	if err == nil {
 		err = r.Store(ctx, g, store)
 	}
 	if errors.Is(err, graph.Stale) { // over HTTP that would be 409, after which an exporter drops the batch
-		return &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
+		return nil, &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
 	}
-	return err
+	return r, err
 }
 
 // Store is [Request.Ingest], and also stores the evaluations of the request as scores.

@@ -3,7 +3,6 @@ package otlp
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -45,6 +44,17 @@ type span struct {
 	unaligned bool
 	// unread is what the span keeps of its attributes, or nil if it keeps no content.
 	unread object
+	// otherEvents are the events that no convention has as messages.
+	otherEvents []*tracepb.Span_Event
+	// isServer: the span handles a request, as opposed to sending one.
+	isServer bool
+	aliases  aliases
+	// request is the raw request of its call, or nil.
+	request object
+	// own is the scope of its call, once that is read.
+	own scope
+	// found is what the span's values are by their shape, or nil if the conventions sufficed.
+	found *evidence
 }
 
 type event struct {
@@ -60,35 +70,35 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		name: raw.GetName(), attributes: attributesOf(raw.GetAttributes(), 0), resource: resource,
 		start: timeOf(raw.GetStartTimeUnixNano()), end: timeOf(raw.GetEndTimeUnixNano()),
 		status: raw.GetStatus().GetMessage(), truncated: raw.GetDroppedAttributesCount() > 0,
+		isServer: raw.GetKind() == tracepb.Span_SPAN_KIND_SERVER,
 	}
 	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR"
-	var llamaIndex []event
 	for _, e := range raw.GetEvents() {
 		switch name := e.GetName(); {
 		case name == detailsEvent, name == "gen_ai.content.prompt", name == "gen_ai.content.completion":
 			s.addAttributes(attributesOf(e.GetAttributes(), 0))
 		case name == "exception", name == choiceEvent, eventRoles[name] != "":
 			s.events = append(s.events, event{name, attributesOf(e.GetAttributes(), 0)})
-		case slices.Contains(llamaIndexEvents, name):
-			llamaIndex = append(llamaIndex, event{name, attributesOf(e.GetAttributes(), 0)})
 		case s.firstChunk.IsZero() && slices.Contains(firstChunkEvents, name):
 			s.firstChunk = timeOf(e.GetTimeUnixNano())
+		case len(e.GetAttributes()) > 0:
+			s.otherEvents = append(s.otherEvents, e)
 		}
 	}
 	if raw.GetDroppedEventsCount() > 0 && s.firstChunk.IsZero() && s.hasMessages() {
 		s.warn(cutBySender, "the SDK dropped events; raise OTEL_SPAN_EVENT_COUNT_LIMIT")
-		s.incomplete = s.attributes.value(inputMessageKeys...) == nil
+		s.incomplete = s.value(inputEvidence) == nil
 	}
 	for _, kv := range raw.GetAttributes() {
 		if isTooDeep(kv.GetValue(), 0) {
 			s.warn(cutByServer, "%.100s was cut: it has more than %d levels", kv.GetKey(), maxDepth)
-			s.incomplete = s.incomplete || slices.Contains(inputMessageKeys, kv.GetKey())
+			s.incomplete = s.incomplete || slices.Contains(keysOf[inputEvidence], kv.GetKey())
 		}
 	}
-	s.addLlamaIndex(llamaIndex)
-	// Logfire reports a streamed reply when it ends, in a span of no length.
-	if seconds, _ := s.attributes["duration"].(float64); s.attributes["logfire.span_type"] == "log" && seconds > 0 && seconds < maxStreamSeconds && !s.end.IsZero() {
-		s.start = s.end.Add(-time.Duration(seconds * float64(time.Second)))
+	for _, c := range knownConventions {
+		if c.prepare != nil {
+			c.prepare(s)
+		}
 	}
 	return s
 }
@@ -114,77 +124,38 @@ func (s *span) addAttributes(more object) {
 	}
 }
 
-// isPreliminary reports whether a Logfire span only announces what another span will report whole. It is a placeholder
-// for a span that has begun, or a request that opened a stream: that has no reply, and its sibling repeats the input.
-func (s *span) isPreliminary() bool {
-	a := s.attributes
-	return a["logfire.span_type"] == "pending_span" || a["logfire.span_type"] == "span" && a["request_data"] != nil && !s.failed &&
-		a.value("response_data", "events", "gen_ai.output.messages", "gen_ai.response.id", "gen_ai.usage.input_tokens") == nil
-}
-
-// isWrapper reports whether an OpenInference span has the kind LLM only because it is a method of a model object, such as
-// LlamaIndex's OpenAI.predict. Its input and output values are those of the method. The call, if any, is a span below it.
-func (s *span) isWrapper() bool {
-	a := s.attributes
-	return strings.Contains(a.text("llm.invocation_parameters"), `"is_chat_model"`) && strings.Contains(s.name, ".") &&
-		!strings.HasSuffix(s.name, "chat") && !strings.HasSuffix(s.name, "complete") &&
-		a.value("llm.token_count.prompt", "llm.output_messages.0.message.role") == nil
-}
-
 // isLeaf reports whether no model call can be below the span, so that nothing needs its parent link.
 func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system.name") != nil }
 
-var (
-	sessionKeys = []string{
-		"gen_ai.conversation.id", "session.id", "langfuse.session.id", "traceloop.association.properties.session_id",
-		"traceloop.association.properties.conversation_id", "traceloop.association.properties.thread_id", "ai.telemetry.metadata.sessionId",
-		"ai.telemetry.metadata.session_id", "ai.telemetry.metadata.conversationId", "gcp.vertex.agent.session_id",
-	}
-	userKeys = []string{
-		"user.id", "enduser.id", "langfuse.user.id", "traceloop.association.properties.user_id", "ai.telemetry.metadata.userId",
-		"ai.telemetry.metadata.user_id",
-	}
-)
-
-// identifier returns the first of the attributes that has a value which the SDK did not mask. Logfire masks every
-// attribute with "session" in its name by default, and as a key the mask would join all conversations.
-func (s *span) identifier(keys []string) string {
-	for _, key := range keys {
-		if id := unmasked(s.attributes.text(key)); id != "" {
-			return id
-		}
-	}
-	return ""
-}
-
-// unmasked returns a value, or "" if an SDK masked it.
-func unmasked(value string) string {
-	if value == redacted || strings.HasPrefix(value, "[Scrubbed due to ") {
-		return ""
-	}
-	return value
-}
-
 // scope returns what the span says about the calls at and below it.
 func (s *span) scope() scope {
-	a := s.attributes
-	sc := scope{Session: s.identifier(sessionKeys), User: clip(s.identifier(userKeys), graph.MaxNameBytes), Agent: a.name("gen_ai.agent.name", "agent.name")}
-	if sc.Agent == "" && s.kind() == agentSpan {
-		sc.Agent = a.name("agent_name", "graph.node.id", "traceloop.entity.name")
-		if sc.Agent == "" && a["langfuse.observation.type"] != nil {
-			sc.Agent = clip(s.name, graph.MaxNameBytes)
-		}
-	}
+	sc := s.identify()
+	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)
 	return sc
+}
+
+// ownAgent returns the agent that an agent span stands for.
+func (s *span) ownAgent() string {
+	name := cmp.Or(s.text(agentName), s.text(agentSpanName))
+	if name == "" && s.attributes.value("langfuse.observation.type", "mlflow.spanType") != nil {
+		name = s.name
+	}
+	return clip(name, graph.MaxNameBytes)
 }
 
 // link returns the link of a span of a kind.
 func (s *span) link(k kind) *link {
 	l := &link{
-		Span: s.id, Parent: s.parentID, scope: s.scope(), Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
+		Span: s.id, Parent: s.parentID, Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
 		Failed: s.failed, Error: clip(s.errorText(), maxErrorBytes),
 	}
+	if k != modelSpan { // the request of a call may name its user
+		l.scope = s.scope()
+	}
 	l.Labels = s.labels(l.Kind != "")
+	if k == agentSpan {
+		l.Agent = cmp.Or(s.ownAgent(), l.Agent)
+	}
 	return l
 }
 

@@ -17,18 +17,15 @@ func (s *span) execution() *record.Execution {
 	a := s.attributes
 	e := &record.Execution{
 		TraceID: s.traceID, SpanID: s.id, Start: s.start, End: s.end, Failed: s.failed, Error: s.errorText(),
-		Name:       s.short("the tool's name", a.text("gen_ai.tool.name", "tool.name", "ai.toolCall.name", "traceloop.entity.name")),
-		ToolCallID: s.short("the tool call id", a.text("gen_ai.tool.call.id", "tool.id", "tool_call.id", "ai.toolCall.id")),
+		Name:       s.short("the tool's name", s.text(toolName)),
+		ToolCallID: s.short("the tool call id", s.text(toolCallID)),
 	}
 	if e.Name == "" && strings.HasPrefix(s.name, "handoff to ") || e.Name == "(merged tools)" {
 		return nil
 	}
 	e.Name = cmp.Or(e.Name, clip(strings.TrimPrefix(s.name, "execute_tool "), graph.MaxNameBytes))
 	e.ToolCallID = cmp.Or(e.ToolCallID, a.object("metadata").name("lc_tool_call_id"))
-	arguments := a.value("gen_ai.tool.call.arguments", "tool_arguments", "ai.toolCall.args", "ai.toolCall.input", "input.value",
-		"traceloop.entity.input", "langfuse.observation.input", "gcp.vertex.agent.tool_call_args")
-	result := a.value("gen_ai.tool.call.result", "tool_response", "ai.toolCall.result", "ai.toolCall.output", "output.value",
-		"langfuse.observation.output", "gcp.vertex.agent.tool_response")
+	arguments, result := s.value(toolArguments), s.value(toolResult)
 	if result == nil && a["traceloop.entity.output"] != nil { // it is always encoded as JSON, even a string
 		result = a["traceloop.entity.output"]
 		if v, err := decodeJSON(a.text("traceloop.entity.output")); err == nil {

@@ -17,17 +17,27 @@ import (
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
 const maxAncestors = 256
 
-// A scope is what a call inherits from the nearest span above it that has it.
+// A scope is what a call inherits from the nearest span above it that has it, or from one that outranks that.
 type scope struct {
 	Session string `json:"session,omitempty"`
 	User    string `json:"user,omitempty"`
 	Agent   string `json:"agent,omitempty"`
 	// The tags are those of all the spans above.
-	Labels record.Labels `json:"labels,omitzero"`
+	Labels      record.Labels `json:"labels,omitzero"`
+	SessionRank rank          `json:"session_rank,omitempty"`
+	UserRank    rank          `json:"user_rank,omitempty"`
 }
 
 func (s scope) or(other scope) scope {
-	return scope{cmp.Or(s.Session, other.Session), cmp.Or(s.User, other.User), cmp.Or(s.Agent, other.Agent), s.Labels.Or(other.Labels)}
+	if other.Session != "" && (s.Session == "" || other.SessionRank < s.SessionRank) {
+		s.Session, s.SessionRank = other.Session, other.SessionRank
+	}
+	if other.User != "" && (s.User == "" || other.UserRank < s.UserRank) {
+		s.User, s.UserRank = other.User, other.UserRank
+	}
+	s.Agent = cmp.Or(s.Agent, other.Agent)
+	s.Labels = s.Labels.Or(other.Labels)
+	return s
 }
 
 func (s scope) equal(other scope) bool {
@@ -43,8 +53,17 @@ func (s scope) without(own scope) scope {
 		return value
 	}
 	tags := slices.DeleteFunc(slices.Clone(s.Labels.Tags), func(tag string) bool { return slices.Contains(own.Labels.Tags, tag) })
-	return scope{unless(s.Session, own.Session), unless(s.User, own.User), unless(s.Agent, own.Agent),
-		record.Labels{Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags}}
+	if own.SessionRank <= s.SessionRank {
+		s.Session = unless(s.Session, own.Session)
+	}
+	if own.UserRank <= s.UserRank {
+		s.User = unless(s.User, own.User)
+	}
+	s.Agent = unless(s.Agent, own.Agent)
+	s.Labels = record.Labels{
+		Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags,
+	}
+	return s
 }
 
 // apply gives a call what it lacks.
@@ -73,6 +92,10 @@ type link struct {
 	NoContent bool   `json:"no_content,omitempty"`
 	// transient: no other part needs the link to find its scope.
 	transient bool
+	// unanswered: the span has the input of a call that succeeded, but not its output.
+	unanswered bool
+	// source is the span if it is of this request and may have the answer of a call below it.
+	source *span
 }
 
 // parts is the stored form of what waits: the links, the scopes or the fragments of one request, or one execution.
@@ -149,7 +172,8 @@ func (t tree) scopeOf(spanID string) (s scope) {
 		}
 		s, spanID = s.or(l.scope), l.Parent
 		if spanID == "" {
-			return s.or(scope{Session: t.only})
+			s.Session = cmp.Or(s.Session, t.only)
+			return s
 		}
 	}
 	return s.or(t.root)
@@ -158,6 +182,14 @@ func (t tree) scopeOf(spanID string) (s scope) {
 // place gives a call its scope. A trace may hold several conversations, so once it has a key, sharing the trace is no
 // longer evidence that a call without one belongs to that session.
 func (t tree) place(c *record.Call) *record.Call {
+	if own := t.links[c.SpanID]; own != nil { // an ancestor may outrank what the span says
+		if c.SessionKey == own.Session {
+			c.SessionKey = ""
+		}
+		if own.User != "" && c.SessionMetadata[record.UserMetadata] == own.User {
+			c.SessionMetadata = nil
+		}
+	}
 	t.scopeOf(c.SpanID).apply(c)
 	c.IgnoreTrace = t.sessions > 1 || t.sessions == 1 && c.SessionKey == ""
 	return c
@@ -178,6 +210,8 @@ type trace struct {
 	adopted []*record.Pending
 	// scopes has the scopes that wait.
 	scopes []*link
+	// answers are the amendments that give calls the output of their parents.
+	answers []*record.Call
 
 	links     map[string]*link
 	fragments map[string][]*fragment
@@ -287,6 +321,9 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
 		if l := t.links[id]; l.Call && !reported[id] && !now.scopeOf(id).equal(before.scopeOf(id)) {
 			amendments = append(amendments, now.place(&record.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
 		}
+	}
+	for _, c := range t.answers {
+		amendments = append(amendments, now.place(c))
 	}
 	return assembled, amendments
 }

@@ -31,7 +31,12 @@ func (s *span) usage(r reply) *message.Usage {
 		delete(own, "tokens")
 	}
 	all := []message.Counts{s.readUsage(own, true)}
-	for _, o := range []object{a.object("langfuse.observation.usage_details"), a.object("gen_ai.usage.raw"), r.usage, s.providerUsage(all[0])} {
+	for _, key := range keysOf[usageObject] {
+		if o := a.object(key); o != nil {
+			all = append(all, s.readUsage(o, false))
+		}
+	}
+	for _, o := range []object{r.usage, s.providerUsage(all[0])} {
 		all = append(all, s.readUsage(o, false))
 	}
 	var u *message.Usage

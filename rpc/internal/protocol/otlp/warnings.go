@@ -26,11 +26,13 @@ const (
 	refused = "refused"
 	// credential: an attribute held a credential, which is not stored.
 	credential = "credential"
+	// noAnswer: a call succeeded, and its span has the input but not the output.
+	noAnswer = "no_answer"
 )
 
 // Reasons lists the reasons of warnings.
 func Reasons() []string {
-	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, record.DuplicateReason}
+	return []string{unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer, record.DuplicateReason}
 }
 
 // maxWarnings bounds the warnings of a span.
@@ -77,4 +79,8 @@ func (s *span) short(what, text string) string {
 		s.warn(cutByServer, "%s was cut to %d bytes", what, graph.MaxNameBytes)
 	}
 	return clip(text, graph.MaxNameBytes)
+}
+
+func hasReason(warnings []*pb.Warning, reason string) bool {
+	return slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return w.Reason == reason })
 }

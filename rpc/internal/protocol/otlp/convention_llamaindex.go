@@ -5,23 +5,28 @@ package otlp
 
 import (
 	"errors"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 )
+
+var llamaIndex = convention{prepare: (*span).addLlamaIndex}
 
 // llamaIndexEvents are the events at the start and the end of a model call.
 var llamaIndexEvents = []string{"LLMChatStartEvent", "LLMChatEndEvent", "LLMCompletionStartEvent", "LLMCompletionEndEvent"}
 
 var errStreamNotExported = errors.New("llama-index-observability-otel does not export streamed replies; turn streaming off or use OpenInference")
 
-// addLlamaIndex completes the attributes of a span, given those of its events that are in llamaIndexEvents.
-func (s *span) addLlamaIndex(events []event) {
-	for _, e := range events {
-		s.addLlamaIndexEvent(e.name, e.body)
+// addLlamaIndex completes the attributes of a span from its events.
+func (s *span) addLlamaIndex() {
+	isCall := false
+	for _, e := range s.otherEvents {
+		if slices.Contains(llamaIndexEvents, e.GetName()) {
+			s.addLlamaIndexEvent(e.GetName(), attributesOf(e.GetAttributes(), 0))
+			isCall = true
+		}
 	}
-	if len(events) > 0 && !s.failed && s.attributes["gen_ai.output.messages"] == nil {
+	if isCall && !s.failed && s.attributes["gen_ai.output.messages"] == nil {
 		s.leaveOut("the output", errStreamNotExported)
 	}
 	s.addLlamaIndexTool()
@@ -61,22 +66,6 @@ func (s *span) addLlamaIndexEvent(name string, e object) {
 		a["gen_ai.usage.raw"] = firstValue(raw.value("usage", "usage_metadata"), response["additional_kwargs"])
 	}
 	s.addAttributes(a)
-}
-
-// unflatten nests the members whose keys have dots, down to three levels.
-func unflatten(flat map[string]any) object {
-	root := object{}
-	for _, key := range slices.Sorted(maps.Keys(flat)) {
-		into, path := root, strings.SplitN(key, ".", 4)
-		for _, name := range path[:len(path)-1] {
-			if asObject(into[name]) == nil {
-				into[name] = map[string]any{}
-			}
-			into = asObject(into[name])
-		}
-		into[path[len(path)-1]] = flat[key]
-	}
-	return root
 }
 
 // llamaIndexMessage returns a ChatMessage in a form that package message reads.

@@ -1,0 +1,276 @@
+package otlp
+
+// This file finds the user and the session key of a span.
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A target is what an attribute identifies.
+type target int
+
+const (
+	userTarget target = iota
+	sessionTarget
+	agentTarget
+	targetCount
+)
+
+// A rank says how surely an attribute names the end user or the conversation. A lower one outranks a higher one, also from
+// a span further up. Ranks are stored while a link waits: never renumber.
+type rank int
+
+const (
+	tenantRank rank = iota - 1
+	statedRank
+	inferredRank
+	// providerRank is the id that a request passes to the provider, which is often a hash.
+	providerRank
+	keyOwnerRank
+)
+
+// An alias is a row of names. A name is a whole key; or "*" and the last words of a key, in lower case and without
+// separators; or "." and the last segment of a key. A member of metadata has the key ATTRIBUTE.MEMBER.
+type alias struct {
+	target target
+	rank   rank
+	// level is the feature level from which the row applies, so that every node picks the same session for a span.
+	level uint32
+	names []string
+}
+
+// aliasTable is in descending precedence for each target.
+var aliasTable = []alias{
+	{sessionTarget, statedRank, 0, sessionKeys},
+	{sessionTarget, statedRank, txn.TraceLevel, []string{
+		"metadata.thread_id", "langsmith.metadata.thread_id", "langfuse.observation.metadata.thread_id", "langfuse.trace.metadata.thread_id",
+	}},
+	{sessionTarget, inferredRank, txn.AliasLevel, []string{"*conversationid", "*sessionid", "*threadid", "*chatid", ".session"}},
+	{userTarget, statedRank, 0, userKeys},
+	{userTarget, inferredRank, 0, []string{"*enduserid", "*enduser", "*userid", ".user"}},
+	{userTarget, providerRank, 0, []string{"*safetyidentifier"}},
+	{agentTarget, inferredRank, txn.TraceLevel, []string{"*lcagentname"}},
+}
+
+// The keys that conventions define.
+var (
+	sessionKeys = []string{
+		"gen_ai.conversation.id", "session.id", "langfuse.session.id", "traceloop.association.properties.session_id",
+		"traceloop.association.properties.conversation_id", "traceloop.association.properties.thread_id", "ai.telemetry.metadata.sessionId",
+		"ai.telemetry.metadata.session_id", "ai.telemetry.metadata.conversationId", "gcp.vertex.agent.session_id",
+	}
+	userKeys = []string{
+		"user.id", "enduser.id", "langfuse.user.id", "traceloop.association.properties.user_id", "ai.telemetry.metadata.userId",
+		"ai.telemetry.metadata.user_id",
+	}
+)
+
+var (
+	// foreignWords mark a key as that of another system's user or session, or as a part of the content.
+	foreignWords = strings.Fields(`db database sql jdbc postgres postgresql pg mysql oracle redis mongo mongodb cassandra
+		messaging process os cpu code system host ssh tls url mcp browser sandbox
+		tool document documents arguments args output result prompt messages template tokens usage
+		parent previous target recipient`)
+	// foreignKeys are the thread of the operating system, and a LangSmith project.
+	foreignKeys = []string{"thread.id", "langsmith.trace.session_id"}
+	// placeholderIDs would join unrelated users or conversations.
+	placeholderIDs = []string{"none", "null", "undefined", "unknown", "n/a", "default", "default_user_id", "true", "false"}
+	// metadataNames end the keys of the objects whose members are matched too.
+	metadataNames = []string{"metadata", "meta", "properties", "attributes", "baggage", "context", "config", "configurable", "parameters"}
+)
+
+const (
+	maxMetadataDepth = 3
+	// requestPath stands for the raw request in the key of one of its members.
+	requestPath = "request"
+)
+
+// aliases are the rows that apply to a request. The zero value has all of aliasTable.
+type aliases struct {
+	// level is the cluster's feature level, or 0 for the latest.
+	level uint32
+	// own are the tenant's rows, and ignored the names that it excludes.
+	own     []alias
+	ignored []string
+}
+
+func newAliases(level uint32, own *logpb.TenantAliases) aliases {
+	endings := func(names []string) (all []string) {
+		for _, name := range names {
+			all = append(all, "*"+strings.Join(wordsOf(name), ""))
+		}
+		return all
+	}
+	a := aliases{level: level, ignored: endings(own.GetIgnore())}
+	if own != nil {
+		a.own = []alias{{userTarget, tenantRank, 0, endings(own.User)}, {sessionTarget, tenantRank, 0, endings(own.Session)}}
+	}
+	return a
+}
+
+func (a aliases) hasLevel(level uint32) bool { return a.level == 0 || a.level >= level }
+
+// aliasEndings are the last letters of the names in aliasTable. They spare nearly all keys a closer look.
+var aliasEndings = func() (all []string) {
+	for _, row := range aliasTable {
+		for _, name := range row.names {
+			joined := strings.Join(wordsOf(name), "")
+			all = append(all, joined[max(0, len(joined)-len("userid")):])
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}()
+
+// matches reports whether a key, which has some words, has the name of an alias.
+func matches(name, key string, words []string) bool {
+	switch ending := name[1:]; name[0] {
+	case '.':
+		return strings.EqualFold(key[strings.LastIndexByte(key, '.')+1:], ending)
+	case '*':
+		for _, word := range slices.Backward(words) {
+			rest, ok := strings.CutSuffix(ending, word)
+			if !ok || rest == "" {
+				return ok
+			}
+			ending = rest
+		}
+		return false
+	}
+	return name == key
+}
+
+// A candidate is a value that an alias matched. row and column are the place of the name in its table.
+type candidate struct {
+	key, value  string
+	rank        rank
+	row, column int
+}
+
+func (c candidate) outranks(other candidate) bool {
+	return other.value == "" || cmp.Or(cmp.Compare(c.rank, other.rank), c.row-other.row, c.column-other.column,
+		len(c.key)-len(other.key), strings.Compare(c.key, other.key), strings.Compare(c.value, other.value)) < 0
+}
+
+// An aliasSearch keeps the best candidate for each target.
+type aliasSearch struct {
+	aliases
+	// builtIn is the rows of aliasTable that apply to the attributes being searched.
+	builtIn []alias
+	// onlyStated: no built-in ending applies.
+	onlyStated bool
+	best       [targetCount]candidate
+}
+
+// identify returns the session key, the user and the framework's agent that a span names.
+func (s *span) identify() scope {
+	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf()}
+	if search.own != nil { // a resource describes a process, so only the tenant can say that it has one user
+		search.addAll("", s.resource, 0)
+	}
+	search.builtIn = aliasTable
+	if s.partial { // the first key of a Langfuse trace stays, so metadata must not preempt the one that a later event states
+		search.level = txn.TraceLevel - 1
+	}
+	search.addAll("", s.attributes, 0)
+	search.addAll(requestPath+".", s.request, 1)
+	session, user := search.best[sessionTarget], search.best[userTarget]
+	sc := scope{
+		Session: session.value, SessionRank: session.rank, User: clip(user.value, graph.MaxNameBytes), UserRank: user.rank,
+		Agent: search.best[agentTarget].value,
+	}
+	if !search.hasLevel(txn.TraceLevel) {
+		return sc
+	}
+	if session.rank == statedRank && session.row > 0 { // a run's group outranks a thread in its metadata
+		return s.logfireScope().or(sc)
+	}
+	return sc.or(s.logfireScope())
+}
+
+func (a *aliasSearch) addAll(prefix string, members object, depth int) {
+	for name, v := range members {
+		if a.own != nil || endsWith(name, aliasEndings...) || name == "id" {
+			a.add(prefix+name, v)
+		}
+		if depth < maxMetadataDepth && (endsWith(name, metadataNames...) || name == "user" || name == "session") && a.mayName(v) {
+			a.addAll(prefix+name+".", asObject(structured(v)), depth+1)
+		}
+	}
+}
+
+// mayName reports whether an object may have a member with an alias, without decoding it.
+func (a *aliasSearch) mayName(v any) bool {
+	text, isText := v.(string)
+	return !isText || a.own != nil || containsAny(text, "id", "user", "session", "agent")
+}
+
+func (a *aliasSearch) add(key string, v any) {
+	if list := asList(v); len(list) == 1 && !slices.Contains(sessionKeys, key) && !slices.Contains(userKeys, key) {
+		v = list[0] // an HTTP header
+	}
+	words := wordsOf(key)
+	isKey := func(name string) bool { return matches(name, key, words) }
+	if slices.ContainsFunc(a.ignored, isKey) {
+		return
+	}
+	for _, table := range [][]alias{a.own, a.builtIn} {
+		for i, row := range table {
+			column := slices.IndexFunc(row.names, isKey)
+			if column < 0 || !a.hasLevel(row.level) || row.rank > statedRank && (a.onlyStated || isForeign(key, words, v)) {
+				continue
+			}
+			c := candidate{key: key, value: row.identifier(v), rank: row.rankOf(words), row: i, column: column}
+			if c.value != "" && c.outranks(a.best[row.target]) {
+				a.best[row.target] = c
+			}
+			return
+		}
+	}
+}
+
+// isForeign reports whether a key with the ending of an alias names something else.
+func isForeign(key string, words []string, v any) bool {
+	_, isNumber := v.(int64)
+	isIndex := func(word string) bool { return strings.Trim(word, "0123456789") == "" }
+	return hasAny(words, foreignWords...) || slices.Contains(foreignKeys, key) || slices.ContainsFunc(words, isIndex) ||
+		isNumber && hasAny(words, "thread") && !hasAny(words, metadataNames...)
+}
+
+// rankOf returns the rank of a key that the row matches.
+func (row alias) rankOf(words []string) rank {
+	switch {
+	case row.target != userTarget || row.rank != inferredRank || hasAny(words, "end", "enduser"):
+		return row.rank
+	case hasAny(words, "key", "apikey", "owner"):
+		return keyOwnerRank
+	case hasAny(words, requestPath, "parameters"):
+		return providerRank
+	}
+	return row.rank
+}
+
+// identifier returns a value as an id, or "" if it is none. Logfire masks every attribute with "session" in its name by
+// default, and as a key the mask would join all conversations.
+func (row alias) identifier(v any) string {
+	id := message.JSONText(v)
+	if row.rank != statedRank || row.level > 0 {
+		id = unquote(id)
+	}
+	switch {
+	case id == redacted, strings.HasPrefix(id, "[Scrubbed due to "):
+		return ""
+	case row.rank == statedRank:
+		return id
+	case isAbsent(id), len(id) > graph.MaxNameBytes, row.rank > statedRank && (looksLikeJSON(id) || slices.Contains(placeholderIDs, strings.ToLower(id))):
+		return ""
+	}
+	return id
+}

@@ -1,0 +1,36 @@
+package otlp
+
+import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+
+// vercel is the telemetry of the Vercel AI SDK.
+var vercel = convention{
+	kinds: []kindAttribute{{key: "ai.operationId", overrides: true, values: map[string]kind{
+		".dogenerate": modelSpan, ".dostream": modelSpan, "ai.toolcall": toolSpan,
+	}}},
+	keys: map[field][]string{
+		namespace:     {"ai."},
+		responseID:    {"ai.response.id"},
+		responseModel: {"ai.response.model"},
+		requestModel:  {"ai.model.id"},
+		providerName:  {"ai.model.provider"},
+		finishReason:  {"ai.response.finishReason"},
+		messageList:   {"ai.prompt.messages"},
+		toolList:      {"ai.prompt.tools"},
+		toolName:      {"ai.toolCall.name"},
+		toolCallID:    {"ai.toolCall.id"},
+		toolArguments: {"ai.toolCall.args", "ai.toolCall.input"},
+		toolResult:    {"ai.toolCall.result", "ai.toolCall.output"},
+		tagList:       {"ai.telemetry.metadata.tags"},
+		otherContent:  {"ai.response.text", "ai.response.object", "ai.response.toolCalls", "ai.response.reasoning"},
+	},
+}
+
+func (s *span) vercelOutput() []message.Message {
+	a := s.attributes
+	text, calls := a.value("ai.response.text", "ai.response.object"), s.decodeAttribute("ai.response.toolCalls")
+	if text == nil && calls == nil {
+		return nil
+	}
+	m := map[string]any{"role": "assistant", "content": text, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}
+	return s.parse("ai.response", m, message.Assistant)
+}

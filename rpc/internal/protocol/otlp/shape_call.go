@@ -1,0 +1,132 @@
+package otlp
+
+// This file completes a call with what its span has by shape, where the conventions left a part of it unread.
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// readContent sets the input and the output of a call, and what else only the shape of its values shows.
+func (s *span) readContent(c *record.Call, request requestBody, r reply) {
+	c.Output = s.output(c, r)
+	warnings, wasIncomplete := len(s.warnings), s.incomplete
+	c.Input = s.input(c, request, r)
+	needsInput := c.Input == nil || hasReason(s.warnings[warnings:], unreadable)
+	needsOutput := !s.failed && lacksOutput(c.Output, c.FinishReason) || s.isRawText(c.Output)
+	hasMore := s.hasForeignMessages()
+	if !needsInput && !needsOutput && !hasMore && c.Model != "" && (c.Usage != nil || s.failed) {
+		return
+	}
+	if s.found == nil {
+		s.found = s.gather(needsInput)
+	}
+	e := s.found
+	s.unaligned = s.unaligned || hasMore || e.input != nil
+	s.addFoundFacts(c)
+	if s.hidesContent() {
+		return
+	}
+	if c.Input == nil && (e.input != nil || e.prompt != "" && !s.partial) || e.isWhole && e.input != nil && (needsInput || e.extends(c.Input)) {
+		if c.Input != nil && !s.truncated { // the warnings are those of the reading that is replaced
+			s.warnings, s.incomplete = s.warnings[:warnings], wasIncomplete
+		}
+		s.useFoundInput(c)
+	}
+	if needsOutput {
+		s.useFoundOutput(c)
+	}
+	if e.unread != "" && (c.Input == nil || len(c.Output) == 0 && !s.failed) && !hasReason(s.warnings, cutBySender) {
+		s.warn(unreadable, "%.100s has messages that could not be parsed; send them as JSON with role and content", e.unread)
+	}
+}
+
+// hidesContent reports whether the application told its instrumentation to hide a part of the call.
+func (s *span) hidesContent() bool {
+	for key, v := range s.attributes {
+		if v == redacted && isCarrier(key) {
+			return true
+		}
+	}
+	return false
+}
+
+// isRawText reports whether an output is only the text of a serialized raw reply. That may be JSON which the model wrote.
+func (s *span) isRawText(output []message.Message) bool {
+	return len(output) == 1 && isSerialized(output[0].Text()) && output[0].Text() == s.text(rawReply)
+}
+
+// extends reports whether the input that was found is a request that ends like another reading, and has more messages.
+func (e *evidence) extends(input []message.Message) bool {
+	return e.request["model"] != nil && len(e.input) > len(input) && e.input[len(e.input)-1].Text() == input[len(input)-1].Text()
+}
+
+// addFoundFacts gives a call the id, the model and the tokens that it lacks.
+func (s *span) addFoundFacts(c *record.Call) {
+	e := s.found
+	c.CallID = cmp.Or(c.CallID, s.short("the response id", e.reply.id))
+	c.FinishReason = cmp.Or(c.FinishReason, e.reply.finishReason)
+	if s.partial || s.isRawText(c.Output) && !e.isReplyBody { // a later update may state them, and the model's own JSON does not
+		return
+	}
+	c.CallID = cmp.Or(c.CallID, s.short("the response id", e.id))
+	if s.value(responseModel) == nil {
+		c.Model = cmp.Or(s.short("the model", e.reply.model), c.Model, e.model)
+	}
+	if c.Usage == nil && e.usage != nil {
+		c.Usage = s.usage(reply{usage: e.usage})
+	}
+	c.ServiceTier = cmp.Or(c.ServiceTier, s.serviceTier(e.reply, e.request))
+}
+
+func (s *span) useFoundInput(c *record.Call) {
+	e := s.found
+	input := e.input
+	if input == nil {
+		input = s.parseInput(c, "the input", e.prompt, e.isWhole && e.isReplyBody)
+	}
+	if !e.isWhole || e.input == nil && !e.isReplyBody {
+		s.lacks(incomplete, "the span has a prompt or a history, but not the messages that the model was sent")
+	}
+	s.request = e.request
+	system := firstValue(systemOf(e.request), e.system, e.reply.instructions, s.attributes["gen_ai.system_instructions"])
+	if list := asList(decoded(system)); list != nil {
+		system = list
+	}
+	c.Input = s.withSystem(input, system)
+	c.PreviousCallID = cmp.Or(c.PreviousCallID, e.request.name("previous_response_id"), e.reply.previousID)
+	if c.Tools == nil {
+		c.Tools = toolsOf(e.request)
+	}
+	s.checkInput(c, c.Input, false)
+}
+
+func (s *span) useFoundOutput(c *record.Call) {
+	e := s.found
+	switch isRaw := s.isRawText(c.Output); {
+	case isRaw && e.answer != nil && !e.isState:
+		c.Output = e.answer
+	case !isRaw && e.answer != nil:
+		c.Output = fuller(c.Output, e.answer)
+	case len(c.Output) == 0 && e.answerText != "" && c.Input != nil && !s.partial:
+		c.Output = []message.Message{message.NewText(message.Assistant, e.answerText)}
+	}
+	if len(c.Output) == 1 && e.answer == nil && (printedObject.MatchString(strings.ReplaceAll(clip(c.Output[0].Text(), maxPrintedBytes), `\n`, ""))) {
+		s.warn(unreadable, "the output is a printed object, and is kept as text; send it as a JSON message")
+	}
+}
+
+// checkAnswer warns about a call that succeeded, and whose span has its input but not its output.
+func (s *span) checkAnswer(c *record.Call) {
+	if len(c.Output) > 0 || c.Input == nil || s.partial || s.failed || s.hidesContent() {
+		return
+	}
+	if message.NormalizeFinishReason(c.FinishReason) == "tool_calls" {
+		s.warn(unreadable, "the model called tools, but the span has no tool call that could be read")
+	} else {
+		s.note(noAnswer, "the span has no output; the call takes the answer of the parent span, if that has one")
+	}
+}
