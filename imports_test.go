@@ -100,6 +100,9 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{hclog}},
 	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/mask"},
+	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},
+	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
+	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
 	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}},
 	// The read and write path knows no feature.
@@ -283,7 +286,7 @@ var (
 
 // feature returns what the package of any feature may import, and more.
 func feature(more ...string) []string {
-	return append(more, "rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "fsm", "graph", "proto")
+	return append(more, "rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "rpc/internal/infra/tally", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {

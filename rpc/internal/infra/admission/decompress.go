@@ -10,7 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// Compression is the only compression that requests may use.
+// Compression is the compression that the server's own decompressor reads. Package compression registers the others.
 const Compression = gzip.Name
 
 // A decompressor is a semaphore that bounds how many requests are decompressed at once. A request can grow a

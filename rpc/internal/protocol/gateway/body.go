@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"errors"
 	"io"
 	"net"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/compression"
 )
 
 // Limits of one message of a request body, after decompression.
@@ -61,6 +61,8 @@ type body struct {
 	anyType bool
 	// in is nil until the first read.
 	in *bufio.Reader
+	// windowBytes is the memory of the decompressor, which counts like the message.
+	windowBytes int
 }
 
 // Read reads the request as it was sent.
@@ -110,19 +112,21 @@ func (b *body) open() error {
 		if n := b.x.r.ContentLength; n >= 0 {
 			size = int(min(n, readChunkBytes))
 		}
-	case "gzip", "x-gzip":
-		unzipped, err := gzip.NewReader(in)
-		if err == nil {
-			in = unzipped
-		} else if err != io.EOF { // an empty body
+	default:
+		decompressed, window, err := compression.NewReader(encoding, in)
+		switch {
+		case err == nil:
+			in = decompressed
+			b.windowBytes = window
+		case errors.Is(err, compression.ErrUnsupported):
+			b.x.w.Header().Set("Accept-Encoding", compression.Names)
+			return refusal(graph.Invalid, ReasonMediaType, "Content-Encoding %.40q is not supported; use %s or none", encoding, compression.Names)
+		case err != io.EOF: // which is an empty body
 			return b.readError(err)
 		}
-	default:
-		b.x.w.Header().Set("Accept-Encoding", "gzip")
-		return refusal(graph.Invalid, ReasonMediaType, "Content-Encoding %.40q is not supported; use gzip or none", encoding)
 	}
 	b.in = bufio.NewReaderSize(in, size)
-	return nil
+	return b.partial.Set(b.windowBytes)
 }
 
 // read returns the next message, which is the rest of the body unless scanner is set and finds its end. last is true at the
@@ -158,7 +162,7 @@ func (b *body) read(scanner *jsonScanner) (message []byte, last bool, err error)
 		}
 		message = append(message, chunk...)
 		_, _ = b.in.Discard(len(chunk)) // they are buffered
-		if err := b.partial.Set(len(message)); err != nil || complete {
+		if err := b.partial.Set(b.windowBytes + len(message)); err != nil || complete {
 			return message, false, err
 		}
 	}
