@@ -169,7 +169,7 @@ var layers = []layer{
 	{dir: paging, dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
 	{
-		dir: "rpc/internal/protocol/gateway", dirs: []string{"rpc/internal/infra/admission", "rpc/internal/infra/tenancy", "rpc/internal/infra/rawjson", "graph", "proto"},
+		dir: "rpc/internal/protocol/gateway", dirs: []string{"rpc/internal/infra/admission", "rpc/internal/infra/compression", "rpc/internal/infra/tenancy", "rpc/internal/infra/rawjson", "graph", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/swaggest/swgui"},
 	},
 	// The console is a client of the API: it reads no store.

@@ -78,7 +78,8 @@ const ownServices = "/llm.memory.graph.v1."
 
 // isLoad reports whether a method counts in metrics and quotas. Health checks and reflection do not.
 func isLoad(fullMethod string) bool {
-	return strings.HasPrefix(fullMethod, ownServices) || fullMethod == exportTraces || fullMethod == exportLogs
+	return strings.HasPrefix(fullMethod, ownServices) || fullMethod == exportTraces || fullMethod == exportLogs ||
+		fullMethod == exportMetrics
 }
 
 const clusterCalls = ownServices + "ClusterService/"
@@ -90,11 +91,14 @@ func shortName(fullMethod string) string {
 		return "ExportTraces"
 	case exportLogs:
 		return "ExportLogs"
+	case exportMetrics:
+		return "ExportMetrics"
 	}
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
 	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
-		service == "ProvenanceService/" || service == "UsageService/" || service == "TraceService/" || fullMethod[last:] == "Search" {
+		service == "ProvenanceService/" || service == "UsageService/" || service == "TraceService/" || service == "SenderService/" ||
+		fullMethod[last:] == "Search" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]
@@ -236,6 +240,7 @@ func (c *call) readCascade(md metadata.MD) error {
 
 // The methods of OTLP that the server offers.
 const (
-	exportTraces = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
-	exportLogs   = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+	exportTraces  = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+	exportLogs    = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+	exportMetrics = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
 )

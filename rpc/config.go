@@ -111,6 +111,8 @@ type Config struct {
 	Cluster Cluster
 	// Fleet implements PluginService; nil disables that service.
 	Fleet Fleet
+	// Senders shares the counts of ingestion with the other members; nil on a server without peers.
+	Senders *Senders
 	// Embedding adds vectors to search if its URL is not empty. See [Server.RunEmbedding].
 	Embedding EmbeddingConfig
 	// Extraction enables the extraction of memories if its URL is not empty. See [Server.RunExtraction].

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	metricscollector "go.opentelemetry.io/proto/otlp/collector/metrics/v1"
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
@@ -26,6 +27,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -64,7 +66,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
 	cache := record.NewCache(cmp.Or(s.cfg.CallCacheBytes, record.DefaultCacheBytes))
-	graphgrpc.RegisterCallServiceServer(services, &record.Service{Graph: e, Cache: cache})
+	calls := &record.Service{Graph: e, Cache: cache}
+	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: calls, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e})
 	s.connectExtractor()
@@ -85,15 +88,17 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 }
 
 func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *record.Cache) {
-	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings()}
+	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings(), Senders: s.cfg.Senders.table}
 	tracecollector.RegisterTraceServiceServer(services, dataset.SpanRuns{
 		TraceServiceServer: &otlp.TraceService{Graph: s.engine, Options: options, Cache: cache},
 		Service:            &dataset.Service{Graph: s.engine},
 	})
 	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine, Options: options})
+	metricscollector.RegisterMetricsServiceServer(services, &otlp.MetricsService{Senders: options.Senders})
 	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's
 		s.gateway.HandleOTLP(prefix+"/v1/traces", exportTraces, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)
+		s.gateway.HandleOTLP(prefix+"/v1/metrics", exportMetrics, otlp.DecodeJSON)
 	}
 }
 

@@ -42,6 +42,7 @@ func (s *Server) startTenantJob(name string, step func(context.Context) error) {
 
 // expire deletes the memories, pending parts of traces and waiting scores that have expired.
 func (s *Server) expire(ctx context.Context) error {
+	s.forgetDeletedSenders()
 	return s.eachTenant(ctx,
 		func(ctx context.Context) error { return otlp.Expire(ctx, s.engine) },
 		s.memories.Expire,

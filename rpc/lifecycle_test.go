@@ -113,9 +113,11 @@ func TestReflection(t *testing.T) {
 		"llm.memory.graph.v1.ProvenanceService", "llm.memory.graph.v1.QuarantineService",
 		"llm.memory.graph.v1.RegistryService",
 		"llm.memory.graph.v1.ScoreService",
-		"llm.memory.graph.v1.SearchService", "llm.memory.graph.v1.SessionService", "llm.memory.graph.v1.TenantService",
+		"llm.memory.graph.v1.SearchService", "llm.memory.graph.v1.SenderService",
+		"llm.memory.graph.v1.SessionService", "llm.memory.graph.v1.TenantService",
 		"llm.memory.graph.v1.TraceService", "llm.memory.graph.v1.UsageService",
-		"opentelemetry.proto.collector.logs.v1.LogsService", "opentelemetry.proto.collector.trace.v1.TraceService",
+		"opentelemetry.proto.collector.logs.v1.LogsService", "opentelemetry.proto.collector.metrics.v1.MetricsService",
+		"opentelemetry.proto.collector.trace.v1.TraceService",
 	}
 	if diff := cmp.Diff(want, names); diff != "" {
 		t.Errorf("services (-want +got):\n%s", diff)

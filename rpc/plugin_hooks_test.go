@@ -109,6 +109,7 @@ var unseen = map[string]string{
 	"compares what GetContext returns":                  "PromptCacheGetDiagnosis PromptCacheGetReport PromptCacheDiffContexts",
 	"reads or lifts a source quarantine":                "QuarantineGet QuarantineList QuarantineCheck QuarantineDelete",
 	"is about an index":                                 "SearchStatus",
+	"is about counts of ingestion":                      "ListSenders ExportMetrics",
 	"moves what has passed plugins when it was written": "ArchiveArchive ArchiveArchiveIdle ArchiveVerify ArchiveRekey ArchiveRestore ArchiveShow ArchiveList ArchiveDelete",
 	"says how long something is kept":                   "ArchiveHold ArchiveListPolicies ArchiveSetPolicy ArchiveRemovePolicy ArchiveListDue",
 	"forgets what no plugin may keep":                   "ErasureErase ErasurePreview ErasureShow ErasureList ErasureKey",

@@ -71,6 +71,8 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.TraceService_GetAliases_FullMethodName: auth.Reader,
 	graphgrpc.TraceService_SetAliases_FullMethodName: auth.Admin,
 
+	graphgrpc.SenderService_ListSenders_FullMethodName: auth.Reader,
+
 	graphgrpc.PromptCacheService_GetDiagnosis_FullMethodName: auth.Reader,
 	graphgrpc.PromptCacheService_DiffContexts_FullMethodName: auth.Reader,
 	graphgrpc.PromptCacheService_GetReport_FullMethodName:    auth.Reader,
@@ -119,8 +121,9 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.CheckpointService_List_FullMethodName:     auth.Reader,
 	graphgrpc.CheckpointService_GetBlobs_FullMethodName: auth.Reader,
 
-	exportTraces: auth.Writer,
-	exportLogs:   auth.Writer,
+	exportTraces:  auth.Writer,
+	exportLogs:    auth.Writer,
+	exportMetrics: auth.Writer,
 
 	graphgrpc.GraphTransferService_Import_FullMethodName: auth.Admin,
 	graphgrpc.GraphTransferService_Export_FullMethodName: auth.Admin,

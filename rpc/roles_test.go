@@ -94,9 +94,9 @@ func specifiedRole(method string) auth.Role {
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
-		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCalls?|(Trace|Logs)Service/Export`},
+		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCalls?|(Trace|Logs|Metrics)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
-		{auth.Reader, `TraceService/GetAliases`},
+		{auth.Reader, `TraceService/GetAliases|SenderService/ListSenders`},
 		{auth.Admin, `TraceService/SetAliases`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {

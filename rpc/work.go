@@ -14,8 +14,9 @@ import (
 
 // workClasses lists the writes whose work grows with their request.
 var workClasses = map[string]admission.Class{
-	exportTraces: admission.Batch,
-	exportLogs:   admission.Batch,
+	exportTraces:  admission.Batch,
+	exportLogs:    admission.Batch,
+	exportMetrics: admission.Batch,
 
 	graphgrpc.CallService_RecordCalls_FullMethodName:             admission.Batch,
 	graphgrpc.GraphTransferService_Import_FullMethodName:         admission.Batch,

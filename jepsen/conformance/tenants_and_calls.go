@@ -41,6 +41,7 @@ const (
 	readSession      = graphgrpc.SessionService_Read_FullMethodName
 	exportTraces     = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 	exportLogs       = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+	exportMetrics    = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
 )
 
 func tenantAndCallCases() []Case {
@@ -72,6 +73,7 @@ func tenantAndCallCases() []Case {
 		{Name: "a_span_and_its_log_records_become_a_call", Section: "otlp", Run: otlpCall,
 			Calls: []string{exportTraces, exportLogs, graphgrpc.TraceService_GetTrace_FullMethodName, graphgrpc.TraceService_ListSpans_FullMethodName,
 				graphgrpc.TraceService_ListTraces_FullMethodName,
+				exportMetrics, graphgrpc.SenderService_ListSenders_FullMethodName,
 				graphgrpc.TraceService_PutMedia_FullMethodName, graphgrpc.TraceService_GetMedia_FullMethodName}},
 		{Name: "a_tenant_names_its_own_attributes", Section: "otlp", Run: ownAliases,
 			Calls: []string{graphgrpc.TraceService_GetAliases_FullMethodName, graphgrpc.TraceService_SetAliases_FullMethodName}},
@@ -291,4 +293,5 @@ func otlpCall(t *testing.T, e *Env) {
 	}
 	refusal(kept.GetTrace(t.Context(), &graphpb.GetTraceRequest{TraceId: unique("trace")}))(t, codes.NotFound)
 	e.wantSpanWithMedia(t, got.GetSessionId(), got.GetTraceId())
+	e.wantMetricsCounted(t)
 }

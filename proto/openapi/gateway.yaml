@@ -172,6 +172,7 @@ http:
     - {selector: llm.memory.graph.v1.TraceService.ListTraces, get: "/v1/traces"}
     - {selector: llm.memory.graph.v1.TraceService.PutMedia, post: "/v1/media", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetMedia, get: "/v1/media/{media_id}"}
+    - {selector: llm.memory.graph.v1.SenderService.ListSenders, get: "/v1/senders"}
     - {selector: llm.memory.graph.v1.TraceService.GetAliases, get: "/v1/aliases"}
     - {selector: llm.memory.graph.v1.TraceService.SetAliases, post: "/v1/aliases", body: "*"}
     - {selector: llm.memory.graph.v1.CallService.GetContext, get: "/v1/responses/{response_id}/context"}

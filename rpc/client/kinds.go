@@ -108,6 +108,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.ScoreService/Sources":                   reads,
 	"/llm.memory.graph.v1.SearchService/Search":                   reads,
 	"/llm.memory.graph.v1.SearchService/Status":                   reads,
+	"/llm.memory.graph.v1.SenderService/ListSenders":              reads,
 	"/llm.memory.graph.v1.SessionService/Read":                    readStreams,
 	"/llm.memory.graph.v1.TenantService/List":                     reads,
 	"/llm.memory.graph.v1.TenantService/Usage":                    reads,

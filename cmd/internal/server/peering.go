@@ -48,6 +48,8 @@ type peering struct {
 
 	stop     context.CancelFunc
 	watching sync.WaitGroup
+	// senders is set by register.
+	senders *rpc.Senders
 }
 
 // newPeering returns nil for a node without peers. It does not open the peer port. With --grpc-port 0 it opens the
@@ -128,9 +130,34 @@ func (p *peering) register(node *cluster.Node, to grpc.ServiceRegistrar) {
 	p.jobs.open(node)
 	graphgrpc.RegisterClusterServiceServer(to, rpc.PeerClusterService(p.admin.Local()))
 	p.admin.RegisterEncryption(to)
+	p.senders = rpc.NewSenders(to, func() (map[string]grpc.ClientConnInterface, error) { return connectToPeers(node) })
 	if p.plugins.open(node) == nil { // run calls open again and returns the error
 		p.plugins.fleet.Register(to)
 	}
+}
+
+// connectToPeers returns a connection to each other member, or nil if none can be made.
+func connectToPeers(node *cluster.Node) (map[string]grpc.ClientConnInterface, error) {
+	configuration, err := node.Configuration()
+	all := map[string]grpc.ClientConnInterface{}
+	for _, s := range configuration.Servers {
+		if s.NodeID == node.Identity().NodeID {
+			continue
+		}
+		all[s.NodeID] = nil
+		if conn, err := node.Connect(s.NodeID, s.Address); err == nil {
+			all[s.NodeID] = conn
+		}
+	}
+	return all, err
+}
+
+// sharedSenders returns nil on a node without peers.
+func (p *peering) sharedSenders() *rpc.Senders {
+	if p == nil {
+		return nil
+	}
+	return p.senders
 }
 
 // checkMembership refuses to start a member of a multi-node cluster without peers: it would wait for a quorum forever.

@@ -111,6 +111,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	api := apiConfig(cfg, node, plugins, jobs, logger)
 	api.Cluster, api.Members = admin.Forwarding(), memberMetrics(node, admin, peers.certificateExpiry)
 	api.Events, api.Awaits, api.EncryptionStatus = counts, peers.awaitsVote, admin.EncryptionStatus
+	api.Senders = peers.sharedSenders()
 	files.limitClients(&api, logger)
 	if api.Tracing, err = openTracing(ctx, cfg, api.NodeID, logger); err != nil {
 		return err

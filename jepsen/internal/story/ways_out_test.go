@@ -33,6 +33,7 @@ var waysOut = []func(*world){
 	readWhy,
 	readRecall,
 	readExperiments,
+	readSenders,
 	readExports,
 	readDisks,
 }

@@ -43,6 +43,9 @@ type session struct {
 	quarantined   bool
 	quarantinedIn State
 	origin        int
+	// recorded is what its parts added to the recorded calls of all senders.
+	recorded int
+	imported bool
 }
 
 // play runs a story on new servers, and returns the first failure of each kind.
@@ -131,6 +134,7 @@ func (w *world) newSession(c Conversation) *session {
 	way := waysIn[slices.IndexFunc(waysIn, func(way wayIn) bool { return way.name == c.Way })]
 	s := &session{Session: NewSession(c, w.epoch), lacks: way.lacks, responses: map[string]string{}, traceIDs: map[string]string{}}
 	s.unsent = disturb(way.report(s.Session), c, w.story.Seed)
+	s.imported = s.unsent[0].via == viaFile
 	w.owners[s.Model] = s
 	for marker := range s.Texts {
 		w.owners[marker] = s
@@ -139,7 +143,9 @@ func (w *world) newSession(c Conversation) *session {
 }
 
 func (w *world) send(s *session, parts int) {
+	before := w.recordedCalls()
 	w.deliver(s.unsent[:parts], s.Has(Split))
+	s.recorded += w.recordedCalls() - before
 	s.unsent = s.unsent[parts:]
 }
 

@@ -21,5 +21,6 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newCallsCommand(p),
 		newToolCallsCommand(p),
 		newSearchCommand(p),
+		newSendersCommand(p),
 	}
 }

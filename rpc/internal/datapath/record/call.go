@@ -54,6 +54,8 @@ type Call struct {
 	Aside bool
 	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
 	IgnoreTrace bool
+	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
+	Instrumentation string
 	// Assembled marks an input that was put together from log records, of which some may still be missing.
 	Assembled bool
 	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).

@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
 // recordEmbedding keeps an embedding call as OTLP ingestion does: as a span, which usage counts.
@@ -49,7 +50,8 @@ func embeddingSpan(c *Call) (*Span, error) {
 	if c.Usage != nil {
 		tokens.PromptTokens, tokens.TotalTokens = c.Usage.Prompt, c.Usage.Prompt
 	}
-	return &Span{SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{
+	sender := tally.Sender{Service: c.Service}
+	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
 		StartTime: timestamp(c.Start), EndTime: timestamp(c.End), Failed: c.Error != "", Error: clip(c.Error, maxErrorBytes),
 		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(Labels{}).Stored(),

@@ -70,6 +70,7 @@ func (p *planner) call(reported *Call) (err error) {
 	p.result.hasOtherReports = len(stored.Call(n).GetReports()) > 1
 	p.result.ContinuationToken = p.continuationToken(c, n)
 	p.result.PromptID, p.result.ToolInvocationIDs = n.GetResponse().GetPromptId(), n.GetRecording().GetToolInvocationIds()
+	p.countCall(reported, known == nil)
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
 // A Span is a span to keep. It needs feature level 3.
@@ -36,6 +37,8 @@ type Span struct {
 	Move bool
 	// Update, if not nil, merges the span into the one that is kept.
 	Update *Update
+	// Sender is whom an embedding or reranking call is counted for.
+	Sender tally.Sender
 }
 
 // span plans a span. The result has no node if the span is no AI span and its trace has no session yet.
@@ -76,6 +79,7 @@ func (p *planner) span(s *Span) error {
 	}
 	if known == nil {
 		known = p.putSpan(s)
+		p.countSpan(s, known)
 	}
 	p.result.SessionID, p.result.NodeID = known.SessionId, known.Id
 	if updates {

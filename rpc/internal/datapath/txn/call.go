@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
 )
@@ -42,6 +43,8 @@ type Call struct {
 	MinRevision    graph.Revision
 	// Ticket is nil until the call is admitted, and for a handler that is called directly.
 	Ticket *admission.Ticket
+	// Tally is nil unless the request ingests the data of senders.
+	Tally *tally.Tally
 	// Revision is that of the reply, 0 until it is known.
 	Revision atomic.Uint64
 	// Redirect is nil unless the request may be run again on the leader.
@@ -112,3 +115,13 @@ func TenantOf(ctx context.Context) graph.Tenant { return CallOf(ctx).Tenant }
 func ForTenant(ctx context.Context, t graph.Tenant) context.Context {
 	return tenantctx.With(WithCall(ctx, &Call{Tenant: t}), t)
 }
+
+// BeginTally gives the request a tally in a table, and returns it. The caller must end it.
+func BeginTally(ctx context.Context, table *tally.Table) *tally.Tally {
+	c := CallOf(ctx)
+	c.Tally = table.Begin(c.Tenant)
+	return c.Tally
+}
+
+// Tally returns that of the request, or nil.
+func (t *Txn) Tally() *tally.Tally { return CallOf(t.ctx).Tally }

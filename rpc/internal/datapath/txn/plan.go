@@ -45,6 +45,8 @@ type Step struct {
 	Parts string
 	// Continued marks a write that should be in the same command as the one before it.
 	Continued bool
+	// OnCommit is called when the write has taken effect, even if a later command of the plan fails.
+	OnCommit []func()
 }
 
 // A Guard makes a plan depend on the updated_at of a session.
@@ -99,6 +101,9 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 		some := p.fill(command, steps)
 		steps = steps[len(some):]
 		result, err = t.commitCommand(p, command, p.Final && len(steps) == 0)
+		if err == nil && t.Replayed == nil {
+			notifyCommitted(some)
+		}
 		var refusal *graph.Error
 		if len(orphans) > 0 && errors.As(err, &refusal) { // after any other error the command may still commit
 			_, _ = t.commitCommand(&Plan{}, &logpb.WriteRecords{Writes: orphans}, false) // else they go with their session
@@ -117,6 +122,14 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 			}
 		}
 		command = &logpb.WriteRecords{}
+	}
+}
+
+func notifyCommitted(steps []*Step) {
+	for _, s := range steps {
+		for _, notify := range s.OnCommit {
+			notify()
+		}
 	}
 }
 

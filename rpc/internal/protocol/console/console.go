@@ -158,6 +158,7 @@ func (c *console) routes() *http.ServeMux {
 		"GET calls":                  c.callsPage,
 		"GET tool-calls":             c.toolCallsPage,
 		"GET usage":                  c.usagePage,
+		"GET senders":                c.sendersPage,
 		"GET prompts":                c.promptsPage,
 		"POST prompts":               submit(c.revisePrompt, c.promptsPage),
 		"GET prompt":                 c.promptPage,

@@ -44,7 +44,21 @@ func (c *console) sessionsPage(v *visit) error {
 	if err != nil {
 		return err
 	}
+	filtered := false
+	for name := range v.query {
+		filtered = filtered || v.Param(name) != ""
+	}
+	var senders sendersView
+	if len(reply.GetSessions()) == 0 && !filtered {
+		senders, err = c.senders(v)
+		if err != nil {
+			return err
+		}
+	}
 	version := fnv.New64a()
+	for _, s := range senders.Arrived.GetSenders() {
+		_, _ = fmt.Fprint(version, s.LastSeen.AsTime()) // a hash does not fail
+	}
 	for _, s := range reply.GetSessions() {
 		_, _ = fmt.Fprint(version, s.GetId(), sessionVersion(s)) // a hash does not fail
 	}
@@ -52,15 +66,11 @@ func (c *console) sessionsPage(v *visit) error {
 	if req.PageToken == "" && (req.OrderBy == "" || req.OrderBy == "time") && v.unchanged(strconv.FormatUint(version.Sum64(), 36)) {
 		return nil
 	}
-	filtered := false
-	for name := range v.query {
-		filtered = filtered || v.Param(name) != ""
-	}
 	return v.show("sessions", "Sessions", struct {
 		*pb.ListSessionSummariesResponse
 		Filtered bool
-		Origin   string
-	}{reply, filtered, c.origin(v.r)})
+		sendersView
+	}{reply, filtered, senders})
 }
 
 // sessionVersion changes whenever the session does.

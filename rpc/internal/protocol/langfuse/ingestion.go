@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
-// maxEvents bounds the events or the scores of a batch. SDKs send 15 to 100.
-const maxEvents = 10_000
+// maxEvents bounds the events or the scores of a batch.
+const maxEvents = legacy.MaxEvents
 
 // An event is an entry of a batch, and its outcome.
 type event struct {
@@ -52,7 +52,7 @@ func (a *API) ingest(r *request) (any, error) {
 	}
 	traced, err := a.translate(r, traced)
 	if err == nil {
-		err = a.export(r, traced)
+		err = a.export(r, traced, legacy.Batch{Invalid: countInvalid(events)})
 	}
 	if err == nil {
 		err = a.putScores(r, scores)
@@ -67,6 +67,15 @@ func (a *API) ingest(r *request) (any, error) {
 		}
 	}
 	return withStatus{http.StatusMultiStatus, object{"successes": successes, "errors": failures}}, err
+}
+
+func countInvalid(events []*event) (n int) {
+	for _, e := range events {
+		if e.err != nil {
+			n++
+		}
+	}
+	return n
 }
 
 func (a *API) readEvent(raw []byte) *event {
@@ -118,8 +127,8 @@ func (a *API) translate(r *request, events []*event) (valid []*event, err error)
 
 // export stores the spans of events. OTLP does not say which spans it rejected, so they are found by sending the
 // events of each trace or observation again.
-func (a *API) export(r *request, events []*event) error {
-	if len(events) == 0 {
+func (a *API) export(r *request, events []*event, batch legacy.Batch) error {
+	if len(events)+batch.Invalid == 0 {
 		return nil
 	}
 	var spans []*tracepb.Span
@@ -132,7 +141,7 @@ func (a *API) export(r *request, events []*event) error {
 		}
 		spans, groups[places[key]] = append(spans, e.span), append(groups[places[key]], e)
 	}
-	reply, err := tracecollector.NewTraceServiceClient(a.conn).Export(r.ctx, legacy.Export(spans))
+	reply, err := tracecollector.NewTraceServiceClient(a.conn).Export(r.ctx, batch.Export(spans))
 	switch outcome := reply.GetPartialSuccess(); {
 	case outcome.GetRejectedSpans() == 0:
 	case len(groups) == 1:
@@ -141,7 +150,7 @@ func (a *API) export(r *request, events []*event) error {
 		}
 	default:
 		for i := 0; i < len(groups) && err == nil; i++ {
-			err = a.export(r, groups[i])
+			err = a.export(r, groups[i], legacy.Batch{Repeated: true})
 		}
 	}
 	return err

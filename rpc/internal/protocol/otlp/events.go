@@ -100,6 +100,8 @@ type fragment struct {
 	Output   bool              `json:"output,omitempty"`
 	Choice   int64             `json:"choice,omitempty"`
 	Messages []message.Message `json:"messages"`
+	// Instrumentation is the name of the record's scope.
+	Instrumentation string `json:"instrumentation,omitempty"`
 }
 
 // newFragment returns nil for an event that is not a message. repeats counts the identical records of the request.
@@ -131,6 +133,7 @@ func assemble(fragments []*fragment, failed bool) *record.Call {
 	fragments = slices.Clone(fragments)
 	slices.SortStableFunc(fragments, func(a, b *fragment) int { return cmp.Or(cmp.Compare(a.Choice, b.Choice), a.Time.Compare(b.Time)) })
 	c := &record.Call{Assembled: true, SpanID: fragments[0].Span, Service: fragments[0].Service, Start: fragments[0].Time}
+	c.Instrumentation = fragments[0].Instrumentation
 	choices := int64(0)
 	for _, f := range fragments {
 		if !f.Output {

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
@@ -36,6 +37,9 @@ const (
 type Options struct {
 	// WithoutContent keeps no attributes, input or output of spans.
 	WithoutContent bool
+	// Senders, if not nil, counts what the services are sent. tally is that of one request.
+	Senders *tally.Table
+	tally   *tally.Tally
 	// Warn, if not nil, is called for each warning and each rejection.
 	Warn func(reason, message string)
 	// aliases are those of the tenant, at the feature level of the cluster.
@@ -56,13 +60,15 @@ type Request struct {
 	traces map[string]*trace
 	// order has the traces as they first appear.
 	order []*trace
-	// instrumentation is the name of the scope whose spans are being read.
-	instrumentation string
 	// definitions is shared by the spans.
 	definitions map[string]any
 	// recognizer is nil if every span is read whole.
 	recognizer  *record.Recognizer
 	evaluations []evaluation
+	// clientEvents become spans when the request is stored.
+	clientEvents []*clientEvent
+	ignoredLogs  int64
+	counter      counter
 }
 
 // Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
@@ -71,11 +77,23 @@ func (r *Request) Message() string { return strings.Join(r.problems, "; ") }
 // reject counts items as rejected. With 0 it only warns.
 func (r *Request) reject(items int, spanID string, err error) {
 	r.Rejected += int64(items)
-	r.warn(spanID, &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}, true)
+	w := &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}
+	if items == 0 {
+		r.warn(spanID, w, true)
+		return
+	}
+	r.counter.count(spanID, tally.Rejected, items)
+	r.publish(spanID, w, true)
 }
 
-// warn reports a warning to the operator and, if inReply is true, to the exporter.
+// warn counts a warning for its sender, and publishes it.
 func (r *Request) warn(spanID string, w *pb.Warning, inReply bool) {
+	r.counter.count(spanID, tally.OutcomeOf(w.Reason), 1)
+	r.publish(spanID, w, inReply)
+}
+
+// publish reports a warning to the operator and, if inReply is true, to the exporter.
+func (r *Request) publish(spanID string, w *pb.Warning, inReply bool) {
 	problem := w.Message
 	if spanID != "" {
 		problem = "span " + spanID + ": " + problem
@@ -131,6 +149,7 @@ func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, 
 	if err := checkCount(items, "spans"); err != nil {
 		return nil, err
 	}
+	r.counter.tally = options.tally
 	r.addTraces(req)
 	return r, nil
 }
@@ -139,7 +158,7 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 	for _, resource := range req.GetResourceSpans() {
 		shared := attributesOf(resource.GetResource().GetAttributes(), 0)
 		for _, scope := range resource.GetScopeSpans() {
-			r.instrumentation = scope.GetScope().GetName()
+			r.counter.beginSpans(shared, scope.GetScope(), len(scope.GetSpans()))
 			for _, raw := range r.addPartials(scope.GetSpans(), shared) {
 				if hexID(raw.GetTraceId(), traceIDBytes) == "" || hexID(raw.GetSpanId(), spanIDBytes) == "" {
 					r.reject(1, "", errIDs)
@@ -207,10 +226,11 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 }
 
 func (r *Request) addSpan(got reading) {
+	r.counter.addSpan(got)
 	s, l := got.span, got.link
 	t := r.trace(s.traceID)
 	if got.call != nil {
-		got.call.Reporter = "scope " + cmp.Or(r.instrumentation, s.attributes.text("otel.scope.name", "otel.library.name"))
+		got.call.Reporter = "scope " + cmp.Or(r.counter.sender.Instrumentation, s.attributes.text("otel.scope.name", "otel.library.name"))
 		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
 	} else if got.execution != nil {
 		t.executions = append(t.executions, got.execution)
@@ -224,7 +244,7 @@ func (r *Request) addSpan(got reading) {
 	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())
 }
 
-// FromLogs translates log records. Those that are not GenAI events are accepted and dropped.
+// FromLogs translates log records. It rejects those that are events of neither GenAI nor a coding client.
 func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Request, error) {
 	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
 	for _, resource := range req.GetResourceLogs() {
@@ -235,7 +255,9 @@ func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Re
 	if err := checkCount(items, "log records"); err != nil {
 		return nil, err
 	}
+	r.counter.tally = options.tally
 	r.addLogs(req)
+	r.reportIgnoredLogs()
 	return r, nil
 }
 
@@ -251,19 +273,53 @@ func (r *Request) addLogs(req *logscollector.ExportLogsServiceRequest) {
 					end: timeOf(cmp.Or(raw.GetTimeUnixNano(), raw.GetObservedTimeUnixNano())),
 				}
 				s.name = cmp.Or(raw.GetEventName(), s.attributes.text("event.name"))
-				if strings.HasPrefix(s.name, "gen_ai.") {
-					r.addEvent(s, decoded(valueOf(raw.GetBody(), 0)), repeats)
-				}
+				r.counter.sender = senderOf(shared, scope.GetScope())
+				r.addLog(s, valueOf(raw.GetBody(), 0), repeats)
 			}
 		}
 	}
 }
 
-// addEvent adds a log record, which is given as a span with its attributes, name and time.
+// addLog adds a log record, which is given as a span with its attributes, name and time.
+func (r *Request) addLog(s *span, body any, repeats map[string]int) {
+	switch client, name := clientOf(s, body, r.counter.sender); {
+	case strings.HasPrefix(s.name, "gen_ai."):
+		r.addEvent(s, decoded(body), repeats)
+	case client != nil:
+		r.addClientEvent(client, name, s)
+	case hasModelAndTokens(s.attributes):
+		r.counter.remember(s, false)
+		r.rejectUnknownEvent(s)
+	default:
+		r.counter.sender.Instrumentation = otherLogs
+		r.ignoreLog()
+	}
+	r.counter.tally.Add(r.counter.sender, tally.Received, 1, nil)
+}
+
+// hasModelAndTokens reports whether the attributes of a log record look like those of a model call.
+func hasModelAndTokens(a object) bool {
+	var model, counts bool
+	for key := range a {
+		model = model || strings.HasSuffix(key, "model")
+		counts = counts || strings.HasSuffix(key, "tokens") || strings.HasSuffix(key, "token_count")
+	}
+	return model && counts
+}
+
+// rejectUnknownEvent drops a log record that may describe a model call.
+func (r *Request) rejectUnknownEvent(s *span) {
+	s.warn(unreadable, "a log record %.100s was left out: this server does not read that event", cmp.Or(s.name, "with a model and tokens"))
+	r.addWarnings(s)
+	r.ignoreLog()
+}
+
+// addEvent adds a GenAI event.
 func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	if s.traceID == "" || s.id == "" {
 		s.traceID, s.id = "", ""
 	}
+	r.counter.remember(s, false)
 	if s.name == evaluationEvent {
 		r.addEvaluationRecord(s, body)
 		return
@@ -275,9 +331,11 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 			t := r.trace(s.traceID)
 			c := s.call()
 			c.Labels = s.labels(true)
+			c.Instrumentation = r.counter.sender.Instrumentation
 			t.calls = append(t.calls, c)
 		} else {
 			s.warn(unreadable, "a log record %s was left out: it is no model call", detailsEvent)
+			r.ignoreLog()
 		}
 		r.addWarnings(s)
 		return
@@ -287,12 +345,12 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	case err != nil:
 		r.reject(1, s.id, err)
 	case f == nil:
-		s.warn(unreadable, "a log record %.100s was left out: this server does not read that event", s.name)
-		r.addWarnings(s)
+		r.rejectUnknownEvent(s)
 	case s.id == "":
 		r.reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
 	default:
 		t := r.trace(s.traceID)
+		f.Instrumentation = clip(r.counter.sender.Instrumentation, graph.MaxNameBytes)
 		t.arrived.Fragments = append(t.arrived.Fragments, f)
 	}
 }

@@ -90,10 +90,12 @@ func ingest(ctx context.Context, g Graph, o Options, translate func(Options) (*R
 	if err != nil {
 		return nil, err
 	}
+	o.tally = txn.BeginTally(ctx, o.Senders)
 	r, err := translate(o)
 	if err == nil {
 		err = r.Store(ctx, g, store)
 	}
+	o.tally.End(err)
 	if errors.Is(err, graph.Stale) { // over HTTP that would be 409, after which an exporter drops the batch
 		return nil, &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
 	}

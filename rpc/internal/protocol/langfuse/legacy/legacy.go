@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
@@ -90,13 +89,6 @@ func Span(e Event) (*tracepb.Span, error) {
 	b.set("langfuse.environment", b.text("environment"))
 	b.set("langfuse.version", b.text("version"))
 	return b.span, b.err
-}
-
-// Export returns the request that stores spans.
-func Export(spans []*tracepb.Span) *tracecollector.ExportTraceServiceRequest {
-	return &tracecollector.ExportTraceServiceRequest{
-		ResourceSpans: []*tracepb.ResourceSpans{{ScopeSpans: []*tracepb.ScopeSpans{{Spans: spans}}}},
-	}
 }
 
 // A builder builds the span of a body, and keeps the first error.

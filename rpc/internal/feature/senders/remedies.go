@@ -1,0 +1,38 @@
+package senders
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+// The findings that a report derives.
+const (
+	noCalls       = "no_calls"
+	withoutUser   = "without_user"
+	withoutTokens = "without_tokens"
+	withoutPrice  = "without_price"
+)
+
+// remedies lists the findings, the most serious first. Those without a constant are reasons of OTLP warnings.
+var remedies = []struct{ reason, text string }{
+	{noCalls, "this service sent spans but no model call; instrument its model client, " +
+		"or set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages on its model spans"},
+	{tally.Rejected, "invalid, refused by a plugin, or of an erased session; the reply that the sender got names the cause"},
+	{tally.NotUnderstood, "send the messages as gen_ai.input.messages and gen_ai.output.messages, " +
+		"or as the provider's own request and reply in JSON"},
+	{tally.LikelyDuplicate, record.DuplicateRemedy},
+	{withoutUser, "erasing a user will miss these calls; set user.id on the span or an ancestor, or user_id in the session's " +
+		"metadata, or name your own attribute with memory-graph alias set"},
+	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage"},
+	{withoutPrice, "report the model's name, and set its price with memory-graph price set"},
+	{"no_answer", "enable the capture of outputs in the instrumentation, and read each stream to its end"},
+	{"cut_by_sender", "raise the SDK's limits, such as OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT and OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"},
+	{"cut_by_server", "a value exceeded a limit of this server; send a shorter one"},
+	{"incomplete", "the model saw more than the span has; let the instrumentation capture all content"},
+	{tally.Tokens, "a token count is unknown or does not add up; send the provider's usage unchanged"},
+	{"refused", "a plugin refused a text, or a part could not wait for its trace; the reply that the sender got names the cause"},
+	{"credential", "a credential was dropped; remove it from the attributes"},
+	{tally.Merged, "another instrumentation reports these calls too, and each counts once; no change is needed"},
+	{tally.IgnoredLogs, "log records of no prompt, model call or tool run are not stored; send them elsewhere if you need them"},
+	{tally.MetricPoints, "metrics are not stored; set OTEL_METRICS_EXPORTER=none, or send them elsewhere"},
+}

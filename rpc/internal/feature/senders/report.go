@@ -1,0 +1,147 @@
+package senders
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+// checked counts the remembered calls that are still stored.
+const checked = "checked"
+
+// A reporter completes counts from a snapshot, and keeps the first error.
+type reporter struct {
+	view   stored.View
+	prices *usage.Pricer
+	// hasUser caches by session id.
+	hasUser map[string]bool
+	err     error
+}
+
+// report returns the senders of some rows, which it modifies.
+func report(ctx context.Context, st *txn.Snapshot, rows []*peerpb.SenderCounts) (all []*pb.Sender, err error) {
+	prices, err := st.PriceTable(st.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	r := &reporter{view: st.Graph, prices: usage.NewPricer(prices), hasUser: map[string]bool{}}
+	callsOf := map[string]int{}
+	for _, row := range rows {
+		callsOf[row.Service] += len(row.Calls)
+	}
+	for _, row := range rows {
+		if callsOf[row.Service] == 0 {
+			row.Counts[noCalls] = row.Counts[tally.OtherSpans]
+		}
+		for _, call := range row.Calls {
+			for _, outcome := range r.check(r.node(call.NodeId)) {
+				tally.AddCount(row, outcome, &peerpb.SenderCount{Count: 1, LastSeen: call.Time, Example: &tally.Reference{NodeId: call.NodeId}})
+			}
+		}
+		all = append(all, r.sender(row))
+		if err := cmp.Or(r.err, ctx.Err()); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// node returns nil if the node is not stored.
+func (r *reporter) node(id string) *pb.Node {
+	n, err := stored.Decode(r.view.NodeByID(id))
+	r.err = cmp.Or(r.err, err)
+	return n.Node
+}
+
+// check returns the outcomes of a stored call, and none for any other node or for nil.
+func (r *reporter) check(n *pb.Node) []string {
+	if stored.Call(n) == nil && stored.Span(n).GetTokenUsage() == nil {
+		return nil
+	}
+	outcomes := []string{checked}
+	if _, known := r.hasUser[n.SessionId]; !known {
+		r.hasUser[n.SessionId] = r.node(n.SessionId).GetSession().GetMetadata()[record.UserMetadata] != ""
+	}
+	if !r.hasUser[n.SessionId] {
+		outcomes = append(outcomes, withoutUser)
+	}
+	hasTokens := cmp.Or(n.GetResponse().GetTokenUsage(), stored.Span(n).GetTokenUsage()).GetTotalTokens() > 0
+	failed := stored.Call(n).GetFailed() || stored.Span(n).GetFailed()
+	if !hasTokens && !failed {
+		outcomes = append(outcomes, withoutTokens)
+	}
+	if hasTokens && r.prices.Cost(n) == nil {
+		outcomes = append(outcomes, withoutPrice)
+	}
+	return outcomes
+}
+
+func (r *reporter) sender(row *peerpb.SenderCounts) *pb.Sender {
+	count := func(outcome string) int64 { return row.Counts[outcome].GetCount() }
+	s := &pb.Sender{
+		Service: row.Service, Instrumentation: row.Instrumentation, LastSeen: timestamp(row.LastSeen),
+		Received: count(tally.Received), Recorded: count(tally.Recorded), Merged: count(tally.Merged),
+		LikelyDuplicates: count(tally.LikelyDuplicate), NotUnderstood: count(tally.NotUnderstood),
+		Dropped: count(tally.Rejected) + count(tally.IgnoredLogs), MetricPoints: count(tally.MetricPoints),
+		WithoutUser: count(withoutUser), WithoutTokens: count(withoutTokens), WithoutPrice: count(withoutPrice),
+		Checked: count(checked), Example: r.example(checked, row.Counts[checked].GetExample()),
+	}
+	for _, remedy := range remedies {
+		if c := row.Counts[remedy.reason]; c != nil {
+			s.Findings = append(s.Findings, &pb.SenderFinding{
+				Reason: remedy.reason, Count: c.Count, LastSeen: timestamp(c.LastSeen), Remedy: remedy.text,
+				Example: r.example(remedy.reason, c.Example),
+			})
+		}
+	}
+	return s
+}
+
+// example resolves a reference, which may be nil. All text comes from the graph, so it is masked and erased with its span.
+func (r *reporter) example(reason string, ref *tally.Reference) *pb.SenderExample {
+	n := r.resolve(ref)
+	if n == nil && ref.GetSpanId() != "" {
+		return &pb.SenderExample{TraceId: ref.TraceId, SpanId: ref.SpanId}
+	}
+	if n == nil {
+		return nil
+	}
+	call, span := stored.Call(n), stored.Span(n)
+	var details []string
+	if reason == withoutPrice {
+		model := "model " + cmp.Or(span.GetModel(), stored.Model(n), "unknown")
+		details = []string{strings.TrimSuffix(model+" at "+cmp.Or(call.GetHost(), span.GetHost()), " at ")}
+	}
+	for _, w := range span.GetWarnings() {
+		if tally.OutcomeOf(w.Reason) == reason {
+			details = append(details, w.Message)
+		}
+	}
+	return &pb.SenderExample{
+		NodeId: n.Id, TraceId: cmp.Or(call.GetTraceId(), span.GetTraceId()), SpanId: cmp.Or(call.GetSpanId(), span.GetSpanId()),
+		Detail: strings.Join(details, "; "),
+	}
+}
+
+func (r *reporter) resolve(ref *tally.Reference) *pb.Node {
+	if ref.GetNodeId() != "" {
+		return r.node(ref.NodeId)
+	}
+	if len(ref.GetSpanKey()) > 0 {
+		for n, err := range stored.Lookup(r.view, ref.SpanKey) {
+			r.err = cmp.Or(r.err, err)
+			if stored.Span(n.Node) != nil {
+				return n.Node
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package otlp
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+)
+
+// codex reads the log events of Codex, as codex-rs/otel in https://github.com/openai/codex emits them.
+var codex = &codingClient{
+	prefix: "codex.", sessionKey: "conversation.id",
+	userKeys: []string{"user.email", "user.account_id"}, // several people may share an account
+	renames: [][2]string{
+		{"input_token_count", "gen_ai.usage.input_tokens"},
+		{"output_token_count", "gen_ai.usage.output_tokens"},
+		{"cached_token_count", "gen_ai.usage.cache_read.input_tokens"},
+		{"cache_write_token_count", "gen_ai.usage.cache_creation.input_tokens"},
+		{"reasoning_token_count", "gen_ai.usage.reasoning.output_tokens"},
+		{"service_tier", "gen_ai.request.service_tier"},
+		{"call_id", "gen_ai.tool.call.id"},
+		{"arguments", "gen_ai.tool.call.arguments"},
+		{"output", "gen_ai.tool.call.result"},
+		{"http.response.status_code", "status_code"},
+	},
+	classify: classifyCodex,
+}
+
+func classifyCodex(e *clientEvent) {
+	a := e.attributes
+	maps.DeleteFunc(a, func(key string, _ any) bool { return strings.HasPrefix(key, "auth.") })
+	status, _ := a.count("http.response.status_code")
+	e.failed = a.value("error.message") != nil || status >= http.StatusBadRequest
+	switch e.name {
+	case "user_prompt":
+		e.step = promptStep
+	case "agent_response":
+		e.step = answerStep
+	case "sse_event": // the end of a stream is logged twice, and only once with its tokens or its error
+		if a["event.kind"] == "response.completed" && (e.failed || a["input_token_count"] != nil) {
+			e.step = callStep
+		}
+	case "api_request": // one that succeeds only opens a stream
+		if e.failed && !strings.HasSuffix(a.text("endpoint"), "models") {
+			e.step = callStep
+		}
+	case "tool_result":
+		e.step = toolStep
+	}
+}

@@ -1,0 +1,93 @@
+package rpc
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// The events below are written after the documentation of Claude Code and the source of Codex. They are no captures.
+
+func claudeCodeEvent(second int, turn, name string, a obj) *logspb.LogRecord {
+	maps.Copy(a, obj{"event.name": name, "session.id": "k", "prompt.id": turn, "user.id": "ann"})
+	return &logspb.LogRecord{TimeUnixNano: spanTime(1000 * second), Body: otlpValue("claude_code." + name), Attributes: testSpan(0, 0, 0, a).Attributes}
+}
+
+func codexEvent(second int, name string, a obj) *logspb.LogRecord {
+	maps.Copy(a, obj{"event.name": "codex." + name, "conversation.id": "k", "user.account_id": "ann", "model": "gpt-5"})
+	return &logspb.LogRecord{ObservedTimeUnixNano: spanTime(1000 * second), EventName: "event otel/src/lib.rs:1", Attributes: testSpan(0, 0, 0, a).Attributes}
+}
+
+func claudeCodeSession() []*logspb.LogRecord {
+	call := func(id string) obj {
+		return obj{"model": "claude-haiku-4-5", "request_id": id, "input_tokens": 70, "cache_read_tokens": 20, "cache_creation_tokens": 10,
+			"output_tokens": 5, "duration_ms": 800}
+	}
+	return []*logspb.LogRecord{
+		claudeCodeEvent(1, "p1", "user_prompt", obj{"prompt": "q1"}),
+		claudeCodeEvent(2, "p1", "api_request", call("req_1")),
+		claudeCodeEvent(3, "p1", "tool_result", obj{"tool_name": "shell", "tool_use_id": "c1", "success": "false", "tool_input": `{"cmd":"ls"}`}),
+		claudeCodeEvent(4, "p1", "api_error", obj{"model": "claude-haiku-4-5", "error": "overloaded"}),
+		claudeCodeEvent(5, "p2", "user_prompt", obj{"prompt": "q2"}),
+		claudeCodeEvent(6, "p2", "api_request", call("req_2")),
+		claudeCodeEvent(6, "p2", "assistant_response", obj{"model": "claude-haiku-4-5", "request_id": "req_2", "response": "done"}),
+	}
+}
+
+func codexSession() []*logspb.LogRecord {
+	call := obj{"event.kind": "response.completed", "input_token_count": 100, "cached_token_count": 20, "output_token_count": 5,
+		"reasoning_token_count": 2, "tool_token_count": 105}
+	return []*logspb.LogRecord{
+		codexEvent(1, "user_prompt", obj{"prompt": "q1"}),
+		codexEvent(2, "sse_event", call),
+		codexEvent(3, "tool_result", obj{"tool_name": "shell", "call_id": "c1", "success": "false", "arguments": `{"cmd":"ls"}`, "output": "denied"}),
+		codexEvent(4, "api_request", obj{"http.response.status_code": 500, "auth.env_openai_api_key_present": true}),
+		codexEvent(5, "user_prompt", obj{"prompt": "q2"}),
+		codexEvent(6, "sse_event", call),
+		codexEvent(6, "agent_response", obj{"response": "done"}),
+	}
+}
+
+func TestCodingClientEventsBecomeCalls(t *testing.T) {
+	for client, events := range map[string][]*logspb.LogRecord{"Claude Code": claudeCodeSession(), "Codex": codexSession()} {
+		single := slices.Collect(slices.Chunk(events, 1))
+		backwards := slices.Clone(single)
+		slices.Reverse(backwards)
+		for order, batches := range map[string][][]*logspb.LogRecord{"together": {events}, "singly": single, "backwards": backwards} {
+			t.Run(client+" "+order, func(t *testing.T) {
+				w := start(t).web(nil)
+				for range 2 {
+					for _, batch := range batches {
+						w.ingest(logsOf(batch...))
+					}
+					w.wantCounts(1, 2, 3, 1)
+				}
+				w.wantSenders("/ 14 3")
+				w.call("GET /v1/usage?user=ann&session_key=k", "").want(200,
+					`"calls":"3"`, `"failed_calls":"1"`, `"total_tokens":"210"`, `"cached_tokens":"40"`, `"tool_failures":"1"`)
+				w.call("GET /v1/traces", "").want(200, `"question":"q1"`)
+				last := must[*pb.ListCallsResponse](t)(w.usage().ListCalls(w.ctx(), &pb.ListCallsRequest{})).Calls[0]
+				context := w.call("GET /v1/responses/"+last.ResponseId+"/context", "").want(200, `"q2"`, `"complete":false`)
+				if client == "Claude Code" {
+					context.want(200, `"done"`)
+				}
+			})
+		}
+	}
+}
+
+func TestCodingClientEventsWithoutContent(t *testing.T) {
+	w := start(t).web(nil)
+	w.wantPartial(logsOf(
+		codexEvent(1, "user_prompt", obj{"prompt": "[REDACTED]"}),
+		codexEvent(2, "api_request", obj{"http.response.status_code": 200}),
+		codexEvent(3, "sse_event", obj{"event.kind": "response.completed", "duration_ms": 1}),
+		codexEvent(3, "sse_event", obj{"event.kind": "response.completed", "input_token_count": 9, "output_token_count": 1}),
+	), 2, "not stored")
+	w.wantSenders("/ 4 1 ignored_logs=2")
+	w.call("GET /v1/export", "").want(200).without("REDACTED")
+}
