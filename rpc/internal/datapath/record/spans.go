@@ -70,6 +70,14 @@ func (p *planner) span(s *Span) error {
 			return err
 		}
 	}
+	if known != nil && s.SessionKey == "" && len(s.SessionMetadata) > 0 { // a repeat; its trace may have a newer session
+		p.current = p.session(known.SessionId)
+		p.result.SessionID, p.result.NodeID = known.SessionId, known.Id
+		if p.current == nil {
+			return p.err
+		}
+		return p.annotate(c, false)
+	}
 	updates := s.Update != nil && known != nil
 	if err := p.routeSpan(s, c, loose); err != nil || p.current == nil && !updates {
 		return err
