@@ -66,7 +66,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
 	cache := record.NewCache(cmp.Or(s.cfg.CallCacheBytes, record.DefaultCacheBytes))
-	calls := &record.Service{Graph: e, Cache: cache}
+	calls := &record.Service{Graph: e, Cache: cache, CallError: callError}
 	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: calls, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e})

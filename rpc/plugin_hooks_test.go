@@ -139,6 +139,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 	}{
 		"CreateSession":        {&pb.CreateSessionRequest{}, sdk.BeforeCreateSession},
 		"RecordCall":           {&pb.RecordCallRequest{CallId: "c"}, sdk.BeforeCreateSession},
+		"RecordCalls":          {&pb.RecordCallsRequest{Calls: []*pb.RecordCallRequest{{CallId: "c"}}}, sdk.BeforeCreateSession},
 		"CheckpointPut":        {&pb.PutCheckpointsRequest{Thread: "t"}, sdk.BeforeCreateSession},
 		"ExportTraces":         {spans(chatSpan(1, 2, 0, "q", "a:r")), sdk.BeforeCreateSession},
 		"ExportLogs":           {messageLogs(1, 2, "a:r")[0], sdk.BeforeCreateSession},
@@ -215,8 +216,8 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 				}
 				continue
 			}
-			if name == "ScoreBatch" { // it reports a refusal for each score
-				reply := &pb.BatchScoresResponse{}
+			batches := map[string]interface{ String() string }{"ScoreBatch": &pb.BatchScoresResponse{}, "RecordCalls": &pb.RecordCallsResponse{}}
+			if reply := batches[name]; reply != nil { // it reports a refusal for each item
 				if err := r.conn.Invoke(r.ctx(), full, c.req, reply); !strings.Contains(reply.String(), "refused by plugin guard: not now") {
 					t.Errorf("%s: %v, %v", name, reply, err)
 				}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
@@ -206,6 +207,12 @@ var (
 	errPanic   = errors.New("panic")
 	errStalled = errors.New("the client read too slowly while the stream held a store snapshot")
 )
+
+// callError maps the error of one call of a batch, or returns nil if it concerns the whole request.
+func callError(err error) *pb.RecordCallError {
+	st, _ := toStatus(err)
+	return gateway.CallError(st)
+}
 
 // toStatus maps the error of a call to a gRPC status. An error that has no row came from the store of this node, and
 // corrupt is true.

@@ -55,6 +55,8 @@ func tenantAndCallCases() []Case {
 			Calls: []string{setReadAuditing, auditList, auditVerify}},
 		{Name: "members_without_a_key_report_plaintext", Section: "encryption", Run: plaintextMembers, Calls: []string{encryptionStatus}},
 		{Name: "a_call_is_recorded_once_with_its_context", Section: "calls", Run: recordedCall, Calls: []string{recordCall, getContext}},
+		{Name: "a_batch_has_a_result_for_each_call", Section: "calls", Run: recordedBatch,
+			Calls: []string{graphgrpc.CallService_RecordCalls_FullMethodName}},
 		usageCase,
 		promptCacheCase,
 		scoreCase,
@@ -186,6 +188,21 @@ func (e *Env) wantContext(t *testing.T, callID, input, output string) *graphpb.G
 	wantEqual(t, "messages", []*structpb.Struct{message}, got.GetMessages())
 	wantEqual(t, "output", output, got.GetOutput().GetFields()["content"].GetStringValue())
 	return got
+}
+
+func recordedBatch(t *testing.T, e *Env) {
+	calls := graphgrpc.NewCallServiceClient(e.Conn)
+	call := &graphpb.RecordCallRequest{
+		SessionKey: unique("chat"), CallId: unique("call"), Model: "m",
+		Input: structpb.NewStringValue("question"), Output: structpb.NewStringValue("answer"),
+	}
+	results := must(calls.RecordCalls(t.Context(), &graphpb.RecordCallsRequest{Calls: []*graphpb.RecordCallRequest{{}, call}}))(t).GetResults()
+	if len(results) != 2 {
+		t.Fatalf("got %d results, want 2", len(results))
+	}
+	wantEqual(t, "error of the empty call", "INVALID_ARGUMENT", results[0].GetError().GetStatus())
+	e.wantContext(t, call.GetCallId(), "question", "answer")
+	wantEqual(t, "reply to the same call alone", results[1].GetCall(), must(calls.RecordCall(t.Context(), call))(t))
 }
 
 func recordedCall(t *testing.T, e *Env) {

@@ -20,7 +20,7 @@ func (s *Service) recordEmbedding(ctx context.Context, req *pb.RecordCallRequest
 	}
 	t, err := s.Graph.Begin(ctx, "recording an embedding call", req)
 	if err == nil {
-		err = t.RequireLevel(txn.TraceLevel, "recording an embedding call")
+		err = requireLevel(t, c, true)
 	}
 	if err != nil {
 		return nil, err

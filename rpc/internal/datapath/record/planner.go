@@ -42,6 +42,8 @@ type planner struct {
 	writes []*txn.Step
 	// pending is the create or replace of each node that has one. Later changes are folded into it.
 	pending map[string]*txn.Step
+	// sealedParts has the parts of the nodes that [planner.seal] removed from pending. They get their chunks at the commit.
+	sealedParts map[string]string
 	// index has the lookup keys that planned nodes gained, oldest first, by session (empty across sessions) and by the
 	// first half of the key.
 	index map[[2]string][]indexed
@@ -186,6 +188,8 @@ func (p *planner) put(n *pb.Node, parts string) *txn.Step {
 		w = p.add(txn.Create(n))
 	case w == nil:
 		w = p.add(txn.Replace(n))
+		w.Parts = p.sealedParts[n.Id]
+		p.bytes += len(w.Parts)
 	case w.GetCreate() != nil:
 		w.Operation = &logpb.RecordWrite_Create{Create: n}
 	default:

@@ -21,6 +21,9 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		return Results{}, err
 	}
 	defer unlock()
+	if b.sequence != nil {
+		return b.runInOrder(t)
+	}
 	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
 	var marks []*Pending
 	for items := b.items(); len(items) > 0; {

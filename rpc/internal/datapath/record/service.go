@@ -30,6 +30,8 @@ type Service struct {
 	Graph Graph
 	// Cache may be nil.
 	Cache *Cache
+	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
+	CallError func(error) *pb.RecordCallError
 	// matchAll is that of every [Call].
 	matchAll bool
 }
@@ -81,8 +83,8 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 // record stores a call. req is what its fingerprint is taken of.
 func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
-	if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
-		err = t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")
+	if err == nil {
+		err = requireLevel(t, call, false)
 	}
 	var results Results
 	if err == nil && t.Replayed == nil {
@@ -98,13 +100,27 @@ func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*p
 		}
 		return reply, nil
 	}
-	result := results.Calls[0]
+	return results.Calls[0].reply(), results.Calls[0].Err
+}
+
+// requireLevel refuses a call that the feature level of the cluster cannot store.
+func requireLevel(t *txn.Txn, c *Call, embedding bool) error {
+	switch {
+	case embedding:
+		return t.RequireLevel(txn.TraceLevel, "recording an embedding call")
+	case len(c.Documents) > 0 || c.Labels.Stored() != nil:
+		return t.RequireLevel(txn.TraceLevel, "recording documents, an environment, a release or tags")
+	}
+	return nil
+}
+
+func (result Result) reply() *pb.RecordCallResponse {
 	reply := &pb.RecordCallResponse{SessionId: result.SessionID, ResponseId: result.NodeID, PromptId: result.PromptID, ToolInvocationIds: result.ToolInvocationIDs}
 	reply.ContinuationToken = result.ContinuationToken
 	for _, refusal := range result.Refused {
 		reply.Refused = append(reply.Refused, &pb.RefusedMessage{Field: refusal.Field, Reason: refusal.Reason})
 	}
-	return reply, result.Err
+	return reply
 }
 
 // replayedCall returns the reply to a retry, from the response that the first attempt stored.

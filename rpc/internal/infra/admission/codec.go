@@ -48,7 +48,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 func MaxRequestBytes(d protoreflect.MessageDescriptor) int {
 	switch d.FullName() {
 	case "llm.memory.graph.v1.RecordCallRequest", "llm.memory.graph.v1.ImportRequest", "llm.memory.graph.v1.PutMediaRequest",
-		"opentelemetry.proto.collector.metrics.v1.ExportMetricsServiceRequest",
+		"llm.memory.graph.v1.RecordCallsRequest", "opentelemetry.proto.collector.metrics.v1.ExportMetricsServiceRequest",
 		"opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest", "opentelemetry.proto.collector.logs.v1.ExportLogsServiceRequest":
 		return graph.MaxCallBytes
 	}

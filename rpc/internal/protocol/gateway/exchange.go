@@ -43,6 +43,8 @@ type exchange struct {
 	ticket    *admission.Ticket
 	// consumed is true once the body has been read to its end, and aborted once a read has been interrupted.
 	consumed, aborted atomic.Bool
+	// undecoded has the errors of the calls of a batch that did not decode, by their index.
+	undecoded map[int]error
 }
 
 // serve admits a call and runs it. It returns an error only if it has sent no reply.
@@ -116,6 +118,7 @@ func (x *exchange) serveUnary(ctx context.Context, m method) error {
 		x.fail(err)
 		return err
 	}
+	x.explainUndecoded(reply)
 	return x.reply(reply.(proto.Message))
 }
 

@@ -98,10 +98,21 @@ func (x *exchange) decodeJSON(data []byte, req proto.Message, times timeTexts) e
 	if x.isOTLP() {
 		return invalidBody("OTLP JSON", x.route.decodeOTLP(data, req))
 	}
-	// A larger body may exceed the limit as text although it does not once it is decoded.
-	if call, ok := req.(*pb.RecordCallRequest); ok && len(data) <= x.gateway.cfg.MessageLimit(x.route.fullMethod)/2 && decodeCall(data, call) {
+	if call, ok := req.(*pb.RecordCallRequest); ok && x.fitsAsText(data) && decodeCall(data, call) {
 		return nil
 	}
+	if batch, ok := req.(*pb.RecordCallsRequest); ok && x.decodeCalls(data, batch) {
+		return nil
+	}
+	return x.decodeMessage(data, req, times)
+}
+
+// fitsAsText reports whether parts of a body may stay text. A larger one may be within the limit only once it is decoded.
+func (x *exchange) fitsAsText(body []byte) bool {
+	return len(body) <= x.gateway.cfg.MessageLimit(x.route.fullMethod)/2
+}
+
+func (x *exchange) decodeMessage(data []byte, req proto.Message, times timeTexts) error {
 	m := req.ProtoReflect()
 	if name := x.route.bodyField; name != "" {
 		m = m.Mutable(fieldByName(m.Descriptor(), name)).Message()

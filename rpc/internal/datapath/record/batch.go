@@ -1,0 +1,184 @@
+package record
+
+// This file implements RecordCalls.
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
+)
+
+// A batchCall is one call of a RecordCalls request.
+type batchCall struct {
+	call *Call
+	// span is set for an embedding call.
+	span   *Span
+	result Result
+}
+
+// RecordCalls stores what RecordCall would for each call in turn.
+func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (*pb.RecordCallsResponse, error) {
+	if err := reserveBatch(ctx, req.Calls); err != nil {
+		return nil, err
+	}
+	tenant, err := s.Graph.Digester(ctx)
+	if err != nil {
+		return nil, err
+	}
+	calls, outline := s.readBatch(ctx, tenant, req)
+	if callersKey(ctx) == "" {
+		return s.storeBatch(ctx, calls, req.StopOnError, Run)
+	}
+	// The key has its own command: with one that is refused, it would store one call's error for the whole batch.
+	keyed, err := s.Graph.Begin(ctx, "recording calls", outline)
+	if err != nil {
+		return nil, err
+	}
+	if keyed.Replayed != nil {
+		return s.storeBatch(ctx, calls, req.StopOnError, findStored)
+	}
+	reply, err := s.storeBatch(ctx, calls, req.StopOnError, Run)
+	if err == nil {
+		_, err = keyed.Run(func(*txn.Snapshot) (*txn.Plan, error) { return &txn.Plan{Final: true, Atomic: true}, nil })
+	}
+	return reply, err
+}
+
+// callersKey returns the idempotency key that the application chose, if any. A batch needs none for its retries, because
+// each call is recognized by its ids or its content.
+func callersKey(ctx context.Context) string {
+	if c := txn.CallOf(ctx); !c.ShortLived {
+		return c.IdempotencyKey
+	}
+	return ""
+}
+
+// reserveBatch checks the limits of a batch, and reserves the memory to decode all of its JSON text.
+func reserveBatch(ctx context.Context, calls []*pb.RecordCallRequest) error {
+	if len(calls) > graph.MaxBatchCalls {
+		return graph.Invalidf("calls", "has %d calls, must be at most %d", len(calls), graph.MaxBatchCalls)
+	}
+	var bytes, values int
+	for _, c := range calls {
+		for _, text := range []string{c.GetInputJson(), c.GetToolsJson()} {
+			_, n := rawjson.Shape(text)
+			values += n
+			bytes += len(text)
+		}
+	}
+	if values > maxTextValues {
+		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE",
+			Message: fmt.Sprintf("the JSON has more than %d values: split the request", maxTextValues)}
+	}
+	return txn.CallOf(ctx).ReserveReply(bytes + values*bytesPerValue)
+}
+
+// readBatch translates the calls. outline stands for the request, like that of [Recognizer.readRequest].
+func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest) (calls []*batchCall, outline *pb.RecordCallsRequest) {
+	outline = &pb.RecordCallsRequest{StopOnError: req.StopOnError}
+	recognizer := s.Cache.For(tenant)
+	for _, one := range req.Calls {
+		read := recognizer.readRequest
+		if one.Continuation != nil {
+			read = recognizer.readContinuation
+		}
+		call, short, err := read(ctx, one)
+		calls = append(calls, &batchCall{call: call, result: Result{Err: err}})
+		outline.Calls = append(outline.Calls, cmp.Or(short, &pb.RecordCallRequest{}))
+	}
+	// An embedding call without ids gets the same ones whenever its batch is sent.
+	var digest []byte
+	for i, c := range calls {
+		if !req.Calls[i].Embedding || c.result.Err != nil {
+			continue
+		}
+		if digest == nil {
+			digest = tenant.Sum("batch", callersKey(ctx), string(graph.Encode(outline)))
+		}
+		id := hex.EncodeToString(tenant.Sum("embedding", string(digest), strconv.Itoa(i)))
+		c.call.TraceID = cmp.Or(c.call.TraceID, id[:32])
+		c.call.SpanID = cmp.Or(c.call.SpanID, id[:16])
+		c.span, c.result.Err = embeddingSpan(c.call)
+	}
+	return calls, outline
+}
+
+type runner func(*txn.Txn, Batch) (Results, error)
+
+// storeBatch runs the calls that could be read, and returns the results of all.
+func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnError bool, run runner) (*pb.RecordCallsResponse, error) {
+	t, err := s.Graph.Begin(ctx, "recording calls", nil)
+	if err != nil {
+		return nil, err
+	}
+	isRefusal := func(err error) bool { return s.CallError(err) != nil }
+	var accepted []*batchCall
+	for _, c := range calls {
+		if c.result.Err == nil {
+			c.result.Err = requireLevel(t, c.call, c.span != nil)
+		}
+		if c.result.Err == nil {
+			accepted = append(accepted, c)
+		} else if stopOnError || !isRefusal(c.result.Err) {
+			break
+		}
+	}
+	b, order := batchOf(accepted)
+	b.sequence = &sequence{order: order, stopOnError: stopOnError, isRefusal: isRefusal}
+	results, err := run(t, b)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(results.Calls, results.Spans)
+	for i, c := range accepted {
+		c.result = all[order[i]]
+	}
+	return s.batchReply(calls, stopOnError)
+}
+
+// batchOf returns the batch of some calls, and the index of each among its items.
+func batchOf(calls []*batchCall) (b Batch, order []int) {
+	order = make([]int, len(calls))
+	for i, c := range calls {
+		if c.span == nil {
+			order[i] = len(b.Calls)
+			b.Calls = append(b.Calls, c.call)
+		}
+	}
+	for i, c := range calls {
+		if c.span != nil {
+			order[i] = len(b.Calls) + len(b.Spans)
+			b.Spans = append(b.Spans, c.span)
+		}
+	}
+	return b, order
+}
+
+// batchReply returns the results, or the first error that concerns the whole request.
+func (s *Service) batchReply(calls []*batchCall, stopOnError bool) (*pb.RecordCallsResponse, error) {
+	reply := &pb.RecordCallsResponse{}
+	for _, c := range calls {
+		if c.result.Err == nil {
+			reply.Results = append(reply.Results, &pb.RecordCallResult{Call: c.result.reply()})
+			continue
+		}
+		refusal := s.CallError(c.result.Err)
+		if refusal == nil {
+			return nil, c.result.Err
+		}
+		reply.Results = append(reply.Results, &pb.RecordCallResult{Error: refusal})
+		if stopOnError {
+			break
+		}
+	}
+	return reply, nil
+}

@@ -1,0 +1,136 @@
+package record
+
+// This file commits a batch whose items must have the effect of separate requests in a given order.
+
+import (
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// planPluginTime ends a plan that waits for slow plugins, so that a request makes progress before its deadline.
+const planPluginTime = time.Second
+
+// A sequence is the order of a batch's items, and how their errors are handled.
+type sequence struct {
+	// order has indexes like [Batch.order].
+	order       []int
+	stopOnError bool
+	// isRefusal reports whether one item can cause an error. Any other error fails the batch.
+	isRefusal func(error) bool
+}
+
+// runInOrder is [Run] for a batch that has a sequence, and no executions.
+func (b Batch) runInOrder(t *txn.Txn) (Results, error) {
+	results := make([]Result, len(b.sequence.order))
+	if err := b.commitInOrder(t, results); err != nil {
+		return Results{}, err
+	}
+	_ = b.attachScores(t) // score.Expire tries again
+	return Results{Calls: results[:len(b.Calls)], Spans: results[len(b.Calls):]}, nil
+}
+
+// commitInOrder commits the items. A plan that is refused is made again with fewer, until the item at fault is alone.
+func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
+	order := b.sequence.order
+	for limit := len(order); len(order) > 0; {
+		planned, aborted, err := b.commitPrefix(t, order[:min(limit, len(order))], results)
+		switch {
+		case err == nil:
+			limit = max(limit, 2*planned)
+		case planned == 0 || !b.sequence.isRefusal(err):
+			return err
+		case planned == 1:
+			results[order[0]] = Result{Err: err}
+		case aborted:
+			limit = planned - 1
+			continue
+		default:
+			limit = planned / 2
+			continue
+		}
+		last := order[planned-1]
+		if err := b.changeSessions(t, last, results); err != nil {
+			return err
+		}
+		if results[last].Err != nil && b.sequence.stopOnError {
+			return nil
+		}
+		order = order[planned:]
+	}
+	return nil
+}
+
+// changeSessions does what must follow the commit of an item, and precede the next one.
+func (b Batch) changeSessions(t *txn.Txn, i int, results []Result) error {
+	if id := results[i].erasedSessionID; id != "" {
+		return t.EraseSession(id)
+	}
+	if i >= len(b.Calls) {
+		return nil
+	}
+	return Batch{Calls: b.Calls[i : i+1]}.joinSessions(t, results[i:])
+}
+
+// commitPrefix commits one plan for the first items, and returns their number. aborted means that the error occurred
+// while the last of them was planned, so nothing was proposed.
+func (b Batch) commitPrefix(t *txn.Txn, order []int, results []Result) (planned int, aborted bool, err error) {
+	_, err = t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		p := newPlanner(t, snap)
+		began := time.Now()
+		for n, i := range order {
+			p.batchItem(b, i, &results[i])
+			planned = n + 1
+			p.seal()
+			if b.sequence.endsPlan(p) || t.HasPlugins() && time.Since(began) > planPluginTime {
+				break
+			}
+		}
+		aborted = p.err != nil
+		return p.plan(), p.err
+	})
+	return planned, aborted, err
+}
+
+// seal keeps later changes from being folded into the writes so far. Events, the properties of automatic edges and the
+// effect of a legal hold are then those of separate commits.
+func (p *planner) seal() {
+	if p.sealedParts == nil {
+		p.sealedParts = map[string]string{}
+	}
+	for id, w := range p.pending {
+		p.sealedParts[id] = w.Parts
+	}
+	clear(p.pending)
+}
+
+// endsPlan reports whether the item that was just planned must be the last of its plan.
+func (s *sequence) endsPlan(p *planner) bool {
+	full := p.bytes+p.conditionBytes() >= planBytes || len(p.writes) >= planWrites
+	changesSessions := p.result.Merge != nil || p.result.erasedSessionID != "" // after the commit
+	return full || changesSessions || p.err != nil || s.stopOnError && p.result.Err != nil
+}
+
+// findStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not
+// bring back what was deleted since.
+func findStored(t *txn.Txn, b Batch) (Results, error) {
+	results := make([]Result, len(b.sequence.order))
+	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		for i := range results {
+			p := newPlanner(t, snap)
+			p.batchItem(b, i, &results[i])
+			switch w := p.pending[results[i].NodeID]; {
+			case p.err != nil && !b.sequence.isRefusal(p.err):
+				return nil, p.err
+			case p.err != nil:
+				results[i].Err = p.err
+			case w != nil && w.GetCreate() != nil:
+				results[i].Err = &graph.Error{Kind: graph.NotFound,
+					Message: "the call was refused in the first request with this idempotency key, or was removed since"}
+			}
+		}
+		return &txn.Plan{}, nil
+	})
+	return Results{Calls: results[:len(b.Calls)], Spans: results[len(b.Calls):]}, err
+}
