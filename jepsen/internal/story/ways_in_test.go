@@ -33,6 +33,7 @@ var waysIn = []wayIn{
 	{"chat-file", chatFile, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency}},
 	{"two-instrumentations", twoInstrumentations, Features{FailedRetrieval}},
 	{"record-call-and-otlp", recordCallsAndOTLP, Features{FailedRetrieval}},
+	{"record-batch", recordBatch, Features{FailedRetrieval}},
 }
 
 // part is the smallest unit that a sender can deliver: a call, a span, an event or a line.
@@ -50,6 +51,7 @@ var (
 			s.post("/v1/calls", call)
 		}
 	}}
+	viaBatch     = &transport{func(s *server, calls []object) { s.post("/v1/calls:batch", object{"calls": calls}) }}
 	viaTraces    = &transport{func(s *server, spans []object) { s.post("/v1/traces", object{"resourceSpans": spans}) }}
 	viaLogs      = &transport{func(s *server, logs []object) { s.post("/v1/logs", object{"resourceLogs": logs}) }}
 	viaIngestion = &transport{func(s *server, events []object) { s.post("/api/public/ingestion", object{"batch": events}) }}
@@ -140,6 +142,10 @@ func recordCalls(s *Session) (parts []part) {
 		}
 	}
 	return parts
+}
+
+func recordBatch(s *Session) []part {
+	return each(recordCalls(s), func(p part) part { return part{viaBatch, p.body} })
 }
 
 func recordCall(s *Session, t *Trace, c *Call) part {
