@@ -1,7 +1,7 @@
-// The bounded queue from which recorded calls are sent, in order and in the background.
+// The bounded queue from which recorded calls are sent, in order and in the background. A backlog goes in batches.
 import type { Schemas } from "./api.js";
 import type { Client } from "./client.js";
-import { Continuations } from "./continuation.js";
+import { Continuations, type Prepared } from "./continuation.js";
 import { MemoryGraphError } from "./error.js";
 import { backgroundTimer, nodeProcess } from "./runtime.js";
 import type { Call } from "./session.js";
@@ -21,6 +21,8 @@ interface Entry {
   label: string;
   bytes: number;
   build(): Call;
+  /** The result of `build`, which would give other ids if it ran again. */
+  call?: Call;
 }
 
 /** How long one call is retried while the server is unavailable. */
@@ -32,6 +34,11 @@ const minBytesPerMs = 1000;
 const firstPauseMs = 100;
 const maxPauseMs = 2000;
 const warnIntervalMs = 10_000;
+const maxBatchCalls = 100;
+const maxBatchBytes = 4 << 20;
+const batchMsPerCall = 20;
+/** How long a server without batches is not asked again. */
+const noRouteMs = 60_000;
 
 /** The model calls that have not ended. At exit each is recorded as far as it got. */
 export const unfinished = new Set<{ finish(): void }>();
@@ -42,13 +49,16 @@ let hooked = false;
 export class Queue {
   recorded = 0;
   dropped = 0;
-  readonly #entries: Entry[] = []; // the first is being sent
+  readonly #entries: Entry[] = []; // an entry stays until it is sent or dropped
   #bytes = 0;
   readonly #continuations = new Continuations();
   readonly #warned = new Map<string, number>();
   readonly #flushes = new Set<() => void>();
   #attempt?: AbortController;
   #closing = false;
+  /** It shrinks after a failure, because a proxy or a deadline may not allow a full batch. */
+  #batchLimit = maxBatchCalls;
+  #batchesPausedUntil = 0;
 
   constructor(
     private readonly client: Client,
@@ -98,33 +108,87 @@ export class Queue {
   }
 
   async #run(): Promise<void> {
+    this.#batchLimit = maxBatchCalls;
+    let alone = false; // the first entry failed in a batch, and #deliver retries, corrects or drops it
     for (let entry = this.#entries[0]; entry; entry = this.#entries[0]) {
+      const batch: Required<Entry>[] = alone ? [] : this.#nextBatch();
+      let done = 1;
       try {
-        await this.#deliver(entry);
+        if (batch.length > 1) done = await this.#deliverBatch(batch);
+        else await this.#deliver(entry);
       } catch (error) {
         const cause = error instanceof MemoryGraphError ? error.status : "failure";
         if (entry === this.#entries[0]) this.drop(entry.label, cause, String(error));
       }
       if (entry !== this.#entries[0]) return; // #close has given up
-      this.#entries.shift();
-      this.#bytes -= entry.bytes;
+      for (const { bytes } of this.#entries.splice(0, done)) this.#bytes -= bytes;
+      alone = done < batch.length;
     }
     if (this.dropped === 0) active.delete(this);
     for (const end of this.#flushes) end();
   }
 
+  /** Builds and returns the first entries, as far as they can be sent together. */
+  #nextBatch(): Required<Entry>[] {
+    if (performance.now() < this.#batchesPausedUntil) return [];
+    const batch = [];
+    let bytes = 0;
+    for (const entry of this.#entries.slice(0, this.#batchLimit)) {
+      bytes += entry.bytes;
+      if (bytes > maxBatchBytes) break;
+      try {
+        entry.call ??= entry.build();
+      } catch {
+        break; // #deliver reports it when the entry is the first
+      }
+      batch.push({ ...entry, call: entry.call });
+    }
+    return batch;
+  }
+
+  /** Returns how many entries are recorded. The server stops at the first call that it refuses. */
+  async #deliverBatch(batch: Required<Entry>[]): Promise<number> {
+    let done = 0;
+    this.#attempt = new AbortController();
+    const { signal } = this.#attempt;
+    const timeoutMs = batch.reduce((ms, { bytes }) => ms + batchMsPerCall + Math.floor(bytes / minBytesPerMs), firstAttemptMs);
+    try {
+      const prepared: (Prepared | undefined)[] = [];
+      for (const { call } of batch) prepared.push(await this.#continuations.prepare(call));
+      const body = { calls: batch.map(({ call }, i) => prepared[i]?.shortened ?? call), stop_on_error: true };
+      const { results } = await this.client.post("/v1/calls:batch", { body, timeoutMs, signal });
+      for (const entry of batch) {
+        const reply = results?.[done]?.call;
+        if (!reply) break;
+        this.#acknowledge(entry, reply, prepared[done]);
+        done++;
+      }
+    } catch (error) {
+      if (error instanceof MemoryGraphError) {
+        if (error.reason === "NO_ROUTE") this.#batchesPausedUntil = performance.now() + noRouteMs;
+        if (isTransient(error)) await this.#pause(error, 0);
+      }
+    }
+    const limit = done < batch.length ? batch.length / 2 : this.#batchLimit * 1.25 + 1;
+    this.#batchLimit = Math.min(Math.max(Math.floor(limit), 2), maxBatchCalls);
+    return done;
+  }
+
+  #acknowledge(entry: Entry, reply: Schemas["RecordCallResponse"], prepared?: Prepared): void {
+    this.recorded++;
+    prepared?.remember(reply.continuation_token);
+    for (const { field, reason } of reply.refused ?? []) {
+      this.#warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);
+    }
+  }
+
   async #deliver(entry: Entry): Promise<void> {
-    const call = entry.build();
+    const call = entry.call ?? entry.build();
     const prepared = await this.#continuations.prepare(call);
     let shortened = prepared?.shortened;
     for (;;) {
       try {
-        const reply = await this.#send(entry, shortened ?? call);
-        this.recorded++;
-        prepared?.remember(reply.continuation_token);
-        for (const { field, reason } of reply.refused ?? []) {
-          this.#warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);
-        }
+        this.#acknowledge(entry, await this.#send(entry, shortened ?? call), prepared);
         return;
       } catch (error) {
         if (!(error instanceof MemoryGraphError) || isTransient(error)) throw error;
@@ -156,13 +220,17 @@ export class Queue {
         return await this.client.post("/v1/calls", { body, timeoutMs, signal: this.#attempt.signal });
       } catch (error) {
         if (!(error instanceof MemoryGraphError) || !isTransient(error) || performance.now() > giveUp) throw error;
-        this.#warnRarely("retry", `cannot record yet, ${this.#entries.length} calls are queued: ${error.message}`);
         if (error.status === "DEADLINE_EXCEEDED") attemptMs = Math.min(2 * attemptMs, maxAttemptMs);
-        const pauseMs = Math.max(Math.min(firstPauseMs * 2 ** round, maxPauseMs), error.retryAfterMs ?? 0);
-        await new Promise<void>((resolve) => backgroundTimer(resolve, pauseMs));
+        await this.#pause(error, round);
         if (entry !== this.#entries[0]) throw error;
       }
     }
+  }
+
+  async #pause(error: MemoryGraphError, round: number): Promise<void> {
+    this.#warnRarely("retry", `cannot record yet, ${this.#entries.length} calls are queued: ${error.message}`);
+    const pauseMs = Math.max(Math.min(firstPauseMs * 2 ** round, maxPauseMs), error.retryAfterMs ?? 0);
+    await new Promise<void>((resolve) => backgroundTimer(resolve, pauseMs));
   }
 
   /** The process has nothing else to do. It lives on for as long as calls are sent, and then gives up the rest. */

@@ -20,6 +20,8 @@ class Entry:
     # Gets the fields and the reply, which is None if the report was dropped.
     done: Callable[[Fields, Mapping[str, Any] | None], None] = lambda *_: None
     is_call: bool = True  # otherwise it completes an earlier call
+    # False while `build` needs the reply to an earlier entry. The two then go in separate requests.
+    ready: Callable[[], bool] = lambda: True
 
 
 class Queue(Protocol):
@@ -28,7 +30,7 @@ class Queue(Protocol):
     _failing: bool
 
     def flush(self, timeout: float | None) -> bool: ...
-    def _amend(self, label: str, size: int, build: Callable[[], Fields | None]) -> None: ...
+    def _amend(self, label: str, size: int, build: Callable[[], Fields | None], ready: Callable[[], bool]) -> None: ...
     def _close(self, began: float) -> None: ...
     def _reset(self) -> None: ...
 

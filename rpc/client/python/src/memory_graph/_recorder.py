@@ -10,6 +10,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable
 
+from ._batch import MAX_CALLS, Batcher
 from ._client import Client
 from ._continuation import Continuations, Conversation
 from ._errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, MemoryGraphError, Unavailable
@@ -35,10 +36,11 @@ unfinished: "dict[int, weakref.WeakMethod[Callable[[], None]]]" = {}
 
 
 class Recorder:
-    """Sends calls in order from a background thread. A full queue drops the new call, and never blocks.
+    """Sends calls in order from a background thread, and a backlog in batches.
 
-    The queue holds at most `max_calls` calls and `max_bytes` of their bodies. `recorded` and `dropped` count the calls
-    of this process. At exit the recorder gets `exit_timeout` seconds to send the rest.
+    The queue holds at most `max_calls` calls and `max_bytes` of their bodies. When full, it drops the new call, and
+    never blocks. `recorded` and `dropped` count the calls of this process. At exit the recorder gets `exit_timeout`
+    seconds to send the rest.
     """
 
     def __init__(
@@ -60,10 +62,11 @@ class Recorder:
     def _reset(self) -> None:
         # Reentrant, because the garbage collector may finish an abandoned stream in a thread that holds it.
         self._changed = threading.Condition(threading.RLock())
-        self._queue: deque[Entry] = deque()  # the first is being sent
+        self._queue: deque[Entry] = deque()  # an entry stays until it is sent or dropped
         self._bytes = self.recorded = self.dropped = 0
         self._running = self._exit_hooked = self._failing = False
         self._continuations = Continuations()
+        self._batcher = Batcher(self._continuations)
         self._needed_until = 0.0
         self._logged: dict[str, float] = {}
 
@@ -92,9 +95,9 @@ class Recorder:
                 return
         self._drop_entry(entry, "the queue is full")
 
-    def _amend(self, label: str, size: int, build: Callable[[], Fields | None]) -> None:
+    def _amend(self, label: str, size: int, build: Callable[[], Fields | None], ready: Callable[[], bool]) -> None:
         self._start()
-        self._submit(Entry(label, size, build, is_call=False))
+        self._submit(Entry(label, size, build, is_call=False, ready=ready))
 
     def _drop_entry(self, entry: Entry, cause: str, detail: object = None) -> None:
         if entry.is_call:
@@ -125,16 +128,45 @@ class Recorder:
                         self._running = False
                         return
                     self._changed.wait(POLL_SECONDS)
-            self._record(self._queue[0])
-            with self._changed:
-                self._bytes -= self._queue.popleft().size
-                self._changed.notify_all()
+            if not self._record_batch():
+                self._record(self._queue[0])
+                self._remove_first()
 
-    def _record(self, entry: Entry) -> None:
+    def _remove_first(self) -> None:
+        with self._changed:
+            self._bytes -= self._queue.popleft().size
+            if not self._queue:
+                self._batcher.limit = MAX_CALLS
+            self._changed.notify_all()
+
+    def _record_batch(self) -> bool:
+        """Return False if the entry that is now first must be sent alone, which retries, corrects or drops it."""
+        with self._changed:  # by index, because a finalizer in this thread may append
+            entries = [self._queue[index] for index in range(min(len(self._queue), self._batcher.limit))]
+        calls = self._batcher.take(self.client, entries)
+        if len(calls) < 2:
+            return False
         try:
-            if (call := entry.build()) is None:
+            replies = self._batcher.send(self.client, calls)
+        except Exception as error:
+            log.debug("memory_graph: a batch of %d calls failed: %s", len(calls), error)
+            if isinstance(error, MemoryGraphError) and _is_transient(error):
+                self._failing = True
+                self._pause(error)
+            return False
+        self._failing = False
+        for entry, reply in zip(entries, replies, strict=False):
+            self._record(entry, reply)
+            self._remove_first()
+        return len(replies) == len(calls)
+
+    def _record(self, entry: Entry, reply: RecordedCall | None = None) -> None:
+        """Complete the first entry. It is sent unless it has a reply from a batch."""
+        try:
+            call = self._batcher.built.popleft() if self._batcher.built else entry.build()
+            if call is None:
                 return
-            reply = self._send(entry.label, call)
+            reply = reply or self._send(entry.label, call)
             entry.done(call, reply)
         except Exception as error:
             self._drop_entry(entry, type(error).__name__, error)
@@ -176,11 +208,14 @@ class Recorder:
                 self._failing = False
                 return reply
             except MemoryGraphError as error:
-                self._failing = isinstance(error, Unavailable | DeadlineExceeded) or error.retry_after is not None
+                self._failing = _is_transient(error)
                 if not self._failing or time.monotonic() > give_up:
                     raise
-                self._warn("retry", "cannot record yet, %d calls are queued: %s", len(self._queue), error)
-                time.sleep(min(error.retry_after or 0.1, LOG_INTERVAL_SECONDS))
+                self._pause(error)
+
+    def _pause(self, error: MemoryGraphError) -> None:
+        self._warn("retry", "cannot record yet, %d calls are queued: %s", len(self._queue), error)
+        time.sleep(min(error.retry_after or 0.1, LOG_INTERVAL_SECONDS))
 
     def _close(self, began: float) -> None:
         self.flush(max(began + self.exit_timeout - time.monotonic(), 0))
@@ -197,6 +232,10 @@ class Recorder:
         if tools:
             cause += f"; the outcomes of {tools} tool calls are not recorded"
         self._warn("exit", "dropped %d calls in all%s", self.dropped + len(lost), cause)
+
+
+def _is_transient(error: MemoryGraphError) -> bool:
+    return isinstance(error, Unavailable | DeadlineExceeded) or error.retry_after is not None
 
 
 def _is_about(error: MemoryGraphError, name: str) -> bool:

@@ -90,7 +90,7 @@ class Trail:
             call = self._calls.pop(tool_call_id, None)
             return call and call | {"tool_executions": [execution]}
 
-        self.last.recorder._amend(f"the run of tool call {tool_call_id}", len(text), build)
+        self.last.recorder._amend(f"the run of tool call {tool_call_id}", len(text), build, self.last.done.is_set)
 
     def sources(self) -> list[str]:
         """Return the nodes of the latest call. It waits briefly if that call is still in the queue."""

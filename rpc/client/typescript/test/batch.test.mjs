@@ -1,0 +1,75 @@
+// A recorder sends its backlog in batches.
+/* global Headers, Response, setTimeout */
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import OpenAI from "openai";
+import { Client, Recorder, session, wrap } from "llm-memory-graph";
+import { apiKey, startModel, startServer } from "./servers.mjs";
+
+let server, url, model;
+before(async () => {
+  const started = await startServer(process.env.MEMORY_GRAPH_BINARY);
+  [server, url, model] = [started.server, `http://127.0.0.1:${started.port}`, await startModel()];
+});
+after(() => (server.kill("SIGKILL"), model.close()));
+
+/** Records a conversation whose first request is held until the other calls are queued. The call `bad` is invalid. */
+async function backlog(key, count, { sendBatch = fetch, bad } = {}) {
+  const sent = [];
+  const warnings = [];
+  let release, onHeld;
+  const released = new Promise((resolve) => (release = resolve));
+  const held = new Promise((resolve) => (onHeld = resolve));
+  const spy = async (address, { body, method, headers }) => {
+    const { calls } = JSON.parse(body);
+    sent.push(calls);
+    onHeld();
+    await released;
+    const untimed = new Headers(headers); // a slow machine must cause no retry
+    untimed.delete("memory-graph-timeout");
+    return (calls ? sendBatch : fetch)(address, { body, method, headers: untimed });
+  };
+  const recorder = new Recorder(new Client(url, { apiKey, fetch: spy }), { warn: (text) => warnings.push(text) });
+  const client = wrap(new OpenAI({ baseURL: model.url + "/v1", apiKey: "mock" }), recorder);
+  const messages = [];
+  for (let i = 0; i < count; i++) {
+    messages.push({ role: "user", content: `Question ${i}` });
+    await session(i === bad ? "k".repeat(5000) : key, () => client.chat.completions.create({ model: "m", messages }));
+    await held;
+  }
+  release();
+  assert.ok(await recorder.flush(120_000));
+  const { calls } = await new Client(url, { apiKey }).get("/v1/calls", { query: { session_key: key, limit: 200 } });
+  const dropped = bad ? 1 : 0;
+  assert.deepEqual([calls.length, recorder.recorded, recorder.dropped], [count - dropped, count - dropped, dropped]);
+  return { sent, warnings, sizes: sent.map((calls) => calls?.length ?? "alone").join(" ") };
+}
+
+test("one session goes in bounded batches of shortened calls", async () => {
+  const { sent, sizes } = await backlog("long", 104);
+  assert.equal(sizes, "alone 100 3");
+  assert.deepEqual(sent[2].map((call) => call.continuation.input.messages.length), [1, 2, 3]);
+});
+
+test("a bad call loses no other", async () => {
+  assert.equal((await backlog("bad", 7, { bad: 3 })).sizes, "alone 6 alone 3");
+});
+
+test("a server without the route gets single calls", async () => {
+  const sendBatch = (address, init) => fetch(String(address).replace(":batch", ":unknown"), init);
+  assert.equal((await backlog("old", 5, { sendBatch })).sizes, "alone 4 alone alone alone alone");
+});
+
+test("a batch that a proxy refuses shrinks", async () => {
+  const sendBatch = (address, init) => (JSON.parse(init.body).calls.length > 4 ? new Response("", { status: 413 }) : fetch(address, init));
+  assert.equal((await backlog("proxy", 9, { sendBatch })).sizes, "alone 8 alone 4 3");
+});
+
+test("an overloaded server gets its pause", async (t) => {
+  const realTimeout = setTimeout;
+  const timers = t.mock.method(globalThis, "setTimeout", (run, ms, ...rest) => realTimeout(run, ms === 77_000 ? 0 : ms, ...rest));
+  const refusal = { status: "RESOURCE_EXHAUSTED", reason: "OVERLOADED", details: [{ retry_delay: "77s" }] };
+  const { warnings } = await backlog("busy", 3, { sendBatch: () => Response.json(refusal, { status: 429 }) });
+  assert.match(warnings[0], /cannot record yet/);
+  assert.ok(timers.mock.calls.some((call) => call.arguments[1] === 77_000));
+});
