@@ -79,6 +79,7 @@ func (m *Machine) Close() error { return m.store.Close() }
 func (m *Machine) Apply(entries []LogEntry) [][]Result {
 	results := make([][]Result, len(entries))
 	batch := m.store.Begin()
+	defer batch.Discard() // after a panic, Install can still replace the store
 	a := newApplier(batch, m.maxRequestIDs)
 	for i, e := range entries {
 		if e.Index <= batch.System().Applied {

@@ -4,7 +4,6 @@ package store
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -88,7 +86,7 @@ func (f *fileCheck) generation(dir string) error {
 		f.fault(dir, "%v", err)
 		return nil
 	}
-	tables, err := f.tables()
+	tables, err := tableNames(f.engine.db)
 	if err != nil {
 		f.fault(dir, "%v", err)
 	}
@@ -105,9 +103,9 @@ func (f *fileCheck) generation(dir string) error {
 				continue
 			}
 			delete(tables, n)
-			check = f.table
+			check = func(file vfs.File) error { return verifyTable(file, nil) }
 		case strings.HasPrefix(n, "MANIFEST-"):
-			check = f.manifest
+			check = verifyManifestChunks
 		}
 		if err := f.one(path, check); err != nil {
 			return err
@@ -117,21 +115,6 @@ func (f *fileCheck) generation(dir string) error {
 		f.fault(fs.PathJoin(dir, n), "is missing")
 	}
 	return nil
-}
-
-// tables are the names of the tables in use.
-func (f *fileCheck) tables() (map[string]bool, error) {
-	levels, err := f.engine.db.SSTables()
-	if err != nil {
-		return nil, err
-	}
-	names := map[string]bool{}
-	for _, level := range levels {
-		for _, t := range level {
-			names[fmt.Sprintf("%s.sst", t.BackingSSTNum)] = true
-		}
-	}
-	return names, nil
 }
 
 // one checks a file and counts it.
@@ -161,26 +144,6 @@ func (f *fileCheck) plain(file vfs.File) error {
 	return errors.Join(err, file.Close())
 }
 
-// table compares the checksum of every block. Bytes that mislead the reader before that may make it panic.
-func (f *fileCheck) table(file vfs.File) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%v: %w", p, ErrDamaged)
-		}
-	}()
-	in, err := sstable.NewSimpleReadable(file)
-	if err != nil {
-		return errors.Join(err, file.Close())
-	}
-	options := f.home.o.pebble(f.home.fs)
-	options.EnsureDefaults()
-	r, err := sstable.NewReader(context.Background(), in, options.MakeReaderOptions())
-	if err != nil {
-		return errors.Join(kindOf(err), in.Close())
-	}
-	return errors.Join(kindOf(r.ValidateBlockChecksums()), r.Close())
-}
-
 // Layout of a manifest (pebble, package record): blocks of 32 KiB with chunks, each crc32c u32 | bytes u16 | type u8 | payload,
 // little-endian; the sum is rotated and covers type and payload. What is left of a block is zeros.
 const (
@@ -189,9 +152,9 @@ const (
 	manifestTypes  = 4
 )
 
-// manifest compares the checksum of every chunk. Pebble takes the first chunk that does not agree for the end, and would open
+// verifyManifestChunks compares the checksum of every chunk. Pebble takes the first chunk that does not agree for the end, and would open
 // the state before it. Only a chunk that the end of the file cuts off is what a crash leaves.
-func (f *fileCheck) manifest(file vfs.File) error {
+func verifyManifestChunks(file vfs.File) error {
 	block := make([]byte, manifestBlock)
 	for offset := int64(0); ; offset += manifestBlock {
 		n, err := io.ReadFull(file, block)

@@ -178,7 +178,7 @@ func (c *Checkpoint) System() System { return c.system }
 // Size is the length of the stream, bytes.
 func (c *Checkpoint) Size() int64 { return c.size }
 
-// Read reads the stream.
+// Read reads the stream. It verifies each file before its first byte; the error then wraps ErrDamaged.
 func (c *Checkpoint) Read(p []byte) (int, error) {
 	for c.now == nil {
 		if len(c.pieces) == 0 {

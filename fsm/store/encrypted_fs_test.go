@@ -185,7 +185,7 @@ func TestCheckAcceptsAZeroFilledTailOfAnEncryptedManifest(t *testing.T) {
 		noError(t, writeFile(base, "MANIFEST", bytes.NewReader(stored)))
 		f, err := fs.Open("MANIFEST")
 		noError(t, err)
-		if err := (&fileCheck{}).manifest(f); (err != nil) != wantFinding {
+		if err := verifyManifestChunks(f); (err != nil) != wantFinding {
 			t.Errorf("tail of %d: got %v", tail, err)
 		}
 	}

@@ -158,3 +158,5 @@ func rowBytes(r memoryRow) int64 {
 	n += binary.PutUvarint(b[n:], uint64(len(r.value)))
 	return int64(n + len(r.key) + len(r.value))
 }
+
+func (*memoryEngine) retire() {}

@@ -43,9 +43,8 @@ func OpenPebble(dir string, o Options) (*Store, error) { return openPebble(vfs.D
 func OpenPebbleOn(fs vfs.FS, dir string, o Options) (*Store, error) { return openPebble(fs, dir, o) }
 
 func openPebble(base vfs.FS, dir string, o Options) (*Store, error) {
-	o = o.withDefaults()
-	h := &pebbleHome{fs: newStoreFS(newFaultFS(base, o), o.Keys), dir: dir, o: pebbleOptions{Options: o}}
-	s, err := h.open()
+	h := newPebbleHome(base, dir, o)
+	s, err := h.open(h.openCurrent)
 	if err != nil {
 		return nil, fmt.Errorf("store in %s: %w", dir, err)
 	}
@@ -58,16 +57,23 @@ type pebbleHome struct {
 	dir  string
 	o    pebbleOptions
 	lock io.Closer
+	// corrupt lists the generations that a placeholder stands in for. The first install removes them.
+	corrupt []string
 
 	mu   sync.Mutex
 	last uint64 // guarded by mu: the last number given to a generation or a checkpoint
+}
+
+func newPebbleHome(base vfs.FS, dir string, o Options) *pebbleHome {
+	o = o.withDefaults()
+	return &pebbleHome{fs: newStoreFS(newFaultFS(base, o), o.Keys), dir: dir, o: pebbleOptions{Options: o}}
 }
 
 func (h *pebbleHome) kind() byte { return kindPebbleEngine }
 
 func (h *pebbleHome) path(name string) string { return h.fs.PathJoin(h.dir, name) }
 
-func (h *pebbleHome) open() (*Store, error) {
+func (h *pebbleHome) open(first func() (*generation, error)) (*Store, error) {
 	if err := makeDir(h.fs, h.dir); err != nil {
 		return nil, err
 	}
@@ -77,7 +83,7 @@ func (h *pebbleHome) open() (*Store, error) {
 	}
 	h.lock = lock
 	h.o.cache = pebble.NewCache(h.o.CacheBytes)
-	g, err := h.openCurrent()
+	g, err := first()
 	if err != nil {
 		return nil, errors.Join(err, h.close())
 	}
@@ -299,7 +305,12 @@ func (l *pebbleLanding) accept(name string, _ int64, r io.Reader) error {
 	if !checkpointFiles.MatchString(name) {
 		return fmt.Errorf("unexpected file: %w", ErrDamaged)
 	}
-	return writeFile(l.home.fs, l.home.fs.PathJoin(l.home.path(l.folder), name), r)
+	path := l.home.fs.PathJoin(l.home.path(l.folder), name)
+	if err := writeFile(l.home.fs, path, r); err != nil {
+		return err
+	}
+	// The stream's checksums cover only the transfer, and senders of earlier releases do not verify their files.
+	return verifyFile(l.home.fs, path, nil)
 }
 
 func (l *pebbleLanding) open() (engine, error) {
@@ -317,7 +328,16 @@ func (l *pebbleLanding) open() (engine, error) {
 	return e, err
 }
 
-func (l *pebbleLanding) adopt() error { return l.home.writeCurrent(l.folder, stateReady) }
+func (l *pebbleLanding) adopt() error {
+	if err := l.home.writeCurrent(l.folder, stateReady); err != nil {
+		return err
+	}
+	for _, name := range l.home.corrupt {
+		l.home.o.report(l.home.discard(name))
+	}
+	l.home.corrupt = nil
+	return nil
+}
 
 // pebbleFrozen is a folder of hard links.
 type pebbleFrozen struct {
@@ -352,7 +372,12 @@ func (f *pebbleFrozen) files() ([]frozenFile, error) {
 		if err != nil {
 			return nil, err
 		}
-		open := func() (io.ReadCloser, error) { return f.fs.Open(path, vfs.SequentialReadsOption) }
+		open := func() (io.ReadCloser, error) {
+			if err := verifyFile(f.fs, path, nil); err != nil {
+				return nil, err
+			}
+			return f.fs.Open(path, vfs.SequentialReadsOption)
+		}
 		out = append(out, frozenFile{name: n, size: info.Size(), open: open})
 	}
 	return out, nil

@@ -11,7 +11,9 @@ import (
 	"iter"
 	"os"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -43,10 +45,18 @@ type pebbleEngine struct {
 	dir       string
 	purge     purgeProgress
 	garbage   garbageCount
+	retired   *atomic.Bool
 }
 
 // openEngine opens the database in dir. fresh makes one where none is; else a missing one is damage.
 func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngine, error) {
+	retired := new(atomic.Bool)
+	report := o.report
+	o.OnError = func(err error) {
+		if !retired.Load() || !errors.Is(err, ErrDamaged) {
+			report(err)
+		}
+	}
 	p := o.pebble(fs)
 	p.ErrorIfExists = fresh
 	p.ErrorIfNotExists = !fresh
@@ -65,7 +75,7 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		}
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
-	return &pebbleEngine{db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir}, nil
+	return &pebbleEngine{db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), dir: dir, retired: retired}, nil
 }
 
 // wrongOptions says what is wrong with the OPTIONS of a database. They have no checksum, and what Pebble makes sure of in them never
@@ -187,19 +197,25 @@ func kindOf(err error) error {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		return fmt.Errorf("file %s: %w: %w", info.Path, info.Details, ErrDamaged)
 	}
-	if pebble.IsCorruptionError(err) {
+	if pebble.IsCorruptionError(err) || isTruncation(err) {
 		return fmt.Errorf("%w: %w", err, ErrDamaged)
 	}
 	return err
 }
 
+// isTruncation recognizes a table that is shorter than it was. Pebble returns io.EOF from a read, and an error without a
+// type from Open.
+func isTruncation(err error) bool {
+	return err != nil && (errors.Is(err, io.EOF) || strings.Contains(err.Error(), "object size mismatch"))
+}
+
 func (e *pebbleEngine) snapshot() (snapshot, error) {
 	s := e.db.NewSnapshot()
-	return &pebbleReader{from: s, closer: s}, nil
+	return &pebbleReader{o: &e.o.Options, from: s, closer: s}, nil
 }
 
 func (e *pebbleEngine) live() snapshot {
-	return &pebbleReader{from: e.db, unflushed: &e.unflushed}
+	return &pebbleReader{o: &e.o.Options, from: e.db, unflushed: &e.unflushed}
 }
 
 func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
@@ -258,7 +274,7 @@ func (e *pebbleEngine) durable(key []byte) (value []byte, ok bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
+	defer func() { err = cmp.Or(kindOf(err), kindOf(it.Close())) }()
 	if !it.First() {
 		return nil, false, it.Error()
 	}
@@ -266,19 +282,30 @@ func (e *pebbleEngine) durable(key []byte) (value []byte, ok bool, err error) {
 	return append([]byte(nil), v...), err == nil, err
 }
 
+func (e *pebbleEngine) retire() { e.retired.Store(true) }
+
 func (e *pebbleEngine) flush() error { return e.db.Flush() }
 
 func (e *pebbleEngine) close() error { return e.db.Close() }
 
 func (e *pebbleEngine) checkpoint(name string) (frozen, error) {
-	if err := e.db.Checkpoint(name); err != nil {
+	// Pebble copies the MANIFEST record by record, with new checksums.
+	if err := e.verifyManifest(); err != nil {
 		return nil, err
+	}
+	err := e.db.Checkpoint(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, asCorruption(err)
+	}
+	if err != nil {
+		return nil, kindOf(err)
 	}
 	return &pebbleFrozen{fs: e.fs, dir: name, cache: e.o.cache, o: e.o.Options}, nil
 }
 
 // pebbleReader reads a database or a snapshot of one. It keeps iterators that are not in use for the next cursor.
 type pebbleReader struct {
+	o         *Options
 	from      pebble.Reader
 	closer    io.Closer
 	unflushed *unflushedIDs // nil for all but the writer's
@@ -288,6 +315,14 @@ type pebbleReader struct {
 	points []*pebble.Iterator // guarded by mu: for single keys, without bounds
 	sought []*pebble.Iterator // guarded by mu: the same, for ids
 	filed  []*pebble.Iterator // guarded by mu: the same, of what is in files
+}
+
+// readError classifies the error of a read. It reports a corrupt header or a truncation, which Pebble does not.
+func (r *pebbleReader) readError(err error) error {
+	if errors.Is(err, ErrDamaged) || isTruncation(err) {
+		r.o.report(kindOf(err))
+	}
+	return kindOf(err)
 }
 
 // get seeks with an iterator that it keeps: several times cheaper than a Get of Pebble, which makes one each time.
@@ -300,7 +335,7 @@ func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
 	if !it.SeekPrefixGE(key) {
 		if err := it.Error(); err != nil {
 			it.Close() //nolint:errcheck // the same error again
-			return nil, false, kindOf(err)
+			return nil, false, r.readError(err)
 		}
 		r.keep(list, it)
 		return nil, false, nil
@@ -308,7 +343,7 @@ func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
 	v, err := it.ValueAndErr()
 	if err != nil {
 		it.Close() //nolint:errcheck // the same error again
-		return nil, false, kindOf(err)
+		return nil, false, r.readError(err)
 	}
 	v = append(make([]byte, 0, len(v)), v...)
 	r.keep(list, it)
@@ -409,11 +444,11 @@ func (c *pebbleCursor) next() bool {
 }
 
 func (c *pebbleCursor) key() []byte { return c.it.Key() }
-func (c *pebbleCursor) err() error  { return kindOf(c.it.Error()) }
+func (c *pebbleCursor) err() error  { return c.reader.readError(c.it.Error()) }
 
 func (c *pebbleCursor) value() ([]byte, error) {
 	v, err := c.it.ValueAndErr()
-	return v, kindOf(err)
+	return v, c.reader.readError(err)
 }
 
 // close keeps the iterator for the next cursor, unless it is broken.

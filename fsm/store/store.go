@@ -330,6 +330,7 @@ func (s *Store) install(st *Staged, index, term uint64) error {
 		next.cache = old.cache
 	}
 	old.discard = true
+	old.engine.retire()
 	s.current, s.system, s.flushed, s.expiry = next, sys, sys, nil
 	s.epoch++
 	s.apiKeys.Add(1)

@@ -1,0 +1,119 @@
+//go:build !wasip1
+
+package store
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
+)
+
+func unlimited(int) error { return nil }
+
+// flipBit changes a file in place, so that hard links and open handles see it. A second call restores it.
+func flipBit(t *testing.T, disk vfs.FS, path string, at int) {
+	t.Helper()
+	flipped := contentOf(t, disk, path)[at] ^ 1
+	f, err := disk.OpenReadWrite(path, headerCategory)
+	noError(t, err)
+	_, err = f.WriteAt([]byte{flipped}, int64(at))
+	noError(t, errors.Join(err, f.Close()))
+}
+
+// withOneTable runs a test on a plaintext and an encrypted store. The table has two versions of a key, so Pebble keeps
+// the older value in a value block.
+func withOneTable(t *testing.T, test func(t *testing.T, s *Store, disk vfs.FS, table string)) {
+	for name, keys := range map[string]*keyring.Keyring{"plaintext": nil, "encrypted": testKeys(t, 1)} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			s := openEncrypted(t, disk, keys)
+			defer s.Close()
+			e := s.current.engine.(*pebbleEngine)
+			key := []byte{spaceDerived, 9}
+			noError(t, e.db.Set(key, []byte("the older value"), pebble.NoSync))
+			older := e.db.NewSnapshot()
+			defer older.Close()
+			noError(t, e.db.Set(key, []byte("the newer value"), pebble.NoSync))
+			noError(t, s.Flush())
+			levels, err := e.db.SSTables(pebble.WithProperties())
+			noError(t, err)
+			for _, level := range levels {
+				if len(level) == 1 && level[0].Properties.NumValueBlocks > 0 {
+					test(t, s, disk, disk.PathJoin(e.dir, level[0].BackingSSTNum.String()+".sst"))
+					return
+				}
+			}
+			t.Fatal("there is no table with a value block")
+		})
+	}
+}
+
+func wantCorrupt(t *testing.T, err error, file string) {
+	t.Helper()
+	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), file) {
+		t.Fatalf("got %v, want corruption of %s", err, file)
+	}
+}
+
+func TestScrubFindsEveryFlippedByteOfATable(t *testing.T) {
+	withOneTable(t, func(t *testing.T, s *Store, disk vfs.FS, table string) {
+		for at := range len(contentOf(t, disk, table)) {
+			if at >= int(fileHeader)-nonceBytes && at < int(fileHeader) && !s.o.Keys.Encrypts() {
+				continue // a plaintext file does not use its nonce
+			}
+			flipBit(t, disk, table, at)
+			if err := s.Scrub(unlimited); !errors.Is(err, ErrDamaged) {
+				t.Errorf("byte %d: got %v, want corruption", at, err)
+			}
+			flipBit(t, disk, table, at)
+		}
+		noError(t, s.Scrub(unlimited))
+		if err := s.Scrub(func(int) error { return io.ErrClosedPipe }); !errors.Is(err, io.ErrClosedPipe) || errors.Is(err, ErrDamaged) {
+			t.Errorf("interrupted scrub: got %v", err)
+		}
+		noError(t, disk.Remove(table))
+		wantCorrupt(t, s.Scrub(unlimited), disk.PathBase(table))
+	})
+}
+
+func TestCorruptFilesAreNotSent(t *testing.T) {
+	withOneTable(t, func(t *testing.T, s *Store, disk vfs.FS, table string) {
+		db, err := pebble.Peek(disk.PathDir(table), disk)
+		noError(t, err)
+		for _, path := range []string{table, db.ManifestFilename} {
+			flipBit(t, disk, path, int(fileHeader)+10)
+			_, err := s.WriteCheckpoint(io.Discard)
+			wantCorrupt(t, err, disk.PathBase(path))
+			wantCorrupt(t, s.Scrub(unlimited), disk.PathBase(path))
+			flipBit(t, disk, path, int(fileHeader)+10)
+		}
+	})
+}
+
+// The bit flips after the sender has verified the table, so the stream's own checksums are right.
+func TestCorruptTableIsNotStaged(t *testing.T) {
+	withOneTable(t, func(t *testing.T, s *Store, disk vfs.FS, table string) {
+		c, err := s.OpenCheckpoint()
+		noError(t, err)
+		defer c.Close()
+		var stream bytes.Buffer
+		for c.now == nil || c.pieces[0].name != disk.PathBase(table) {
+			_, err := io.CopyN(&stream, c, 1)
+			noError(t, err)
+		}
+		flipBit(t, disk, table, int(fileHeader)+10)
+		_, err = c.WriteTo(&stream)
+		noError(t, err)
+		receiver := openEncrypted(t, vfs.NewMem(), s.o.Keys)
+		defer receiver.Close()
+		_, err = receiver.Stage(&stream)
+		wantCorrupt(t, err, disk.PathBase(table))
+	})
+}
