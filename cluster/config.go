@@ -48,6 +48,8 @@ const (
 	DefaultSnapshotBytes     = 256 << 20
 	DefaultMaxLogBytes       = 384 << 20
 	DefaultTickInterval      = time.Second
+	DefaultScrubInterval     = 6 * time.Hour
+	DefaultScrubRate         = 8 << 20
 )
 
 // Timing holds Raft's timeouts.
@@ -126,6 +128,10 @@ type Config struct {
 	Retention fsm.Retention
 	// TickInterval is how often the node checks whether garbage collection or a snapshot is due.
 	TickInterval time.Duration
+	// ScrubInterval is the pause between two verifications of the store's files; negative means none. ScrubRate bounds
+	// their reads, in bytes per second.
+	ScrubInterval time.Duration
+	ScrubRate     int64
 	// AutoFinalize raises the feature level to this program's when a node without peers becomes leader. It is for
 	// development: afterwards an older release cannot open the data.
 	AutoFinalize bool
@@ -161,6 +167,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.TrailingLogs, DefaultTrailingLogs)
 	setDefault(&c.MaxLogBytes, DefaultMaxLogBytes)
 	setDefault(&c.AppendEntries, maxAppendEntries)
+	setDefault(&c.ScrubInterval, DefaultScrubInterval)
+	setDefault(&c.ScrubRate, DefaultScrubRate)
 	setDefault(&c.TickInterval, DefaultTickInterval)
 	return c
 }
@@ -196,6 +204,7 @@ func (c Config) Validate() error {
 	add(c.DiskReserve < reserve.None, "disk reserve is %d bytes, must not be negative", c.DiskReserve)
 	add(c.Peers != nil && c.Peers.Open == nil, "peers: Open is not set")
 	add(c.Peers != nil && c.Peers.SnapshotRate < 0, "peers: snapshot rate is negative")
+	add(c.ScrubRate < 0, "scrub rate is %d bytes per second, must not be negative", c.ScrubRate)
 	add(c.Retention.Age < 0, "event retention is %v, must not be negative", c.Retention.Age)
 	return errors.Join(problems...)
 }

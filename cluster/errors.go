@@ -30,7 +30,8 @@ const (
 	NoRoom
 	// Failed: this node's log or store has failed, and the process is about to exit.
 	Failed
-	// Quarantined: this node's state has diverged from the others', see [Node.Quarantine]. Use another node.
+	// Quarantined: this node's state has diverged from the others', see [Node.Quarantine], or its corrupt store is being
+	// refilled. Use another node.
 	Quarantined
 	// Removed: this node is no longer a member and receives no updates. Use another node.
 	Removed

@@ -69,7 +69,10 @@ func (l *leadership) takeOver(ctx context.Context) {
 	for l.life.failed() == nil {
 		if l.health.quarantined() != nil {
 			l.stepDownQuarantined(ctx)
-			return
+			if ctx.Err() != nil || l.raft.State() != raft.Leader {
+				return
+			}
+			continue // its store was refilled before another voter took over
 		}
 		term := l.raft.CurrentTerm()
 		clocks := l.startClockCheck(ctx)

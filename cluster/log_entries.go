@@ -42,3 +42,18 @@ func (n *Node) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
 
 // entryOverhead is the size in bytes that an entry counts for besides its data.
 const entryOverhead = 32
+
+// entryOf converts a Raft entry for the state machine.
+func entryOf(log *raft.Log) fsm.LogEntry {
+	entry := fsm.LogEntry{Index: log.Index, Term: log.Term}
+	switch log.Type {
+	case raft.LogCommand:
+		entry.Data = log.Data
+	case raft.LogConfiguration:
+		entry.Configuration = log.Data
+	}
+	return entry
+}
+
+// hasCommands reports whether an entry carries a command. One that does not decode counts as if it did.
+func hasCommands(log *raft.Log) bool { return log.Type == raft.LogCommand && !isCheckpoint(log) }

@@ -380,7 +380,7 @@ func (w *memberRunner) report() membership.Report {
 		r.Expect = w.config.Expect
 	}
 	w.mu.Unlock()
-	switch err := cmp.Or(n.life.failed(), n.Quarantine()); {
+	switch err := cmp.Or(n.life.failed(), n.health.quarantined()); {
 	case err != nil:
 		r.Problem = err.Error()
 	case !s.HasRoom:

@@ -33,6 +33,7 @@ type Node struct {
 
 	encryption encryptionState
 	requests   requestServer
+	repair     repairState
 
 	// joinMu serializes changes of the identity: Found, Adopt and the end of a re-encryption.
 	joinMu sync.Mutex
@@ -43,6 +44,7 @@ func newNode(config Config) *Node {
 	base, life, queue := newRaftNode(config), newLifecycle(), newQueue()
 	health := newHealth(base, life, queue)
 	n := &Node{raftNode: base, life: life, health: health}
+	n.repair.wake = make(chan struct{}, 1)
 	n.writes = &writePath{
 		raftNode: base, life: life, health: health, fatal: n.fatal,
 		queue: queue, inflight: newInflightCommands(), appended: make(chan struct{}, 1),
@@ -66,7 +68,8 @@ func newNode(config Config) *Node {
 
 // Open starts a node on its data directory. Without Config.Peers, an empty directory becomes a new single-node cluster.
 // The node replays the log entries that the store lacks, and Open returns before there is a leader: see
-// [Node.WaitReady]. A directory that is corrupt, in use or written by a later release is refused and left unchanged.
+// [Node.WaitReady]. A directory that is corrupt beyond repair, in use or written by a later release is
+// refused and left unchanged.
 func Open(config Config) (*Node, error) {
 	if err := config.Validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -120,6 +123,10 @@ func (n *Node) open() error {
 	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
 	n.life.background.Go(func() { n.maintenance.runReclaim(ctx) })
 	n.life.background.Go(func() { n.runReencryption(ctx) })
+	n.life.background.Go(func() { n.runScrub(ctx) })
+	if n.raftFSM.positions != nil {
+		n.life.background.Go(func() { n.runRefill(ctx) })
+	}
 	if n.health.space != nil {
 		n.life.background.Go(func() { n.health.space.Run(ctx) })
 	}
@@ -159,7 +166,10 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	}
 	n.life.running.Store(true)
 	if damage := n.life.corruption.Load(); damage != nil {
-		n.fatal(*damage)
+		n.onStoreError(*damage)
+	}
+	if err := n.replayCommitted(); err != nil {
+		return err
 	}
 	if n.peers != nil {
 		n.peers.transport.Start()

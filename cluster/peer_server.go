@@ -45,7 +45,8 @@ func (n *Node) peerStatus() *peerpb.StatusReply {
 	if gone := n.failover.deadLeader.Load(); gone != nil && *gone == leader {
 		reply.LeaderRefuses = true
 	}
-	if why := n.Quarantine(); why != nil {
+	reply.StoreCorrupt = n.Integrity().Corrupt
+	if why := n.health.quarantined(); why != nil {
 		reply.Quarantine = errors.Unwrap(why).Error()
 	}
 	if n.peers != nil {

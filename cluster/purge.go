@@ -89,6 +89,9 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	if err := m.health.checkRunning(); err != nil {
 		return false, err
 	}
+	if err := m.health.serving.suspended(); err != nil { // the incoming copy may contain the purged data
+		return false, err
+	}
 	p := &m.purgeState
 	p.mu.Lock()
 	defer p.mu.Unlock()

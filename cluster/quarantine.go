@@ -33,12 +33,12 @@ const quarantineRemedy = "stop this node, move its data directory away (keep it 
 
 // Quarantine returns why this node is quarantined, as an [*Error] of the kind Quarantined, or nil. A quarantine lasts
 // as long as the node keeps its data directory.
-func (n *Node) Quarantine() error { return n.health.quarantined() }
+func (n *Node) Quarantine() error { return context.Cause(n.health.quarantine.ctx) }
 
-// quarantined implements [Node.Quarantine].
+// quarantined is like [Node.Quarantine], but also returns an error while a corrupt store is being refilled.
 func (h *health) quarantined() error {
 	if h.quarantine.ctx.Err() == nil {
-		return nil
+		return h.serving.suspended()
 	}
 	return context.Cause(h.quarantine.ctx)
 }
@@ -97,7 +97,7 @@ func (w *writePath) failAllQuarantined(cause error) {
 
 // stepDownQuarantined keeps trying to transfer leadership away from a quarantined leader.
 func (l *leadership) stepDownQuarantined(ctx context.Context) {
-	for l.raft.State() == raft.Leader && l.life.failed() == nil {
+	for l.raft.State() == raft.Leader && l.life.failed() == nil && l.health.quarantined() != nil {
 		if err := l.transferWithRetries(ctx, ""); err != nil {
 			l.logger.Warn("this node is quarantined and could not transfer leadership", "error", err)
 		}

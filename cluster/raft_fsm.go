@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -43,6 +44,11 @@ type raftFSM struct {
 	onReplaced func()
 	// checkpoints receives the digests for consistency checks.
 	checkpoints *checkpoints
+	// positions is set before Raft starts, and may be nil.
+	positions *positions
+	// suspended returns an error while the store waits for a refill. onRepaired ends that, and is called under mu.
+	suspended  func() error
+	onRepaired func()
 
 	// installed is the index of the latest snapshot installed since the start. Up to there, the log may hold entries
 	// that were never committed.
@@ -55,6 +61,8 @@ type raftFSM struct {
 	mu sync.Mutex
 	// failed is why entries are no longer applied. mu guards it.
 	failed error
+	// delivered is the last entry that was passed to apply. mu guards it.
+	delivered uint64
 }
 
 // Apply applies one entry. Raft calls ApplyBatch instead.
@@ -74,13 +82,7 @@ func (r *raftFSM) ApplyBatch(logs []*raft.Log) []any {
 func (r *raftFSM) applyBatch(logs []*raft.Log) []any {
 	entries := make([]fsm.LogEntry, len(logs))
 	for i, log := range logs {
-		entries[i] = fsm.LogEntry{Index: log.Index, Term: log.Term}
-		switch log.Type {
-		case raft.LogCommand:
-			entries[i].Data = log.Data
-		case raft.LogConfiguration:
-			entries[i].Configuration = log.Data
-		}
+		entries[i] = entryOf(log)
 	}
 	start, before := time.Now(), r.machine.Applied()
 	results, err := r.apply(entries)
@@ -106,31 +108,47 @@ func (r *raftFSM) applyBatch(logs []*raft.Log) []any {
 }
 
 // recordCheckpoint records the digest of the state if the batch ends in a checkpoint, unless the store was already past
-// that entry when the node started.
+// that entry after a start or a refill.
 func (r *raftFSM) recordCheckpoint(logs []*raft.Log, before uint64) {
 	last := logs[len(logs)-1]
-	if !isCheckpoint(last) || before >= last.Index {
+	sys := r.machine.Store().System()
+	if !isCheckpoint(last) || before >= last.Index || sys.Applied != last.Index {
 		r.checkpoints.advance(last.Index, nil)
 		return
 	}
-	sys := r.machine.Store().System()
 	r.checkpoints.advance(last.Index, &Mark{Index: last.Index, Revision: last.Index + sys.Base, Digest: fsm.Digest(sys)})
 }
 
-// apply calls the state machine and turns its panic into a fatal error.
-func (r *raftFSM) apply(entries []fsm.LogEntry) (results [][]fsm.Result, err error) {
+// apply calls the state machine. While the store is corrupt it leaves the entries in the log, for catchUp.
+func (r *raftFSM) apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failed != nil {
-		return nil, r.failed
+	last := entries[len(entries)-1]
+	r.delivered = last.Index
+	if err := r.stoppedLocked(); err != nil {
+		return nil, err
 	}
+	r.positions.saveCommit(last)
+	return r.applyLocked(entries)
+}
+
+// applyLocked turns a panic of the state machine into an error. That is fatal unless the store will be refilled.
+func (r *raftFSM) applyLocked(entries []fsm.LogEntry) (results [][]fsm.Result, err error) {
 	defer func() {
-		if p := recover(); p != nil {
+		p := recover()
+		switch {
+		case p == nil:
+		case r.suspended() != nil: // the store reports corruption before the read returns
+			err = fmt.Errorf("apply after entry %d: %v", r.machine.Applied(), p)
+		default:
 			err = r.failLocked(p)
 		}
 	}()
 	return r.machine.Apply(entries), nil
 }
+
+// stoppedLocked returns why no entry may be applied now, or nil.
+func (r *raftFSM) stoppedLocked() error { return cmp.Or(r.failed, errors.Unwrap(r.suspended())) }
 
 // stop rejects all further entries. While it shuts down, Raft may drop entries and still deliver later ones.
 func (r *raftFSM) stop() {
@@ -145,8 +163,8 @@ func (r *raftFSM) stop() {
 func (r *raftFSM) exclusive(do func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failed != nil {
-		return r.failed
+	if err := r.stoppedLocked(); err != nil {
+		return err
 	}
 	return do()
 }
@@ -278,7 +296,7 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 	if err != nil {
 		return err
 	}
-	if applied := r.machine.Applied(); in.meta.Index < applied {
+	if applied := max(r.machine.Applied(), r.delivered); in.meta.Index < applied {
 		return errors.Join(fmt.Errorf("snapshot at entry %d is stale: entry %d is already applied", in.meta.Index,
 			applied), staged.Close())
 	}
@@ -296,6 +314,8 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 		return err
 	}
 	r.baseIndex.Store(in.meta.Index)
+	r.positions.saveSnapshot()
+	r.onRepaired()
 	return nil
 }
 
@@ -304,23 +324,18 @@ func (r *raftFSM) install(in *receivedSnapshot) (err error) {
 func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.failed != nil {
-		return r.failed
+	if err := r.stoppedLocked(); err != nil {
+		return err
 	}
 	if s.meta.Index <= r.machine.Applied() {
 		return nil
 	}
-	defer func() {
-		if p := recover(); p != nil {
-			err = r.failLocked(p)
-		}
-	}()
 	entry := fsm.LogEntry{Index: s.meta.Index, Term: s.meta.Term}
 	if members := raft.EncodeConfiguration(s.meta.Configuration); !bytes.Equal(members, r.machine.Store().System().Config) {
 		entry.Configuration = members
 	}
-	r.machine.Apply([]fsm.LogEntry{entry})
-	return nil
+	_, err = r.applyLocked([]fsm.LogEntry{entry})
+	return err
 }
 
 // fsmSnapshot is a snapshot in progress.
@@ -349,6 +364,7 @@ func (s *fsmSnapshot) Persist(raftSink raft.SnapshotSink) error {
 		return errors.Join(fmt.Errorf("store is durable up to entry %d, snapshot is at %d", durable, sink.meta.Index),
 			sink.Cancel())
 	}
+	r.positions.saveSnapshot()
 	if err := r.saveIndex(raftlog.KeyDurable, sink.meta.Index); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}

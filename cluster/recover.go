@@ -210,14 +210,6 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 	})
 }
 
-func hasCommands(log *raft.Log) bool {
-	if log.Type != raft.LogCommand {
-		return false
-	}
-	commands, err := fsm.DecodeEntry(log.Data)
-	return err != nil || len(commands) > 0 // what cannot be read is something
-}
-
 // with opens log and rows, checked as at the start of a node.
 func (r Recovery) with(f identity.Folder, meta identity.Meta, do func(storage) error) (err error) {
 	var opened storage
@@ -337,14 +329,7 @@ func (r Recovery) replay(f identity.Folder, before identity.Meta, record *Recove
 		}()
 		machine := fsm.New(files.store)
 		err = r.entries(files, func(log *raft.Log) {
-			entry := fsm.LogEntry{Index: log.Index, Term: log.Term}
-			switch log.Type {
-			case raft.LogCommand:
-				entry.Data = log.Data
-			case raft.LogConfiguration:
-				entry.Configuration = log.Data
-			}
-			machine.Apply([]fsm.LogEntry{entry})
+			machine.Apply([]fsm.LogEntry{entryOf(log)})
 		})
 		return errors.Join(err, files.store.Flush())
 	})

@@ -1,17 +1,20 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"sync"
 )
 
 // servingState tracks whether a node may serve. Quarantine ends that permanently. Removal from the cluster ends it
-// reversibly, because a removal can be started and never committed.
+// reversibly, because a removal can be started and never committed, and so does the refill of a corrupt store.
 type servingState struct {
 	quarantine *quarantine
 
 	mu sync.Mutex
-	// ctx is cancelled while the node is removed or quarantined.
+	// removal and suspension are the reversible reasons not to serve, or nil.
+	removal, suspension error
+	// ctx is cancelled while there is one, or the node is quarantined.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
@@ -29,7 +32,7 @@ func (s *servingState) current() context.Context {
 }
 
 // Fit returns the serving context, which is cancelled when the node is quarantined or removed. If a removal is
-// reverted, Fit returns a new context.
+// reverted or a corrupt store is refilled, Fit returns a new context.
 func (n *Node) Fit() context.Context { return n.health.servingContext() }
 
 // servingContext implements [Node.Fit].
@@ -52,13 +55,37 @@ func (h *health) setRemoved(cause error) bool {
 	s := h.serving
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch removed := s.ctx.Err() != nil; {
-	case s.quarantine.ctx.Err() != nil || removed == (cause != nil):
+	if s.quarantine.ctx.Err() != nil || (s.removal != nil) == (cause != nil) {
 		return false
-	case removed:
-		s.ctx, s.cancel = context.WithCancelCause(s.quarantine.ctx)
-	default:
-		s.cancel(definite(Removed, cause))
 	}
+	s.removal = nil
+	if cause != nil {
+		s.removal = definite(Removed, cause)
+	}
+	s.updateLocked()
 	return true
+}
+
+// suspended returns an [*Error] while the store waits for a refill, else nil.
+func (s *servingState) suspended() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.suspension
+}
+
+func (s *servingState) setSuspended(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspension = err
+	s.updateLocked()
+}
+
+// updateLocked makes ctx reflect the reasons.
+func (s *servingState) updateLocked() {
+	if s.ctx.Err() != nil {
+		s.ctx, s.cancel = context.WithCancelCause(s.quarantine.ctx)
+	}
+	if reason := cmp.Or(s.removal, s.suspension); reason != nil {
+		s.cancel(reason)
+	}
 }

@@ -26,8 +26,10 @@ var (
 // one to another node. A received snapshot is staged beside the store until it is restored.
 type snapshotStore struct {
 	store *store.Store
-	// quarantined returns an error if the store must not be sent to other nodes.
-	quarantined func() error
+	// checkSendable returns an error if the store must not be sent to other nodes.
+	checkSendable func() error
+	// onVerifyError receives the errors of reading a checkpoint, with the store's epoch at its creation.
+	onVerifyError func(epoch uint64, err error)
 	// receiving is true from the first byte of an incoming snapshot until it is restored or cancelled.
 	receiving atomic.Bool
 
@@ -68,13 +70,14 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		}
 		return &in.meta, in, nil
 	}
-	if s.quarantined != nil {
-		if err := s.quarantined(); err != nil {
-			return nil, nil, fmt.Errorf("open snapshot: %w", err)
-		}
+	if err := s.checkSendable(); err != nil {
+		return nil, nil, fmt.Errorf("open snapshot: %w", err)
 	}
+	epoch := s.store.Epoch()
+	onError := func(err error) { s.onVerifyError(epoch, err) }
 	c, err := s.store.OpenCheckpoint()
 	if err != nil {
+		onError(err)
 		return nil, nil, fmt.Errorf("open snapshot: %w", err)
 	}
 	meta, err := metaOf(c.System())
@@ -82,7 +85,21 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, errors.Join(err, c.Close())
 	}
 	meta.Size = c.Size()
-	return meta, c, nil
+	return meta, outgoingSnapshot{c, onError}, nil
+}
+
+// An outgoingSnapshot reports its read errors, which Raft would only log.
+type outgoingSnapshot struct {
+	io.ReadCloser
+	onError func(error)
+}
+
+func (o outgoingSnapshot) Read(p []byte) (int, error) {
+	n, err := o.ReadCloser.Read(p)
+	if err != nil {
+		o.onError(err)
+	}
+	return n, err
 }
 
 // metaOf builds Raft's snapshot metadata from the store.

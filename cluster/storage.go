@@ -54,7 +54,8 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 		n.machine.SetName(meta.NodeID)
 	}
 	n.snapshots = newSnapshotStore(f.store)
-	n.snapshots.quarantined = n.Quarantine
+	n.snapshots.checkSendable = n.checkSendable
+	n.snapshots.onVerifyError = n.onVerifyError
 	n.consistency.checkpoints = &checkpoints{applied: n.machine.Applied()}
 	n.raftFSM = &raftFSM{
 		machine:     n.machine,
@@ -66,6 +67,8 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 		onApplied:   n.leadership.observeTimestamp,
 		checkpoints: n.consistency.checkpoints,
 		onReplaced:  n.maintenance.purgeState.invalidate,
+		suspended:   n.health.serving.suspended,
+		onRepaired:  n.resumeStore,
 	}
 	n.life.closers.add(f.stable.Close)
 	n.life.closers.add(f.logs.Close)

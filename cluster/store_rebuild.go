@@ -14,31 +14,73 @@ import (
 
 // A corrupt store is rebuilt from the log if the log still starts at index 1. The node keeps its id, because the log
 // holds everything it acknowledged (docs/DECISIONS.md, D21). The corrupt store is moved aside and kept. If the log
-// starts later, the node refuses to start and leaves the data directory unchanged. The log and the vote are never
-// rebuilt.
+// starts later, a member starts on a placeholder and refills it (store_refill.go); a single node refuses to start and
+// leaves the data directory unchanged. The log and the vote are never rebuilt.
 
-// openOrRebuildStore opens the store, and rebuilds it if it is corrupt.
-func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, fresh bool) (*store.Store, error) {
-	noted, err := dir.Damage()
+// openOrRebuildStore opens the store. In place of a corrupt one it returns an empty store or a placeholder.
+func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32, fresh bool) (*store.Store, error) {
+	first, err := f.logs.FirstIndex()
 	if err != nil {
 		return nil, err
 	}
+	saved := dir.SnapshotPosition(lineage)
+	at := store.System{Applied: saved.Index, Term: saved.Term, ConfigIndex: saved.ConfigIndex, Config: saved.Config}
 	st, err := n.openStore(dir)
-	if err == nil && noted != "" {
-		if err = verifyStore(st); err != nil {
-			err = errors.Join(fmt.Errorf("store was reported corrupt (%s) and fails verification: %w", noted, err), st.Close())
+	if err == nil {
+		sys := st.System()
+		if sys.Applied >= at.Applied {
+			at = sys
 		}
+		logHasTheRest := first != 0 && first <= sys.Applied+1
+		if sys.Applied < at.Applied && !logHasTheRest && n.canRefillAt(f, first, at) {
+			err = fmt.Errorf("%s ends at entry %d, but had entry %d: %w", dir.Store(), sys.Applied, at.Applied, store.ErrDamaged)
+		} else {
+			err = n.verifyIfMarked(dir, st)
+		}
+		if err == nil {
+			return st, nil
+		}
+		err = errors.Join(err, st.Close())
 	}
 	switch {
-	case err == nil && noted != "":
-		n.logger.Warn("store was reported corrupt, but is fully readable and matches its digest", "found", noted)
-		return st, dir.ClearDamage()
-	case err == nil:
-		return st, nil
 	case fresh || !errors.Is(err, store.ErrDamaged):
 		return nil, err
+	case first != 1 && n.canRefillAt(f, first, at):
+		n.life.corruption.Store(&err) // suspends the placeholder before Raft starts
+		return store.OpenPlaceholder(dir.Store(), n.storeOptions(), at)
 	}
 	return n.rebuildStore(dir, f, err)
+}
+
+// verifyIfMarked verifies a store that was reported corrupt before the restart.
+func (n *Node) verifyIfMarked(dir identity.Folder, st *store.Store) error {
+	noted, err := dir.Damage()
+	if err != nil || noted == "" {
+		return err
+	}
+	if err := verifyStore(st); err != nil {
+		return fmt.Errorf("store was reported corrupt (%s) and fails verification: %w", noted, err)
+	}
+	n.logger.Warn("store was reported corrupt, but is fully readable and matches its digest", "found", noted)
+	return dir.ClearDamage()
+}
+
+// canRefillAt reports whether Raft may start with a placeholder at this position. Together with the log, the position
+// must cover every entry that this node has acknowledged, or the node could vote for a candidate that lacks one.
+func (n *Node) canRefillAt(f storage, first uint64, at store.System) bool {
+	last, err := f.logs.LastIndex()
+	if err != nil {
+		return false
+	}
+	durable, err := storedIndex(f.stable, raftlog.KeyDurable)
+	if err != nil {
+		return false
+	}
+	installed, err := storedIndex(f.stable, raftlog.KeyInstalled)
+	if err != nil {
+		return false
+	}
+	return n.hadReplicas(at) && first <= at.Applied+1 && installed <= at.Applied && durable <= max(last, at.Applied)
 }
 
 func (n *Node) openStore(dir identity.Folder) (*store.Store, error) {

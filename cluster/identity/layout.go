@@ -29,6 +29,8 @@ const (
 //	LOCK        held while a process uses the folder
 //	raft/       the log and the vote
 //	store/      the state machine's rows, and what it stages
+//	committed   the latest log entry that a member knows to be committed
+//	snapshot-meta          the index, term and configuration of a member's latest snapshot
 //	role        the role that the node was given by order
 //	removed     the nodes that operators have removed and that could not be told
 //	store.damage           a note that the rows were found damaged
