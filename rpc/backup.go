@@ -50,6 +50,9 @@ func (b *backupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerSt
 	if b.inFlight.Add(1) > maxBackups {
 		return admission.ErrTooManySnapshots
 	}
+	if err := b.checkNotBehindLog(stream.Context()); err != nil {
+		return err
+	}
 	st, err := b.beginStreamRead(stream.Context())
 	if err != nil {
 		return err
@@ -67,6 +70,30 @@ func (b *backupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerSt
 		return err
 	}
 	return out.Flush()
+}
+
+// logAppliedTimeout is how long a backup waits for the node to apply its log. It outlasts an election.
+const logAppliedTimeout = 5 * time.Second
+
+var errBehindLog = &graph.Error{Kind: graph.Precondition, Reason: "BACKUP_BEHIND_LOG",
+	Message: "the backup would lack writes that are in this node's log and may have been acknowledged: retry once the node " +
+		"has a leader and has caught up; if the quorum is lost for good, stop the node and run `memory-graph cluster recover`"}
+
+// checkNotBehindLog refuses a backup that would silently omit the end of this node's log. A linearizable one has every
+// acknowledged write anyway.
+func (b *backupService) checkNotBehindLog(ctx context.Context) error {
+	if b.cfg.WaitLogApplied == nil || txn.CallOf(ctx).Consistency == txn.Linearizable {
+		return nil
+	}
+	return b.withRequestTimeout(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, logAppliedTimeout)
+		defer cancel()
+		err := b.cfg.WaitLogApplied(ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return errBehindLog
+		}
+		return err
+	})
 }
 
 // chunks sends what is written as messages of a bounded size.
@@ -104,6 +131,11 @@ func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerSt
 	}
 	if b.cfg.EncryptedAtRest && !req.GetPlaintext() {
 		return errEncryptionRequired
+	}
+	if req.UntilNow {
+		if err := b.checkNotBehindLog(ctx); err != nil {
+			return err
+		}
 	}
 	st, err := b.beginStreamRead(ctx)
 	if err != nil {

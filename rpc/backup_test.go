@@ -8,10 +8,12 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -245,4 +247,30 @@ func babble(seed uint64, bytes int) string {
 		text[i] = byte(' ' + chance.IntN(90))
 	}
 	return string(text)
+}
+
+func TestLocalBackupBehindTheLogIsRefused(t *testing.T) {
+	log := newMemoryLog(t)
+	r := startOn(t, log, func(c *Config) {
+		c.History = log
+		c.WaitLogApplied = func(context.Context) error { return context.DeadlineExceeded }
+	})
+	client := graphgrpc.NewBackupServiceClient(r.conn)
+	fullBackup(t, client) // a linearizable one needs only the read index
+	ctx := metadata.AppendToOutgoingContext(t.Context(), keyConsistency, "local")
+	full, err := client.Create(ctx, &pb.CreateBackupRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	increment, err := client.Follow(ctx, &pb.FollowBackupRequest{UntilNow: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, fullErr := full.Recv()
+	_, incrementErr := increment.Recv()
+	for _, err := range []error{fullErr, incrementErr} {
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "cluster recover") {
+			t.Errorf("got %v, want a refusal that names cluster recover", err)
+		}
+	}
 }

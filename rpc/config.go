@@ -101,6 +101,9 @@ type Config struct {
 	// NodeID is written into the backups of this node. History is its log, for BackupService.Follow; it may be nil.
 	NodeID  string
 	History History
+	// WaitLogApplied waits until the node has applied the commands in its own log. A backup that is not linearizable
+	// requires that. It may be nil.
+	WaitLogApplied func(context.Context) error
 	// EncryptedAtRest reports that this node encrypts what it writes to disk. Other members may not.
 	EncryptedAtRest bool
 	// BackupKeys encrypt the backups that this node sends; nil for none.
