@@ -21,7 +21,7 @@ func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
 	r := start(t, func(c *Config) {
 		c.Limit = func() error { return full }
 		c.Disk = func() telemetry.Disk {
-			return telemetry.Disk{Free: 3, Reserve: 6, Ballast: 1, Refusing: true, DamagedStores: 2}
+			return telemetry.Disk{Free: 3, Reserve: 6, Ballast: 1, Refusing: true, DamagedStores: 2, Corrupt: true, Refills: 4, ScrubbedBytes: 5, ScrubbedAt: 7}
 		}
 	})
 	get := func(path string) (int, string) {
@@ -35,7 +35,8 @@ func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
 		}
 	}
 	_, text := get("/metrics")
-	for _, line := range []string{"disk_free_bytes 3", "disk_reserve_bytes 6", "disk_ballast_bytes 1", "disk_refusing 1", "damaged_stores 2"} {
+	for _, line := range []string{"disk_free_bytes 3", "disk_reserve_bytes 6", "disk_ballast_bytes 1", "disk_refusing 1", "damaged_stores 2",
+		"store_corrupt 1", "store_refills_total 4", "store_scrub_bytes_total 5", "store_scrub_timestamp_seconds 7"} {
 		if !strings.Contains(text, "\nmemory_graph_"+line+"\n") {
 			t.Errorf("metrics lack %q", line)
 		}

@@ -120,6 +120,8 @@ tests:
       - { series: 'memory_graph_peer_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 500000x120 }
       - { series: 'memory_graph_tls_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 500000x120 }
       - { series: 'memory_graph_cluster_member_lag{job="mg",instance="a",member="n2"}', values: 200000x120 }
+      - { series: 'memory_graph_store_corrupt{job="mg",instance="a"}', values: 1x120 }
+      - { series: 'memory_graph_store_refills_total{job="mg",instance="a"}', values: 1x120 }
       - { series: 'memory_graph_damaged_stores{job="mg",instance="a"}', values: 1x120 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -129,6 +131,8 @@ tests:
           - { labels: '{alertname="MemoryGraphClockIsOff"}', value: 1 }
           - { labels: '{alertname="MemoryGraphMemberLags"}', value: 1 }
           - { labels: '{alertname="MemoryGraphStoreWasDamaged"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphStoreIsCorrupt"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphStoreWasRefilled"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="MemoryGraphCertificateEnds"})
         eval_time: 90m
         exp_samples: [{ labels: '{alertname="MemoryGraphCertificateEnds"}', value: 1 }]

@@ -139,6 +139,25 @@ groups:
           summary: A write to the disk of {{ $labels.instance }} took more than five seconds.
           description: While that node is the leader, every write waits for its disk.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#slow-disk
+      - alert: MemoryGraphStoreIsCorrupt
+        expr: max by (job, namespace, instance) (memory_graph_store_corrupt) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The store of {{ $labels.instance }} is corrupt and has not been replaced yet.
+          description: The node needs an intact copy from a peer, or a backup.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#corruption-and-quarantine
+      - alert: MemoryGraphStoreWasRefilled
+        # The second term covers a refill that ended before the first scrape of the process.
+        expr: >-
+          max by (job, namespace, instance) (increase(memory_graph_store_refills_total[6h]) > 0
+          or (memory_graph_store_refills_total > 0 unless memory_graph_store_refills_total offset 6h))
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The store of {{ $labels.instance }} was corrupt and has been refilled from a peer.
+          description: No data was lost. Check its disk.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#corruption-and-quarantine
       - alert: MemoryGraphStoreWasDamaged
         expr: max by (job, namespace, instance) (memory_graph_damaged_stores) > 0
         for: 1m

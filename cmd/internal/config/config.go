@@ -58,6 +58,8 @@ type Config struct {
 	snapshotInterval           time.Duration
 	trailingLogs, retainEvents uint64
 	retainAge                  time.Duration
+	scrubInterval              time.Duration
+	scrubRate                  Size
 	diskReserve                reserveSize
 	TLS                        rpc.TLSConfig
 	http                       rpc.HTTPConfig
@@ -123,6 +125,10 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 		"how often to check whether a snapshot is due")
 	f.Uint64Var(&c.trailingLogs, "trailing-logs", cluster.DefaultTrailingLogs,
 		"log entries to keep after a snapshot; at least 1024")
+	f.DurationVar(&c.scrubInterval, "scrub-interval", cluster.DefaultScrubInterval,
+		"pause between two background verifications of the store's files; 0 disables them")
+	c.scrubRate = cluster.DefaultScrubRate
+	f.Var(&c.scrubRate, "scrub-rate", "maximum bytes per second that the background verification reads")
 	f.Uint64Var(&c.retainEvents, "event-retention-count", defaultEventCount,
 		"number of events to retain; 0 retains all")
 	f.DurationVar(&c.retainAge, "event-retention-age", defaultEventAge, "how long to retain events; 0 is no limit")
@@ -171,6 +177,8 @@ func (c *Config) Validate() error {
 	problems.addIf(c.snapshotThreshold == 0, "--snapshot-threshold is 0, must be at least 1")
 	problems.addIf(c.snapshotInterval == 0, "--snapshot-interval is 0, must be at least 1ms")
 	problems.addIf(c.limits.maxLogBytes == 0, "--max-log-bytes is 0, must be at least 1MiB")
+	problems.addIf(c.scrubInterval < 0, "--scrub-interval is %v, must not be negative", c.scrubInterval)
+	problems.addIf(c.scrubInterval > 0 && c.scrubRate == 0, "--scrub-rate is 0: use --scrub-interval 0 to disable the scrub")
 	problems.addIf(c.trailingLogs == 0, "--trailing-logs is 0, must be at least 1024")
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
@@ -185,9 +193,13 @@ func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster
 		SnapshotThreshold: c.snapshotThreshold, SnapshotInterval: c.snapshotInterval, TrailingLogs: c.trailingLogs,
 		MaxLogBytes: uint64(c.limits.maxLogBytes),
 		DiskReserve: int64(c.diskReserve), AutoFinalize: c.AutoFinalize,
+		ScrubInterval: c.scrubInterval, ScrubRate: int64(c.scrubRate),
 		Retention: c.Retention(),
 		Store:     store.Options{Keys: c.Encryption.Keys},
 		Fatal:     func(err error) { fail(fmt.Errorf("the node failed: %w", err)) },
+	}
+	if c.scrubInterval == 0 {
+		node.ScrubInterval = -1 // package cluster reads 0 as the default
 	}
 	c.Memory().applyTo(&node)
 	return node

@@ -31,8 +31,10 @@ func healthMetrics(node *cluster.Node) prometheus.Collector {
 func diskMetrics(node *cluster.Node) func() telemetry.Disk {
 	return func() telemetry.Disk {
 		d := node.Disk()
+		store := node.Integrity()
 		return telemetry.Disk{
 			Free: d.Free, Reserve: d.Reserve, Ballast: d.Ballast, Refusing: d.Refusing, DamagedStores: node.DamagedStores(),
+			Corrupt: store.Corrupt, Refills: store.Refills, ScrubbedBytes: store.ScrubbedBytes, ScrubbedAt: store.ScrubbedAt,
 		}
 	}
 }

@@ -150,8 +150,9 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 
 // serveUntilStopped waits until the node is ready, calls OnReady, and then waits until ctx is done.
 func serveUntilStopped(ctx context.Context, node *cluster.Node, at Endpoints, opts Options) error {
-	err := awaitReady(ctx, node, opts.Logger, func() string { return notReadyReason(node) })
-	if err == nil && node.Unfit() == nil {
+	waiter := refillWaiter{node}
+	err := awaitReady(ctx, waiter, opts.Logger, func() string { return notReadyReason(node) })
+	if err == nil && waiter.Unfit() == nil {
 		err = opts.OnReady(ctx, at)
 	}
 	if err != nil && ctx.Err() == nil {
@@ -169,6 +170,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 		api.Disk, api.Limit = diskMetrics(node), node.Limit
 	}
 	api.InTouch = node.InTouch
+	api.WaitLogApplied = node.WaitLogApplied
 	api.Fit, api.Unfit = node.Fit, func() error { return nodeapi.LogError(node.Unfit()) }
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
@@ -191,6 +193,8 @@ func notReadyReason(node *cluster.Node) string {
 	switch {
 	case err != nil:
 		return err.Error()
+	case node.Integrity().Refilling:
+		return "refilling the corrupt store from a peer"
 	case len(s.Members.Servers) == 0:
 		return "waiting for other nodes: this node is not a member of a cluster yet"
 	case len(s.Members.Servers) > 1 && s.Leader == (cluster.Leader{}):
