@@ -33,6 +33,8 @@ type restoreFlags struct {
 	from     string
 	keys     *keyring.Keyring
 	receipts []string
+	// searched is the directory or bucket from which the backup was chosen, or empty.
+	searched string
 }
 
 func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
@@ -49,7 +51,7 @@ afterwards, start a server on the directory and let other nodes join it.
 For a directory, its latest full backup and the increments after it are used, whatever the backup is named.
 For s3://bucket/prefix or file:///path, the destinations of scheduled backups, the newest verified backup is
 used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
-directory, which needs space for it.
+directory, which needs space for it. The command warns of each newer backup that it does not use.
 
 A backup still holds the sessions that were erased after it was taken. The command erases them again from the
 receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
@@ -98,6 +100,7 @@ interrupted, no server starts on the directory, and running the command again st
 		p.Started = true
 		process.RestrictUmask()
 		if len(args) > 0 {
+			f.searched = searchedLocation(args[0])
 			if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
 				return err
 			}
@@ -166,6 +169,8 @@ type RestoreResult struct {
 	BackupTo   string   `json:"backup_to,omitempty"`
 	Full       string   `json:"full"`
 	Increments []string `json:"increments"`
+	// Skipped lists the backups at the source that were not used and may hold newer data.
+	Skipped []string `json:"skipped,omitempty"`
 	// Receipts counts the erasures that receipts were found for, and ErasedSessions the sessions removed from the backup.
 	Receipts       int `json:"receipts"`
 	ErasedSessions int `json:"erased_sessions"`
@@ -203,6 +208,7 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	}
 	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
 	receipts.report()
+	result.Skipped = warnOfSkipped(ctx, p, skippedBackups{done: done, until: r.Until}, f.searched, f.follow)
 	return out.ShowValue(result, func() string { return RestoredText(result) })
 }
 
