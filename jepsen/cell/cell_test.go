@@ -185,7 +185,7 @@ func TestACellWithFUSEDisksRunsAlone(t *testing.T) {
 		}
 		for range 100 {
 			runtime.Gosched()
-			if c.Fault.Needs.Has(faults.Power) && running.Load() > 1 {
+			if (c.Fault.Exclusive || c.Fault.Needs.Has(faults.Power)) && running.Load() > 1 {
 				overlaps.Add(1)
 			}
 		}
@@ -195,7 +195,7 @@ func TestACellWithFUSEDisksRunsAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mixed := slices.Repeat([]Config{{}, {Fault: faults.Fault{Needs: faults.Power}}, {}}, 100)
+	mixed := slices.Repeat([]Config{{}, {Fault: faults.Fault{Needs: faults.Power}}, {}, {Fault: faults.Fault{Exclusive: true}}}, 100)
 	did, _, err := s.All(t.Context(), slices.Values(mixed))
 	if err != nil || len(did.Cells) != len(mixed) || overlaps.Load() > 0 {
 		t.Errorf("%d of %d cells ran, with %d overlaps: %v", len(did.Cells), len(mixed), overlaps.Load(), err)

@@ -72,11 +72,12 @@ func (s *Series) take(next func() (Config, bool)) (config Config, more bool) {
 
 // one runs a cell and records its result.
 //
-// A cell with FUSE disks runs alone. This process answers each of their reads and writes, and a restart makes thousands
+// A cell runs alone if its fault is exclusive, or if it has FUSE disks.
+// This process answers each of their reads and writes, and a restart makes thousands
 // in sequence: behind the clients of other cells, that takes longer than writes may take to resume.
 func (s *Series) one(ctx context.Context, config Config) error {
 	machine := s.machine.RLocker()
-	if config.Fault.Needs.Has(faults.Power) {
+	if config.Fault.Exclusive || config.Fault.Needs.Has(faults.Power) {
 		machine = &s.machine
 	}
 	machine.Lock()

@@ -37,13 +37,18 @@ func (r *Rig) damaged(hit []*cluster.Node) wound {
 	}
 }
 
-// rot spoils the rows of nodes that run, and reads them. A node must end when it sees that, and make its rows anew when it is started.
+// rot corrupts the tables of running nodes, reads them, and kills the nodes. A node whose read fails must first replace
+// its store; any other restarts on the corrupt files.
 func rot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 	return r.damaged(hit), each(hit, func(node *cluster.Node) error {
 		if _, err := r.Cluster.Snapshot(ctx, node); err != nil { // what is in memory does not rot
 			return err
 		}
-		files, err := filepath.Glob(filepath.Join(node.DataDir(), "store/g-*/*.sst"))
+		generation, err := r.onlyGeneration(ctx, node)
+		if err != nil {
+			return err
+		}
+		files, err := filepath.Glob(filepath.Join(generation, "*.sst"))
 		if err != nil {
 			return err
 		}
@@ -62,7 +67,10 @@ func rot(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 		if err := r.readAll(ctx, node); err == nil { // from memory
 			return node.Kill()
 		}
-		return endsSoon(ctx, node, endsAfterRot)
+		ctx, cancel := context.WithTimeout(ctx, refillsAfterRot)
+		defer cancel()
+		err = r.ask(ctx, "the corrupt store is replaced", func(context.Context) (bool, error) { return isRemoved(generation), nil })
+		return errors.Join(err, node.Kill())
 	})
 }
 

@@ -24,6 +24,8 @@ type Fault struct {
 	// Needs are what a rig must have for it.
 	Needs Needs
 	Hurt  Hurt
+	// Exclusive means that its cell must not share the machine with other cells.
+	Exclusive bool
 
 	// harms are what it does, when that can be in force beside others.
 	harms []harm
@@ -37,6 +39,13 @@ func one(id string, needs Needs, h harm) Fault {
 // alone is one that needs the whole cluster for itself.
 func alone(id string, needs Needs, h harm) Fault {
 	return Fault{ID: id, Name: h.name, Needs: needs, Hurt: suffer(h)}
+}
+
+// exclusive marks a fault whose recovery is bound by CPU, as when no write succeeds until several servers have started.
+// Beside other cells, the time limits would measure their load.
+func exclusive(f Fault) Fault {
+	f.Exclusive = true
+	return f
 }
 
 // inTurn is one that is done to one node after the other, the leader last.
@@ -72,8 +81,8 @@ func All() []Fault {
 	return []Fault{
 		one("N1", Compaction, harm{"leader-killed", theLeader, true, kill}),
 		one("N1", 0, harm{"follower-killed", aFollower, true, kill}),
-		alone("N1", 0, harm{"majority-killed", aMajority, true, kill}),
-		alone("N1", 0, harm{"all-killed", everyone, true, kill}),
+		exclusive(alone("N1", 0, harm{"majority-killed", aMajority, true, kill})),
+		exclusive(alone("N1", 0, harm{"all-killed", everyone, true, kill})),
 		inTurn("N1", 0, harm{"each-killed", nil, true, kill}),
 		one("N2", 0, harm{"leader-paused", theLeader, true, stopProcesses}),
 		alone("N2", 0, harm{"majority-paused", aMajority, true, stopProcesses}),
@@ -115,13 +124,14 @@ func All() []Fault {
 		alone("N17", 0, harm{"vote-pages-zeroed", aFollower, true, damage("raft/stable.db", zeroPages)}),
 		alone("N17", 0, harm{"identity-cut", aFollower, true, damage("meta.json", cutInHalf)}),
 		alone("N17", Compaction, harm{"rows-rot", aFollower, true, rot}),
+		alone("N17", Compaction, harm{"snapshot-bit-flipped", aFollower, true, flipInSnapshot}),
 		one("N18", Power, harm{"leader-sync-fails", theLeader, true, failSyncs}),
 		one("N18", Power, harm{"leader-sync-slow", theLeader, false, syncSlowly(50 * time.Millisecond)}),
 		alone("N19", 0, harm{"leader-transferred", theLeader, false, transfer}),
 		alone("N19", 0, harm{"transfer-storm", theLeader, false, storm}),
 		inTurn("N19", 0, harm{"rolling-restart", nil, true, terminate}),
 		upAndBack("N19", "rolling-upgrade"),
-		alone("N19", 0, harm{"all-moved", everyone, true, move}),
+		exclusive(alone("N19", 0, harm{"all-moved", everyone, true, move})),
 		one("N20", 0, harm{"leader-starved", theLeader, false, starve}),
 		alone("N20", 0, harm{"overloaded", theLeader, false, flood}),
 	}
@@ -132,7 +142,7 @@ func (f Fault) combines() bool { return f.harms != nil }
 
 // Together has the harms of two faults in force at once. One that needs the cluster for itself is done after the other.
 func Together(a, b Fault) Fault {
-	f := Fault{ID: a.ID + "+" + b.ID, Name: a.Name + "+" + b.Name, Needs: a.Needs | b.Needs}
+	f := Fault{ID: a.ID + "+" + b.ID, Name: a.Name + "+" + b.Name, Needs: a.Needs | b.Needs, Exclusive: a.Exclusive || b.Exclusive}
 	if !a.combines() || !b.combines() {
 		f.Hurt = func(ctx context.Context, r *Rig) (time.Duration, error) {
 			first, err := a.Hurt(ctx, r)

@@ -71,7 +71,7 @@ func (r *Rig) forget(hit []*cluster.Node) error {
 
 // How long a process may go on when it cannot trust its disk. What it says meanwhile may be lost.
 const (
-	endsAfterRot = 30 * time.Second
+	refillsAfterRot = 30 * time.Second
 	// It takes half a second. One that overlooks the failed syncs of its log ends too, but after 3 to 20 seconds.
 	endsAfterFailedSync = 10 * time.Second
 )

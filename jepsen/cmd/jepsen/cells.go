@@ -169,8 +169,10 @@ func runCell(ctx context.Context, args []string, out, errs io.Writer) error {
 	return errors.Join(err, done())
 }
 
-// The cells of `jepsen matrix`, when none are named: those that found most, and those of each kind. The one that takes longest comes first.
-const ciFaults = "follower-wiped,none,leader-killed,leader-paused,leader-isolated,leader-deaf,all-killed,rolling-restart"
+// ciFaults are the default cells of `jepsen matrix`: those that found most, and one of each kind. The longest come first,
+// so that the workers finish together, and the exclusive ones last, so that no worker idles before them.
+const ciFaults = "follower-wiped,snapshot-bit-flipped,rolling-restart,leader-killed,leader-paused,leader-deaf,leader-isolated,none," +
+	"all-killed"
 
 // matrix runs one cell after the other.
 func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
