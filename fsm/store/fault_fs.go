@@ -5,8 +5,10 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -116,6 +118,10 @@ func (f *faultFile) Read(p []byte) (int, error) {
 
 func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.File.ReadAt(p, off)
+	// Pebble reads only blocks that it wrote, and would return a bare io.EOF.
+	if n < len(p) && errors.Is(err, io.EOF) && off >= fileHeader && strings.HasSuffix(f.name, ".sst") {
+		return n, fmt.Errorf("file %s is truncated: %w", f.name, ErrDamaged)
+	}
 	return n, f.fs.read(f.name, err)
 }
 

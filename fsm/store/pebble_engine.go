@@ -197,16 +197,11 @@ func kindOf(err error) error {
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		return fmt.Errorf("file %s: %w: %w", info.Path, info.Details, ErrDamaged)
 	}
-	if pebble.IsCorruptionError(err) || isTruncation(err) {
+	// Open's error for a truncated table has no type.
+	if pebble.IsCorruptionError(err) || err != nil && strings.Contains(err.Error(), "object size mismatch") {
 		return fmt.Errorf("%w: %w", err, ErrDamaged)
 	}
 	return err
-}
-
-// isTruncation recognizes a table that is shorter than it was. Pebble returns io.EOF from a read, and an error without a
-// type from Open.
-func isTruncation(err error) bool {
-	return err != nil && (errors.Is(err, io.EOF) || strings.Contains(err.Error(), "object size mismatch"))
 }
 
 func (e *pebbleEngine) snapshot() (snapshot, error) {
@@ -319,8 +314,8 @@ type pebbleReader struct {
 
 // readError classifies the error of a read. It reports a corrupt header or a truncation, which Pebble does not.
 func (r *pebbleReader) readError(err error) error {
-	if errors.Is(err, ErrDamaged) || isTruncation(err) {
-		r.o.report(kindOf(err))
+	if errors.Is(err, ErrDamaged) {
+		r.o.report(err)
 	}
 	return kindOf(err)
 }
