@@ -133,7 +133,7 @@ func All() []Fault {
 		upAndBack("N19", "rolling-upgrade"),
 		exclusive(alone("N19", 0, harm{"all-moved", everyone, true, move})),
 		one("N20", 0, harm{"leader-starved", theLeader, false, starve}),
-		alone("N20", 0, harm{"overloaded", theLeader, false, flood}),
+		exclusive(alone("N20", 0, harm{"overloaded", theLeader, false, flood})),
 	}
 }
 

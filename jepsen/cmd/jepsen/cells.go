@@ -172,7 +172,7 @@ func runCell(ctx context.Context, args []string, out, errs io.Writer) error {
 // ciFaults are the default cells of `jepsen matrix`: those that found most, and one of each kind. The longest come first,
 // so that the workers finish together, and the exclusive ones last, so that no worker idles before them.
 const ciFaults = "follower-wiped,snapshot-bit-flipped,rolling-restart,leader-killed,leader-paused,leader-deaf,leader-isolated,none," +
-	"all-killed"
+	"all-killed,overloaded"
 
 // matrix runs one cell after the other.
 func matrix(ctx context.Context, args []string, out, errs io.Writer) error {
