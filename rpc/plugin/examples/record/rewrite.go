@@ -24,7 +24,8 @@ type Find func(label, text string, put func(Piece))
 const maxNesting = 4
 
 // Rewrite puts the pieces that find finds in their places. A text that is a JSON object, array or string is read as such: its strings are
-// looked at as they are meant, without escapes, a number with a finding becomes a string.
+// looked at as they are meant, without escapes, a number with a finding becomes a string. Any other text is also searched without
+// the escapes of JSON and Python.
 func Rewrite(find Find, label, text string) string { return rewrite(find, label, text, 0) }
 
 func rewrite(find Find, label, text string, depth int) string {
@@ -74,9 +75,18 @@ func (p *patch) String() string {
 	return p.now.String()
 }
 
+// patched searches a text without its escapes, and then as it is, because a backslash may be only that.
 func patched(find Find, label, text string) string {
 	p := &patch{text: text}
-	find(label, text, p.put)
+	if plain := unescape(text); len(plain) < len(text) {
+		at := escapedOffsets{text: text}
+		find(label, plain, func(piece Piece) { p.put(Piece{at.of(piece.Start), at.of(piece.End), piece.With}) })
+		if p.full() {
+			return p.String()
+		}
+		p = &patch{text: p.String()}
+	}
+	find(label, p.text, p.put)
 	return p.String()
 }
 
