@@ -5,9 +5,10 @@ import contextvars
 import gc
 import inspect
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 
+import anyio.to_thread
 import httpx2
 import openai
 import pytest
@@ -37,7 +38,7 @@ def call():
     """Make a call, and return its session."""
     client.chat.completions.create(model="m", messages=[{"role": "user", "content": "Hi"}])
     key = submitted.fields.get("session_key")
-    assert submitted.fields.get("session_metadata", {}).get("user", key) == key
+    assert submitted.fields.get("session_metadata", {}).get("user", key) in (key, str(key).partition("/")[0])
     return key
 
 
@@ -269,10 +270,10 @@ def test_a_block_is_entered_once():
         pass
 
 
-def test_a_block_with_another_key_inherits_only_labels():
+def test_a_block_with_another_key_inherits_the_user_and_labels():
     private = {"session_metadata": {"user": "ada"}, "documents": [{"text": "Diary"}], "memory_ids": ["m"]}
     with session("ada", metadata={"user": "ada"}, documents="Diary", memory_ids=["m"], agent="clerk", tags="a"):
-        for key, expected in ((None, private), ("ada", private), ("bob", {})):
+        for key, expected in ((None, private), ("ada", private), ("ada/aside", {"session_metadata": {"user": "ada"}})):
             with session(key):
                 assert call() == (key or "ada")
             assert {name: submitted.fields[name] for name in private if submitted.fields.get(name)} == expected
@@ -280,6 +281,58 @@ def test_a_block_with_another_key_inherits_only_labels():
     with session(metadata={"user": "ada"}), session("ada"):
         call()
     assert submitted.fields["session_metadata"] == {"user": "ada"}
+
+
+@pytest.mark.parametrize("outer", ["ada", None])
+def test_a_block_that_names_its_user_inherits_no_other(outer):
+    with session(outer, metadata={"user_id": "ada"}), of("bob"):
+        call()
+    assert submitted.fields["session_metadata"] == {"user": "bob"}
+
+
+def test_a_worker_that_outlives_a_request_does_not_pass_its_user_on(caplog):
+    memory_graph._session_block.warn_of_no_user.cache_clear()
+    with of("ada"):
+        worker = contextvars.copy_context()
+    assert worker.run(session("job")(call)) == "job"
+    assert not submitted.fields.get("session_metadata") and "without a user" in caplog.text
+
+
+async def in_plain_thread(work):
+    done = Future()
+    threading.Thread(target=contextvars.copy_context().run, args=[lambda: done.set_result(work())]).start()
+    return await asyncio.wrap_future(done)
+
+
+@pytest.mark.parametrize("start", [asyncio.to_thread, lambda work: anyio.to_thread.run_sync(work), in_plain_thread])
+def test_the_threads_of_a_generator_and_of_its_consumer_keep_their_sides(start):
+    both = threading.Barrier(2, timeout=120)
+
+    def overlapping_call():
+        both.wait()
+        key = call()
+        both.wait()
+        return key
+
+    async def steps():
+        with of("ada"):
+            yield
+            yield await start(overlapping_call)
+
+    async def overlap(generator):
+        step = asyncio.ensure_future(anext(generator))
+        keys = [await start(overlapping_call), await step]
+        await generator.aclose()
+        return keys
+
+    async def main():
+        await anext(begun_here := steps())
+        assert await overlap(begun_here) == [None, "ada"]
+        await asyncio.ensure_future(anext(begun_elsewhere := steps()))
+        with of("bob"):
+            assert await overlap(begun_elsewhere) == ["bob", "ada"]
+
+    asyncio.run(main())
 
 
 def test_a_block_that_ends_in_another_context_ends_in_its_own():

@@ -87,7 +87,8 @@ async function runItem<Output>({ task, evaluators = {} }: Experiment<Output>, it
   }
   for (const [name, evaluate] of Object.entries(evaluators)) {
     try {
-      const score = await evaluate(output, item);
+      // The server erases this trace with the item, but does not add it to the task's cost.
+      const score = await withFields({ trace_id: `${traceId}-evaluators` }, () => evaluate(output, item));
       if (score === undefined || score === null) continue;
       if (typeof score === "number" ? !(Math.abs(score) <= maxScore) : !["string", "boolean"].includes(typeof score)) {
         throw new TypeError(`a score is a finite number, a boolean or a label, not ${String(score)}`);

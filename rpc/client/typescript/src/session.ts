@@ -83,10 +83,22 @@ export function toFields(options: SessionOptions & { service?: string }): Call {
   return options.prompt ? { ...copy, template: options.prompt.template } : copy; // a fallback hides the prompt of an outer session
 }
 
-/** Returns the fields of a session inside another. A session with a different key may be another user's. */
+const userKeys = ["user_id", "user"];
+
+function users(call: Call): unknown[] {
+  return userKeys.map((key) => call.session_metadata?.[key]).filter(Boolean);
+}
+
+/** Returns the fields of a session inside another. It is the outer user's, unless it names its own. */
 function nest(outer: Call, inner: Call): Call {
-  if (outer.session_key === undefined || (inner.session_key ?? outer.session_key) === outer.session_key) return merge(outer, inner);
-  return merge({ ...outer, session_metadata: undefined, documents: undefined, memory_ids: undefined }, inner);
+  if ((inner.session_key ?? outer.session_key) === outer.session_key) return merge(outer, inner);
+  const changesKey = outer.session_key !== undefined;
+  const inherited: Call = changesKey ? { ...outer, documents: undefined, memory_ids: undefined } : { ...outer };
+  if (users(inner).some((user) => !users(outer).includes(user))) {
+    const others = Object.entries(outer.session_metadata ?? {}).filter(([key]) => !userKeys.includes(key));
+    inherited.session_metadata = changesKey ? {} : Object.fromEntries(others);
+  }
+  return merge(inherited, inner);
 }
 
 function merge(outer: Call, inner: Call): Call {

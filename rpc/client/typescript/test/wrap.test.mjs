@@ -134,14 +134,16 @@ test("an iterator keeps the session that returns it or resolves to it", async ()
   await assert.rejects(session("rejected", () => Promise.reject(new RangeError())), RangeError);
 });
 
-test("a session inside one with another key inherits neither its user nor its documents", async () => {
+test("a session inside one with another key inherits its user unless it names one, and no documents", async () => {
   const ask = () => openai.chat.completions.create({ model: "m", messages });
   await session({ key: "outer", metadata: { user: "ada" }, documents: ["Diary"], tags: ["nested"] }, async () => {
     await session({ agent: "clerk" }, ask);
     await session({ key: "inner", metadata: { user_id: "bob" } }, ask);
+    await session("aside", ask);
   });
   const [outer, inner] = [await summary("outer"), await summary("inner")];
   assert.deepEqual([outer.metadata.user, inner.metadata, inner.tags], ["ada", { session_key: "inner", user_id: "bob" }, ["nested"]]);
+  assert.deepEqual([(await summary("aside")).metadata.user, (await recorded("aside"))[0].documents.length], ["ada", 0]);
   assert.deepEqual([(await recorded("outer"))[0].documents.length, (await recorded("inner"))[0].documents.length], [1, 0]);
 });
 

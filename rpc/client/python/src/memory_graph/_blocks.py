@@ -5,7 +5,8 @@ the next step runs in another context, as in a FastAPI stream. So such a block b
 
 - It applies while that frame is on the stack.
 - A task keeps the block that applied when it was created. A task factory pins it in the task's context.
-- A thread with a copy of the context gets it only while the generator is not suspended at a `yield`.
+- A thread with a copy of the context keeps the block that applied when it was handed its work. If that moment was not
+  observed, and the block may be a generator's, it gets none.
 """
 
 import asyncio
@@ -19,9 +20,9 @@ from contextvars import ContextVar, Token
 from types import FrameType
 from typing import Any, TypeVar
 
-from . import _decorate, _langchain_state, _scope
+from . import _decorate, _handoff, _langchain_state, _scope
 from ._prompts import Prompt, template_of
-from ._session_block import Block
+from ._session_block import Block, warn_of_no_user
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
@@ -34,6 +35,9 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 _entered: ContextVar[tuple[Block, ...]] = ContextVar("memory_graph_session", default=())
 # The open blocks of each generator, oldest first.
 _in_generators: dict[FrameType, tuple[Block, ...]] = {}
+# `handoff` has the blocks in the context that gave this thread its work, and those that apply in their place.
+_thread = threading.local()
+_AMBIGUOUS = "their thread may be a generator's or its consumer's; open the session block inside the thread"
 
 
 def _is_in_yield_from(frame: FrameType) -> bool:
@@ -77,10 +81,38 @@ def _of_langchain_run() -> Block | None:
     return run.block if run else None
 
 
+def _in_context() -> tuple[Block, ...]:
+    entered = _entered.get()
+    origin, pin = getattr(_thread, "handoff", None) or ((), ())
+    is_copy = all(block in entered or block.revoked for block in origin) and (entered or not origin)
+    return (*pin, *(block for block in entered if block not in origin)) if is_copy else entered
+
+
+def _bind(work: _handoff.Function, in_copy: bool) -> _handoff.Function:
+    """Return work for another thread, in which a copy of the context has the block that applies now."""
+    origin = _entered.get()
+    if not (_in_generators or getattr(_thread, "handoff", None)) or not (origin or in_copy):
+        return work
+    pin, owner = _pin(), _on_stack()
+    # The consumer has entered a block since the generator began, and the context may have been copied by either.
+    ambiguous = owner in origin and not origin[-1].in_generator and not pin[0].is_within(origin[-1])
+    if ambiguous:
+        warn_of_no_user(_AMBIGUOUS)
+
+    def bound(*args: Any, **kwargs: Any) -> Any:
+        _thread.handoff = (origin, () if ambiguous else pin)
+        try:
+            return work(*args, **kwargs)
+        finally:
+            _thread.handoff = None
+
+    return bound
+
+
 def current() -> Block | None:
     """Return the innermost block."""
     candidates, has_plain = [], False
-    for block in reversed(_entered.get()):
+    for block in reversed(_in_context()):
         if block.applies_by_context() and (block.in_generator or not has_plain):
             candidates.append(block)
             has_plain |= not block.in_generator
@@ -88,8 +120,10 @@ def current() -> Block | None:
                 break
     if owner := _on_stack() or _of_langchain_run():
         return next((block for block in candidates if block.is_within(owner)), owner)
-    # Of two unrelated blocks either may be another user's.
-    return candidates[0] if candidates and all(map(candidates[0].is_within, candidates)) else None
+    if candidates and (candidates[0].in_generator or not all(map(candidates[0].is_within, candidates))):
+        warn_of_no_user(_AMBIGUOUS)
+        return None
+    return candidates[0] if candidates else None
 
 
 def of_generator() -> Block | None:
@@ -140,10 +174,12 @@ def _open(block: Block) -> Token[tuple[Block, ...]]:
     if frame := block.generator:
         _in_generators[frame] = (*_in_generators.get(frame, ()), block)
         _pin_in_new_tasks()
+        _handoff.observe(_bind)
     return _entered.set((*(other for other in _entered.get() if not other.revoked), block))
 
 
 def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
+    block.ended = True
     if frame := block.generator:
         block.generator, block.revoked = None, True
         if rest := tuple(other for other in _in_generators[frame] if other is not block):
@@ -206,7 +242,8 @@ def session(
     in the prompt. `documents` are those that were retrieved for the calls. Blocks nest, and their `tags` add up. Tasks
     that the block creates inherit it, but threads do not. In a generator it applies to the generator's code only.
     It also decorates functions, coroutine functions and generators. A block that changes the key inherits no
-    `metadata`, `memory_ids` or `documents`. `prompt` links the calls to a version of a managed prompt.
+    `memory_ids` or `documents`, and no `metadata` if it names another user.
+    `prompt` links the calls to a version of a managed prompt.
     """
 
     def fields() -> _scope.Fields:

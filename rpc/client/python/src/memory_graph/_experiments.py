@@ -23,6 +23,7 @@ Evaluators = Mapping[str, Callable[[Any, types.DatasetItem], Any]]
 _RUNS = "/v1/dataset-runs"
 _MAX_ERROR_CHARS = 1000
 _MAX_SCORE = 1e12
+_EVALUATORS = "-evaluators"  # the server erases this trace with the item, but does not add it to the task's cost
 _log = logging.getLogger("memory_graph")
 
 
@@ -47,8 +48,8 @@ class _Result:
             self.fail(name, error)
         self.fields.setdefault("latency_ms", (time.monotonic() - began) * 1000)  # the task is the first step
 
-    def block(self) -> _blocks._Session:
-        return _blocks._Session(lambda: {"trace_id": self.fields["trace_id"]})
+    def block(self, suffix: str = "") -> _blocks._Session:
+        return _blocks._Session(lambda: {"trace_id": self.fields["trace_id"] + suffix})
 
     def set_output(self, output: Any) -> None:
         try:
@@ -137,7 +138,7 @@ class Experiment:
         with result.step("task"), result.block():
             result.set_output(output := _blocking(self.task(item)))
         for name, evaluate in self.evaluators.items() if "output" in result.fields else ():
-            with result.step(f"evaluator {name}"):
+            with result.step(f"evaluator {name}"), result.block(_EVALUATORS):
                 result.set_score(name, _blocking(evaluate(output, item)))
         for attempt in result.attempts():
             with attempt:
@@ -164,7 +165,7 @@ class Experiment:
             with result.step("task"), result.block():
                 result.set_output(output := await _awaited(self.task(item)))
             for name, evaluate in self.evaluators.items() if "output" in result.fields else ():
-                with result.step(f"evaluator {name}"):
+                with result.step(f"evaluator {name}"), result.block(_EVALUATORS):
                     result.set_score(name, await _awaited(evaluate(output, item)))
             for attempt in result.attempts():
                 with attempt:

@@ -10,7 +10,8 @@ from .types import ContextDocument, Document
 
 Fields = dict[str, Any]
 _SOURCE_NAMES = ("source", "url", "uri", "file_path", "file_name", "filename", "path")  # as in OTLP ingestion
-_OF_ONE_SESSION = ("session_metadata", "documents", "memory_ids")
+_OF_ONE_SESSION = ("documents", "memory_ids")
+_USER_KEYS = ("user_id", "user")
 
 
 class LangChainDocument(Protocol):
@@ -83,11 +84,25 @@ def _document(item: object) -> Fields:
     return {name: kind(item[name]) for name, kind in kinds.items() if item.get(name) is not None}
 
 
+def users(of: Fields) -> set[str]:
+    return {value for name, value in of.get("session_metadata", {}).items() if name in _USER_KEYS and value}
+
+
+def changes_key(outer: Fields, inner: Fields) -> bool:
+    return "session_key" in outer and bool(inner.get("session_key", outer["session_key"]) != outer["session_key"])
+
+
 def nest(outer: Fields, inner: Fields) -> Fields:
-    """Return the fields of a block inside another. A block with a different key may be another user's."""
-    if "session_key" in outer and inner.get("session_key", outer["session_key"]) != outer["session_key"]:
+    """Return the fields of a block inside another. It is the outer user's, unless it names its own."""
+    metadata = outer.get("session_metadata", {})
+    if users(inner) - users(outer):
+        if changes_key(outer, inner):
+            metadata = {}
+        elif "session_key" in inner and "session_key" not in outer:
+            metadata = {name: value for name, value in metadata.items() if name not in _USER_KEYS}
+    if changes_key(outer, inner):
         outer = {name: value for name, value in outer.items() if name not in _OF_ONE_SESSION}
-    return merge(outer, inner)
+    return merge(outer | {"session_metadata": metadata} if inner else outer, inner)
 
 
 def merge(outer: Fields, inner: Fields | None) -> Fields:

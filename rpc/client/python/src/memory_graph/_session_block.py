@@ -1,6 +1,8 @@
 """One block of memory_graph.session. _blocks.py decides which block applies to the running code."""
 
 import dis
+import functools
+import logging
 import threading
 from types import FrameType
 
@@ -10,14 +12,34 @@ _RESUME = dis.opmap["RESUME"]
 _AFTER_AWAIT = 3  # the low two bits of the argument of RESUME
 
 
+@functools.cache
+def warn_of_no_user(cause: str) -> None:
+    """Warn once for each cause."""
+    logging.getLogger("memory_graph").warning("memory_graph: calls are recorded without a user, because %s", cause)
+
+
 class Block:
     """One `with session(…)`. Its fields include those of the blocks around it."""
 
     def __init__(self, fields: _scope.Fields, outer: "Block | None", generator: FrameType | None = None) -> None:
-        self.fields: _scope.Fields = _scope.nest(outer.fields if outer else {}, fields)
+        self.fields: _scope.Fields = _scope.nest(outer.fields_for(fields) if outer else {}, fields)
         self.outer, self.generator, self.in_generator = outer, generator, generator is not None
         self.thread = threading.get_ident()
         self.revoked = False  # copies of the context no longer have it
+        self.ended = False
+        self._names_user = bool(_scope.users(fields))
+
+    def fields_for(self, inner: _scope.Fields) -> _scope.Fields:
+        """Return what a block inside this one may inherit. A task that outlives its block may serve other requests."""
+        if not _scope.changes_key(self.fields, inner) or not self._user_has_left():
+            return self.fields
+        if _scope.users(self.fields) and not _scope.users(inner):
+            warn_of_no_user("their session began after the block around it had ended; name the user in it")
+        return self.fields | {"session_metadata": {}}
+
+    def _user_has_left(self) -> bool:
+        """Report whether the block that named the user has ended."""
+        return self.ended if self._names_user or self.outer is None else self.outer._user_has_left()
 
     def is_within(self, other: "Block") -> bool:
         block: Block | None = self

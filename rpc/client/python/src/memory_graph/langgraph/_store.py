@@ -144,8 +144,8 @@ class MemoryGraphStore(BaseStore):
 
     `url` is addresses, or a Client for credentials and TLS. `metadata` is stored with every item; as a function of the
     namespace, such as `lambda namespace: {"user": namespace[1]}`, it lets the erasure of a subject find their items.
-    An item that a run puts has the run's latest recorded call, or else its session, as its source, and is erased with
-    that session. For items that users share, pass `link_sources=False`.
+    An item that a run puts has the run's latest recorded call, or else its session, as its source, unless
+    `link_sources` is false. An item without a user is erased with that session if no other user wrote or read it.
     """
 
     supports_ttl = True
