@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
@@ -202,6 +203,12 @@ func laggingJob(s *store.Store, revision graph.Revision) (*logpb.JobState, error
 func (a Archives) Step(ctx context.Context, s *logpb.SetArchive) error {
 	if s.GetState().GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_DELETING {
 		if err := a.server.keepSubjects(ctx, s.State.SessionId); err != nil {
+			return err
+		}
+	}
+	if s.GetState().GetStep() == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED && a.server.engine.AtLevel2() {
+		err := (&dataset.Service{Graph: a.server.engine}).KeepOrigins(ctx, s.State.SessionId)
+		if err != nil && !errors.Is(err, graph.Exhausted) { // archival must work at a full quota
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -36,11 +37,13 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 		t.metrics.Streamed(callOf(ctx).Method, len(r.Nodes))
 		return stream.Send(r)
 	}
-	if err := filter.resolve(st); err != nil {
+	if err := filter.resolve(ctx, st, t.erasures); err != nil {
 		return err
 	}
 	ex.selects = filter.selectStandalone()
-	ex.digester = new(st.Digester())
+	ex.owned = filter.owned
+	ex.subjects = &subject.Exporter{Digester: st.Digester(), View: st.Graph, Exported: ex.has, MayName: filter.mayName}
+	ex.isSharedItem = ownership.SharedItems(st)
 	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
 	if len(filter.ids) > 0 || filter.since != nil || filter.key != "" {
 		if err := ex.choose(filter.ids, filter.selectsSession); err != nil {
@@ -73,9 +76,12 @@ type export struct {
 	crossing bool
 	// selects tests the standalone records of the export. It is nil if there are none.
 	selects func(*pb.Node) bool
-	// digester and spans are nil for an archive, which is verbatim.
-	digester *subject.Digester
-	spans    *stored.SpanReader
+	// owned is set for the export of a subject.
+	owned *ownership.Findings
+	// The next three are nil for an archive, which is verbatim.
+	subjects     *subject.Exporter
+	isSharedItem func(*pb.Node) (bool, error)
+	spans        *stored.SpanReader
 
 	message pb.ExportResponse
 	size    int
@@ -166,6 +172,9 @@ func (ex *export) run() error {
 		}
 		return ex.visit(all, func(at graph.Position) error { return ex.ownEdges(session, at) })
 	})
+	if err == nil {
+		err = ex.parts()
+	}
 	if err == nil && ex.crossing {
 		err = ex.crossingEdges()
 	}
@@ -344,8 +353,11 @@ func (ex *export) node(at graph.Position) error {
 		return err
 	}
 	n, err := graph.Present(ex.view, rec)
-	if err == nil && ex.digester != nil {
-		err = ex.describeSubjects(*ex.digester, stored.Node{Node: n, Record: rec})
+	if ex.withholds(n.GetId()) {
+		return err
+	}
+	if err == nil && ex.subjects != nil {
+		err = ex.describeSubjects(stored.Node{Node: n, Record: rec})
 	}
 	if err == nil && ex.spans != nil {
 		_, err = ex.spans.Unshare(n)

@@ -2,6 +2,8 @@ package rpc
 
 import (
 	"cmp"
+	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -9,10 +11,12 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 )
 
 // maxExportKeys bounds session_keys, each of which is compared with every session.
@@ -25,7 +29,9 @@ type exportFilter struct {
 	// key and value are the subject, if key is not empty.
 	key, value string
 
-	view    graph.View
+	view graph.View
+	// owned and matcher are set for a subject.
+	owned   *ownership.Findings
 	matcher *subject.Matcher
 }
 
@@ -53,7 +59,7 @@ func newExportFilter(req *pb.ExportRequest) (*exportFilter, error) {
 }
 
 // resolve binds the filter to a state, and adds the sessions of its keys to its ids.
-func (f *exportFilter) resolve(st *txn.Snapshot) (err error) {
+func (f *exportFilter) resolve(ctx context.Context, st *txn.Snapshot, erasures *erase.Service) (err error) {
 	for i, key := range f.sessionKeys {
 		before := len(f.ids)
 		scope := selection.NewScope(st.Graph, st.NewLookup(), selection.Metadata{stored.SessionKeyMetadata: key})
@@ -71,7 +77,9 @@ func (f *exportFilter) resolve(st *txn.Snapshot) (err error) {
 	slices.Sort(f.ids)
 	f.ids = slices.Compact(f.ids)
 	f.view = st.Graph
-	f.matcher, err = st.Subject(f.key, f.value)
+	if f.key != "" {
+		f.owned, f.matcher, err = erasures.Owned(ctx, st, f.key, f.value)
+	}
 	return err
 }
 
@@ -86,7 +94,8 @@ func (f *exportFilter) selectsSession(at graph.Position) (bool, error) {
 	if f.key == "" {
 		return true, nil
 	}
-	return f.matcher.Matches(at)
+	n, err := stored.Decode(f.view.NodeAt(at))
+	return f.owned.ByID[n.GetId()].Exported(), err
 }
 
 // selectStandalone returns the test for the standalone records, or nil for an export of named sessions.
@@ -94,15 +103,68 @@ func (f *exportFilter) selectStandalone() func(*pb.Node) bool {
 	if len(f.ids) > 0 {
 		return nil
 	}
-	matched := map[string]bool{}
 	return func(n *pb.Node) bool {
-		if f.key != "" {
-			sources := n.GetRecording().GetOrigin().GetSourceIds()
-			if !slices.ContainsFunc(sources, func(id string) bool { return matched[id] }) && !f.matcher.MatchesMemory(n) {
-				return false
-			}
-			matched[n.Id] = true
-		}
-		return f.since == nil || !stored.UpdatedAt(n).Before(f.since.AsTime())
+		return (f.owned == nil || f.owned.ByID[n.Id].Exported()) && (f.since == nil || !stored.UpdatedAt(n).Before(f.since.AsTime()))
 	}
+}
+
+// mayName reports whether the export may show the user with a digest: that of a subject names no other.
+func (f *exportFilter) mayName(digest string) bool {
+	return f.matcher == nil || f.matcher.IsIn(nil, []string{digest})
+}
+
+// withholds reports whether a member of an exported session holds the words of others.
+func (ex *export) withholds(id string) bool {
+	return ex.owned != nil && ex.owned.ByID[id] != nil && !ex.owned.ByID[id].Exported()
+}
+
+// parts sends the subject's calls and spans in other sessions, each session without its metadata and its other members.
+func (ex *export) parts() error {
+	if ex.owned == nil || ex.selects == nil {
+		return nil
+	}
+	bySession := map[string][]graph.Position{}
+	for _, f := range ex.owned.All {
+		if f.SessionID == "" || ex.owned.ByID[f.SessionID].Exported() {
+			continue
+		}
+		n, err := stored.Decode(ex.view.NodeAt(f.Position))
+		if err != nil {
+			return err
+		}
+		if ex.selects(n.Node) {
+			bySession[f.SessionID] = append(bySession[f.SessionID], f.Position)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(bySession)) {
+		if err := ex.partOf(id, slices.Sorted(slices.Values(bySession[id]))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (ex *export) partOf(sessionID string, members []graph.Position) error {
+	n, rec, err := stored.Get(ex.view, "session", "Session", sessionID)
+	if err != nil {
+		return err
+	}
+	n.GetSession().Metadata = nil
+	n.Recording = &pb.Recording{KeyId: n.Recording.GetKeyId()}
+	if err := ex.room(n); err != nil {
+		return err
+	}
+	ex.message.Nodes = append(ex.message.Nodes, n)
+	if err := ex.visit(members, ex.node); err != nil {
+		return err
+	}
+	return ex.visit(members, func(at graph.Position) error {
+		return ex.edgesOf(at, false, func(e graph.EdgeRecord) error {
+			if _, found := slices.BinarySearch(members, e.To); !found && e.To != rec.Position {
+				ex.leftOut++
+				return nil
+			}
+			return ex.edge(e)
+		})
+	})
 }

@@ -62,6 +62,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		Archiver: func() (erase.Archiver, error) { return s.loadArchiver() },
 	}
 	e.EraseLate = s.erasures.EraseLate
+	e.EraseTasks = s.erasures.EraseTasks
 	if r := s.cfg.Registry; r != nil {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}

@@ -66,7 +66,7 @@ func (s *Server) keepSubjects(ctx context.Context, id string) error {
 	if !s.engine.AtLevel2() { // there are no memories
 		return nil
 	}
-	err := errors.Join(s.memories.KeepSubjects(ctx, id), (&dataset.Service{Graph: s.engine}).KeepOrigins(ctx, id))
+	err := errors.Join((&dataset.Service{Graph: s.engine}).KeepOrigins(ctx, id), s.memories.KeepSubjects(ctx, id))
 	var refusal *graph.Error
 	if errors.As(err, &refusal) && refusal.ResourceType == "tenant" { // a tenant that cannot write must still be able to delete
 		s.logger.Warn("an erasure by subject may miss memories of a deleted session; `memory-graph erase session --deleted` finds them",

@@ -47,7 +47,11 @@ func withoutDigests(message any) (any, error) {
 			return withoutDigests(n)
 		}
 	}
+	_, isExport := message.(*pb.ExportResponse)
 	for _, n := range nodes {
+		if !isExport {
+			setOwnership(n, nil)
+		}
 		if len(n.GetRecording().GetSubjectDigests()) > 0 {
 			n.Recording.SubjectDigests = nil
 		}
@@ -72,7 +76,7 @@ func encodedType(wire []byte) pb.NodeType {
 }
 
 // describeSubjects adds to an exported session or memory what an import needs in place of its digests.
-func (ex *export) describeSubjects(d subject.Digester, n stored.Node) (err error) {
+func (ex *export) describeSubjects(n stored.Node) (err error) {
 	if n.GetSession() == nil && stored.KindOf(n.Type).Subjects != stored.OwnAndSources {
 		return nil
 	}
@@ -86,7 +90,21 @@ func (ex *export) describeSubjects(d subject.Digester, n stored.Node) (err error
 			break
 		}
 	}
-	lost, err := d.LostKeys(ex.view, n, thread, ex.has)
+	users, lost, err := ex.subjects.Describe(n, thread)
+	if err != nil {
+		return err
+	}
+	shared, err := ex.isSharedItem(n.Node)
+	o := n.Recording.GetOwnership()
+	derived := o.GetDerived() && stored.Memory(n.Node).GetSupersededBy() == ""
+	setOwnership(n.Node, &pb.Ownership{Users: users, Shared: shared || o.GetShared(), Derived: derived})
+	if shared && err == nil && ex.owned == nil { // it outlives the erasure of its source, after which include_shared must find it
+		for _, id := range stored.Memory(n.Node).SessionIds {
+			var source *pb.Node
+			source, err = stored.In(ex.view)(id)
+			subject.AddNames(n.Node, subject.Names(source))
+		}
+	}
 	if len(lost) > 0 || thread != "" {
 		n.Recording = cmp.Or(n.Recording, &pb.Recording{})
 		n.Recording.LostKeys, n.Recording.Thread = lost, thread
@@ -94,17 +112,36 @@ func (ex *export) describeSubjects(d subject.Digester, n stored.Node) (err error
 	return err
 }
 
-// takeDescription removes from an imported node what describeSubjects added, which is never stored.
-func takeDescription(n *pb.Node) (lost []string, thread string) {
+// setOwnership sets the ownership of a node, or removes it if it says nothing.
+func setOwnership(n *pb.Node, o *pb.Ownership) {
+	if proto.Size(o) > 0 {
+		n.Recording = cmp.Or(n.Recording, &pb.Recording{})
+		n.Recording.Ownership = o
+	} else if n.GetRecording().GetOwnership() != nil {
+		n.Recording.Ownership = nil
+	}
+}
+
+// A description is what describeSubjects adds to a node.
+type description struct {
+	lost      []string
+	thread    string
+	ownership *pb.Ownership
+	// keepsNames is false if plugins are active, which do not see the names of users. Only their digests are stored then.
+	keepsNames bool
+}
+
+// takeDescription removes the description from an imported node.
+func takeDescription(n *pb.Node) description {
 	r := n.GetRecording()
-	lost, thread = r.GetLostKeys(), r.GetThread()
-	if len(lost) > 0 || thread != "" {
-		r.LostKeys, r.Thread = nil, ""
+	d := description{lost: r.GetLostKeys(), thread: r.GetThread(), ownership: r.GetOwnership()}
+	if len(d.lost) > 0 || d.thread != "" || d.ownership != nil {
+		r.LostKeys, r.Thread, r.Ownership = nil, "", nil
 		if n.GetSession() != nil && proto.Size(r) == 0 {
 			n.Recording = nil
 		}
 	}
-	return lost, thread
+	return d
 }
 
 // restoreSubjects gives the sessions and memories of an import the digests that this cluster can have of them.
@@ -117,8 +154,9 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 		}
 	}
 	for _, n := range op.Nodes {
-		lost, thread := takeDescription(n)
-		if len(lost) == 0 && graph.OriginOf(n) == nil && !subject.HasMasked(n.GetSession().GetMetadata()) {
+		d := takeDescription(n)
+		d.thread = cmp.Or(d.thread, threads[n.Id])
+		if len(d.lost) == 0 && d.ownership == nil && graph.OriginOf(n) == nil && !subject.HasMasked(n.GetSession().GetMetadata()) {
 			continue
 		}
 		if st == nil {
@@ -129,7 +167,11 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 			st = opened
 			defer opened.Close()
 		}
-		if err := restoreSubjectsOf(st, op, n, lost, cmp.Or(thread, threads[n.Id])); err != nil {
+		if len(d.ownership.GetUsers()) > 0 {
+			active, err := s.engine.HasActivePlugins(ctx)
+			d.keepsNames = err == nil && !active
+		}
+		if err := restoreSubjectsOf(st, op, n, d); err != nil {
 			return err
 		}
 	}
@@ -138,7 +180,12 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 
 // restoreSubjectsOf is restoreSubjects for one node. If that is stored already, it gets what the export left out or the
 // earlier import added, so that the two compare as equal.
-func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, lost []string, thread string) error {
+func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d description) error {
+	lost, thread := d.lost, d.thread
+	var users []string
+	for _, name := range d.ownership.GetUsers() {
+		users = append(users, st.Digester().DigestOfName(name))
+	}
 	old, err := stored.Decode(st.Graph.NodeByID(n.Id))
 	r, session := n.Recording, n.GetSession()
 	if r == nil || !mask.In(session.GetMetadata()[stored.SessionKeyMetadata]) {
@@ -149,15 +196,26 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, lost []st
 		return err
 	case old.Node != nil && graph.OriginOf(n) != nil:
 		r.SubjectDigests = old.GetRecording().GetSubjectDigests()
+		r.Ownership = old.GetRecording().GetOwnership()
 	case old.Node != nil && r != nil:
 		r.Keys, r.SessionKeys = old.GetRecording().GetKeys(), old.GetRecording().GetSessionKeys()
 	case graph.OriginOf(n) != nil:
-		r.SubjectDigests = subject.Union(r.SubjectDigests, st.Digester().LostMarks(lost), nil)
+		added := st.Digester().LostMarks(lost)
+		for _, digest := range users {
+			added = append(added, []byte(digest))
+		}
+		r.SubjectDigests = subject.Union(r.SubjectDigests, added, nil)
+		if st.System().FeatureLevel >= txn.OwnershipLevel {
+			setOwnership(n, &pb.Ownership{Shared: d.ownership.GetShared(), Derived: d.ownership.GetDerived()})
+			if d.keepsNames {
+				subject.AddNames(n, d.ownership.GetUsers())
+			}
+		}
 	case session != nil:
 		if op.SubjectDigests == nil {
 			op.SubjectDigests = map[string][]byte{}
 		}
-		op.SubjectDigests[cmp.Or(session.Id, n.Id)] = st.Digester().Imported(session, lost, thread)
+		op.SubjectDigests[cmp.Or(session.Id, n.Id)] = []byte(subject.WithUsers(string(st.Digester().Imported(session, lost, thread)), users))
 		if thread != "" {
 			return record.AdoptThread(st, n, thread)
 		}

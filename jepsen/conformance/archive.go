@@ -14,7 +14,7 @@ func archiveCases() []Case {
 		Name: "what_is_erased_is_forgotten", Section: "archives", Run: erased,
 		Calls: []string{
 			graphgrpc.ErasureService_Erase_FullMethodName, graphgrpc.ErasureService_Show_FullMethodName, graphgrpc.ErasureService_List_FullMethodName,
-			graphgrpc.ErasureService_Key_FullMethodName,
+			graphgrpc.ErasureService_Key_FullMethodName, graphgrpc.ErasureService_Preview_FullMethodName,
 		},
 	}, {
 		Name: "holds_and_policies_keep_sessions", Section: "archives", Run: keptSessions,
@@ -36,6 +36,8 @@ func erased(t *testing.T, e *Env) {
 	client, id := graphgrpc.NewErasureServiceClient(e.Conn), e.session(t).GetId()
 	refusal(client.Erase(t.Context(), &graphpb.EraseRequest{}))(t, codes.InvalidArgument)
 	refusal(client.Show(t.Context(), &graphpb.ShowErasureRequest{ErasureId: "none"}))(t, codes.NotFound)
+	preview := must(client.Preview(t.Context(), &graphpb.PreviewErasureRequest{Erasure: &graphpb.EraseRequest{SessionId: id}}))(t)
+	wantEqual(t, "previewed records", 1, len(preview.GetRecords()))
 	begun := must(client.Erase(t.Context(), &graphpb.EraseRequest{SessionId: id}))(t)
 	eventually(t, "the erasure is done", func() bool {
 		now := must(client.Show(t.Context(), &graphpb.ShowErasureRequest{ErasureId: begun.GetErasureId()}))(t)

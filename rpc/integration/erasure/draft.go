@@ -18,6 +18,11 @@ type Draft struct {
 	Marks
 	// Resolved is true once the marks are complete and the cluster has stored them.
 	Resolved bool `json:"resolved,omitempty"`
+	// HasParts is true until the erasure has dealt with its calls and spans in sessions that stay.
+	HasParts bool `json:"has_parts,omitempty"`
+	// Tasks is an encoded PutDatasetRunRequest with the results whose calls a late erasure is for.
+	Tasks []byte `json:"tasks,omitempty"`
+	Sharing
 	// FirstTime, if not zero, is the earliest time at which parts of the sessions' traces can have been stored.
 	FirstTime time.Time `json:"first_time,omitzero"`
 	// FirstRevision is the revision that created the oldest record. DeletedRevision is the revision by which a replay
@@ -38,10 +43,28 @@ type Marks struct {
 	CallDigests []byte `json:"call_digests,omitempty"`
 	// MemoryDigests are those of the ids of the erased memories.
 	MemoryDigests []byte `json:"memory_digests,omitempty"`
+	// LateDigests are those of the other ids by which late scores, results and calls are refused.
+	LateDigests []byte `json:"late_digests,omitempty"`
 	// DigestsIncomplete is true if a list reached its limit, or an archive could not be read.
 	DigestsIncomplete bool `json:"digests_incomplete,omitempty"`
 	// OtherSubjects are the hashes Subject and MaskedSubject of a [Receipt], for each further key under which a user was erased.
 	OtherSubjects [][]byte `json:"other_subjects_sha256,omitempty"`
+}
+
+// Sharing says what an erasure did with the records that its subject shares with others.
+type Sharing struct {
+	// IncludeShared is true if it erased the shared store items.
+	IncludeShared bool `json:"include_shared,omitempty"`
+	// ToReview lists the first of the records that stay although they may hold the subject's words. ToReviewCount counts all.
+	ToReview      []KeptRecord `json:"to_review,omitempty"`
+	ToReviewCount int64        `json:"to_review_count,omitempty"`
+}
+
+// A KeptRecord is a session or a memory that an erasure left.
+type KeptRecord struct {
+	ID     string `json:"id"`
+	Kind   string `json:"kind"`
+	Reason string `json:"reason"`
 }
 
 // Unmatched reports the sessions and memories that an erasure by subject could not compare, because their values are

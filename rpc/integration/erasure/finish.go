@@ -101,6 +101,7 @@ func receiptOf(e *logpb.Erasure, now State) Receipt {
 	}
 	draft := DraftOf(e)
 	r.MaskedSubject, r.Unmatched, r.Marks = draft.MaskedSubject, draft.Unmatched, draft.Marks
+	r.Sharing = draft.Sharing
 	if e.Memories > 0 {
 		r.Sessions = []string{} // there may be none
 	}

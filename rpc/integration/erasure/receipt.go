@@ -31,6 +31,7 @@ type Receipt struct {
 	// Unmatched is set if some sessions could not be compared with the subject, and were not erased.
 	Unmatched *Unmatched `json:"unmatched,omitempty"`
 	Marks
+	Sharing
 	// Tenant and TenantID are absent for `default`. TenantDeleted means that the whole tenant was erased; Sessions is
 	// then empty, and TenantSessions is their number.
 	Tenant         string `json:"tenant,omitempty"`

@@ -15,9 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/protobuf/proto"
 
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
 // The steps of a [logpb.Erasure].
@@ -312,6 +311,12 @@ type resolver interface {
 	Resolve(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
 }
 
+// A partEraser is a [Graph] that erases single calls and spans, which it finds through the sessions of an erasure.
+// EraseParts returns the next state of the erasure.
+type partEraser interface {
+	EraseParts(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
+}
+
 // delete deletes the sessions and everything that refers to them.
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	if r, ok := w.Graph.(resolver); ok {
@@ -329,6 +334,9 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 		}
 		next.Receipt, next.Signature = e.Receipt, nil
 		return next, err
+	}
+	if p, ok := w.Graph.(partEraser); ok && DraftOf(e).HasParts {
+		return p.EraseParts(ctx, e)
 	}
 	var problems []error
 	for _, s := range e.Sessions {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +27,8 @@ func newEraseCommand(p *cli.Program) *cobra.Command {
 	req := &pb.EraseRequest{}
 	cmd := newErasingCommand(p, req, cli.Verb{
 		Use: "erase", Short: "Permanently erase sessions, including from the disks of all members", Args: suggestEraseCommand,
-		Example: `  memory-graph erase --user ada@example.com --receipt receipt.json
+		Example: `  memory-graph erase --user ada@example.com --dry-run
+  memory-graph erase --user ada@example.com --receipt receipt.json
   memory-graph erase session 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --receipt receipt.json
   memory-graph erase verify receipt.json`,
 	})
@@ -101,6 +103,7 @@ const erasurePause = 500 * time.Millisecond
 // newErasingCommand returns a command that sends req, with the usage of v. The caller fills in what req erases.
 func newErasingCommand(p *cli.Program, req *pb.EraseRequest, v cli.Verb) *cobra.Command {
 	var f erasureFlags
+	var dryRun bool
 	return p.Client(cli.Verb{
 		Use: v.Use, Short: v.Short, Args: v.Args, Kind: cli.Streaming, Example: v.Example,
 		Long: v.Short + `.
@@ -111,8 +114,13 @@ including members that are down now. If you interrupt it, the erasure continues 
 		Flags: func(cmd *cobra.Command) {
 			f.add(cmd)
 			cmd.Flags().BoolVar(&req.DeletedBefore, "deleted", false, "also purge previously deleted data from the disks, even if no session matches")
+			cmd.Flags().BoolVar(&req.IncludeShared, "include-shared", false, "also erase the store items that the subject's runs wrote and others share")
+			cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be erased and why, and change nothing")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			if dryRun {
+				return previewErasure(ctx, c, req)
+			}
 			if err := checkReceiptFile(f.receipt, f.wait); err != nil {
 				return err
 			}
@@ -120,7 +128,7 @@ including members that are down now. If you interrupt it, the erasure continues 
 				return err
 			}
 			e, err := c.Erasures.Erase(ctx, req)
-			if status.Code(err) == codes.NotFound && cli.ReasonOf(status.Convert(err)) != "SUBJECT_MASKED" {
+			if status.Code(err) == codes.NotFound && !slices.Contains([]string{"SUBJECT_MASKED", "ONLY_SHARED"}, cli.ReasonOf(status.Convert(err))) {
 				return fmt.Errorf("%w; use --deleted to purge previously deleted data from the disks", err)
 			}
 			if err != nil {
@@ -191,7 +199,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
-		"memories", cli.CountIfAny(e.GetMemories()),
+		"memories", cli.CountIfAny(e.GetMemories()), "to review", cli.CountIfAny(e.GetRecordsToReview()),
 		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }

@@ -58,6 +58,8 @@ type Call struct {
 	IgnoreTrace bool
 	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
 	Instrumentation string
+	// SeveralUsers says that the trace names more than one user. [SeparateUsers] must follow the batch.
+	SeveralUsers bool
 	// Assembled marks an input that was put together from log records, of which some may still be missing.
 	Assembled bool
 	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
@@ -121,6 +123,8 @@ type Execution struct {
 	// An execution within a Call needs neither.
 	SessionKey, TraceID, SpanID string
 	ToolCallID, Name, Arguments string
+	// User, if not empty, excludes the responses of other users in the trace.
+	User string `json:"-"`
 	// Result is nil if unknown. A result in a later call's input replaces it, because that is what the model saw.
 	Result     *string
 	Failed     bool
@@ -156,6 +160,8 @@ type Result struct {
 	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
 	// lacked it, is in this session.
 	erasedSessionID string
+	// erasedResponseID takes its place if the session is another user's.
+	erasedResponseID string
 }
 
 // DuplicateRemedy says what to do about a likely duplicate.

@@ -34,6 +34,19 @@ func NodeMark(id string) []byte {
 	return stored.PlainKey("erased node", strings.ToLower(id))[:MarkBytes]
 }
 
+// TaskMark returns the mark of a trace or a call id of an experiment on an erased item. It holds for any session and date.
+func TaskMark(id string) []byte {
+	return stored.PlainKey("erased task", strings.ToLower(id))[:MarkBytes]
+}
+
+// UserMark returns the mark of the digest of a user who had an erased session.
+func UserMark(digest string) []byte { return stored.PlainKey("erased user", digest)[:MarkBytes] }
+
+// UnnamedMark returns the mark of a trace whose erased session had no user.
+func UnnamedMark(traceID string) []byte {
+	return stored.PlainKey("erased without user", traceID)[:MarkBytes]
+}
+
 // SubjectMark returns the mark of a metadata entry.
 func SubjectMark(d subject.Digester, key, value string) []byte {
 	return d.Sum("erased subject", key, value)[:MarkBytes]
@@ -117,11 +130,16 @@ func (p *planner) checkErasedCall(c *call) error {
 	if possible, err := p.txn.MayBeErased(); !p.ok(err) || !possible {
 		return nil
 	}
+	for _, id := range []string{c.TraceID, c.CallID} {
+		if err := p.checkErased(TaskMark(id), time.Time{}, "", "the dataset item of this call"); err != nil {
+			return err
+		}
+	}
 	date := firstTime(c.Start, c.End)
 	byKey, bySubject := p.checkErasedKey(c.sessionKeys, date), p.checkErasedSubject(c, date)
 	if byKey != nil || bySubject != nil {
 		if id := p.findCall(c, nil).GetSessionId(); id != "" && (bySubject != nil || !p.isKeyed(id)) {
-			p.result.erasedSessionID = id
+			p.noteErased(id, c)
 		}
 		return cmp.Or(byKey, bySubject)
 	}
@@ -141,7 +159,34 @@ func (p *planner) checkErasedCall(c *call) error {
 			return err
 		}
 	}
-	return p.checkErasedTrace(c.TraceID, date)
+	if err := p.checkErasedTrace(c.TraceID, date); err != nil && !p.isOfRemainingUser(c) {
+		return err
+	}
+	return nil
+}
+
+func (p *planner) isErased(mark []byte) bool { return p.checkErased(mark, time.Time{}, "", "") != nil }
+
+// isOfRemainingUser reports whether a call in an erased trace names another user than the erased sessions did.
+func (p *planner) isOfRemainingUser(c *call) bool {
+	d := p.snap.Digester()
+	for key, value := range c.SessionMetadata {
+		if p.isErased(SubjectMark(d, key, value)) {
+			return false
+		}
+	}
+	users := d.Users(c.SessionMetadata, nil)
+	for digest := range users {
+		if p.isErased(UserMark(digest)) {
+			return false
+		}
+	}
+	return len(users) > 0 && !p.isErased(UnnamedMark(c.TraceID))
+}
+
+// mayBeAboveErased reports whether a span is the late root of a trace of which a session was erased while it ran.
+func (p *planner) mayBeAboveErased(s *Span) bool {
+	return s.ParentSpanId == "" && !s.OfCall && p.checkErasedTrace(s.TraceId, timeOrZero(s.StartTime)) != nil
 }
 
 // checkErasedTarget refuses a placed score of something erased. A score starts no session, so one that would wait for an
@@ -182,4 +227,24 @@ func IsAnonymous(snap *txn.Snapshot, session stored.Node) (bool, error) {
 		}
 	}
 	return true, err
+}
+
+// noteErased names the session that has an earlier report of an erased call, or only the call if that is another user's.
+func (p *planner) noteErased(sessionID string, c *call) {
+	if p.namesOtherUser(sessionID, c) {
+		p.result.erasedResponseID = p.findCall(c, nil).GetId()
+	} else {
+		p.result.erasedSessionID = sessionID
+	}
+}
+
+// eraseEarlierReport erases what a refused call has shown to belong to an earlier erasure.
+func (r *Result) eraseEarlierReport(t *txn.Txn) error {
+	switch {
+	case r.erasedSessionID != "":
+		return t.EraseSession(r.erasedSessionID)
+	case r.erasedResponseID != "":
+		return t.EraseTasks([]*pb.DatasetRunItem{{CallIds: []string{r.erasedResponseID}}})
+	}
+	return nil
 }

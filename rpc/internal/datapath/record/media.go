@@ -121,7 +121,7 @@ func screenMedia(t *txn.Txn, m *pb.Media) (binary bool, err error) {
 }
 
 func (p *planner) putTraceMedia(m *pb.Media, to *pb.PutMediaRequest, binary bool) (err error) {
-	p.current = cmp.Or(p.session(p.newest(keptKey(to.TraceId, to.SpanId)).GetSessionId()), p.sessionOfTrace(to.TraceId))
+	p.current = cmp.Or(p.session(p.newest(keptKey(to.TraceId, to.SpanId)).GetSessionId()), p.sessionOfTrace(inTrace(to.TraceId)))
 	if p.current == nil {
 		err = cmp.Or(p.checkErasedTrace(to.TraceId, time.Time{}), p.createSession(&call{Call: &Call{}}, nil))
 	}

@@ -13,6 +13,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -55,6 +56,8 @@ type planner struct {
 	settings map[message.Role]setting
 	// spans is nil until spanTexts is called.
 	spans *stored.SpanReader
+	// users caches usersOf for the sessions that are no condition of the plan.
+	users map[string]subject.Users
 
 	// keys and sessions are what the plan read, and become its conditions.
 	keys     map[string]graph.Position

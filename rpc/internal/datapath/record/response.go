@@ -29,7 +29,7 @@ func (p *planner) call(reported *Call) (err error) {
 		return err
 	}
 	c := p.prepare(reported)
-	if c.Amendment && p.findCall(c, nil) == nil {
+	if c.Amendment && (p.findCall(c, nil) == nil || p.isMisplaced(c)) {
 		return nil
 	}
 	var replies []message.Message

@@ -51,10 +51,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		items = left
 	}
 	for _, result := range results {
-		if result.erasedSessionID == "" {
-			continue
-		}
-		if err := t.EraseSession(result.erasedSessionID); err != nil {
+		if err := result.eraseEarlierReport(t); err != nil {
 			return Results{}, err
 		}
 	}

@@ -130,17 +130,18 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 	default:
 		p.current = own
 	}
-	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.ID) && c.SessionID == "" {
+	if own != nil && related != nil && related != own && related.active && own.active && !p.isKeyed(related.ID) && c.SessionID == "" &&
+		!p.haveOtherUsers(related, own) {
 		p.result.Merge = &Merge{From: related.ID, Into: own.ID}
 	}
 	// A span whose messages come in log records gets its session before it has a history to join by.
 	if known != nil && c.SpanID != "" && related.active && !p.isKeyed(related.ID) {
-		if other := p.relatedByHistory(c); other != nil && other != related && other.active {
+		if other := p.relatedByHistory(c); other != nil && other != related && other.active && !p.haveOtherUsers(related, other) {
 			p.result.Merge = &Merge{From: related.ID, Into: other.ID}
 		}
 	}
 	if p.current == nil && !c.IgnoreTrace {
-		p.current = p.looseSession(c.TraceID)
+		p.current = p.looseSession(c)
 	}
 	if known == nil && (p.current == nil || !p.current.active) {
 		return nil, p.createSession(c, p.current)
@@ -158,7 +159,7 @@ func (p *planner) related(c *call) *session {
 		n = p.newest(callKey(c.PreviousCallID, 0))
 	}
 	if n == nil && c.TraceID != "" && !c.IgnoreTrace {
-		n = p.newest(traceKey(c.TraceID))
+		n = p.newestToJoin(traceKey(c.TraceID), c)
 	}
 	if n != nil {
 		return p.latest(p.session(n.SessionId))
@@ -202,23 +203,6 @@ func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 		}
 	}
 	return ids
-}
-
-// namesOtherUser reports whether a session and a call each name a user, and not the same. Two users can have the same
-// history, such as a greeting.
-func (p *planner) namesOtherUser(sessionID string, c *call) bool {
-	if !p.keepsTraces() || p.session(sessionID) == nil {
-		return false
-	}
-	metadata := p.node(sessionID).GetSession().GetMetadata()
-	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool {
-		user := c.SessionMetadata[key]
-		if user == "" || metadata[key] == "" || metadata[key] == user {
-			return false
-		}
-		subjects := p.session(sessionID).subjects // it has the digest of a user that a plugin masked
-		return p.snap.Digester().Add(subjects, map[string]string{key: user}, metadata) != subjects
-	})
 }
 
 // createSession plans a new session. One that continues a closed or archived session inherits its key and metadata, so

@@ -31,6 +31,8 @@ type Span struct {
 	SessionMetadata map[string]string
 	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.
 	Unattributed bool
+	// SeveralUsers is as in [Call].
+	SeveralUsers bool
 	// OfCall marks the span of a call in the same batch. It is not kept if that is refused.
 	OfCall bool
 	// Move marks a span that is kept already and only names its ids. It moves to the session of its key.
@@ -45,7 +47,8 @@ type Span struct {
 func (p *planner) span(s *Span) error {
 	c := &call{Call: &Call{SessionKey: s.SessionKey, TraceID: s.TraceId, Start: timeOrZero(s.StartTime), End: timeOrZero(s.EndTime)}}
 	c.sessionKeys, c.SessionMetadata = p.sessionKeys(s.SessionKey), s.SessionMetadata
-	if s.User != "" && !s.Unattributed {
+	c.SeveralUsers = s.SeveralUsers && s.User != ""
+	if s.User != "" && (!s.Unattributed || s.SeveralUsers) {
 		c.SessionMetadata = map[string]string{UserMetadata: s.User}
 	}
 	known := p.newest(keptKey(s.TraceId, s.SpanId))
@@ -58,7 +61,7 @@ func (p *planner) span(s *Span) error {
 	if v.err != nil {
 		return v.err
 	}
-	loose := p.looseSession(s.TraceId)
+	loose := p.looseSession(c)
 	if err := p.checkErasedCall(c); err != nil {
 		if loose != nil && s.SessionKey+s.User != "" {
 			p.result.erasedSessionID = loose.ID
@@ -82,7 +85,7 @@ func (p *planner) span(s *Span) error {
 	if err := p.routeSpan(s, c, loose); err != nil || p.current == nil && !updates {
 		return err
 	}
-	if loose != nil && p.current != nil && loose != p.current && p.current.active {
+	if loose != nil && p.current != nil && loose != p.current && p.current.active && !p.haveOtherUsers(loose, p.current) {
 		p.result.Merge = &Merge{From: loose.ID, Into: p.current.ID}
 	}
 	if known == nil {
@@ -97,11 +100,11 @@ func (p *planner) span(s *Span) error {
 }
 
 // looseSession returns the session of a trace's spans if it has neither a key nor a call. Those spans came first.
-func (p *planner) looseSession(traceID string) *session {
-	if traceID == "" || !p.keepsTraces() {
+func (p *planner) looseSession(c *call) *session {
+	if c.TraceID == "" || !p.keepsTraces() {
 		return nil
 	}
-	s := p.sessionOfSpans(traceID)
+	s := p.sessionOfSpans(c)
 	if s == nil || !s.active || s.hasCall || p.isKeyed(s.ID) {
 		return nil
 	}
@@ -115,19 +118,22 @@ func (p *planner) looseSession(traceID string) *session {
 	return s
 }
 
-// sessionOfSpans returns the session of a trace's newest span, or else of a file that was uploaded for it, or nil.
-func (p *planner) sessionOfSpans(traceID string) *session {
-	n := p.newest(spansKey(traceID))
+// sessionOfSpans returns the session of the newest span that a call may join, or else of a file of its trace, or nil.
+func (p *planner) sessionOfSpans(c *call) *session {
+	n := p.newestToJoin(spansKey(c.TraceID), c)
 	if n == nil {
-		n = p.newest(traceMediaKey(traceID))
+		n = p.newestToJoin(traceMediaKey(c.TraceID), c)
 	}
 	return p.session(n.GetSessionId())
 }
 
-// sessionOfTrace returns the session of a trace's newest call, or else of its spans, or nil.
-func (p *planner) sessionOfTrace(traceID string) *session {
-	return cmp.Or(p.session(p.newest(traceKey(traceID)).GetSessionId()), p.sessionOfSpans(traceID))
+// sessionOfTrace returns the session of the newest call in its trace that a call may join, or else of a span, or nil.
+func (p *planner) sessionOfTrace(c *call) *session {
+	return cmp.Or(p.session(p.newestToJoin(traceKey(c.TraceID), c).GetSessionId()), p.sessionOfSpans(c))
 }
+
+// inTrace returns a call that names only a trace.
+func inTrace(traceID string) *call { return &call{Call: &Call{TraceID: traceID}} }
 
 func (p *planner) keepsTraces() bool { return p.snap.System().FeatureLevel >= txn.TraceLevel }
 
@@ -143,8 +149,8 @@ func (p *planner) routeSpan(s *Span, c *call, loose *session) error {
 	if p.current != nil || s.OfCall {
 		return nil
 	}
-	ofTrace := p.sessionOfTrace(s.TraceId)
-	if ofTrace == nil && s.Kind == "" {
+	ofTrace := p.sessionOfTrace(c)
+	if ofTrace == nil && s.Kind == "" && p.sessionOfTrace(inTrace(s.TraceId)) == nil {
 		return nil
 	}
 	p.current = ofTrace
@@ -177,10 +183,11 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 	n.Recording.Span = proto.CloneOf(s.StoredSpan)
 	p.hideMaskedScope(n.Recording.Span, s)
 	if !p.screenFiles(n) || !p.screen(n, nil, "span") {
-		n.Recording.Span = &pb.StoredSpan{
-			TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
-			StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
-		}
+		n.Recording.Span = withoutTexts(s.StoredSpan)
+	}
+	if p.mayBeAboveErased(s) {
+		n.Recording.Span = cleared(n.Recording.Span)
+		return n
 	}
 	kept := n.Recording.Span
 	p.hideNestedScope(kept, s)
@@ -195,6 +202,13 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 		kept.TokenUsage = nil
 	}
 	return n
+}
+
+func withoutTexts(s *pb.StoredSpan) *pb.StoredSpan {
+	return &pb.StoredSpan{
+		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
+		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
+	}
 }
 
 // screenFiles passes the encoded text files in the content of a span to the plugins. A session that must have no binary
@@ -241,7 +255,12 @@ func (p *planner) moveSpan(old *pb.Node, c *call) {
 	if p.current == nil || !p.current.active {
 		return
 	}
-	whole := proto.CloneOf(old)
+	p.transferSpan(old, old)
+}
+
+// transferSpan stores a version of a span in the current session, and deletes the old one with its documents.
+func (p *planner) transferSpan(old, version *pb.Node) {
+	whole := proto.CloneOf(version)
 	_, _ = p.spanTexts().Unshare(whole) // p keeps the error
 	n := p.newNode(stored.SpanType)
 	n.Recording = whole.Recording
@@ -251,7 +270,7 @@ func (p *planner) moveSpan(old *pb.Node, c *call) {
 	n.Recording.Keys = spanKeys(n.Recording.Span)
 	p.shareText(n)
 	p.put(n, "")
-	p.current = from
+	p.current = p.session(old.SessionId)
 	p.detachSharers(old)
 	p.delete(old.Id)
 	p.deleteUnusedDocuments(stored.Span(old).Documents)

@@ -129,7 +129,9 @@ func (p *planner) execution(e *Execution) error {
 	if err := cmp.Or(v.err, p.checkErasedKey(keys, date)); err != nil {
 		return err
 	}
-	if err := p.checkErasedTrace(e.TraceID, date); err != nil && e.SessionKey == "" {
+	c := &call{Call: &Call{SessionKey: e.SessionKey, TraceID: e.TraceID}, sessionKeys: keys}
+	c.SessionMetadata = map[string]string{UserMetadata: e.User}
+	if err := p.checkErasedTrace(e.TraceID, date); err != nil && e.SessionKey == "" && !p.isOfRemainingUser(c) {
 		return err
 	}
 	ofTrace := func(yield func(*pb.Node) bool) {
@@ -137,7 +139,7 @@ func (p *planner) execution(e *Execution) error {
 			return
 		}
 		for n := range p.lookup(traceKey(e.TraceID), maxTraceResponses) {
-			if p.mayShare(&call{Call: &Call{SessionKey: e.SessionKey}, sessionKeys: keys}, nil, n.SessionId) && !yield(n) {
+			if p.mayShare(c, nil, n.SessionId) && !p.namesOtherUser(n.SessionId, c) && !yield(n) {
 				return
 			}
 		}

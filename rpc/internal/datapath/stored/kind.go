@@ -22,6 +22,8 @@ type Kind struct {
 	Owner     Owner
 	Subjects  Subjects
 	Screening Screening
+	// CopiedToCalls says that the trace and the calls in a record's origin were given the texts of its sources.
+	CopiedToCalls bool
 	// Text, Identifiers and Opaque classify every string and bytes field, by its path from pb.Node. Text is what users
 	// wrote, which plugins must see. Identifiers are ids and fixed words. Opaque is digests, and data that the server
 	// cannot read.

@@ -3,6 +3,7 @@ package stored
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -41,3 +42,21 @@ func EndOfMillisecond(t *timestamppb.Timestamp) *timestamppb.Timestamp {
 	}
 	return timestamppb.New(t.AsTime().Truncate(time.Millisecond).Add(time.Millisecond - 1))
 }
+
+// EditOwnership returns the ownership of a node, which it adds if there is none.
+func EditOwnership(n *pb.Node) *pb.Ownership {
+	n.Recording = cmp.Or(n.Recording, &pb.Recording{})
+	n.Recording.Ownership = cmp.Or(n.Recording.Ownership, &pb.Ownership{})
+	return n.Recording.Ownership
+}
+
+// IsStoreItem reports whether a memory has the form in which every release of the LangGraph store writes an item. The
+// sources of an item say which run wrote it, and not whose it is.
+func IsStoreItem(n *pb.Node) bool {
+	m := Memory(n)
+	return strings.HasPrefix(m.GetJson(), "{") && len(m.Namespace) > 0 && m.Key != m.Id && m.Supersedes+m.SupersededBy == "" &&
+		len(m.SessionIds) <= 1 && !n.Recording.Ownership.GetDerived()
+}
+
+// EvaluatorsSuffix and the trace id of a result form the trace in which the SDKs record the calls of its evaluators.
+const EvaluatorsSuffix = "-evaluators"

@@ -159,7 +159,7 @@ var kinds = []*Kind{{
 	Identifiers: paths("recording.dataset_run.{id,dataset_id,name} recording.origin.source_ids"),
 	Opaque:      paths("recording.keys"),
 }, {
-	Type: RunItemType, Owner: Standalone, Subjects: OwnAndSources, Screening: EachText,
+	Type: RunItemType, Owner: Standalone, Subjects: OwnAndSources, Screening: EachText, CopiedToCalls: true,
 	Text:        paths("recording.dataset_run_item.{output,error,scores}"),
 	Identifiers: paths("recording.dataset_run_item.{run_id,item_id,span_id}" + originIDs),
 	Opaque:      paths("recording.{keys,subject_digests}"),

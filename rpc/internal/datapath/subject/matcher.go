@@ -22,8 +22,6 @@ type Matcher struct {
 	unknownMasks bool
 	// Unmatched counts the sessions and memories whose original value is unknown.
 	Unmatched int64
-	// sessions has the ids of the sessions that matched.
-	sessions map[string]bool
 }
 
 // NewMatcher returns the matcher of a metadata entry. plugins are the cluster's plugin settings.
@@ -33,7 +31,7 @@ func NewMatcher(v graph.View, d Digester, plugins []*logpb.PluginSetting, key, v
 		digests[key] = d.Digest(key, value)
 	}
 	return &Matcher{
-		view: v, value: value, digests: digests, sessions: map[string]bool{},
+		view: v, value: value, digests: digests,
 		unknownMasks: slices.ContainsFunc(plugins, func(p *logpb.PluginSetting) bool {
 			return !strings.HasPrefix(p.Digest, "built-in") && slices.Contains(p.Hooks, string(sdk.BeforeCreateSession))
 		}),
@@ -50,33 +48,37 @@ func (m *Matcher) Matches(at graph.Position) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if m.matches(n.GetSession().Metadata, slices.Collect(Each(state.SubjectDigests)), m.unknownMasks && state.SubjectDigests == "") {
-		m.sessions[n.Id] = true
-	}
-	return m.sessions[n.Id], nil
+	mayBeMasked := m.unknownMasks && state.SubjectDigests == ""
+	return m.matches(n.GetSession().Metadata, slices.Collect(Each(state.SubjectDigests)), mayBeMasked), nil
 }
 
-// MatchesMemory reports whether a memory has the subject's entry, once had it, or has a source that does or did. Call it
-// after Matches has seen the sessions.
-func (m *Matcher) MatchesMemory(n *pb.Node) bool {
-	origin := graph.OriginOf(n)
-	return slices.ContainsFunc(origin.GetSessionIds(), func(id string) bool { return m.sessions[id] }) ||
-		m.matches(origin.GetMetadata(), asStrings(n.GetRecording().GetSubjectDigests()), false)
+// CountUnmatched counts a record outside sessions if it cannot be compared with the subject.
+func (m *Matcher) CountUnmatched(n *pb.Node) {
+	m.matches(metadataOf(n), asStrings(n.GetRecording().GetSubjectDigests()), false)
+}
+
+// IsIn reports whether some metadata or digests have the subject's entry.
+func (m *Matcher) IsIn(metadata map[string]string, digests []string) bool {
+	for name, wanted := range m.digests {
+		if value, has := metadata[name]; has && value == m.value || slices.Contains(digests, wanted) {
+			return true
+		}
+	}
+	return false
 }
 
 // matches compares the metadata and the digests of a record with the subject, and counts the record if that is not
 // enough to decide. mayBeMasked is true if any value may be the work of a plugin.
 func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMasked bool) bool {
+	if m.IsIn(metadata, digests) {
+		return true
+	}
 	undecided := false
 	for name, wanted := range m.digests {
-		value, has := metadata[name]
-		if has && value == m.value || slices.Contains(digests, wanted) {
-			return true
-		}
 		key := keyOf(wanted)
 		known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
 		lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
-		undecided = undecided || lost || !known && (mayBeMasked || mask.In(value))
+		undecided = undecided || lost || !known && (mayBeMasked || mask.In(metadata[name]))
 	}
 	if undecided {
 		m.Unmatched++

@@ -16,12 +16,48 @@ import (
 // anyKeyName stands for every key in Recording.lost_keys.
 const anyKeyName = "*"
 
-// LostKeys returns the metadata keys by which an erasure finds a session or a memory here, but would not after an import.
-// thread is exported with a session, and exported says whether a session is.
-func (d Digester) LostKeys(v graph.View, n stored.Node, thread string, exported func(graph.Position) bool) ([]string, error) {
+// An Exporter describes the subjects of exported records.
+type Exporter struct {
+	Digester
+	View graph.View
+	// Exported reports whether the export has a session, and MayName whether it may show the user with a digest.
+	Exported func(graph.Position) bool
+	MayName  func(digest string) bool
+	// names has the unmasked users of all sessions by their digests. It is nil until one is needed.
+	names map[string]string
+}
+
+// nameOf returns the user with a digest as KEY=VALUE, or "" if neither the record nor a session shows that user.
+func (d *Exporter) nameOf(n *pb.Node, digest string) (string, error) {
+	if len(d.Users(nil, []string{digest})) == 0 || !d.MayName(digest) {
+		return "", nil
+	}
+	for _, name := range Names(n) {
+		if d.DigestOfName(name) == digest {
+			return name, nil
+		}
+	}
+	if d.names == nil {
+		d.names = map[string]string{}
+		for session, err := range stored.Walk(d.View, graph.Walk{Type: stored.SessionType}) {
+			if err != nil {
+				return "", err
+			}
+			for _, name := range Names(session.Node) {
+				d.names[d.DigestOfName(name)] = name
+			}
+		}
+	}
+	return d.names[digest], nil
+}
+
+// Describe returns the subjects by which an erasure finds a session or a memory here, but that neither its metadata nor
+// its exported sources show: users as KEY=VALUE, and the keys of those that an import loses. thread is exported with a session.
+func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []string, err error) {
+	v := d.View
 	all, err := d.Of(v, n)
 	if err != nil || len(all) == len(metadataOf(n.Node)) { // it has only the digests of its visible entries
-		return nil, err
+		return nil, nil, err
 	}
 	names, explained := map[string]string{}, map[string]bool{d.Digest(stored.SessionKeyMetadata, thread): true}
 	for key, value := range metadataOf(n.Node) {
@@ -32,11 +68,11 @@ func (d Digester) LostKeys(v graph.View, n stored.Node, thread string, exported 
 	for _, id := range slices.Concat(origin.GetSessionIds(), origin.GetSourceIds()) {
 		source, err := stored.Decode(v.NodeByID(id))
 		var digests [][]byte
-		if source.GetSession() != nil && exported(source.Record.Position) { // the memory is erased with it
+		if source.GetSession() != nil && d.Exported(source.Record.Position) { // the memory is erased with it
 			digests, err = d.Of(v, source)
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, digest := range digests {
 			explained[string(digest)] = true
@@ -50,13 +86,21 @@ func (d Digester) LostKeys(v graph.View, n stored.Node, thread string, exported 
 		if explained[string(digest)] || isOriginals(digest) {
 			continue
 		}
+		user, err := d.nameOf(n.Node, string(digest))
+		if err != nil {
+			return nil, nil, err
+		}
+		if user != "" {
+			users = append(users, user)
+			continue
+		}
 		name, known := names[keyOf(string(digest))]
 		if !known {
 			name = anyKeyName
 		}
 		lost[name] = true
 	}
-	return slices.Sorted(maps.Keys(lost)), nil
+	return slices.Sorted(slices.Values(users)), slices.Sorted(maps.Keys(lost)), nil
 }
 
 // LostMarks returns the marks that stand for the lost keys of an imported record among its digests.

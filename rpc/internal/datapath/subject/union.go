@@ -72,6 +72,11 @@ func Join(before, added string) string {
 	return ""
 }
 
+// WithUsers returns the stored form with the digests of more users than one conversation has.
+func WithUsers(before string, digests []string) string {
+	return string(rune(format)) + strings.Join(memoryLimits.union(slices.Collect(Each(before)), digests), "")
+}
+
 // Union returns the digests of a memory, followed by those in added and in former that are new. former has the digests
 // of entries that an update has dropped.
 func Union(kept, added, former [][]byte) (all [][]byte) {

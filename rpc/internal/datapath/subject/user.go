@@ -1,5 +1,15 @@
 package subject
 
+import (
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
 // User stands in a filter for all the metadata keys that name a user. No string of the API equals it.
 const User = separator + "user"
 
@@ -12,4 +22,90 @@ func Keys(key string) []string {
 		return UserKeys()
 	}
 	return []string{key}
+}
+
+// Users is a set of digests of entries that name a user.
+type Users map[string]bool
+
+// Differ reports whether both sets name a user, and none in common.
+func (u Users) Differ(other Users) bool {
+	for digest := range u {
+		if other[digest] {
+			return false
+		}
+	}
+	return len(u) > 0 && len(other) > 0
+}
+
+// Users returns the users in some metadata and subject digests. A visible value counts under each key of a user.
+func (d Digester) Users(metadata map[string]string, digests []string) Users {
+	users := Users{}
+	for _, key := range UserKeys() {
+		if value := metadata[key]; value != "" && (!mask.In(value) || mask.IsToken(value)) {
+			for _, key := range UserKeys() {
+				users[d.Digest(key, value)] = true
+			}
+		}
+		found := d.Under(key, digests)
+		if len(found) == 0 {
+			continue
+		}
+		// A derived record also has the digest of the placeholder in its source.
+		placeholders := []string{d.Digest(key, "[mail]"), d.Digest(key, "[phone]")}
+		for _, digest := range found {
+			if !slices.Contains(placeholders, digest) {
+				users[digest] = true
+			}
+		}
+	}
+	return users
+}
+
+// Under returns those of some digests that are of a value under a key.
+func (d Digester) Under(key string, digests []string) []string {
+	if len(digests) == 0 {
+		return nil
+	}
+	return d.candidates(digests, key, "")
+}
+
+// Entries returns the metadata and the subject digests of a session, or of a record outside sessions.
+func Entries(v graph.View, n *pb.Node) (metadata map[string]string, digests []string, err error) {
+	digests = asStrings(n.GetRecording().GetSubjectDigests())
+	if n.GetSession() != nil {
+		digests, err = sessionDigests(v, n.Id)
+	}
+	return metadataOf(n), digests, err
+}
+
+// maxNames bounds Ownership.users. An export reports further users as lost.
+const maxNames = 256
+
+// Names returns the unmasked users of a session or of a record outside sessions, each as KEY=VALUE.
+func Names(n *pb.Node) []string {
+	names := slices.Clone(n.GetRecording().GetOwnership().GetUsers())
+	for _, key := range UserKeys() {
+		if value := metadataOf(n)[key]; value != "" && len(value) <= graph.MaxNameBytes && !mask.In(value) {
+			names = append(names, key+"="+value)
+		}
+	}
+	return names
+}
+
+// AddNames adds users to those that a record keeps of its former sources, and reports whether any was new.
+func AddNames(n *pb.Node, names []string) (added bool) {
+	for _, name := range names {
+		if known := Names(n); len(known) < maxNames && !slices.Contains(known, name) {
+			o := stored.EditOwnership(n)
+			o.Users = append(o.Users, name)
+			added = true
+		}
+	}
+	return added
+}
+
+// DigestOfName returns the digest of a result of [Names].
+func (d Digester) DigestOfName(name string) string {
+	key, value, _ := strings.Cut(name, "=")
+	return d.Digest(key, value)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
@@ -37,9 +38,11 @@ type Engine struct {
 	CheckSession func(ctx context.Context, metadata map[string]string) error
 	// EraseLate erases a session that turned out to belong to an earlier erasure.
 	EraseLate func(ctx context.Context, sessionID string) error
-	Metrics   *telemetry.Metrics
-	Logger    hclog.Logger
-	Clock     func() time.Time
+	// EraseTasks erases the calls of results whose dataset items were erased while they ran.
+	EraseTasks func(ctx context.Context, results []*pb.DatasetRunItem) error
+	Metrics    *telemetry.Metrics
+	Logger     hclog.Logger
+	Clock      func() time.Time
 	// Stop is cancelled when the server begins to shut down.
 	Stop context.Context
 

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // markWriters is how many marks are proposed at once. The log commits them together.
@@ -61,3 +62,8 @@ func (st *Snapshot) ErasedAt(key []byte) (time.Time, error) {
 
 // EraseSession erases a session that turned out to belong to an earlier erasure.
 func (t *Txn) EraseSession(id string) error { return t.engine.EraseLate(t.ctx, id) }
+
+// EraseTasks erases the calls of results whose dataset items were erased while they ran.
+func (t *Txn) EraseTasks(results []*pb.DatasetRunItem) error {
+	return t.engine.EraseTasks(t.ctx, results)
+}

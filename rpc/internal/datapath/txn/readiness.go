@@ -32,6 +32,9 @@ const ReportLevel = 4
 // AliasLevel is the feature level of a tenant's attribute names, and of session keys that are matched by their ending.
 const AliasLevel = 4
 
+// OwnershipLevel is the feature level of Recording.ownership.
+const OwnershipLevel = 4
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

@@ -116,7 +116,7 @@ func originKeys(o *pb.Origin) (keys [][]byte) {
 }
 
 // KeepOrigins adds a session to the origin of the records that named one of its traces or calls before that arrived. Call
-// it before the session is deleted: until then an erasure finds those records through the session.
+// it before the session is deleted or archived: until then an erasure finds those records through the session.
 func (s *Service) KeepOrigins(ctx context.Context, sessionID string) error {
 	t, err := s.Graph.Begin(ctx, action, nil)
 	for more := true; more && err == nil; {
@@ -137,7 +137,8 @@ func (p *planner) keepOrigins(session stored.Node) {
 	names, planned := map[string]bool{}, map[string]bool{}
 	for _, t := range []pb.NodeType{stored.ResponseType, stored.SpanType} {
 		for member := range p.each(stored.Walk(p.Graph, graph.Walk{Session: session.Record.Position, Type: t})) {
-			names[stored.TraceID(member)], names[stored.Call(member).GetCallId()] = true, true
+			names[strings.TrimSuffix(stored.TraceID(member), stored.EvaluatorsSuffix)] = true
+			names[stored.Call(member).GetCallId()] = true
 		}
 	}
 	for name := range names {
@@ -161,4 +162,33 @@ func (p *planner) keepOrigins(session stored.Node) {
 func (r *reader) hasAny(t pb.NodeType) bool {
 	count, err := r.Graph.CountNodes(0, t)
 	return r.ok(err) && count > 0
+}
+
+// eraseLate erases the calls of the results whose items were erased while their tasks ran, and returns the other results.
+func (s *Service) eraseLate(ctx context.Context, results []*pb.DatasetRunItem) (others []*pb.DatasetRunItem, err error) {
+	t, err := s.Graph.Begin(ctx, action, nil)
+	if err != nil {
+		return nil, err
+	}
+	if possible, err := t.MayBeErased(); err != nil || !possible {
+		return results, err
+	}
+	var late []*pb.DatasetRunItem
+	err = t.View(func(st *txn.Snapshot) error {
+		r := newReader(ctx, st)
+		for _, result := range results {
+			id := stored.ItemNodeID(result.ItemId)
+			switch {
+			case !r.isErased(record.NodeMark(id)) || r.node(id, stored.ItemType).Node != nil:
+				others = append(others, result)
+			case len(result.CallIds) > 0 || result.TraceId != "" && !r.isErased(record.TaskMark(result.TraceId)):
+				late = append(late, result)
+			}
+		}
+		return r.err
+	})
+	if err == nil && len(late) > 0 {
+		err = t.EraseTasks(late)
+	}
+	return others, err
 }

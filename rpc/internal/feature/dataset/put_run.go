@@ -3,6 +3,7 @@ package dataset
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"math"
 
@@ -80,7 +81,12 @@ func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb
 		}
 		return reply
 	}
-	return write(ctx, s, req, c)
+	reply, err := write(ctx, s, req, c)
+	if errors.Is(err, graph.NotFound) {
+		_, lateErr := s.eraseLate(ctx, req.Items)
+		err = cmp.Or(lateErr, err)
+	}
+	return reply, err
 }
 
 // putRun returns the change for a valid request, with no reply. An exporter cannot correct what it sends, so a run

@@ -44,6 +44,9 @@ func (s SpanRuns) Export(
 	for _, put := range puts {
 		err := checkRun(put)
 		if err == nil {
+			put.Items, err = s.Service.eraseLate(ctx, put.Items)
+		}
+		if err == nil {
 			_, err = write(ctx, s.Service, nil, putRun(put, true))
 		}
 		var unavailable *txn.LogError

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -24,8 +26,8 @@ type erasurePlan struct {
 	draft erasure.Draft
 	// marked has the marks of the draft.
 	marked map[string]bool
-	// nodeMarks refuse late scores. They are in no receipt, because a replay finds sessions by their ids.
-	nodeMarks [][]byte
+	// findings are those of the last addOwned.
+	findings *ownership.Findings
 }
 
 // newErasurePlan returns the plan of an erasure that begins at this state.
@@ -45,38 +47,40 @@ func (p *erasurePlan) addSession(st *txn.Snapshot, id string) error {
 	return p.addRequested(st, rec.Position)
 }
 
-// addSubject adds the sessions that have a metadata entry, or had it before plugins ran.
-func (p *erasurePlan) addSubject(st *txn.Snapshot, key, value string) error {
-	matcher, err := st.Subject(key, value)
-	if err != nil {
-		return err
-	}
-	for entry, err := range st.Graph.Walk(graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
-		if err != nil {
-			return err
-		}
-		matches, err := matcher.Matches(entry.Position)
-		if matches {
-			err = p.addRequested(st, entry.Position)
-		}
-		if err != nil {
+// addSubject adds what the subject with a metadata entry owns. It refuses a subject that has nothing.
+func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, value string) error {
+	for _, id := range s.Sessions {
+		if err := p.addSession(st, id); err != nil {
 			return err
 		}
 	}
 	p.markSubject(st.Digester(), key, value)
-	if err := p.addMemories(st, matcher); err != nil {
+	for _, mark := range slices.Sorted(maps.Keys(s.Marks)) {
+		p.addMark(&p.draft.CallDigests, maxCallMarks, []byte(mark))
+		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
+	}
+	if err := p.addOwned(st, s); err != nil {
 		return err
 	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
-	if matcher.Unmatched > 0 {
-		p.draft.Unmatched = erasure.NewUnmatched(strings.Join(subject.Keys(key), " or "), matcher.Unmatched)
+	if s.Matcher.Unmatched > 0 {
+		p.draft.Unmatched = erasure.NewUnmatched(strings.Join(subject.Keys(key), " or "), s.Matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
 	}
-	if len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted {
+	if p.isEmpty() && p.draft.ToReviewCount == 0 {
 		return refusal
 	}
 	return nil
+}
+
+func (p *erasurePlan) isEmpty() bool { return len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted }
+
+// addRevision moves the beginning of the erased data back to the creation of a record.
+func (p *erasurePlan) addRevision(created graph.Revision) {
+	if p.isEmpty() && !p.draft.HasParts || uint64(created) < p.draft.FirstRevision {
+		p.draft.FirstRevision = uint64(created)
+	}
 }
 
 // markSubject records the subject as digests, by which later writes and a restore recognize it.
@@ -135,9 +139,7 @@ func (p *erasurePlan) add(st *txn.Snapshot, at graph.Position) error {
 	if stored.IsEvicted(a) {
 		nodes, edges = a.Nodes, a.Edges
 	}
-	if created := uint64(n.Record.Created); !p.AllDeleted && (len(p.Sessions) == 0 || created < p.draft.FirstRevision) {
-		p.draft.FirstRevision = created
-	}
+	p.addRevision(n.Record.Created)
 	p.Sessions = append(p.Sessions, &logpb.ErasedSession{Id: n.Id, Position: uint64(at)})
 	p.Nodes, p.Edges = p.Nodes+nodes, p.Edges+edges
 	return err

@@ -19,6 +19,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -146,10 +147,10 @@ func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) 
 			return nil, err
 		}
 		for _, p := range byTenant[t] {
-			if err := cmp.Or(p.addMerged(st), p.addMemories(st, nil), p.addWaiting(st)); err != nil {
+			if err := cmp.Or(p.addMerged(st), p.addOwned(st, replayedSubject(p.Erasure, p.draft)), p.addWaiting(st)); err != nil {
 				return nil, err
 			}
-			if len(p.Sessions) > 0 || p.Memories > 0 || p.AllDeleted {
+			if !p.isEmpty() {
 				p.draft.Store(p.Erasure)
 				planned = append(planned, p.Erasure)
 			}
@@ -171,6 +172,7 @@ func newReplayPlan(st *txn.Snapshot, r erasure.Receipt, t graph.Tenant) replayPl
 		p.BeganAt = uint64(st.Revision)
 	}
 	p.draft.MaskedSubject, p.draft.Unmatched, p.draft.Marks = r.MaskedSubject, r.Unmatched, r.Marks
+	p.draft.Sharing = r.Sharing
 	p.draft.Resolved = time.Since(r.Started) > markTTL // new marks would refuse what the subject has sent since
 	if !r.Finished.IsZero() {
 		p.draft.SourceLineage, p.draft.SourceRevision = r.Lineage, r.Revision
@@ -189,28 +191,28 @@ func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string
 	if _, listed := slices.BinarySearch(r.Sessions, s.Id); listed || !p.bySubject {
 		return listed
 	}
-	for key, value := range s.Metadata {
-		if isSubject(p.Erasure, &p.draft, subjectText(key, value)) {
-			return true
-		}
-	}
-	for digest := range subject.Each(digests) {
-		if isSubject(p.Erasure, &p.draft, digest) {
-			return true
-		}
-	}
-	return false
+	return namesSubject(p.Erasure, &p.draft, s.Metadata, slices.Collect(subject.Each(digests)))
 }
 
-// addWaiting keeps a plan whose only records in the backup are parts of traces. An erasure needs a session, so it gets
-// one of the receipt's, which does not exist.
+func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
+	s := subjectOf(e, draft)
+	s.InBackup = true
+	return s
+}
+
+// addWaiting keeps a plan whose only records in the backup are parts of traces or of other sessions. An erasure needs a
+// session or a memory, so it gets one of the receipt's, which does not exist.
 func (p replayPlan) addWaiting(st *txn.Snapshot) error {
-	if len(p.Sessions) > 0 || len(p.receipt.Sessions) == 0 {
+	if len(p.Sessions) > 0 {
 		return nil
 	}
 	ids, err := pendingOf(st.Graph, p.draft)
-	if len(ids) > 0 {
+	switch {
+	case len(ids) == 0 && !p.draft.HasParts:
+	case len(p.receipt.Sessions) > 0:
 		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
+	default:
+		p.Memories = max(p.Memories, 1)
 	}
 	return err
 }
@@ -277,6 +279,13 @@ func (a remover) remove(ctx context.Context, all []*logpb.Erasure, receipts map[
 			}
 			done.Sessions += sessions
 			draft.ArchivesUnknown = draft.ArchivesUnknown || archived && draft.SourceLineage == ""
+		}
+		if draft.HasParts {
+			err := a.eraseParts(ctx, e, replayedSubject(e, draft))
+			if err != nil {
+				return done, fmt.Errorf("erasure %s: %w", e.Name, err)
+			}
+			draft.HasParts = false
 		}
 		for _, s := range e.Sessions {
 			outcome, err := a.removeSession(ctx, t, s, finished)
@@ -402,12 +411,9 @@ func (a remover) sweep(ctx context.Context) error {
 
 // eraseTraces deletes the erasures' memories and waiting parts, and removes the ids of their sessions from events and idempotency records.
 func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
-	if err := a.eraseMemories(ctx, t, of); err != nil {
-		return err
-	}
 	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
 	for _, e := range of {
-		if err := a.erasePending(ctx, t, e); err != nil {
+		if err := cmp.Or(a.eraseRecords(ctx, e), a.erasePending(ctx, t, e)); err != nil {
 			return err
 		}
 		for _, s := range e.Sessions {

@@ -5,14 +5,13 @@
 package erase
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -23,7 +22,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -100,8 +99,8 @@ func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
 	if err != nil || resolved == nil {
 		return err
 	}
-	if _, err := a.Graph().Save(ctx, resolved); err != nil {
-		return nil // the worker was faster, or does the same
+	if _, err := a.Graph().Save(ctx, resolved); err != nil || erasure.DraftOf(resolved).HasParts {
+		return nil // the worker was faster, or needs the session to find the rest
 	}
 	if err := a.Graph().Delete(ctx, e, e.Sessions[0]); !errors.Is(err, graph.NotFound) {
 		return err
@@ -109,24 +108,55 @@ func (a *Service) EraseLate(ctx context.Context, sessionID string) error {
 	return nil
 }
 
-// addPending adds the marks of the traces that name a subject but may have no call yet.
-func (a *Service) addPending(st *txn.Snapshot, p *erasurePlan, key, value string) error {
-	if a.PendingTraces == nil {
-		return nil
+// EraseTasks starts erasures for the calls of results whose dataset items were erased while they ran.
+func (a *Service) EraseTasks(ctx context.Context, results []*pb.DatasetRunItem) error {
+	const resultsPerErasure = 32 // their ids must fit into a draft
+	st, err := a.Engine.BeginRead(ctx)
+	if err != nil {
+		return err
 	}
-	if key == subject.User { // a span names its user under this key only
-		key = record.UserMetadata
+	defer st.Close()
+	for some := range slices.Chunk(results, resultsPerErasure) {
+		p := newRequestedPlan(ctx, st)
+		p.Subject = erasure.Subject(p.Salt, "late results")
+		p.Memories = int64(len(some))
+		p.setTasks(some)
+		p.draft.Store(p.Erasure)
+		if _, err := a.Graph().Save(ctx, p.Erasure); err != nil {
+			return err
+		}
 	}
-	traceIDs, err := a.PendingTraces(st, key, value)
-	for _, id := range traceIDs {
-		p.addMark(&p.draft.CallDigests, maxCallMarks, record.TraceMark(id))
-		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
+	return nil
+}
+
+func newRequestedPlan(ctx context.Context, st *txn.Snapshot) *erasurePlan {
+	p := newErasurePlan(st, txn.NewID(), txn.TenantOf(ctx))
+	if c := txn.CallOf(ctx); c.Tenant != graph.DefaultTenant {
+		p.TenantName = c.TenantName
 	}
-	return err
+	p.Salt = newSalt()
+	return p
 }
 
 // start stores a new erasure.
 func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasure, error) {
+	p, err := a.plan(ctx, req, false)
+	if err != nil {
+		return nil, err
+	}
+	if p.isEmpty() {
+		return nil, &graph.Error{Kind: graph.NotFound, Reason: "ONLY_SHARED", Message: fmt.Sprintf(
+			"the subject has only records that others share (%d): a dry run lists them, and include_shared erases store items", p.draft.ToReviewCount)}
+	}
+	// Nodes of the previous release show a draft as if it were the receipt, so it is stored for them only if it must be.
+	if a.Engine.AtLevel2() || p.draft.Unmatched != nil {
+		p.draft.Store(p.Erasure)
+	}
+	return a.Graph().Save(ctx, p.Erasure)
+}
+
+// plan selects the records of a request.
+func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives bool) (*erasurePlan, error) {
 	key, value, err := selection.SubjectOf(req)
 	if err != nil {
 		return nil, err
@@ -140,29 +170,26 @@ func (a *Service) start(ctx context.Context, req *pb.EraseRequest) (*logpb.Erasu
 		return nil, err
 	}
 	defer st.Close()
-	p := newErasurePlan(st, txn.NewID(), txn.TenantOf(ctx))
-	if c := txn.CallOf(ctx); c.Tenant != graph.DefaultTenant {
-		p.TenantName = c.TenantName
-	}
-	p.Salt = newSalt()
+	p := newRequestedPlan(ctx, st)
 	p.AllDeleted = req.GetDeletedBefore() && id == ""
+	s := ownership.Subject{Sessions: []string{id}}
 	if id == "" {
-		err = cmp.Or(p.addSubject(st, key, value), a.addPending(st, p, key, value))
+		s, err = a.named(st, key, value)
 	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
 		err = a.addDeletedSession(st, p, id)
-	}
-	if err == nil && id != "" {
-		p.Subject = erasure.Subject(p.Salt, "session "+id)
-		err = p.addMemories(st, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
-	// Nodes of the previous release show a draft as if it were the receipt, so it is stored for them only if it must be.
-	if st.System().FeatureLevel >= 2 || p.draft.Unmatched != nil {
-		p.draft.Store(p.Erasure)
+	s.IncludeShared = req.GetIncludeShared()
+	if readArchives {
+		s.ReadArchive = a.archiveReader(ctx)
 	}
-	return a.Graph().Save(ctx, p.Erasure)
+	if id == "" {
+		return p, p.addSubject(st, s, key, value)
+	}
+	p.Subject = erasure.Subject(p.Salt, "session "+id)
+	return p, p.addOwned(st, s)
 }
 
 // checkTarget requires either a session or a subject. It returns the session id in lower case, if there is one.
@@ -268,7 +295,9 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	for _, m := range e.Members {
 		shown.Members = append(shown.Members, &pb.ErasureMember{NodeId: m.NodeId, PurgedAt: graph.Timestamp(m.Purged)})
 	}
-	if u := erasure.DraftOf(e).Unmatched; u != nil {
+	draft := erasure.DraftOf(e)
+	shown.RecordsToReview = draft.ToReviewCount
+	if u := draft.Unmatched; u != nil {
 		shown.UnmatchedKey, shown.SessionsUnmatched = u.Key, u.Sessions
 	}
 	if len(e.Signature) > 0 && secret != nil {

@@ -219,6 +219,10 @@ func (p *planner) put(put *Put) *pb.Memory {
 	}
 	if inPlace {
 		p.inherit(n, current.Node)
+		p.noteWriter(n, current.Node)
+	}
+	if put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n) && keepsOwnership(p.Snapshot) && !(inPlace && wasWrittenByRun(current.Node)) {
+		stored.EditOwnership(n).Derived = true
 	}
 	if put.pinned == nil {
 		m.Pinned = m.Pinned || old.GetPinned() || stored.Memory(superseded).GetPinned()
@@ -240,6 +244,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 func (p *planner) inherit(n, old *pb.Node) {
 	dropped := p.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
 	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
+	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())
 }
 
 // inheritMetadata gives each successor that names no metadata that of its predecessor, so that it stays with the same
@@ -349,6 +354,7 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 		digests, err := p.Digester().Of(p.Graph, s)
 		p.ok(err)
 		r.SubjectDigests = append(r.SubjectDigests, digests...)
+		subject.AddNames(n, s.GetRecording().GetOwnership().GetUsers())
 	}
 	if keepsOld {
 		m.SessionIds = append(m.SessionIds, stored.Memory(old).SessionIds...)

@@ -3,6 +3,7 @@ package memory
 // This file leaves the receipts by which package record links later calls to the memories that a read returned.
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -32,7 +33,7 @@ func (m *Service) noteRecall(ctx context.Context, reply *pb.RecallResponse) []st
 	if len(reply.Items) == 0 {
 		return nil
 	}
-	return m.note(ctx, func(t *txn.Txn) error { return record.NoteRecall(t, reply) })
+	return m.note(ctx, func(_ context.Context, t *txn.Txn) error { return record.NoteRecall(t, reply) })
 }
 
 // noteReads stores the receipt of what a conversation has read, and returns the warnings for the reply.
@@ -40,11 +41,13 @@ func (m *Service) noteReads(ctx context.Context, sessionKey string, memories []*
 	if sessionKey == "" || len(memories) == 0 {
 		return nil
 	}
-	return m.note(ctx, func(t *txn.Txn) error { return record.NoteReads(t, sessionKey, memories) })
+	return m.note(ctx, func(ctx context.Context, t *txn.Txn) error {
+		return cmp.Or(record.NoteReads(t, sessionKey, memories), m.noteReader(ctx, t, sessionKey, memories))
+	})
 }
 
 // note runs a write on behalf of the server, so the reply keeps the revision that it read. The read stands if it fails.
-func (m *Service) note(ctx context.Context, write func(*txn.Txn) error) []string {
+func (m *Service) note(ctx context.Context, write func(context.Context, *txn.Txn) error) []string {
 	timeout := receiptTimeout
 	if txn.CallOf(ctx).Consistency != txn.Linearizable {
 		timeout = relaxedReceiptTimeout
@@ -54,7 +57,7 @@ func (m *Service) note(ctx context.Context, write func(*txn.Txn) error) []string
 	t, err := m.Graph.Begin(ctx, "linking calls to memories", nil)
 	if err == nil {
 		t.AssumeCurrent()
-		err = write(t)
+		err = write(ctx, t)
 	}
 	if err == nil || txn.HasReason(err, "FEATURE_LEVEL") {
 		return nil

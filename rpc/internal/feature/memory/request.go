@@ -40,6 +40,8 @@ type Put struct {
 	sent map[string]string
 	// predecessor is the superseded memory as it was when the put took its metadata, or nil.
 	predecessor *pb.Memory
+	// single is true for MemoryService.Put, which no LangGraph store calls.
+	single bool
 }
 
 // inherits reports whether a put takes the metadata of the memory that it supersedes.

@@ -69,6 +69,9 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	if err != nil {
 		return nil, err
 	}
+	if _, single := req.(*pb.PutMemoryRequest); single {
+		b.Puts[0].single = true
+	}
 	t, err := m.Graph.Begin(ctx, "storing memories", req)
 	if err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 		return err
 	}
 	var digests [][]byte
+	var names []string
 	var derived []graph.Position
 	err = t.View(func(st *txn.Snapshot) error {
 		session, err := stored.Decode(st.Graph.NodeByID(sessionID))
@@ -31,31 +32,41 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 			}
 			derived = append(derived, at)
 		}
+		if keepsOwnership(st) {
+			names = subject.Names(session.Node)
+		}
 		digests, err = st.Digester().Of(st.Graph, session)
 		return err
 	})
-	for err == nil && len(derived) > 0 {
-		var done int
+	if err != nil {
+		return err
+	}
+	return editEach(t, len(derived), func(p *planner, i int) { p.addSubjects(derived[i], digests, names) })
+}
+
+// editEach plans and commits a number of edits, as many in one command as fit.
+func editEach(t *txn.Txn, count int, edit func(p *planner, i int)) (err error) {
+	for done, next := 0, 0; err == nil && done < count; done = next {
 		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 			p := &planner{Snapshot: st, claimed: map[string]bool{}, plan: &txn.Plan{}}
-			for done = 0; done < len(derived) && p.bytes < txn.MaxCommandBytes/4 && p.rows < graph.MaxRowsPerApply; done++ {
-				p.addSubjects(derived[done], digests)
+			for next = done; next < count && p.bytes < txn.MaxCommandBytes/4 && p.rows < graph.MaxRowsPerApply; next++ {
+				edit(p, next)
 			}
 			return p.plan, p.err
 		})
-		derived = derived[done:]
 	}
 	return err
 }
 
 // addSubjects plans a record with more subjects, if it lacks any. Its version and its times stay.
-func (p *planner) addSubjects(at graph.Position, digests [][]byte) {
+func (p *planner) addSubjects(at graph.Position, digests [][]byte, names []string) {
 	s, err := stored.Decode(p.Graph.NodeAt(at))
 	if !p.ok(err) || graph.OriginOf(s.Node) == nil {
 		return
 	}
 	all := subject.Union(s.Recording.SubjectDigests, digests, nil)
-	if len(all) > len(s.Recording.SubjectDigests) {
+	named := subject.AddNames(s.Node, names)
+	if named || len(all) > len(s.Recording.SubjectDigests) {
 		s.Recording.SubjectDigests = all
 		p.watch(s)
 		p.spend(proto.Size(s.Node), 0)

@@ -8,7 +8,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -27,6 +26,8 @@ type SessionFilter struct {
 	scores []scoreFilter
 	order  string
 	limit  int
+	// byAnyUser also selects a session by the users that it was sent after its first.
+	byAnyUser bool
 }
 
 // NewSessionFilter validates a request.
@@ -57,7 +58,7 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		labels = append(labels, scoreTerm(score.name))
 	}
 	return &SessionFilter{
-		sessionID: selected.SessionID, metadata: selected.Metadata,
+		sessionID: selected.SessionID, metadata: selected.Metadata, byAnyUser: true,
 		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
@@ -204,12 +205,11 @@ func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph
 		}
 		at, agreed = at+"\x00", 0
 		session, err := r.sessionAt(place.Position)
-		var metadata subject.Resolved
-		if session != nil && len(f.metadata) > 0 {
-			metadata, err = resolveSession(r.Rows, r.View, session)
+		selected, more := false, true
+		if err == nil {
+			selected, err = r.selectsSession(f, session)
 		}
-		more := true
-		if err == nil && session != nil && r.hasMetadata(metadata, f.metadata) {
+		if err == nil && selected {
 			more, err = fn(place, session)
 		}
 		if err != nil || !more {

@@ -124,6 +124,8 @@ type round struct {
 	executions                 []waitingExecution
 	// spans are to be kept, and moves are kept spans that have gained a session key.
 	spans, moves []*record.Span
+	// shared has the traces whose spans may be above several users.
+	shared []string
 }
 
 func (r *round) add(t *trace) {
@@ -136,6 +138,9 @@ func (r *round) add(t *trace) {
 	r.assembled, r.amendments = append(r.assembled, assembled...), append(r.amendments, amendments...)
 	if t.keeps {
 		r.spans, r.moves = append(r.spans, t.placeSpans(now)...), append(r.moves, t.moves(now)...)
+	}
+	if t.keeps && now.users > 1 && t.mayShareSpans(now) {
+		r.shared = append(r.shared, t.id)
 	}
 	for _, e := range t.executions {
 		r.executions = append(r.executions, waitingExecution{t.prepare(e, now), nil})
@@ -175,6 +180,9 @@ func (r *round) run() error {
 		if err == nil {
 			_, err = record.Run(r.store, record.Batch{Spans: some})
 		}
+	}
+	if err == nil {
+		err = record.SeparateUsers(r.store, r.amendments, r.shared)
 	}
 	if err == nil {
 		err = r.updatePending(results, unplaced)

@@ -6,6 +6,7 @@ package otlp
 import (
 	"iter"
 	"maps"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -181,6 +182,7 @@ func (t *trace) placeSpans(now tree) []*record.Span {
 		}
 		s.SessionKey, s.User, s.Labels = inherited.Session, inherited.User, own.Labels.Stored()
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
+		s.SeveralUsers = now.users > 1
 	}
 	rank := func(s *record.Span) int {
 		switch {
@@ -207,4 +209,17 @@ func (t *trace) moves(now tree) (spans []*record.Span) {
 		}
 	}
 	return spans
+}
+
+// mayShareSpans reports whether a request can have changed whose the spans of a trace with several users are. Deciding
+// that reads the whole trace, so beyond a few users it waits for a root, or until their number has doubled.
+func (t *trace) mayShareSpans(now tree) bool {
+	const fewUsers = 32
+	before := newTree(t.before).users
+	if now.users > before && (now.users <= fewUsers || bits.Len(uint(now.users)) > bits.Len(uint(before))) {
+		return true
+	}
+	return slices.ContainsFunc(t.spans, func(s *record.Span) bool {
+		return !s.OfCall && (s.ParentSpanId == "" || now.users <= fewUsers && (s.User == "" || s.ScopeSpanId != ""))
+	})
 }

@@ -141,12 +141,15 @@ type tree struct {
 	// sessions counts the distinct session keys, and only is the key if there is just one.
 	sessions int
 	only     string
+	// users counts the distinct users, and userOfOnly is the user of the spans with the only key.
+	users      int
+	userOfOnly string
 	// root is the scope of a Langfuse trace, which also holds below a span that is missing.
 	root scope
 }
 
 func newTree(links map[string]*link) tree {
-	keys := map[string]bool{}
+	keys, users := map[string]bool{}, map[string]bool{}
 	t := tree{links: links}
 	for _, l := range links {
 		if l.Parent == "" && strings.HasPrefix(l.Span, legacy.RootID("")) {
@@ -155,8 +158,16 @@ func newTree(links map[string]*link) tree {
 		if l.Session != "" {
 			keys[l.Session], t.only = true, l.Session
 		}
+		if l.User != "" {
+			users[l.User] = true
+		}
 	}
-	t.sessions = len(keys)
+	t.sessions, t.users = len(keys), len(users)
+	for id, l := range links {
+		if t.sessions == 1 && t.users > 1 && l.Session != "" {
+			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)
+		}
+	}
 	if t.sessions > 1 {
 		t.only = ""
 	}
@@ -164,13 +175,22 @@ func newTree(links map[string]*link) tree {
 }
 
 // scopeOf returns the scope of a span. A span that has no session up to its root takes that of the trace, if it has one.
+// It never takes the session of another user.
 func (t tree) scopeOf(spanID string) (s scope) {
 	for range maxAncestors {
 		l := t.links[spanID]
 		if l == nil {
 			break
 		}
-		s, spanID = s.or(l.scope), l.Parent
+		above := l.scope
+		if s.User != "" && above.User != "" && s.User != above.User {
+			above.Session = ""
+		}
+		s = s.or(above)
+		spanID = l.Parent
+		if spanID == "" && t.users > 1 && s.User != t.userOfOnly {
+			return s
+		}
 		if spanID == "" {
 			s.Session = cmp.Or(s.Session, t.only)
 			return s
@@ -192,6 +212,7 @@ func (t tree) place(c *record.Call) *record.Call {
 	}
 	t.scopeOf(c.SpanID).apply(c)
 	c.IgnoreTrace = t.sessions > 1 || t.sessions == 1 && c.SessionKey == ""
+	c.SeveralUsers = t.users > 1
 	return c
 }
 
@@ -332,6 +353,9 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
 // so the execution does not wait for one.
 func (t *trace) prepare(e *record.Execution, now tree) *record.Execution {
 	e.SessionKey = cmp.Or(e.SessionKey, now.scopeOf(e.SpanID).Session)
+	if now.users > 1 {
+		e.User = now.scopeOf(e.SpanID).User
+	}
 	if e.Arguments == "" && e.Result == nil && len(t.fragments) == 0 {
 		for _, l := range t.links {
 			e.Create = e.Create || l.NoContent && !l.End.After(e.Start)

@@ -1,0 +1,44 @@
+package administer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// previewErasure prints what an erasure would do.
+func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) error {
+	req, all := &pb.PreviewErasureRequest{Erasure: erasure}, &pb.ErasurePreview{}
+	for more := true; more; more = req.PageToken != "" {
+		page, err := c.Erasures.Preview(ctx, req)
+		if status.Code(err) == codes.Unimplemented {
+			return errors.New("the server is too old for --dry-run; nothing was erased")
+		}
+		if err != nil {
+			return err
+		}
+		all.Records = append(all.Records, page.Records...)
+		all.Warnings = page.Warnings
+		req.PageToken = page.NextPageToken
+	}
+	for _, warning := range all.Warnings {
+		fmt.Fprintln(c.Stderr, render.Sanitize("warning: "+warning))
+	}
+	return c.Out.Show(all, func() string {
+		var rows [][]string
+		for _, r := range all.Records {
+			rows = append(rows, []string{r.Action, r.Kind, r.Id, strconv.FormatBool(r.Exported), r.Reason})
+		}
+		slices.SortFunc(rows, slices.Compare)
+		return render.Table([]string{"action", "kind", "id", "exported", "why"}, rows)
+	})
+}

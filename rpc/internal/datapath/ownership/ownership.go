@@ -1,0 +1,233 @@
+// Package ownership decides whose a record is. Export, erasure, its preview and its replay on a backup all call [Find],
+// and late writes are refused by the marks that it returns.
+//
+// It reads one snapshot and changes nothing, so the answer does not depend on the order of writes. It knows nothing of
+// receipts or the log. See DESIGN.md.
+package ownership
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// A Subject is what is known of a person before the search.
+type Subject struct {
+	// Sessions are ids of the subject's sessions, which may no longer exist.
+	Sessions []string
+	// Deleted are ids of the subject's records that the erasure has deleted already.
+	Deleted []string
+	// IsIn reports whether metadata or subject digests name the subject. It is nil for the erasure of a session.
+	IsIn func(metadata map[string]string, digests []string) bool
+	// Marks has the marks of calls, traces and records that are known to be the subject's.
+	Marks map[string]bool
+	// Kept has the ids of the store items that are known to be shared.
+	Kept map[string]bool
+	// Tasks are known to have been given the subject's words.
+	Tasks []*pb.DatasetRunItem
+	// Until, if not 0, is the last revision at which a record that names the subject is theirs.
+	Until graph.Revision
+	// IncludeShared takes every store item that the subject's runs wrote.
+	IncludeShared bool
+	// InBackup leaves out anonymous sessions, which may have gained another user since.
+	InBackup bool
+	// ReadArchive, if not nil, visits the nodes of an archived session.
+	ReadArchive func(*logpb.ArchiveState, func(*pb.Node)) error
+	// Matcher, if not nil, counts the records that cannot be compared with the subject.
+	Matcher *subject.Matcher
+}
+
+// Named returns the subject with a metadata entry.
+func Named(st *txn.Snapshot, key, value string) (Subject, error) {
+	matcher, err := st.Subject(key, value)
+	if err != nil {
+		return Subject{}, err
+	}
+	s := Subject{IsIn: matcher.IsIn, Matcher: matcher, Marks: map[string]bool{}}
+	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
+		if err != nil {
+			return s, err
+		}
+		matches, err := matcher.Matches(n.Record.Position)
+		if err != nil {
+			return s, err
+		}
+		if matches {
+			s.Sessions = append(s.Sessions, n.Id)
+		}
+	}
+	return s, nil
+}
+
+// An Action is what an erasure does with a record.
+type Action string
+
+// The actions.
+const (
+	Erase Action = "erase"
+	// Clear removes the content of a span that others share.
+	Clear Action = "clear"
+	// Review leaves a record that may hold the subject's words.
+	Review Action = "review"
+	// Keep moves another user's span out of a session of the subject.
+	Keep Action = "keep"
+)
+
+// A Finding is the decision about one record. That about a session holds for the members that have none.
+type Finding struct {
+	ID     string
+	Type   pb.NodeType
+	Action Action
+	// Reason says why, and SourceID names the record through which it was found.
+	Reason, SourceID string
+	// Mixed is true if it holds the words of others too.
+	Mixed bool
+	// SessionID is the session of a member, and MoveTo the session in which a span stays.
+	SessionID, MoveTo string
+	Position          graph.Position
+	Created           graph.Revision
+}
+
+// Exported reports whether the subject's export has the record. f may be nil.
+func (f *Finding) Exported() bool { return f != nil && f.Action == Erase && !f.Mixed }
+
+// Kind returns the node type in lower case.
+func (f *Finding) Kind() string {
+	return strings.ToLower(strings.TrimPrefix(f.Type.String(), "NODE_TYPE_"))
+}
+
+// Findings is the result of [Find].
+type Findings struct {
+	// All is in the order of discovery.
+	All  []*Finding
+	ByID map[string]*Finding
+	// CallMarks find the subject's calls and traces in a backup, and refuse their late reports. LateMarks only refuse.
+	// Each list begins with the most important.
+	CallMarks, LateMarks [][]byte
+	// FirstTraced is when the oldest member with a trace was stored, or zero.
+	FirstTraced time.Time
+	// Incomplete is true if an archive could not be read.
+	Incomplete bool
+}
+
+// RecordMark returns the mark of a record outside sessions.
+func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:record.MarkBytes] }
+
+// A finder keeps the first error of its reads.
+type finder struct {
+	Subject
+	Findings
+	st  *txn.Snapshot
+	err error
+
+	sessions map[string]*session
+	// own has the users and the session keys of the subject's sessions, as digests. hasUser is true if there is a user.
+	own     map[string]bool
+	hasUser bool
+	// firstWrite is when the oldest of those sessions was created.
+	firstWrite time.Time
+	// traces has the traces that are not searched yet, with their archived members.
+	traces map[string][]record.Member
+	// itemsOfTrace has the dataset items whose results name a trace.
+	itemsOfTrace map[string]map[string]bool
+	// copies has the members of other sessions that tasks made, by session.
+	copies map[string]map[string]bool
+	// threads has the sessions by the digest of their key. It is nil until one is needed.
+	threads map[string][]string
+	// nodeMarks and turnMarks are the less important LateMarks.
+	nodeMarks, turnMarks [][]byte
+	// unmatchedRecords is what the last pass added to the count of the Matcher.
+	unmatchedRecords int64
+	// followed has the results that were added to Tasks, and archivedTasks the members of their archived sessions.
+	followed      map[string]bool
+	archivedTasks map[string][]record.Member
+}
+
+func newFinder(st *txn.Snapshot, s Subject) *finder {
+	f := &finder{
+		Subject: s, Findings: Findings{ByID: map[string]*Finding{}}, st: st, sessions: map[string]*session{}, own: map[string]bool{},
+		traces: map[string][]record.Member{}, itemsOfTrace: map[string]map[string]bool{}, copies: map[string]map[string]bool{},
+		followed: map[string]bool{}, archivedTasks: map[string][]record.Member{},
+	}
+	f.Marks = map[string]bool{}
+	maps.Copy(f.Marks, s.Marks)
+	return f
+}
+
+// Find returns the records of a subject. It follows copies until it finds no more.
+func Find(st *txn.Snapshot, s Subject) (*Findings, error) {
+	f := newFinder(st, s)
+	for _, id := range s.Deleted {
+		f.ByID[id] = &Finding{ID: id, Action: Erase}
+	}
+	f.addMarkedTraces()
+	for _, id := range slices.Backward(s.Sessions) { // the newest have the marks that matter most
+		f.addOwnSession(f.session(id))
+	}
+	for before := -1; len(f.All) > before && f.err == nil; {
+		f.searchTraces()
+		f.addCopies()
+		before = len(f.All)
+		f.searchRecords()
+		f.searchTasks()
+		f.addCopies()
+	}
+	f.keepDocuments()
+	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.turnMarks)
+	return &f.Findings, f.err
+}
+
+func (f *finder) ok(err error) bool {
+	f.err = cmp.Or(f.err, err)
+	return f.err == nil
+}
+
+func (f *finder) node(id string) stored.Node {
+	n, err := stored.Decode(f.st.Graph.NodeByID(id))
+	f.ok(err)
+	return n
+}
+
+func (f *finder) each(nodes iter.Seq2[stored.Node, error]) iter.Seq[stored.Node] {
+	return func(yield func(stored.Node) bool) {
+		for n, err := range nodes {
+			if !f.ok(err) || !yield(n) {
+				return
+			}
+		}
+	}
+}
+
+// add records a finding. It replaces an earlier one about the same record, unless that erases it.
+func (f *finder) add(found Finding) {
+	rec, _, err := f.st.Graph.NodeByID(found.ID)
+	f.ok(err)
+	found.Position, found.Created = rec.Position, rec.Created
+	if earlier := f.ByID[found.ID]; earlier == nil {
+		f.ByID[found.ID] = &found
+		f.All = append(f.All, &found)
+	} else if earlier.Action != Erase {
+		*earlier = found
+	}
+}
+
+func (f *finder) erases(id string) bool { return f.ByID[id] != nil && f.ByID[id].Action == Erase }
+
+func (f *finder) isNamed(metadata map[string]string, digests ...string) bool {
+	return f.IsIn != nil && f.IsIn(metadata, digests)
+}
+
+func (f *finder) isOwn(digest string) bool { return f.own[digest] || f.isNamed(nil, digest) }
+
+func (f *finder) isLater(created graph.Revision) bool { return f.Until != 0 && created > f.Until }

@@ -1,0 +1,125 @@
+package ownership
+
+// This file decides about the records outside sessions.
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+)
+
+// searchRecords makes one pass over the kinds that have subjects of their own.
+func (f *finder) searchRecords() {
+	var unmatched int64
+	if f.Matcher != nil {
+		f.Matcher.Unmatched -= f.unmatchedRecords // this pass may find some of them
+		f.unmatchedRecords = 0
+		unmatched = f.Matcher.Unmatched
+	}
+	for n := range f.each(stored.WithOwnSubjects(f.st.Graph)) {
+		if !f.erases(n.Id) {
+			f.decide(n)
+		}
+		if stored.KindOf(n.Type).CopiedToCalls {
+			f.noteResult(n)
+		}
+		if f.Matcher != nil && f.ByID[n.Id] == nil {
+			f.Matcher.CountUnmatched(n.Node)
+			f.unmatchedRecords = f.Matcher.Unmatched - unmatched
+		}
+	}
+}
+
+func (f *finder) isErasedRecord(id string) bool {
+	return f.erases(id) || f.Marks[string(RecordMark(id))]
+}
+
+func (f *finder) decide(n stored.Node) {
+	o := cmp.Or(graph.OriginOf(n.Node), &pb.Origin{})
+	found := Finding{ID: n.Id, Type: n.Type, Action: Erase}
+	existed := !f.isLater(n.Record.Created)
+	source := slices.IndexFunc(o.SourceIds, func(id string) bool {
+		return f.erases(id) && f.ByID[id].Type != stored.SessionType || existed && f.Marks[string(RecordMark(id))]
+	})
+	switch {
+	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
+		found.Reason = "names the subject"
+	case source >= 0 && !stored.IsStoreItem(n.Node):
+		found.Reason, found.SourceID = "derives from a record of the subject", o.SourceIds[source]
+		found.Mixed = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Mixed
+	case source < 0 && !f.isDerived(n, o) || f.isOfOthersSpan(n.Node, o):
+		return
+	case stored.IsStoreItem(n.Node) && (f.Kept[n.Id] || f.isShared(n.Node)):
+		found.Reason = "a run of the subject wrote this store item, but others wrote or read it too"
+		found.Mixed = true
+		if !f.IncludeShared {
+			found.Action = Review
+		}
+	default:
+		found.Reason = "derives from a session, trace or call of the subject"
+		found.Mixed = slices.ContainsFunc(o.SessionIds, f.isOthers) && !f.findingOfSpan(n.Node, o).Exported()
+		if i := slices.IndexFunc(o.SessionIds, f.erases); i >= 0 {
+			found.SourceID = o.SessionIds[i]
+		}
+	}
+	f.add(found)
+	if n.Type == stored.ItemType {
+		f.LateMarks = append(f.LateMarks, record.NodeMark(n.Id))
+	}
+}
+
+// originals returns the digests of the masked entries in a record's own metadata.
+func (f *finder) originals(n *pb.Node) (digests []string) {
+	for _, resolved := range f.st.Digester().ResolveMemory(n) {
+		if _, digest, _ := subject.Split(resolved); digest != "" {
+			digests = append(digests, digest)
+		}
+	}
+	return digests
+}
+
+func (f *finder) digestsOf(n *pb.Node) []string {
+	_, digests, err := subject.Entries(f.st.Graph, n)
+	f.ok(err)
+	return digests
+}
+
+func (f *finder) isOwnTrace(id string) bool {
+	return id != "" && (f.Marks[string(record.TraceMark(id))] || f.Marks[string(record.TraceMark(strings.ToLower(id)))])
+}
+
+// isDerived reports whether a record has or had a session, a trace or a call of the subject as its source.
+func (f *finder) isDerived(n stored.Node, o *pb.Origin) bool {
+	if slices.ContainsFunc(o.SessionIds, f.erases) || f.erases(n.Recording.GetDatasetItem().GetSourceResponseId()) {
+		return true
+	}
+	isOwnCall := func(id string) bool { return f.Marks[string(record.CallMark(id))] }
+	return !f.isLater(n.Record.Created) &&
+		(f.isOwnTrace(o.TraceId) || slices.ContainsFunc(o.CallIds, isOwnCall) || f.isNamed(nil, f.digestsOf(n.Node)...))
+}
+
+// findingOfSpan returns the finding about the one span that a record names as its source, or nil if there is no such span.
+func (f *finder) findingOfSpan(n *pb.Node, o *pb.Origin) *Finding {
+	item := n.Recording.GetDatasetItem()
+	id := cmp.Or(item.GetSourceSpanId(), n.Recording.GetDatasetRunItem().GetSpanId())
+	if id == "" || len(o.CallIds) > 0 || item.GetSourceResponseId() != "" {
+		return nil
+	}
+	span, err := record.Trace{View: f.st.Graph, ID: o.TraceId}.Span(id)
+	if !f.ok(err) || span == nil {
+		return nil
+	}
+	return cmp.Or(f.ByID[span.Id], f.ByID[span.SessionId], &Finding{Action: Keep})
+}
+
+// isOfOthersSpan reports whether a record names a trace of the subject, but in it a span that is not the subject's.
+func (f *finder) isOfOthersSpan(n *pb.Node, o *pb.Origin) bool {
+	span := f.findingOfSpan(n, o)
+	return span != nil && span.Action == Keep && f.isOwnTrace(o.TraceId)
+}

@@ -1,0 +1,108 @@
+package ownership
+
+// This file decides whether a store item that the subject's run wrote is also another user's.
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// isShared reports whether a store item is marked as another user's, or unmarked and written or read by others.
+func (f *finder) isShared(n *pb.Node) bool {
+	d, m, digests := f.st.Digester(), stored.Memory(n), f.digestsOf(n)
+	threads := d.Under(stored.SessionKeyMetadata, digests)
+	if len(m.SessionIds)+len(threads) == 0 && !n.Recording.Ownership.GetShared() { // no run wrote it
+		return false
+	}
+	users := slices.Collect(maps.Keys(d.Users(nil, digests)))
+	knowsUser := f.hasUser || slices.ContainsFunc(users, f.isOwn)
+	if marks := d.Users(m.Metadata, f.originals(n)); len(marks) > 0 {
+		return knowsUser && !slices.ContainsFunc(slices.Collect(maps.Keys(marks)), f.isOwn)
+	}
+	isOther := func(digest string) bool { return !f.isOwn(digest) }
+	if n.Recording.Ownership.GetShared() || len(m.SessionIds) == 0 || (knowsUser || len(users) > 1) && slices.ContainsFunc(users, isOther) {
+		return true
+	}
+	// Below feature level 4, only its age shows that an item was first written outside the subject's runs.
+	if len(threads) > 0 && !slices.ContainsFunc(threads, isOther) && f.session(m.SessionIds[0]).Node.Node != nil &&
+		len(n.Recording.Ownership.GetUsers()) == 0 && m.CreatedAt.AsTime().Before(f.firstWrite) {
+		return true
+	}
+	for _, id := range f.sessionsOfThreads(threads) {
+		if f.isOthers(id) || !f.erases(id) && len(f.session(id).users) == 0 {
+			return true
+		}
+	}
+	return f.hasOtherReader(n)
+}
+
+func (f *finder) hasOtherReader(n *pb.Node) bool {
+	for _, digest := range n.Recording.Ownership.GetReaderDigests() {
+		if slices.ContainsFunc(f.sessionsOfThreads([]string{string(digest)}), f.isOthers) {
+			return true
+		}
+	}
+	for reader := range f.each(stored.Lookup(f.st.Graph, graph.ReferenceKey(n.Id))) {
+		if reader.SessionId != "" && f.isOthers(reader.SessionId) {
+			return true
+		}
+	}
+	return false
+}
+
+// sessionsOfThreads returns the sessions whose keys have some digests, except for the subject's own keys.
+func (f *finder) sessionsOfThreads(digests []string) (ids []string) {
+	for _, digest := range digests {
+		if f.isOwn(digest) {
+			continue
+		}
+		if f.threads == nil {
+			f.loadThreads()
+		}
+		ids = append(ids, f.threads[digest]...)
+	}
+	return ids
+}
+
+func (f *finder) loadThreads() {
+	f.threads = map[string][]string{}
+	d := f.st.Digester()
+	for n := range f.each(stored.Walk(f.st.Graph, graph.Walk{Type: stored.SessionType})) {
+		key := n.GetSession().Metadata[stored.SessionKeyMetadata]
+		digests := []string{d.Digest(stored.SessionKeyMetadata, key)}
+		if mask.In(key) {
+			digests = d.Under(stored.SessionKeyMetadata, f.digestsOf(n.Node))
+		}
+		for _, digest := range digests {
+			f.threads[digest] = append(f.threads[digest], n.Id)
+		}
+	}
+}
+
+// SharedItems returns a test for the store items that others than their last writer's user wrote or read. An export
+// states that, because it lacks the digests that show it.
+func SharedItems(st *txn.Snapshot) func(*pb.Node) (bool, error) {
+	f := newFinder(st, Subject{})
+	return func(n *pb.Node) (bool, error) {
+		m := stored.Memory(n)
+		if !stored.IsStoreItem(n) || len(m.SessionIds) == 0 {
+			return stored.IsStoreItem(n) && f.isShared(n), f.err
+		}
+		threads := f.threads
+		f = newFinder(st, Subject{})
+		f.threads = threads
+		f.addIdentity(f.session(m.SessionIds[0]))
+		if names := n.Recording.Ownership.GetUsers(); !f.hasUser && len(names) > 0 { // the session was deleted
+			key, value, _ := strings.Cut(names[0], "=")
+			f.addIdentity(&session{users: st.Digester().Users(map[string]string{key: value}, nil)})
+		}
+		return f.hasUser && f.isShared(n), f.err
+	}
+}

@@ -1,0 +1,206 @@
+package ownership
+
+// This file follows a dataset item into the calls and spans of the experiments that ran on it.
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// noteResult queues the task of a result whose item is erased.
+func (f *finder) noteResult(n stored.Node) {
+	o, result := graph.OriginOf(n.Node), n.Recording.GetDatasetRunItem()
+	if len(f.itemsOfTrace[o.GetTraceId()]) < 2 {
+		insert(f.itemsOfTrace, o.GetTraceId(), result.ItemId)
+	}
+	if f.followed[n.Id] || !f.erases(n.Id) || !slices.ContainsFunc(o.GetSourceIds(), f.isErasedRecord) {
+		return
+	}
+	f.followed[n.Id] = true
+	f.Tasks = append(f.Tasks, &pb.DatasetRunItem{Id: n.Id, ItemId: result.ItemId, TraceId: o.TraceId, SpanId: result.SpanId, CallIds: o.CallIds})
+	for _, id := range o.SessionIds {
+		if s := f.session(id); stored.IsEvicted(s.archive) && !f.erases(id) && f.archivedTasks[id] == nil {
+			f.loadArchivedTasks(s)
+		}
+	}
+}
+
+// loadArchivedTasks files the calls and spans of an archived session under its id, and under each id that a result may name.
+func (f *finder) loadArchivedTasks(s *session) {
+	complete := f.eachMember(s, func(n stored.Node) {
+		m := record.MemberOf(n)
+		for _, id := range []string{s.id, m.TraceID, m.CallID, m.ID} {
+			if id != "" && isWork(n.Node) {
+				f.archivedTasks[id] = append(f.archivedTasks[id], m)
+			}
+		}
+	})
+	if !complete {
+		f.review(s, "holds an experiment on an item of the subject, but its archive was not read")
+	}
+}
+
+// isWork reports whether a member is a span, or a call of the application.
+func isWork(n *pb.Node) bool {
+	return n.Type == stored.SpanType ||
+		n.Type == stored.ResponseType && !n.Recording.GetInferred() && stored.Call(n).GetService() != stored.ExtractionService
+}
+
+func (f *finder) searchTasks() {
+	for _, task := range f.Tasks {
+		var members []record.Member
+		if task.TraceId != "" {
+			insert(f.itemsOfTrace, task.TraceId, task.ItemId)
+			members = append(f.membersOfTask(task.TraceId, task.SpanId), f.membersOfTask(task.TraceId+stored.EvaluatorsSuffix, "")...)
+		}
+		for _, m := range append(members, f.membersOfCalls(task.CallIds)...) {
+			f.addCopy(m)
+			f.session(m.SessionID).addResult(f.ByID[task.Id])
+		}
+	}
+	f.Tasks = nil
+}
+
+// addResult notes a result whose task the session holds. It prefers one with the words of others.
+func (s *session) addResult(result *Finding) {
+	if result != nil && !s.result.Mixed {
+		s.result = *result
+	}
+}
+
+// membersOfTask returns the members of a trace at and below a span. If the trace has only one item and one session, it
+// returns all: the spans around a task repeat its input.
+func (f *finder) membersOfTask(traceID, spanID string) []record.Member {
+	members := append(f.traceMembers(traceID), f.archivedTasks[traceID]...)
+	if len(members) == 0 {
+		for n := range f.each(record.Trace{View: f.st.Graph, ID: strings.ToLower(traceID)}.Responses()) { // also those of a turn
+			members = append(members, record.MemberOf(n))
+		}
+	}
+	parents, sessions := map[string]string{}, map[string]bool{}
+	for _, m := range members {
+		sessions[m.SessionID] = true
+		parents[m.SpanID] = cmp.Or(parents[m.SpanID], m.ParentSpanID)
+	}
+	if spanID == "" || len(f.itemsOfTrace[traceID]) < 2 && len(sessions) < 2 {
+		f.LateMarks = append(f.LateMarks, record.TaskMark(traceID))
+		return members
+	}
+	above := slices.Collect(record.Ancestry(parents, parents[spanID]))
+	for _, m := range members {
+		if m.HasContent && slices.Contains(above, m.SpanID) {
+			f.addMember(Finding{
+				ID: m.ID, Type: m.Type, SessionID: m.SessionID, MoveTo: m.SessionID,
+				Action: Clear, Reason: "is above the experiments on several items",
+			})
+		}
+	}
+	return slices.DeleteFunc(members, func(m record.Member) bool {
+		return !slices.Contains(slices.Collect(record.Ancestry(parents, m.SpanID)), spanID)
+	})
+}
+
+// membersOfCalls returns the responses and spans of some calls, and the rest of each trace that has no other call.
+func (f *finder) membersOfCalls(ids []string) (all []record.Member) {
+	for _, id := range ids {
+		responses, err := record.ResponsesOf(f.st.Graph, id)
+		f.ok(err)
+		for _, n := range responses {
+			all = append(all, record.MemberOf(stored.Node{Node: n}))
+		}
+		all = append(all, f.archivedTasks[id]...)
+		if len(responses) == 0 {
+			f.LateMarks = append(f.LateMarks, record.TaskMark(id))
+		}
+	}
+	named := map[string]map[string]bool{}
+	for _, m := range all {
+		insert(named, m.TraceID, m.ID)
+		insert(named, m.TraceID, cmp.Or(m.SpanID, m.ID))
+	}
+	delete(named, "")
+	for traceID, ids := range named {
+		members := append(f.traceMembers(traceID), f.archivedTasks[traceID]...)
+		hasOthers := slices.ContainsFunc(members, func(m record.Member) bool { return m.Type == stored.ResponseType && !ids[m.ID] })
+		all = append(all, slices.DeleteFunc(members, func(m record.Member) bool { return hasOthers && !ids[m.SpanID] })...)
+	}
+	return all
+}
+
+// addCopy notes a member that holds the subject's words in a session that does not name the subject.
+func (f *finder) addCopy(m record.Member) {
+	if !f.erases(m.SessionID) && !f.copies[m.SessionID][m.ID] {
+		insert(f.copies, m.SessionID, m.ID)
+		f.session(m.SessionID).hasNewCopies = true
+	}
+}
+
+// addCopies adds each session that has nothing but copies, and from any other only those.
+func (f *finder) addCopies() {
+	for _, id := range slices.Sorted(maps.Keys(f.copies)) {
+		s := f.session(id)
+		if !s.hasNewCopies || f.erases(id) {
+			continue
+		}
+		s.hasNewCopies = false
+		found := Finding{SessionID: id, Action: Erase, Reason: "belongs to a call of the subject", SourceID: s.result.ID, Mixed: s.result.Mixed}
+		if s.result.ID != "" {
+			found.Reason = "an experiment made it from a dataset item of the subject"
+		}
+		if f.hasOnlyCopies(s) {
+			f.addDerivedSession(s, found.Reason, found.SourceID)
+			f.ByID[id].Mixed = found.Mixed
+			continue
+		}
+		if stored.IsEvicted(s.archive) {
+			f.addMember(found)
+			continue
+		}
+		f.addAttached(s)
+		nodes, err := record.Exclusive(f.st, id, f.copies[id])
+		f.ok(err)
+		for _, n := range nodes {
+			found.ID, found.Type = n.Id, n.Type
+			f.addMember(found)
+			traceMark := record.TraceMark(stored.TraceID(n)) // others may share the trace
+			f.mark(n, slices.DeleteFunc(record.Marks(n), func(mark []byte) bool { return bytes.Equal(mark, traceMark) }))
+		}
+	}
+}
+
+func (f *finder) hasOnlyCopies(s *session) bool {
+	copies := f.copies[s.id]
+	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
+		if isWork(n.Node) && !copies[n.Id] {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(f.archivedTasks[s.id], func(m record.Member) bool { return !copies[m.ID] })
+}
+
+// addAttached adds the scores and files of the copies in a session: those of a response or a span, and those of a trace
+// of which nothing stays.
+func (f *finder) addAttached(s *session) {
+	copies, stays := f.copies[s.id], map[[2]string]bool{}
+	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
+		m := record.MemberOf(n)
+		for _, target := range [][2]string{{m.TraceID, m.SpanID}, {m.TraceID, ""}} {
+			stays[target] = stays[target] || !copies[m.ID] || m.TraceID == ""
+		}
+	}
+	for n := range f.members(s, stored.ScoreType, stored.MediaType) {
+		score := n.Recording.GetScore()
+		kept, known := stays[[2]string{cmp.Or(score.GetTraceId(), record.MemberOf(n).TraceID), score.GetSpanId()}]
+		if copies[score.GetResponseId()] || known && !kept {
+			copies[n.Id] = true
+		}
+	}
+}

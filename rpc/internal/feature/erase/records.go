@@ -1,0 +1,145 @@
+package erase
+
+// This file removes what an erasure covers outside its sessions.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+)
+
+// hasDerivedMemories reports whether a memory names a session, which may no longer exist.
+func hasDerivedMemories(st *txn.Snapshot, sessionID string) (bool, error) {
+	for _, err := range st.Graph.Lookup(0, graph.ReferenceKey(sessionID)) {
+		return err == nil, err
+	}
+	return false, nil
+}
+
+func (a remover) open(ctx context.Context, of *logpb.Erasure) *txn.Snapshot {
+	return txn.NewSnapshot(ctx, a.machine.Store().Snapshot(), graph.Tenant(of.OfTenant))
+}
+
+// eraseRecords deletes the records outside sessions that an erasure covers. Its sessions are gone, so no put can derive
+// another from them. One may still be derived from a record that this deletes, so it searches until it finds none.
+func (a remover) eraseRecords(ctx context.Context, of *logpb.Erasure) error {
+	s := subjectOf(of, erasure.DraftOf(of))
+	s.InBackup = true
+	for before := -1; len(s.Deleted) > before; {
+		before = len(s.Deleted)
+		if err := a.deleteOwned(ctx, of, &s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteOwned deletes the records of a subject in the current state, and adds them to it.
+func (a remover) deleteOwned(ctx context.Context, of *logpb.Erasure, s *ownership.Subject) error {
+	st := a.open(ctx, of)
+	defer st.Close()
+	findings, err := ownership.Find(st, *s)
+	if err != nil {
+		return err
+	}
+	removal := &memory.Removal{}
+	for _, f := range findings.All {
+		if f.Type == stored.SessionType || f.SessionID != "" {
+			continue
+		}
+		n, err := stored.Decode(st.Graph.NodeAt(f.Position))
+		if err != nil {
+			return err
+		}
+		if f.Action == ownership.Review {
+			err = a.removeName(ctx, st, n, s)
+		} else {
+			s.Deleted = append(s.Deleted, f.ID)
+			if removal.Add(n, false) {
+				err = a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
+				removal = &memory.Removal{}
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(removal.Writes) == 0 {
+		return nil
+	}
+	return a.propose(ctx, st.Tenant, txn.WriteRecords(&removal.WriteRecords))
+}
+
+// removeName removes the subject's name from a store item that stays. Its digest stays, for an erasure with include_shared.
+func (a remover) removeName(ctx context.Context, st *txn.Snapshot, n stored.Node, s *ownership.Subject) error {
+	isSubject := func(name string) bool {
+		return s.IsIn != nil && s.IsIn(nil, []string{st.Digester().DigestOfName(name)})
+	}
+	o := n.Recording.Ownership
+	if !slices.ContainsFunc(o.GetUsers(), isSubject) {
+		return nil
+	}
+	o.Users = slices.DeleteFunc(o.Users, isSubject)
+	o.Shared = true
+	return a.propose(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{
+		Nodes:  []*logpb.NodeCondition{{Id: n.Id, Digest: graph.NodeDigest(n.Record)}},
+		Writes: []*logpb.RecordWrite{txn.Replace(n.Node)},
+	}))
+}
+
+// EraseParts erases the calls and spans of an erasure in sessions that stay, and moves those of others out of its own.
+func (e Graph) EraseParts(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
+	ctx = txn.ForTenant(ctx, graph.Tenant(of.OfTenant))
+	next, draft := proto.CloneOf(of), erasure.DraftOf(of)
+	s := subjectOf(of, draft)
+	s.ReadArchive = e.service.archiveReader(ctx)
+	draft.HasParts = false
+	draft.Store(next)
+	return next, e.remover().eraseParts(ctx, of, s)
+}
+
+func (a remover) eraseParts(ctx context.Context, of *logpb.Erasure, s ownership.Subject) error {
+	st := a.open(ctx, of)
+	findings, err := ownership.Find(st, s)
+	st.Close()
+	if err != nil {
+		return err
+	}
+	// A node goes before those through which it is found, so that the next leader finds what an interruption leaves.
+	order := []pb.NodeType{stored.EntryType, stored.SpanType, stored.ResponseType}
+	slices.SortStableFunc(findings.All, func(a, b *ownership.Finding) int { return slices.Index(order, a.Type) - slices.Index(order, b.Type) })
+	for _, f := range findings.All {
+		if f.SessionID == "" {
+			continue
+		}
+		writes, err := a.planPart(ctx, of, f)
+		for i := 0; i < len(writes) && err == nil; i++ {
+			err = a.propose(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{Writes: writes[i : i+1]}))
+		}
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", f.Kind(), f.ID, err)
+		}
+	}
+	return nil
+}
+
+func (a remover) planPart(ctx context.Context, of *logpb.Erasure, f *ownership.Finding) ([]*logpb.RecordWrite, error) {
+	st := a.open(ctx, of)
+	defer st.Close()
+	if f.Action == ownership.Erase {
+		return record.PlanRemoval(st, f.ID)
+	}
+	return record.PlanRescue(st, f.ID, f.MoveTo, f.Action == ownership.Keep)
+}

@@ -1,0 +1,171 @@
+package erase
+
+// This file connects an erasure with package ownership: it describes the subject, and takes the findings into the plan.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// maxToReview bounds the records that a receipt lists for review.
+const maxToReview = 1000
+
+// maxListBytes is the part of a receipt's limit that its lists may take, and sessionBytes what a session id takes.
+const (
+	maxListBytes = 960_000
+	sessionBytes = 39
+)
+
+// Owned returns the records of the subject with a metadata entry, as an erasure would find them.
+func (a *Service) Owned(ctx context.Context, st *txn.Snapshot, key, value string) (*ownership.Findings, *subject.Matcher, error) {
+	s, err := a.named(st, key, value)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.ReadArchive = a.archiveReader(ctx)
+	findings, err := ownership.Find(st, s)
+	return findings, s.Matcher, err
+}
+
+// named returns the subject with a metadata entry, with the marks of the traces that name it but may have no call yet.
+func (a *Service) named(st *txn.Snapshot, key, value string) (ownership.Subject, error) {
+	s, err := ownership.Named(st, key, value)
+	if err != nil || a.PendingTraces == nil {
+		return s, err
+	}
+	if key == subject.User { // a span names its user under this key only
+		key = record.UserMetadata
+	}
+	traceIDs, err := a.PendingTraces(st, key, value)
+	for _, id := range traceIDs {
+		s.Marks[string(record.TraceMark(id))] = true
+	}
+	return s, err
+}
+
+// archiveReader returns a function that reads an archive without restoring it.
+func (a *Service) archiveReader(ctx context.Context) func(*logpb.ArchiveState, func(*pb.Node)) error {
+	return func(state *logpb.ArchiveState, visit func(*pb.Node)) error {
+		archiver, err := a.Archiver()
+		reader, ok := archiver.(interface {
+			ReadNodes(context.Context, *logpb.ArchiveState, func(*pb.Node)) error
+		})
+		if err != nil || !ok {
+			return cmp.Or(err, errors.ErrUnsupported)
+		}
+		return reader.ReadNodes(ctx, state, visit)
+	}
+}
+
+// subjectOf returns the subject of a stored erasure, which has it only as salted hashes.
+func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
+	var late pb.PutDatasetRunRequest
+	_ = proto.Unmarshal(draft.Tasks, &late) // setTasks encoded it
+	s := ownership.Subject{
+		Marks: markSet(slices.Concat(draft.CallDigests, draft.MemoryDigests)), Kept: map[string]bool{}, Tasks: late.Items,
+		Until: graph.Revision(e.BeganAt), IncludeShared: draft.IncludeShared, InBackup: draft.DeletedRevision != 0,
+		IsIn: func(metadata map[string]string, digests []string) bool {
+			return namesSubject(e, &draft, metadata, digests)
+		},
+	}
+	for _, session := range e.Sessions {
+		s.Sessions = append(s.Sessions, session.Id)
+		if isSubject(e, &draft, "session "+session.Id) {
+			s.IsIn = nil
+		}
+	}
+	for _, kept := range draft.ToReview {
+		s.Kept[kept.ID] = true
+	}
+	return s
+}
+
+func namesSubject(e *logpb.Erasure, draft *erasure.Draft, metadata map[string]string, digests []string) bool {
+	for key, value := range metadata {
+		if isSubject(e, draft, subjectText(key, value)) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(digests, func(digest string) bool { return isSubject(e, draft, digest) })
+}
+
+// setTasks keeps the ids of some results in the draft.
+func (p *erasurePlan) setTasks(results []*pb.DatasetRunItem) {
+	var ids pb.PutDatasetRunRequest
+	for _, r := range results {
+		ids.Items = append(ids.Items, &pb.DatasetRunItem{ItemId: r.ItemId, TraceId: r.TraceId, SpanId: r.SpanId, CallIds: r.CallIds})
+	}
+	p.draft.Tasks = graph.Encode(&ids)
+}
+
+// addOwned adds what a subject owns beyond the sessions that the plan has.
+func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error) {
+	p.findings, err = ownership.Find(st, s)
+	if err != nil {
+		return err
+	}
+	planned := map[string]bool{}
+	for _, session := range p.Sessions {
+		planned[session.Id] = true
+	}
+	p.draft.Sharing = erasure.Sharing{IncludeShared: s.IncludeShared}
+	var records int64
+	for _, f := range p.findings.All {
+		switch {
+		case planned[f.ID]:
+		case f.Action == ownership.Review:
+			p.addToReview(f)
+		case f.Type == stored.SessionType && len(p.Sessions) >= graph.MaxErasedSessions:
+			f.Action, f.Reason = ownership.Review, f.Reason+", but the erasure has too many sessions"
+			p.addToReview(f)
+		case f.Type == stored.SessionType:
+			err = cmp.Or(err, p.add(st, f.Position))
+		case f.SessionID != "":
+			p.addRevision(f.Created)
+			p.draft.HasParts = true
+		default:
+			p.addRevision(f.Created)
+			p.addMark(&p.draft.MemoryDigests, maxMemoryMarks, ownership.RecordMark(f.ID))
+			records++
+			p.Memories = max(p.Memories, records)
+		}
+	}
+	p.addMarks()
+	p.fitReceipt()
+	return err
+}
+
+func (p *erasurePlan) addToReview(f *ownership.Finding) {
+	p.draft.ToReviewCount++
+	if len(p.draft.ToReview) < maxToReview {
+		p.draft.ToReview = append(p.draft.ToReview, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+	}
+}
+
+// fitReceipt shortens the lists that a replay does not need, until all fit into a receipt.
+func (p *erasurePlan) fitReceipt() {
+	for d := &p.draft; len(d.ToReview)+len(d.LateDigests) > 0; {
+		var encoded logpb.Erasure
+		d.Store(&encoded)
+		if len(encoded.Receipt)+sessionBytes*len(p.Sessions) <= maxListBytes {
+			return
+		}
+		d.ToReview = d.ToReview[:len(d.ToReview)/2]
+		d.LateDigests = d.LateDigests[:len(d.LateDigests)/record.MarkBytes/2*record.MarkBytes]
+		d.DigestsIncomplete = true
+	}
+}

@@ -1,0 +1,104 @@
+package memory
+
+// This file notes who wrote and read a store item, as far as its subject digests do not show that. Package ownership
+// decides from it whose the item is.
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+func keepsOwnership(st *txn.Snapshot) bool { return st.System().FeatureLevel >= txn.OwnershipLevel }
+
+func wasWrittenByRun(n *pb.Node) bool {
+	return stored.IsStoreItem(n) && len(stored.Memory(n).SessionIds) > 0
+}
+
+// noteWriter gives a memory what is known of the version that it replaces. An item is shared if a run wrote only one of them.
+func (p *planner) noteWriter(n, old *pb.Node) {
+	if before := old.Recording.Ownership; before != nil {
+		o := stored.EditOwnership(n)
+		o.Shared, o.Derived, o.ReaderDigests = before.Shared, before.Derived, before.ReaderDigests
+	}
+	// The last writer may have gained its user since, and an import leaves out the subjects of a source that it has.
+	if wasWrittenByRun(old) && !slices.Equal(stored.Memory(old).SessionIds, stored.Memory(n).SessionIds) {
+		writer, err := stored.Decode(p.Graph.NodeByID(stored.Memory(old).SessionIds[0]))
+		digests, otherErr := p.Digester().Of(p.Graph, writer)
+		p.ok(cmp.Or(err, otherErr))
+		n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
+	}
+	if keepsOwnership(p.Snapshot) && stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
+		stored.EditOwnership(n).Shared = true
+	}
+}
+
+// noteReader records that a conversation has read store items. That writes an item once for another user, and once for
+// each of up to 256 conversations whose user is not known yet.
+func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
+	byWriter := map[string][]string{}
+	err := t.View(func(st *txn.Snapshot) error {
+		p := &planner{Snapshot: st}
+		for _, read := range memories {
+			if !keepsOwnership(st) || read.Json == "" || len(read.SessionIds) == 0 {
+				continue
+			}
+			if s := p.withReader(read.Id, sessionKey); s.Node != nil {
+				byWriter[s.WrittenBy] = append(byWriter[s.WrittenBy], s.Id)
+			}
+		}
+		return p.err
+	})
+	for writer, ids := range byWriter {
+		ctx := txn.ForTenant(ctx, txn.TenantOf(ctx))
+		txn.CallOf(ctx).Identity.CredentialID = writer // a read must not change written_by
+		err = cmp.Or(err, m.addReader(ctx, sessionKey, ids))
+	}
+	return err
+}
+
+func (m *Service) addReader(ctx context.Context, sessionKey string, ids []string) error {
+	t, err := m.Graph.Begin(ctx, "storing memories", nil)
+	if err != nil {
+		return err
+	}
+	return editEach(t, len(ids), func(p *planner, i int) {
+		if s := p.withReader(ids[i], sessionKey); s.Node != nil {
+			p.watch(s)
+			p.replace(s.Node, "")
+		}
+	})
+}
+
+// withReader returns an unmarked store item with a further reader, or no node if that adds nothing.
+func (p *planner) withReader(id, sessionKey string) (none stored.Node) {
+	d := p.Digester()
+	s, err := stored.Decode(p.Graph.NodeByID(id))
+	if !p.ok(err) || !wasWrittenByRun(s.Node) || s.Recording.Ownership.GetShared() {
+		return none
+	}
+	metadata, digests, err := subject.Entries(p.Graph, s.Node)
+	thread := d.Digest(stored.SessionKeyMetadata, sessionKey)
+	isMarked := slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
+	if !p.ok(err) || isMarked || slices.Contains(digests, thread) {
+		return none
+	}
+	readers, err := record.UsersOfKey(p.Snapshot, sessionKey)
+	p.ok(err)
+	writers, o := d.Users(nil, digests), stored.EditOwnership(s.Node)
+	before := len(o.ReaderDigests)
+	o.Shared = readers.Differ(writers)
+	if len(readers) == 0 || len(writers) == 0 {
+		o.ReaderDigests = subject.Union(o.ReaderDigests, nil, [][]byte{[]byte(thread)})
+	}
+	if !o.Shared && len(o.ReaderDigests) == before {
+		return none
+	}
+	return s
+}
