@@ -180,5 +180,7 @@ func erase(w *world) {
 		}
 		s.State = Erased
 	}
+	w.checkDryRun(args)
 	w.command(args...)
+	w.subjectErased = true
 }

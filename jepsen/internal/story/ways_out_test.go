@@ -35,6 +35,7 @@ var waysOut = []func(*world){
 	readExperiments,
 	readSenders,
 	readExports,
+	readShared,
 	readDisks,
 }
 

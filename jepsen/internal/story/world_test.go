@@ -23,6 +23,7 @@ type world struct {
 	masking, quarantining bool
 	// imports numbers the clusters that have held the data. An origin is such a number.
 	imports, quarantineOrigin int
+	sharing
 }
 
 // session is a modelled session with the ids that the server gave it.
@@ -122,6 +123,7 @@ func (w *world) step(step Step) {
 		w.annotate(s)
 		w.sessions = append(w.sessions, s)
 	}
+	w.share()
 	for _, read := range waysOut {
 		read(w)
 	}

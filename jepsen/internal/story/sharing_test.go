@@ -1,0 +1,152 @@
+package story
+
+// This file adds what two users share: a trace, store items, a dataset and the session of an experiment.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+type sharing struct {
+	sharedTexts   []sharedText
+	subjectErased bool
+}
+
+// A sharedText is in the export of its owner, if it has one, and goes with any of the users in erasedWith.
+type sharedText struct {
+	text, role, owner string
+	erasedWith        []string
+}
+
+// share writes one round after each of the first steps, in another order each time.
+func (w *world) share() {
+	if w.steps > 3 || w.subjectErased {
+		return
+	}
+	users := []string{w.story.Subject, Users[(slices.Index(Users, w.story.Subject)+1)%len(Users)]}
+	if (w.steps+int(w.story.Seed))%2 == 0 {
+		slices.Reverse(users)
+	}
+	w.shareTrace(users)
+	w.shareStore(users)
+	w.shareDataset(users)
+}
+
+func (w *world) sharedText(role, owner string, erasedWith ...string) string {
+	text := fmt.Sprintf("shared%dtext", len(w.sharedTexts))
+	w.sharedTexts = append(w.sharedTexts, sharedText{text, role, owner, append(erasedWith, owner)})
+	return text
+}
+
+func (w *world) sharedName(name string) string { return fmt.Sprint("shared-", w.steps, "-", name) }
+
+// shareTrace sends a job with a task for each user, whose span alone names that user.
+func (w *world) shareTrace(users []string) {
+	newSpan := func(id, parent int, attributes object) object {
+		s := object{
+			"traceId": fmt.Sprintf("5a%030x", w.steps), "spanId": fmt.Sprintf("%016x", id), "name": "job",
+			"startTimeUnixNano": fmt.Sprint(w.epoch.UnixNano()), "endTimeUnixNano": fmt.Sprint(w.epoch.Add(time.Second).UnixNano()),
+			"attributes": each(slices.Sorted(maps.Keys(attributes)), func(key string) object {
+				return object{"key": key, "value": object{"stringValue": attributes[key]}}
+			}),
+		}
+		if parent != 0 {
+			s["parentSpanId"] = fmt.Sprintf("%016x", parent)
+		}
+		return s
+	}
+	const kind = "openinference.span.kind"
+	var calls, tasks []object
+	for i, user := range users {
+		calls = append(calls, newSpan(20+i, 10+i, object{
+			"gen_ai.operation.name": "chat", "gen_ai.prompt": w.sharedText("call", user), "gen_ai.completion": w.sharedText("call", user),
+		}))
+		tasks = append(tasks, newSpan(10+i, 1, object{kind: "CHAIN", "user.id": user, "input.value": w.sharedText("span", user)}))
+	}
+	root := []object{newSpan(1, 0, object{kind: "CHAIN", "input.value": w.sharedText("root", "", users...)})}
+	orders := [][][]object{{slices.Concat(calls, tasks, root)}, {calls, tasks, root}, {root, tasks, calls}}
+	for _, spans := range orders[w.steps%len(orders)] {
+		w.post("/v1/traces", object{"resourceSpans": []object{{"scopeSpans": []object{{"spans": spans}}}}})
+	}
+}
+
+// shareStore makes the requests of LangGraph's store.
+func (w *world) shareStore(users []string) {
+	namespace := []string{w.sharedName("store")}
+	runs := each(users, func(user string) string {
+		return w.post("/v1/calls", object{
+			"session_key": w.sharedName(user), "call_id": w.sharedName(user), "session_metadata": object{"user_id": user},
+			"input": w.sharedText("run", user), "output": "Done.",
+		}).text("response_id")
+	})
+	tips := w.sharedText("item-of-both", "")
+	for i, user := range users {
+		put := func(key, text string, metadata object) object {
+			return object{"namespace": namespace, "key": key, "json": encode(object{"text": text}), "metadata": metadata, "source_ids": runs[i : i+1]}
+		}
+		other := users[1-i]
+		w.post("/v1/memories/batch", object{"puts": []object{
+			put("tips", tips, nil),
+			put("own-"+user, w.sharedText("own-item", user), nil),
+			put("read-"+user, w.sharedText("read-item", ""), nil),
+			put("for-"+other, w.sharedText("marked-item", other), object{"user_id": other}),
+		}})
+		w.post("/v1/memories/batch-get", object{
+			"session_key": w.sharedName(other), "refs": []object{{"namespace": namespace, "key": "read-" + user}},
+		})
+	}
+}
+
+// shareDataset runs an experiment on an item of each user, with all its calls in one session.
+func (w *world) shareDataset(users []string) {
+	dataset := w.sharedName("dataset")
+	w.post("/v1/datasets", object{"name": dataset})
+	for _, user := range users {
+		id, input := w.sharedName("task-"+user), w.sharedText("dataset-item", user)
+		w.post("/v1/dataset-items", object{"dataset": dataset, "id": id, "input": input, "source_response_id": w.sharedName(user)})
+		w.post("/v1/dataset-runs", object{
+			"run":   object{"dataset": dataset, "name": dataset},
+			"items": []object{{"item_id": id, "call_ids": []string{id}, "output": w.sharedText("result", user)}},
+		})
+		w.post("/v1/calls", object{"session_key": dataset, "call_id": id, "input": input, "output": w.sharedText("experiment", user)})
+	}
+}
+
+// readShared checks both directions: nothing of the erased user stays, and nothing of others goes.
+func readShared(w *world) {
+	for _, user := range append([]string{""}, Users...) {
+		export, answer := w.call("POST", "/v1/export", encode(object{"user": user})), "user-export:shared-"
+		if user == "" {
+			answer = "export:shared-"
+		}
+		for _, t := range w.sharedTexts {
+			erased := w.subjectErased && slices.Contains(t.erasedWith, w.story.Subject)
+			w.count(nil, answer+t.role, t.text, min(1, strings.Count(export, t.text)), !erased && (user == "" || user == t.owner))
+		}
+	}
+}
+
+// checkDryRun compares what an erasure would remove with the subject's export.
+func (w *world) checkDryRun(args []string) {
+	exported := map[string]object{}
+	for line := range strings.Lines(w.command("export", "--user", w.story.Subject, "--omit-archives")) {
+		if record := decode(line); record.text("node.id") != "" {
+			exported[record.text("node.id")] = record
+		}
+	}
+	listed := map[string]bool{}
+	for _, r := range decode(w.command(slices.Concat(args, []string{"--dry-run", "-o", "json"})...)).list("records") {
+		id := r.text("id")
+		listed[id] = true
+		w.count(nil, "dry-run:"+r.text("kind"), id, min(1, len(exported[id])), r.text("exported") == "true")
+	}
+	for id, record := range exported {
+		hasWords := record.at("node.recording.memory") != nil || record.at("node.recording.origin") != nil || record.at("node.prompt") != nil
+		if hasWords && !listed[id] && !listed[record.text("node.session_id")] {
+			w.count(nil, "dry-run", id, 0, true)
+		}
+	}
+}
