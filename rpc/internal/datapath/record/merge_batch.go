@@ -71,7 +71,7 @@ func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) 
 // mergeable returns the sessions of a merge, and whether it may be made.
 func (p *planner) mergeable(m Merge) (from, into *session, ok bool) {
 	from, into = p.session(m.From), p.session(m.Into)
-	return from, into, from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID)
+	return from, into, from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) && !p.haveOtherUsers(from, into)
 }
 
 // moveSessions plans the first merges, as many as one command can hold.
