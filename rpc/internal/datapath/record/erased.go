@@ -238,6 +238,8 @@ func (p *planner) noteErased(sessionID string, c *call) {
 	}
 }
 
+func (r *Result) hasErasedReport() bool { return r.erasedSessionID+r.erasedResponseID != "" }
+
 // eraseEarlierReport erases what a refused call has shown to belong to an earlier erasure.
 func (r *Result) eraseEarlierReport(t *txn.Txn) error {
 	switch {

@@ -64,8 +64,8 @@ func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 
 // changeSessions does what must follow the commit of an item, and precede the next one.
 func (b Batch) changeSessions(t *txn.Txn, i int, results []Result) error {
-	if id := results[i].erasedSessionID; id != "" {
-		return t.EraseSession(id)
+	if results[i].hasErasedReport() {
+		return results[i].eraseEarlierReport(t)
 	}
 	if i >= len(b.Calls) {
 		return nil
@@ -108,7 +108,7 @@ func (p *planner) seal() {
 // endsPlan reports whether the item that was just planned must be the last of its plan.
 func (s *sequence) endsPlan(p *planner) bool {
 	full := p.bytes+p.conditionBytes() >= planBytes || len(p.writes) >= planWrites
-	changesSessions := p.result.Merge != nil || p.result.erasedSessionID != "" // after the commit
+	changesSessions := p.result.Merge != nil || p.result.hasErasedReport() // after the commit
 	return full || changesSessions || p.err != nil || s.stopOnError && p.result.Err != nil
 }
 

@@ -141,7 +141,7 @@ type tree struct {
 	// sessions counts the distinct session keys, and only is the key if there is just one.
 	sessions int
 	only     string
-	// users counts the distinct users, and userOfOnly is the user of the spans with the only key.
+	// users counts the distinct users if spans name several, and userOfOnly is the user of the spans with the only key.
 	users      int
 	userOfOnly string
 	// root is the scope of a Langfuse trace, which also holds below a span that is missing.
@@ -162,16 +162,28 @@ func newTree(links map[string]*link) tree {
 			users[l.User] = true
 		}
 	}
-	t.sessions, t.users = len(keys), len(users)
-	for id, l := range links {
-		if t.sessions == 1 && t.users > 1 && l.Session != "" {
-			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)
-		}
+	t.sessions = len(keys)
+	if len(users) > 1 {
+		t.countUsers()
 	}
 	if t.sessions > 1 {
 		t.only = ""
 	}
 	return t
+}
+
+// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count.
+func (t *tree) countUsers() {
+	users := map[string]bool{}
+	for id, l := range t.links {
+		if l.User != "" {
+			users[t.scopeOf(id).User] = true
+		}
+		if l.Session != "" && t.sessions == 1 {
+			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)
+		}
+	}
+	t.users = len(users)
 }
 
 // scopeOf returns the scope of a span. A span that has no session up to its root takes that of the trace, if it has one.
@@ -183,7 +195,7 @@ func (t tree) scopeOf(spanID string) (s scope) {
 			break
 		}
 		above := l.scope
-		if s.User != "" && above.User != "" && s.User != above.User {
+		if s.User != "" && above.User != "" && s.User != above.User && above.UserRank >= s.UserRank {
 			above.Session = ""
 		}
 		s = s.or(above)
