@@ -104,6 +104,9 @@ func ingest(ctx context.Context, g Graph, o Options, translate func(Options) (*R
 
 // Store is [Request.Ingest], and also stores the evaluations of the request as scores.
 func (r *Request) Store(ctx context.Context, g Graph, store *txn.Txn) error {
+	if err := r.addClientSpans(store); err != nil {
+		return err
+	}
 	if err := r.Ingest(store); err != nil {
 		return err
 	}
