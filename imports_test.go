@@ -119,7 +119,7 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
-	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/infra/message", "rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/rawjson"},
 	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},
 	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
@@ -261,6 +261,7 @@ var (
 		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
+		"rpc/importer":                     {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
