@@ -145,7 +145,7 @@ func (w *world) checkDryRun(args []string) {
 	}
 	for id, record := range exported {
 		hasWords := record.at("node.recording.memory") != nil || record.at("node.recording.origin") != nil || record.at("node.prompt") != nil
-		if hasWords && !listed[id] && !listed[record.text("node.session_id")] {
+		if hasWords && !listed[id] && !listed[record.text("node.prompt.session_id")] {
 			w.count(nil, "dry-run", id, 0, true)
 		}
 	}
