@@ -25,7 +25,8 @@ def observe(bind: Bind) -> None:
 
 @functools.cache
 def _observe_threads(bind: Bind) -> None:
-    submit, start = ThreadPoolExecutor.submit, threading.Thread.start
+    submit: Function = ThreadPoolExecutor.submit
+    start = threading.Thread.start
 
     @functools.wraps(submit)
     def bound_submit(pool: ThreadPoolExecutor, function: Function, /, *args: Any, **kwargs: Any) -> Any:
