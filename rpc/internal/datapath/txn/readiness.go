@@ -62,7 +62,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	}
 	switch level {
 	case ReportLevel:
-		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call")
+		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, or an ownership,")
 	case TraceLevel:
 		return e.RequireLevel(ctx, level, "storing spans, documents, pinned memories, or the labels, start time or cost of a call,")
 	case 2:
@@ -78,6 +78,8 @@ func levelOf(n *pb.Node) uint32 {
 	switch {
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
+	case r.GetOwnership() != nil:
+		return OwnershipLevel
 	case r.GetMemory().GetPinned(), len(r.GetRecalled()) > 0, r.GetPromptVersion() != nil:
 		return TraceLevel
 	case r.GetSpan() != nil, r.GetDocument() != nil, r.GetKind() != nil, c.Labels != nil, len(c.Documents) > 0, c.StartTime != nil,
