@@ -3,16 +3,14 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -135,29 +133,6 @@ func (s *Server) runOnLeader(ctx context.Context, c *call, encoded []byte) error
 	return proto.Unmarshal(reply.Reply, message)
 }
 
-// leaderRefusal decodes the leader's status. It returns a [*LogError] if the cause is that node and not the request.
-func leaderRefusal(encoded []byte) error {
-	var decoded spb.Status
-	if err := proto.Unmarshal(encoded, &decoded); err != nil {
-		return err
-	}
-	refusal := status.FromProto(&decoded)
-	failure := &LogError{Kind: NoLeader, Err: errors.New("on the leader: " + refusal.Message())}
-	transient := slices.Contains([]codes.Code{codes.Unavailable, codes.Canceled, codes.DeadlineExceeded, codes.DataLoss}, refusal.Code())
-	for _, detail := range refusal.Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok {
-			overloaded := info.Reason == "OVERLOADED"
-			notProposed, fromLog := info.Metadata["not_proposed"]
-			failure.NotProposed = notProposed == "true" || overloaded && !fromLog // admission precedes the handler
-			transient = transient || fromLog || overloaded
-		}
-	}
-	if transient {
-		return failure
-	}
-	return refusal.Err()
-}
-
 // newReply returns an empty reply of a method.
 func newReply(fullMethod string) (proto.Message, error) {
 	method, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(fullMethod[1:], "/", ".")))
@@ -203,7 +178,7 @@ func (h *peerHandler) AwaitDeferred(ctx context.Context) error {
 
 func (h *peerHandler) Execute(ctx context.Context, request *peerpb.ExecuteRequest) (*peerpb.ExecuteReply, error) {
 	if _, listed := redirectable[request.Method]; !listed {
-		return nil, status.Errorf(codes.Unimplemented, "%.200q cannot be redirected", request.Method)
+		return nil, fmt.Errorf("%.200q cannot be redirected", request.Method)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -3,12 +3,15 @@ package rpc
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -352,3 +355,26 @@ func newStatus(a statusRow, message, reason string, meta map[string]string, deta
 
 // codeName returns the metric label for the result of a call: `OK`, `NotFound`.
 func codeName(err error) string { return status.Code(err).String() }
+
+// leaderRefusal decodes the leader's status. It returns a [*LogError] if the cause is that node and not the request.
+func leaderRefusal(encoded []byte) error {
+	var decoded spb.Status
+	if err := proto.Unmarshal(encoded, &decoded); err != nil {
+		return err
+	}
+	refusal := status.FromProto(&decoded)
+	failure := &LogError{Kind: NoLeader, Err: errors.New("on the leader: " + refusal.Message())}
+	transient := slices.Contains([]codes.Code{codes.Unavailable, codes.Canceled, codes.DeadlineExceeded, codes.DataLoss}, refusal.Code())
+	for _, detail := range refusal.Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok {
+			overloaded := info.Reason == "OVERLOADED"
+			notProposed, fromLog := info.Metadata["not_proposed"]
+			failure.NotProposed = notProposed == "true" || overloaded && !fromLog // admission precedes the handler
+			transient = transient || fromLog || overloaded
+		}
+	}
+	if transient {
+		return failure
+	}
+	return refusal.Err()
+}

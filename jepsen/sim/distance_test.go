@@ -16,7 +16,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -41,9 +40,6 @@ func withDistantCluster(t *testing.T, test func(c *distantCluster)) {
 		c.members = c.list()
 		leader := slices.Index(c.members, c.leader())
 		c.members[0], c.members[leader] = c.members[leader], c.members[0]
-		for c.members[0].node().Machine().Store().System().FeatureLevel < fsm.FeatureLevel {
-			c.check(c.members[0].node().RaiseFeatureLevel(t.Context(), fsm.FeatureLevel))
-		}
 		l := &load{process: c.network.boot(clients)}
 		for i, m := range c.members {
 			c.network.slowDown(roundTrip/2, c.waysOf(i)...)
@@ -210,7 +206,7 @@ func TestACommandOfAnotherTermIsNotProposed(t *testing.T) {
 	withDistantCluster(t, func(c *distantCluster) {
 		term := c.members[0].node().UnconfirmedBarrier(c.t.Context())
 		command, err := fsm.EncodeCommand(&logpb.Command{
-			Tenant: uint32(graph.DefaultTenant), RequestId: make([]byte, fsm.RequestIDBytes), Fingerprint: make([]byte, fsm.RequestIDBytes),
+			Tenant: 1, RequestId: make([]byte, fsm.RequestIDBytes), Fingerprint: make([]byte, fsm.RequestIDBytes),
 			Operation: &logpb.Command_WriteRecords{WriteRecords: &logpb.WriteRecords{}},
 		})
 		c.check(err)
