@@ -104,6 +104,31 @@ func TestARestoreContinuesAnErasureThatItsBackupInterrupted(t *testing.T) {
 	}
 }
 
+func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
+	f := startForgetful(t)
+	f.record(obj{"session_metadata": asUser(otherUser), "input": numbered(1), "output": "a"})
+	file := f.backUp()
+	f.runOf(erasedUser, "own")
+	receipt := f.eraseNow(&pb.EraseRequest{User: erasedUser})
+
+	restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
+	restored.ErasureServiceClient = graphgrpc.NewErasureServiceClient(restored.conn)
+	restored.worker = f.worker
+	restored.work(receipt.Erasure, restored.server.Erasures(), isDone)
+	_, err := restored.tryRecord(obj{"call_id": "own", "input": numbered(2), "output": "a"})
+	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "the call with this id")
+	if _, _, err := restored.tryExport(spans(sharedJob(false)[1:]...)); err != nil {
+		t.Fatal(err)
+	}
+	restored.record(obj{"session_metadata": asUser(erasedUser), "input": numbered(7), "output": "a"})
+	restored.wantExport("", 1, 4, 5, 6, 7)
+
+	receipt.Started = receipt.Started.Add(-25 * time.Hour)
+	if _, done := restoreWith(t, file, []erasure.Receipt{receipt}); done.Erasures != 0 {
+		t.Errorf("an erasure whose marks have expired was replayed: %+v", done)
+	}
+}
+
 func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

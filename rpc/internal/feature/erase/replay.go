@@ -60,7 +60,7 @@ func (e Graph) Again(ctx context.Context, all []erasure.Receipt) error {
 
 // Replay is the result of applying erasures to a restored graph.
 type Replay struct {
-	// Erasures counts those that had something to remove, and Sessions the sessions removed.
+	// Erasures counts those that had something to remove or to refuse, and Sessions the sessions removed.
 	Erasures, Sessions int
 	// Held lists the sessions that remain because their erasure never finished and they are under a legal hold.
 	Held []string
@@ -130,7 +130,7 @@ type replayPlan struct {
 	bySubject bool
 }
 
-// plan returns an erasure for each receipt that has something to remove.
+// plan returns an erasure for each receipt that has something to remove, followed by those that only refuse late writes.
 func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) (planned []*logpb.Erasure, err error) {
 	snap := a.machine.Store().Snapshot()
 	defer snap.Close()
@@ -141,6 +141,7 @@ func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) 
 		t := tenantOfReceipt(r)
 		byTenant[t] = append(byTenant[t], newReplayPlan(st, r, t))
 	}
+	var marksOnly []*logpb.Erasure
 	for _, t := range slices.Sorted(maps.Keys(byTenant)) {
 		st := txn.NewSnapshot(ctx, snap, t)
 		if err := errors.Join(addRestored(st, byTenant[t]), a.addDeleted(st, t, byTenant[t])); err != nil {
@@ -153,10 +154,46 @@ func (a remover) plan(ctx context.Context, receipts map[string]erasure.Receipt) 
 			if !p.isEmpty() {
 				p.draft.Store(p.Erasure)
 				planned = append(planned, p.Erasure)
+				continue
+			}
+			needed, err := p.needsMarks(st)
+			if err != nil {
+				return nil, err
+			}
+			if needed {
+				p.addPlaceholder()
+				p.draft.Store(p.Erasure)
+				marksOnly = append(marksOnly, p.Erasure)
 			}
 		}
 	}
-	return planned, nil
+	return append(planned, marksOnly...), nil
+}
+
+// needsMarks reports whether an erasure with nothing to remove must still be recorded, so that the worker stores its marks.
+func (p replayPlan) needsMarks(st *txn.Snapshot) (bool, error) {
+	marks := marksIn(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
+	if p.draft.Resolved || len(marks) == 0 {
+		return false, nil
+	}
+	markedAt, err := fsm.KeyErasedAt(st.Snapshot, graph.Tenant(p.OfTenant), marks[len(marks)-1], time.Now().UnixNano())
+	if err != nil || markedAt >= p.receipt.Started.UnixNano() {
+		return false, err
+	}
+	if len(p.receipt.Sessions) == 0 {
+		return true, nil
+	}
+	_, imported, err := st.Graph.NodeByID(p.receipt.Sessions[0]) // as the placeholder, it would lose its archives
+	return !imported, err
+}
+
+// addPlaceholder gives a plan the session or memory that every erasure needs: one of the receipt's, which does not exist.
+func (p replayPlan) addPlaceholder() {
+	if len(p.receipt.Sessions) > 0 {
+		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
+	} else {
+		p.Memories = max(p.Memories, 1)
+	}
 }
 
 // tenantOfReceipt returns the tenant whose sessions a receipt is for.
@@ -200,19 +237,14 @@ func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	return s
 }
 
-// addWaiting keeps a plan whose only records in the backup are parts of traces or of other sessions. An erasure needs a
-// session or a memory, so it gets one of the receipt's, which does not exist.
+// addWaiting keeps a plan whose only records in the backup are parts of traces or of other sessions.
 func (p replayPlan) addWaiting(st *txn.Snapshot) error {
 	if len(p.Sessions) > 0 {
 		return nil
 	}
 	ids, err := pendingOf(st.Graph, p.draft)
-	switch {
-	case len(ids) == 0 && !p.draft.HasParts:
-	case len(p.receipt.Sessions) > 0:
-		p.Sessions = []*logpb.ErasedSession{{Id: p.receipt.Sessions[0]}}
-	default:
-		p.Memories = max(p.Memories, 1)
+	if len(ids) > 0 || p.draft.HasParts {
+		p.addPlaceholder()
 	}
 	return err
 }
