@@ -188,6 +188,21 @@ func TestAStoreItemIsErasedUnlessOthersShareIt(t *testing.T) {
 	}
 }
 
+func TestASecondUserKeyDoesNotClaimTheItemsOfOthers(t *testing.T) {
+	f := startForgetful(t)
+	own := f.record(obj{"session_key": "own", "session_metadata": obj{"user_id": erasedUser, "user": otherUser}, "input": "q", "output": "a"})
+	other := f.runOf(otherUser, "other")
+	f.putStoreItem(2, nil, other.SessionId)
+	for _, marker := range []int{1, 2, 3} {
+		f.putStoreItem(marker, nil, own.SessionId)
+	}
+	f.putStoreItem(3, nil, other.SessionId)
+	f.wantExport(erasedUser, 1)
+	if r := f.wantErasure(2, 3); len(r.ToReview) != 2 {
+		t.Errorf("to review: %v", r.ToReview)
+	}
+}
+
 func TestLevel3StoresNoOwnershipAndStillFindsSharedItems(t *testing.T) {
 	f := &forgetful{archiveRig: &archiveRig{rig: startOtherCluster(t, 3)}}
 	f.putStoreItem(2, nil)
@@ -263,6 +278,23 @@ func TestArchivedAndUnfinishedExperimentsAreErased(t *testing.T) {
 	}
 	f.finishErasures()
 	f.wantExport("")
+}
+
+func TestTheSessionOfAReplacedResultIsListedForReview(t *testing.T) {
+	f := startForgetful(t)
+	f.putItemOf(erasedUser)
+	f.record(obj{"session_key": "second", "input": numbered(9), "output": "a"})
+	var sessions []string
+	for i, id := range []string{"first", "second"} {
+		sessions = append(sessions, f.record(obj{"session_key": id, "call_id": id, "input": numbered(i), "output": "a"}).SessionId)
+		if err := f.tryResult(&pb.DatasetRunItem{ItemId: erasedUser, CallIds: []string{id}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.wantExport(erasedUser, 1)
+	if r := f.wantErasure(0, 9); len(r.ToReview) != 1 || r.ToReview[0].ID != sessions[0] {
+		t.Errorf("to review: %v, want only %s", r.ToReview, sessions[0])
+	}
 }
 
 func TestASessionOfTwoUsersIsListedUnderBoth(t *testing.T) {

@@ -135,6 +135,8 @@ type finder struct {
 	// own has the users and the session keys of the subject's sessions, as digests. hasUser is true if there is a user.
 	own     map[string]bool
 	hasUser bool
+	// isUser is true if the subject is one of those users, and not a session or another metadata entry.
+	isUser bool
 	// firstWrite is when the oldest of those sessions was created.
 	firstWrite time.Time
 	// traces has the traces that are not searched yet, with their archived members.
@@ -152,6 +154,8 @@ type finder struct {
 	// followed has the results that were added to Tasks, and archivedTasks the members of their archived sessions.
 	followed      map[string]bool
 	archivedTasks map[string][]record.Member
+	// replaced has the sessions with calls that those results no longer name.
+	replaced []*session
 }
 
 func newFinder(st *txn.Snapshot, s Subject) *finder {
@@ -183,6 +187,7 @@ func Find(st *txn.Snapshot, s Subject) (*Findings, error) {
 		f.searchTasks()
 		f.addCopies()
 	}
+	f.reviewReplacedCalls()
 	f.keepDocuments()
 	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.turnMarks)
 	return &f.Findings, f.err

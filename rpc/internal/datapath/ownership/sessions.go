@@ -52,7 +52,13 @@ func (s *session) holdsSharedSpans() bool { return record.HoldsSharedSpans(s.Nod
 // isOthers reports whether a session stays and has only other users.
 func (f *finder) isOthers(id string) bool {
 	users := slices.Collect(maps.Keys(f.session(id).users))
-	return !f.erases(id) && len(users) > 0 && !slices.ContainsFunc(users, f.isOwn)
+	return !f.erases(id) && len(users) > 0 && !slices.ContainsFunc(users, f.identifies)
+}
+
+// identifies reports whether a user's digest shows that a session is the subject's. If the subject is a user, the value of
+// their other user key does not: it may be a display name that others have too.
+func (f *finder) identifies(digest string) bool {
+	return f.isNamed(nil, digest) || !f.isUser && f.own[digest]
 }
 
 const sharedSpansReason = "holds the spans above several users"
@@ -89,6 +95,7 @@ func (f *finder) addIdentity(s *session) {
 		}
 		f.own[digest] = true
 		f.hasUser = true
+		f.isUser = f.isUser || f.isNamed(nil, digest)
 	}
 	for _, digest := range f.st.Digester().Dropped(s.metadata, nil) {
 		f.own[string(digest)] = true

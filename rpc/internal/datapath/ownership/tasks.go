@@ -31,6 +31,27 @@ func (f *finder) noteResult(n stored.Node) {
 			f.loadArchivedTasks(s)
 		}
 	}
+	if o.TraceId == "" {
+		f.noteReplacedCalls(o)
+	}
+}
+
+// noteReplacedCalls notes the sessions of the calls that a result named before it was replaced. Their ids are not kept.
+func (f *finder) noteReplacedCalls(o *pb.Origin) {
+	current := f.membersOfCalls(o.CallIds)
+	for _, id := range o.SessionIds {
+		if !slices.ContainsFunc(current, func(m record.Member) bool { return m.SessionID == id }) {
+			f.replaced = append(f.replaced, f.session(id))
+		}
+	}
+}
+
+func (f *finder) reviewReplacedCalls() {
+	for _, s := range f.replaced {
+		if s.GetSession() != nil && f.ByID[s.id] == nil {
+			f.review(s, "holds an experiment on an item of the subject, whose result was replaced")
+		}
+	}
 }
 
 // loadArchivedTasks files the calls and spans of an archived session under its id, and under each id that a result may name.
