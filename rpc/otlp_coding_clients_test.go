@@ -91,3 +91,30 @@ func TestCodingClientEventsWithoutContent(t *testing.T) {
 	w.wantSenders("/ 4 1 ignored_logs=2")
 	w.call("GET /v1/export", "").want(200).without("REDACTED")
 }
+
+func codexCall(second int, input, output string) *logspb.LogRecord {
+	return codexEvent(second, "sse_event", obj{"event.kind": "response.completed", "input_token_count": input, "output_token_count": output})
+}
+
+func TestCodingClientMaskedPromptIsStoredOnce(t *testing.T) {
+	w := start(t).redact().web(nil)
+	w.ingest(logsOf(codexEvent(1, "user_prompt", obj{"prompt": "write to ada@example.com"}), codexCall(2, "9", "1")))
+	w.ingest(logsOf(codexCall(3, "9", "1")))
+	w.wantCounts(1, 1, 2, 0)
+	w.call("GET /v1/export", "").want(200, "write to [mail]").without("ada@example.com")
+}
+
+func TestCodexWarmUpIsNoCall(t *testing.T) {
+	w := start(t).web(nil)
+	w.wantPartial(logsOf(codexCall(1, "900", "0"), codexEvent(2, "user_prompt", obj{"prompt": "q1"}), codexCall(3, "1000", "10")), 1, "not stored")
+	w.call("GET /v1/usage", "").want(200, `"calls":"1"`, `"total_tokens":"1010"`)
+	w.call("GET /v1/traces", "").want(200, `"question":"q1"`)
+}
+
+func TestCodexToolThatBeginsDuringItsCall(t *testing.T) {
+	w := start(t).web(nil)
+	w.ingest(logsOf(codexEvent(1, "user_prompt", obj{"prompt": "q1"}), codexCall(2, "9", "1"), codexCall(4, "9", "1")))
+	asking := must[*pb.ListCallsResponse](t)(w.usage().ListCalls(w.ctx(), &pb.ListCallsRequest{})).Calls[0]
+	w.ingest(logsOf(codexEvent(5, "tool_result", obj{"tool_name": "shell", "call_id": "c1", "duration_ms": "1500"}), codexCall(6, "9", "1")))
+	w.call("GET /v1/export", "").want(200, `"response_id":"`+asking.ResponseId+`","tool_name":"shell"`, `"duration_ms":"1500"`)
+}

@@ -36,7 +36,10 @@ func classifyCodex(e *clientEvent) {
 	case "agent_response":
 		e.step = answerStep
 	case "sse_event": // the end of a stream is logged twice, and only once with its tokens or its error
-		if a["event.kind"] == "response.completed" && (e.failed || a["input_token_count"] != nil) {
+		input, hasTokens := a.count("input_token_count")
+		output, _ := a.count("output_token_count")
+		isWarmUp := input > 0 && output == 0 // the first request of a WebSocket generates nothing
+		if a["event.kind"] == "response.completed" && (e.failed || hasTokens && !isWarmUp) {
 			e.step = callStep
 		}
 	case "api_request": // one that succeeds only opens a stream
@@ -45,5 +48,6 @@ func classifyCodex(e *clientEvent) {
 		}
 	case "tool_result":
 		e.step = toolStep
+		e.overlapsCall = true
 	}
 }

@@ -48,6 +48,8 @@ type clientEvent struct {
 	text string
 	// callSpanID is the span of the call that an answer belongs to, if it names one.
 	callSpanID string
+	// overlapsCall marks a tool run that may begin while the call that asked for it still streams.
+	overlapsCall bool
 }
 
 // clientOf returns the client of a log record and the event's name without its prefix, or nil. Codex has the whole name in

@@ -18,6 +18,9 @@ import (
 // maxTurnRoots bounds the stored spans of a trace, the latest first, among which prompts are looked for.
 const maxTurnRoots = 100
 
+// maxOverlap is how long a call may stream after its tool began. It is well below graph.MaxAhead.
+const maxOverlap = time.Minute
+
 // A turn is the span of a user's prompt.
 type turn struct {
 	spanID, prompt string
@@ -53,6 +56,10 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 	for _, e := range r.clientEvents {
 		known := byTrace[e.traceID]
 		if e.step == promptStep {
+			// Later requests read the prompt as plugins left it in its span, and only equal texts are one prompt.
+			if err := record.ScreenPendingTexts(store, []*string{&e.text}); err != nil {
+				return err
+			}
 			known = append(known, turn{e.id, e.text, e.start})
 		}
 		byTrace[e.traceID] = known
@@ -126,6 +133,12 @@ func (r *Request) addClientSpan(e *clientEvent, in turn) {
 	got.link.NoContent, got.kept.NoContent = false, false // no tool run needs to look for such calls
 	if got.execution != nil {
 		got.execution.Create = true // no call names its tools
+		if e.overlapsCall {
+			// An invocation joins the last call that ended before it, so it is dated later, with the same duration.
+			delay := min(e.end.Sub(e.start), maxOverlap)
+			got.execution.Start = e.start.Add(delay)
+			got.execution.End = e.end.Add(delay)
+		}
 	}
 	if c := got.call; c != nil {
 		c.Incomplete = true
