@@ -43,11 +43,13 @@ func TestRestoreNamesTheNewerBackupsThatItSkips(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, verified+".verified"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	t.Chdir(dir)
 	for _, test := range []struct{ source, want []string }{
 		{[]string{"file://" + dir}, []string{"manual.mgb", unverified}},
 		{[]string{dir}, []string{unverified}},
 		{[]string{dir, "--until", "5"}, nil},
 		{[]string{filepath.Join(dir, "older.mgb")}, nil},
+		{[]string{"older.mgb"}, nil},
 	} {
 		r := execute(t, "", append([]string{"backup", "restore", "--data-dir", t.TempDir()}, test.source...)...)
 		if r.code != exitOK || strings.Count(r.err, "was not restored") != len(test.want) {

@@ -21,12 +21,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/depot"
 )
 
-// splitBackup parts the URL of a backup into that of its depot and its name, which is empty when the URL is that of a depot.
+// splitBackup splits the URL or path of a backup into its repository and its name. The name is empty for a repository.
 func splitBackup(where string) (depotURL, name string) {
 	if path.Ext(where) != ".mgb" {
 		return where, ""
 	}
 	at := strings.LastIndex(where, "/")
+	if at < 0 {
+		return ".", where
+	}
 	return where[:at], where[at+1:]
 }
 
