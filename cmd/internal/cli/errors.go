@@ -135,7 +135,9 @@ func ReasonAdvice(reason string) string {
 	case "CHANGE_UNDER_WAY":
 		return "another membership change is in progress; try again later"
 	case "NODE_QUARANTINED":
-		return "this node must be rebuilt (docs/CHECK.md); use another node with --address"
+		return "unless it is refilling its store, this node must be rebuilt (docs/CHECK.md); use another node with --address"
+	case "BACKUP_BEHIND_LOG":
+		return "check the voters with: memory-graph cluster health; if they are lost, see: memory-graph cluster recover --help"
 	case "CLUSTER_MISMATCH":
 		return "restore a backup on one node only, and let the others join it (docs/BACKUP.md)"
 	case "ERASURE_REPLAY":
