@@ -277,8 +277,8 @@ func TestTwoClustersThatMeetRefuseEachOther(t *testing.T) {
 func TestFeatureLevel(t *testing.T) {
 	inCompany(t, 3, func(t *testing.T, c *company) {
 		l := c.leader()
-		if level := l.node.Machine().Store().System().FeatureLevel; level != 3 {
-			t.Errorf("a new cluster: level %d, want 3", level)
+		if level := l.node.Machine().Store().System().FeatureLevel; level != 4 {
+			t.Errorf("a new cluster: level %d, want 4", level)
 		}
 		if err := l.node.RaiseFeatureLevel(t.Context(), fsm.FeatureLevel+1); err == nil {
 			t.Error("a level was raised that nobody knows")

@@ -39,7 +39,7 @@ func (r *rig) wantContinued(first *pb.RecordCallResponse) {
 }
 
 func TestRecordedCallsSurviveExportAndImport(t *testing.T) {
-	source, other := start(t), startOtherCluster(t, 2)
+	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	first := source.turn("zebra key", zebraHistory()...)
 	other.take(source.lines())
 	other.take(source.lines())

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
@@ -85,7 +86,7 @@ func TestCheckpointsFollowTheirSession(t *testing.T) {
 	f.turn("t", "next", "a:session")
 	f.putCheckpoints(checkpointOf("t", "2", "zebra"))
 
-	other := startOtherCluster(t, 2)
+	other := startOtherCluster(t, fsm.FeatureLevel)
 	other.take(f.lines())
 	other.wantCheckpoints("t", "2 zebra", "1 zebra")
 	restored, _ := restoreWith(t, f.backUp(), nil)

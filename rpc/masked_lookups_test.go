@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
@@ -120,7 +121,7 @@ func (r *rig) importFrom(source *rig) int64 {
 
 func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
 	rollups := func(c *Config) { c.UsageMetadataKeys = []string{"user"} }
-	plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, 2).redact()
+	plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
 	plain.writeAsUsers()
 	masked.writeAsUsers()
 	imported.importFrom(masked)
@@ -232,7 +233,7 @@ func TestNoCallReturnsASubjectDigest(t *testing.T) {
 }
 
 func TestAnImportReportsTheSubjectsThatItsExportLacks(t *testing.T) {
-	source, target := start(t), startOtherCluster(t, 2)
+	source, target := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	say := func(key, user string) string {
 		return source.record(obj{"session_key": key, "input": "hello " + user, "output": "ok", "session_metadata": obj{"user": user}}).SessionId
 	}

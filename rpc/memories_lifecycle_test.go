@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -122,7 +123,7 @@ func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
 }
 
 func TestMemoriesSurviveExportAndImport(t *testing.T) {
-	source, other := start(t), startOtherCluster(t, 2)
+	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	old := source.remember("n/k", `{"n": 12345678901234567890123}`, source.turn("s", "q", "a:a").PromptId)
 	current := source.putMemory(&pb.PutMemoryRequest{Namespace: old.Namespace, Key: "k", Text: strings.Repeat("x", 1_000_000), Supersedes: old.Id, TtlSeconds: 1e9})
 	other.take(source.lines())

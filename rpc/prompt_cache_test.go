@@ -4,6 +4,7 @@ import (
 	"html"
 	"testing"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -32,7 +33,7 @@ func TestADifferenceShowsNoMaskedDeletedOrErasedText(t *testing.T) {
 		w.call("GET "+path, "").want(200, "is masked").without("ada@", "bob@")
 	}
 	paths := cachePaths("both", r.missCache("both", "Serve ada@example.com in Oslo.", "Serve bob@example.com in Rome."))
-	imported := startOtherCluster(t, 3)
+	imported := startOtherCluster(t, fsm.FeatureLevel)
 	imported.importFrom(r)
 	for _, path := range paths {
 		w.call("GET "+path, "").want(200, "Rome").without("ada@", "bob@")

@@ -132,7 +132,7 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 	_, err := r.tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
 	wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "Trace not found")
 	chain := testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN", "input.value": "in", "output.value": "out", "big": int(1<<53 + 1), "n": 7})
-	r.ingest(spans(chain), spans(chatSpan(1, 3, 2, "question", "a:answer"), toolSpan(1, 4, 2, "found")))
+	r.ingest(spans(chain), spans(chatSpan(1, 3, 2, "my question", "a:answer"), toolSpan(1, 4, 2, "found")))
 	r.ingest(spans(testSpan(1, 1, 0, obj{"http.request.method": "POST", "gen_ai.request.model": "m", "http.request.header.cookie": "secret", "session.id": "k"})))
 	got := r.trace(strings.ToUpper(traceID(1)))
 	var lines []string
@@ -144,7 +144,7 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 	if diff := gocmp.Diff(want, lines); diff != "" {
 		t.Error(diff)
 	}
-	if all := strings.Join(r.lines(), ""); strings.Contains(all, "secret") || strings.Count(all, "question") != 1 {
+	if all := strings.Join(r.lines(), ""); strings.Contains(all, "secret") || strings.Count(all, "my question") != 1 {
 		t.Errorf("the export has %s", all)
 	}
 	r.wantCounts(1, 1, 1, 0)
