@@ -192,7 +192,7 @@ func TestAUserIsRecalledAndErasedUnderBothKeys(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"erase": "choose one", "erase --user=": "empty", "erase --user ada --user bob": "one user",
-		"erase --user ada --dry-run": "unknown flag", "erase --user ada bob": "unknown command",
+		"erase --user ada --dryrun": "unknown flag", "erase --user ada bob": "unknown command",
 		"erase subject": "either", "erase subject team=red --user ada": "either",
 	} {
 		s.expectError(t, line, exitUsage, want)
