@@ -93,7 +93,6 @@ var auditExceptions = map[string]auditMode{
 	graphgrpc.KeyService_List_FullMethodName:               auditNever,
 	graphgrpc.KeyService_WhoAmI_FullMethodName:             auditNever,
 	graphgrpc.UsageService_ListPrices_FullMethodName:       auditNever,
-	graphgrpc.TraceService_GetAliases_FullMethodName:       auditNever,
 	graphgrpc.TenantService_List_FullMethodName:            auditNever,
 	graphgrpc.TenantService_Usage_FullMethodName:           auditNever,
 	graphgrpc.PluginService_List_FullMethodName:            auditNever,
