@@ -115,7 +115,8 @@ func nothingRemains(t T, w *world) {
 		}
 		switch {
 		case key == "system", strings.HasPrefix(key, "plugin"), strings.HasPrefix(key, "job"), strings.HasPrefix(key, "retention policy"), strings.HasPrefix(key, "erasure"), strings.HasPrefix(key, "feed"), strings.HasPrefix(key, "outcome"), strings.HasPrefix(key, "count of outcomes"):
-		case strings.Contains(key, "audit"), strings.HasPrefix(key, "row of tenant"), strings.HasPrefix(key, "API key"), strings.HasPrefix(key, "prices"): // settings and records that are not the graph's
+		case strings.Contains(key, "audit"), strings.HasPrefix(key, "row of tenant"), strings.HasPrefix(key, "API key"),
+			strings.HasPrefix(key, "prices"), strings.HasPrefix(key, "aliases"): // settings and records that are not the graph's
 		default:
 			t.Errorf("left over: %s", row)
 		}
