@@ -91,6 +91,8 @@ type python struct {
 	text string
 	// printed also accepts what NumPy and pandas print: nan, and dictionaries without commas between them.
 	printed bool
+	// objects also accepts instances of classes.
+	objects bool
 }
 
 // next is the next character that is no white space, 0 at the end.
@@ -161,6 +163,8 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 			return list[0], nil
 		}
 		return rawjson.ListOf(list), err
+	case b == '<' && p.objects:
+		return p.angled(depth)
 	case b == '{':
 		return p.dictionary(depth)
 	case b == '"' || b == '\'':
@@ -169,6 +173,9 @@ func (p *python) value(depth int) (json.RawMessage, error) {
 		return p.number()
 	}
 	word := p.word()
+	if p.objects && word != "" && p.take('(') {
+		return p.fields(word, depth)
+	}
 	if p.printed && word == "nan" {
 		word = "None"
 	}
