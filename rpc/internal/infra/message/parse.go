@@ -320,11 +320,12 @@ func (r *reader) element(v any) *Error {
 }
 
 func (r *reader) toolCall(o object) *Error {
-	call := ToolCall{ID: o.text("call_id", "toolCallId", "toolUseId", "tool_call_id", "id")}
+	call := ToolCall{ID: o.text("call_id", "toolCallId", "toolUseId", "tool_call_id", "id", "ref")}
 	if inner := o.object("function", "custom"); inner != nil {
 		o = inner
 	}
-	call.Name, call.Arguments = o.text("name", "toolName"), JSONText(o.value("arguments", "input", "args"))
+	call.Name = o.text(toolNameMembers...)
+	call.Arguments = JSONText(o.value(argumentMembers...))
 	switch {
 	case call.Name == "":
 		return errorf("", "is a tool call without a name")

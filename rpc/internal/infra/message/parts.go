@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +34,8 @@ func (r *reader) part(o object) *Error {
 		return r.toolCall(o.object(callMembers...))
 	case resultOf(o) != nil:
 		r.results = append(r.results, toolResult(resultOf(o)))
+	case r.message.Role == Assistant && frameworkCall(o) != nil:
+		return r.toolCall(frameworkCall(o))
 	default:
 		p, _ := contentPart(o)
 		r.message.add(p)
@@ -68,7 +71,7 @@ func (m *Message) add(p Part) {
 func contentPart(o object) (p Part, known bool) {
 	_, hasText := o.value("text", "content").(string)
 	switch kind := o.text("type"); kind {
-	case "text", "input_text", "output_text":
+	case "text", "input_text", "output_text", "TextContent", "TextPart", "TextBlock":
 		if hasText {
 			return Part{Kind: Text, Text: o.text("text", "content")}, true
 		}
@@ -161,7 +164,10 @@ func resultOf(o object) object {
 	if slices.Contains(resultTypes, o.text("type")) {
 		return o
 	}
-	return o.object(resultMembers...)
+	if result := o.object(resultMembers...); result != nil {
+		return result
+	}
+	return frameworkResult(o)
 }
 
 // holdsResults reports whether the content of a tool message is a list of results rather than one result's value.
@@ -174,12 +180,13 @@ func holdsResults(content any) bool {
 }
 
 func toolResult(o object) Message {
+	call := o.object("origin", "call") // a result may quote its call
 	m := Message{
-		Role: Tool, Name: o.text("name", "toolName"),
-		ToolCallID: o.text("tool_use_id", "call_id", "toolCallId", "toolUseId", "tool_call_id", "id"),
-		IsError:    o.isTrue("is_error", "isError") || o["status"] == "error",
+		Role: Tool, Name: cmp.Or(o.text(toolNameMembers...), call.text(toolNameMembers...)),
+		ToolCallID: cmp.Or(o.text("tool_use_id", "call_id", "toolCallId", "toolUseId", "tool_call_id", "id", "ref"), call.text("id")),
+		IsError:    o.isTrue("is_error", "isError", "error") || o["status"] == "error",
 	}
-	value := o.value("content", "output", "response", "result")
+	value := o.value(valueMembers...)
 	// The Vercel AI SDK wraps the value: {"type": "error-text", "value": …}.
 	if typed, _ := asObject(value); len(typed) == 2 && typed["value"] != nil {
 		if kind := typed.text("type"); slices.Contains([]string{"text", "json", "content", "error-text", "error-json"}, kind) {
