@@ -18,8 +18,9 @@ var (
 	bedrockName = regexp.MustCompile(
 		`^(?:[a-z-]+\.)?((?:ai21|amazon|anthropic|cohere|deepseek|google|meta|mistral|openai|qwen|writer|xai)\.(.+?)(?:-v\d+(?::\w+)*|-\d+:\d+)?)$`)
 
-	// hostSuffix matches what Vertex AI appends (@default, -v2@20241022), and the context size of Claude Code ([1m]).
-	hostSuffix = regexp.MustCompile(`((-v\d+)?@\w+|\[\w+\])$`)
+	// hostSuffix matches what Vertex AI appends (@default, -v2@20241022), the context size of Claude Code ([1m]), and
+	// the API that a framework calls (:responses). Other tags, such as :free, change the price.
+	hostSuffix = regexp.MustCompile(`((-v\d+)?@\w+|\[\w+\]|:(chat|completions|responses))$`)
 )
 
 // A priceTable finds the prices of models by their normalized names.

@@ -26,6 +26,8 @@ func TestHostedNamesFindTheirListPrice(t *testing.T) {
 		"claude-3-5-sonnet-v2@20241022":                                                           "claude-3-5-sonnet",
 		"projects/p/locations/global/publishers/google/models/gemini-2.5-pro":                     "gemini-2.5-pro",
 		"azure/gpt-35-turbo-1106":                                                                 "gpt-3.5-turbo-1106",
+		"openai/gpt-4o:responses":                                                                 "gpt-4o",
+		"openai/gpt-4o:free":                                                                      "",
 		"azure/gpt-4o-2024-05-13":                                                                 "gpt-4o-2024-05-13",
 		"openrouter/anthropic/claude-sonnet-4.5":                                                  "claude-sonnet-4-5",
 		"claude-opus-4-6[1m]":                                                                     "claude-opus-4-6",
