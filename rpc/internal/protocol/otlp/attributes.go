@@ -259,7 +259,7 @@ func structured(v any) any {
 		return d
 	}
 	if len(text) <= maxValueBytes {
-		if raw, ok := python.ParseRepr(text); ok {
+		if raw, ok := python.ParseObjects(text); ok {
 			return decoded(string(raw))
 		}
 	}

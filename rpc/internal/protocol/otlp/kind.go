@@ -101,12 +101,17 @@ func labelOf(name string) (l label) {
 	return l
 }
 
+// typeEndings end the keys of attributes that state the type of a span.
+var typeEndings = []string{
+	"spantype", "spankind", "runtype", "observationtype", "operationtype", "operationname", "operation", "subtype", "componenttype",
+}
+
 // ownLabel returns what a library that follows no convention states as the type of a span.
 func (s *span) ownLabel() (l label) {
 	for key, v := range s.attributes {
 		if endsWith(key, "spanattributes") {
 			v = asObject(decoded(v)).value("type", "kind")
-		} else if !endsWith(key, "spantype", "spankind", "runtype", "observationtype", "operationtype", "operationname", "operation") &&
+		} else if !endsWith(key, typeEndings...) &&
 			(!endsWith(key, "type", "kind") || len(wordsOf(key)) > 2 || labelOf(key) != noLabel || key == "error.type") {
 			continue
 		}
@@ -128,7 +133,7 @@ func (s *span) kindByShape(stated label) kind {
 	switch {
 	case containsAny(model, "embed", "rerank"):
 		return otherSpan
-	case stated == modelLabel && (hasUsage || e.isReplyBody || e.input != nil && hasAnswer || hasModel && (hasInput || s.failed)),
+	case stated == modelLabel && (hasUsage || e.isReplyBody || e.input != nil && (hasAnswer || s.failed) || hasModel && (hasInput || s.failed)),
 		stated == chatLabel && hasModel && hasUsage:
 		return modelSpan
 	case stated == modelLabel:
@@ -136,11 +141,12 @@ func (s *span) kindByShape(stated label) kind {
 	case named == stepLabel, e.isState:
 		return otherSpan
 	case e.isWhole && (e.isReplyBody || hasModel && (hasUsage || s.failed || e.answer != nil) || hasUsage && hasAnswer),
+		e.isWhole && s.failed && (stated == chatLabel || e.inputLabel == modelLabel), // only a reply would have named the model
 		hasModel && hasUsage && hasInput && hasAnswer && !e.isReplyBody:
 		return modelSpan
 	case e.isReplyBody, e.usage != nil && (hasModel || hasInput || hasAnswer),
 		hasModel && (e.input != nil || e.unread != "" || hasInput && hasAnswer),
-		named != noLabel && (hasModel && (hasInput || hasAnswer) || e.usage != nil || e.isWhole && e.answer != nil),
+		named != noLabel && (hasModel && (hasInput || hasAnswer) || e.usage != nil || e.isWhole && (e.answer != nil || s.failed)),
 		stated == chatLabel && hasModel && (s.failed || hasInput || hasAnswer),
 		named == modelLabel && (hasInput && hasAnswer || e.unread != ""):
 		return suspectSpan

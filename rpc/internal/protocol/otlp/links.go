@@ -135,7 +135,7 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 func (t *trace) linkOf(s *pb.StoredSpan) *link {
 	l := &link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
 	l.Agent, l.Labels = s.Agent, record.LabelsOf(s.Labels)
-	l.unanswered = hasReason(s.Warnings, noAnswer)
+	l.setOutcome(s.Warnings)
 	if s.EndTime != nil {
 		l.End = s.EndTime.AsTime()
 	}

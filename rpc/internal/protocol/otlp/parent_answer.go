@@ -1,6 +1,6 @@
 package otlp
 
-// This file gives a call whose span has no output the answer that its parent span has.
+// This file gives a call whose span has no output the answer or the failure of its parent span.
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -20,6 +21,15 @@ const (
 	// maxAnswerDelay is how long after a call its parent may end, and still have only passed on its answer.
 	maxAnswerDelay = time.Second
 )
+
+// noReplyWarning is stored with a span, and is compared when its parent arrives.
+const noReplyWarning = "the span has neither a reply nor an error; the call takes the answer or the failure of the parent span"
+
+// setOutcome notes what the warnings of a call's span say about its reply.
+func (l *link) setOutcome(warnings []*pb.Warning) {
+	l.unanswered = hasReason(warnings, noAnswer)
+	l.mayHaveFailed = slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return w.Message == noReplyWarning })
+}
 
 // mayAnswer reports whether a span that is no call may have the answer of one, without decoding anything.
 func (s *span) mayAnswer() bool {
@@ -43,6 +53,8 @@ func (t *trace) findAnswers(kept record.Trace) error {
 			l.source.addToolCallIDs(own[l.Parent])
 		} else if l.unanswered && l.Parent != "" {
 			lastSteps[l.Parent] = nil
+		} else if l.Failed && !l.Call {
+			lastSteps[l.Span] = nil
 		}
 	}
 	parents := slices.Sorted(maps.Keys(lastSteps))
@@ -62,6 +74,10 @@ func (t *trace) findAnswers(kept record.Trace) error {
 		if parent == nil || parent.Call || l == nil || !l.unanswered || parent.End.Sub(l.End).Abs() > maxAnswerDelay {
 			continue
 		}
+		if parent.Failed && l.mayHaveFailed {
+			t.amend(l, own[l.Span]).Error = "no reply, and the parent span failed"
+			continue
+		}
 		s, err := parent.content(kept)
 		if err != nil {
 			return err
@@ -78,11 +94,16 @@ func (t *trace) addAnswer(l *link, own *record.Call, answer []message.Message) {
 	if len(answer) != 1 || answer[0].Role != message.Assistant {
 		return
 	}
+	t.amend(l, own).Output = answer
+}
+
+// amend returns the report that completes the call of a link: own, or a new amendment if that is nil.
+func (t *trace) amend(l *link, own *record.Call) *record.Call {
 	if own == nil {
 		own = &record.Call{Amendment: true, TraceID: t.id, SpanID: l.Span, End: l.End}
 		t.answers = append(t.answers, own)
 	}
-	own.Output = answer
+	return own
 }
 
 // addToolCallIDs completes the call above a span that repeats its reply. Without their ids, the tool calls would not match

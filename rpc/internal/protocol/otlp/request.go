@@ -207,7 +207,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
 		l.scope = l.or(s.own)
 		s.checkAnswer(c)
-		l.unanswered = hasReason(s.warnings, noAnswer)
+		l.setOutcome(s.warnings)
 	case suspectSpan:
 		s.warn(unreadable, "the span looks like a model call, but none could be read from it; unless another span reports the call, "+
 			"set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages")

@@ -41,6 +41,8 @@ type evidence struct {
 	request object
 	isWhole bool
 	system  any
+	// inputLabel is what the name of the input's attribute suggests.
+	inputLabel label
 	// answer is an assistant's message. isReplyBody says that it is from a provider's reply, and isState that it ends a
 	// conversation which the span returned, as an agent does.
 	answer               []message.Message
@@ -212,12 +214,27 @@ func (e *evidence) addMessages(list []any, at position) bool {
 	case endsWithReply && (at.isOutput || !hasPrompt && !at.isInput):
 		if !e.isReplyBody && fullness(messages[last:]) > fullness(e.answer) {
 			e.answer, e.isState = messages[last:], hasPrompt
+			e.visitMetadata(list, at)
 		}
 	case !hasPrompt:
 	case e.input == nil, isWhole && !e.isWhole, isWhole == e.isWhole && fullness(messages) > fullness(e.input):
 		e.input, e.request, e.isWhole = messages, at.parent, isWhole
+		e.inputLabel = labelOf(at.path)
 	}
 	return true
+}
+
+// visitMetadata searches a list of one reply for its model and tokens. Those in a longer list may be of other calls.
+func (e *evidence) visitMetadata(list []any, at position) {
+	if len(list) != 1 {
+		return
+	}
+	o := asObject(list[0])
+	for _, name := range slices.Sorted(maps.Keys(o)) {
+		if containsAny(name, "meta", "usage", "model") {
+			e.visit(o[name], at.below(name, o))
+		}
+	}
 }
 
 // fullness orders the readings of the same messages.

@@ -4,6 +4,7 @@ package otlp
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -117,6 +118,15 @@ func (s *span) useFoundOutput(c *record.Call) {
 	if len(c.Output) == 1 && e.answer == nil && (printedObject.MatchString(strings.ReplaceAll(clip(c.Output[0].Text(), maxPrintedBytes), `\n`, ""))) {
 		s.warn(unreadable, "the output is a printed object, and is kept as text; send it as a JSON message")
 	}
+	if len(c.Output) == 1 && isOpaque(c.Output[0]) {
+		s.warn(unreadable, "the output has no text or tool call that could be read, and is kept as JSON; set gen_ai.output.messages")
+	}
+}
+
+// isOpaque reports whether a message has only parts of unknown kinds.
+func isOpaque(m message.Message) bool {
+	isKnown := func(p message.Part) bool { return p.Kind != message.Other }
+	return len(m.ToolCalls) == 0 && !slices.ContainsFunc(m.Parts, isKnown) && len(m.HostedRuns()) == 0
 }
 
 // checkAnswer warns about a call that succeeded, and whose span has its input but not its output.
@@ -124,9 +134,12 @@ func (s *span) checkAnswer(c *record.Call) {
 	if len(c.Output) > 0 || c.Input == nil || s.partial || s.failed || s.hidesContent() {
 		return
 	}
-	if message.NormalizeFinishReason(c.FinishReason) == "tool_calls" {
+	switch {
+	case message.NormalizeFinishReason(c.FinishReason) == "tool_calls":
 		s.warn(unreadable, "the model called tools, but the span has no tool call that could be read")
-	} else {
+	case !s.succeeded && c.Usage == nil && c.CallID == "" && c.FinishReason == "" && c.FirstToken == 0:
+		s.note(noAnswer, noReplyWarning)
+	default:
 		s.note(noAnswer, "the span has no output; the call takes the answer of the parent span, if that has one")
 	}
 }

@@ -77,6 +77,19 @@ var shapes = map[string]struct{ span, want string }{
 		gen_ai.completion.0.function_call.name=f`, ">assistant:<f>"},
 	"an SDK's failed request": {statedChat + "gen_ai.request.model=m\nhttp.request.method=POST\nerror.type=529", "model=m"},
 
+	"facts inside the reply": {"x.input=" + someMessages + `
+		x.output=[{"role":"assistant","content":"A","metadata":{"model":"m","usage":{"input_tokens":2,"output_tokens":1}}}]`, wholeCall},
+	"printed objects": {"x.a={'model': 'm', 'messages': [SystemMessage(content='S'), M(role=<R.U: 'user'>, parts=[TextPart(text='Q')])]}\nx.b=" +
+		chatReply, wholeCall},
+	"a framework's tool parts": {answeredChat + `gen_ai.input.messages=[{"role":"ai","parts":[{"kind":"FunctionCallPart","tool_name":"f","args":{}}]},` +
+		`{"role":"tool","parts":[{"tool-return":{"output":"R","error":true}}]}]`, "assistant:<f> tool:R! >assistant:A"},
+	"an unknown output part": {"x.a=" + chatRequest + `
+		x.output={"role":"assistant","content":[{"act":{"do":"f"}}]}`, "system:S user:Q >assistant:[other] model=m warning=unreadable"},
+	"a failure with a type":  {"error.type=429\nx.span.type=llm\nx.input=" + someMessages, "system:S user:Q"},
+	"a failure with a key":   {"error.type=429\nx.llm.input=" + someMessages, "system:S user:Q"},
+	"a failure with a name":  {"error.type=429\nname=ask_llm\nx.input=" + someMessages, suspect},
+	"a function that failed": {"error.type=429\nx.input=" + someMessages, "no call"},
+
 	"a chain":             {"x.span_type=llm_chain\n" + bothBodies, "no call"},
 	"an agent":            {"name=Agent.run\n" + bothBodies, "no call"},
 	"an agent's state":    {"x.input=" + chatRequest + "\n" + `x.output=[{"role":"user","content":"Q"},{"role":"assistant","content":"A"}]`, "no call"},

@@ -19,6 +19,8 @@ type span struct {
 	start, end                  time.Time
 	failed                      bool
 	status                      string
+	// succeeded: the status is OK, as opposed to unset.
+	succeeded bool
 	// truncated: the SDK dropped attributes, so a flattened list may lack any of its entries.
 	truncated bool
 	// partial: it sets only some fields of the kept span.
@@ -70,7 +72,8 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		name: raw.GetName(), attributes: attributesOf(raw.GetAttributes(), 0), resource: resource,
 		start: timeOf(raw.GetStartTimeUnixNano()), end: timeOf(raw.GetEndTimeUnixNano()),
 		status: raw.GetStatus().GetMessage(), truncated: raw.GetDroppedAttributesCount() > 0,
-		isServer: raw.GetKind() == tracepb.Span_SPAN_KIND_SERVER,
+		isServer:  raw.GetKind() == tracepb.Span_SPAN_KIND_SERVER,
+		succeeded: raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_OK,
 	}
 	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR"
 	for _, e := range raw.GetEvents() {

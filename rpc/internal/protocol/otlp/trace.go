@@ -94,6 +94,8 @@ type link struct {
 	transient bool
 	// unanswered: the span has the input of a call that succeeded, but not its output.
 	unanswered bool
+	// mayHaveFailed: the call is unanswered, and nothing shows that the provider replied.
+	mayHaveFailed bool
 	// source is the span if it is of this request and may have the answer of a call below it.
 	source *span
 }

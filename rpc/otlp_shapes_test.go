@@ -1,0 +1,71 @@
+package rpc
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func TestOTLPLibrariesWithTheirOwnFormsGiveTheSameCalls(t *testing.T) {
+	want := []string{
+		`2 messages, complete true, failed false, 110 tokens: ""`,
+		`4 messages, complete true, failed false, 220 tokens: "The ferry leaves at 14:35."`,
+		`6 messages, complete true, failed false, 330 tokens: "A ticket costs 9 euros."`,
+		`8 messages, complete true, failed true, 0 tokens: ""`,
+	}
+	for _, name := range []string{"genkit", "haystack", "mirascope", "mistral"} {
+		whole := readRequests(t, []string{"testdata/otlp-shapes/" + name + ".traces.pb"})
+		backwards := singly(whole)
+		slices.Reverse(backwards)
+		for order, requests := range map[string][]proto.Message{"twice": {whole[0], whole[0]}, "singly": singly(whole), "backwards": backwards} {
+			t.Run(name+"/"+order, func(t *testing.T) {
+				r := startNodes(t, 1)[0]
+				r.ingest(requests...)
+				if got := r.callOutlines(); !slices.Equal(got, want) {
+					t.Errorf("got %q, want %q", got, want)
+				}
+				tools := r.nodesOf(pb.NodeType_NODE_TYPE_TOOL_INVOCATION)
+				if len(tools) != 1 || tools[0].Recording.ToolCallId != "call_0001" || tools[0].GetToolInvocation().GetResult() != "Departs 14:35" {
+					t.Errorf("tool runs: %v", tools)
+				}
+				sessions := r.nodesOf(pb.NodeType_NODE_TYPE_SESSION)
+				if m := sessions[0].GetSession().Metadata; len(sessions) != 1 || m["user_id"] != "ada" || m["session_key"] != "trip-42" {
+					t.Errorf("sessions: %v", sessions)
+				}
+			})
+		}
+	}
+}
+
+// callOutlines describes each recorded call in a line, and sorts them.
+func (r *rig) callOutlines() (lines []string) {
+	for _, n := range r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE) {
+		if n.Recording.Inferred {
+			continue
+		}
+		seen := must[*pb.GetContextResponse](r.t)(r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: n.Id}))
+		call, response := n.Recording.Call, n.GetResponse()
+		lines = append(lines, fmt.Sprintf("%d messages, complete %t, failed %t, %d tokens: %q",
+			call.InputCount, seen.Complete, call.Failed, response.GetTokenUsage().GetTotalTokens(), response.Content))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+func TestOTLPOnlyACallWithoutAReplyFailsWithItsParent(t *testing.T) {
+	parent := testSpan(1, 3, 0, obj{})
+	parent.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
+	for key, want := range map[string]bool{"gen_ai.request.seed": true, "gen_ai.usage.output_tokens": false, "gen_ai.response.id": false} {
+		call := testSpan(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.input.messages": say("q"), key: "7"})
+		r := start(t)
+		r.ingest(eachSpan(call, parent)...)
+		if got := r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)[0].Recording.Call.Failed; got != want {
+			t.Errorf("with %s: failed is %t, want %t", key, got, want)
+		}
+	}
+}
