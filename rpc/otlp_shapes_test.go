@@ -13,10 +13,10 @@ import (
 
 func TestOTLPLibrariesWithTheirOwnFormsGiveTheSameCalls(t *testing.T) {
 	want := []string{
-		`2 messages, complete true, failed false, 110 tokens: ""`,
-		`4 messages, complete true, failed false, 220 tokens: "The ferry leaves at 14:35."`,
-		`6 messages, complete true, failed false, 330 tokens: "A ticket costs 9 euros."`,
-		`8 messages, complete true, failed true, 0 tokens: ""`,
+		`1 messages, complete true, failed false, 110 tokens: ""`,
+		`3 messages, complete true, failed false, 220 tokens: "The ferry leaves at 14:35."`,
+		`5 messages, complete true, failed false, 330 tokens: "A ticket costs 9 euros."`,
+		`7 messages, complete true, failed true, 0 tokens: ""`,
 	}
 	for _, name := range []string{"genkit", "haystack", "mirascope", "mistral"} {
 		whole := readRequests(t, []string{"testdata/otlp-shapes/" + name + ".traces.pb"})
@@ -42,7 +42,7 @@ func TestOTLPLibrariesWithTheirOwnFormsGiveTheSameCalls(t *testing.T) {
 	}
 }
 
-// callOutlines describes each recorded call in a line, and sorts them.
+// callOutlines describes each recorded call in a line, and sorts them. The system prompt is not counted.
 func (r *rig) callOutlines() (lines []string) {
 	for _, n := range r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE) {
 		if n.Recording.Inferred {

@@ -256,7 +256,8 @@ func (e *evidence) addReply(o object, at position) bool {
 	r.finishReason = cmp.Or(r.finishReason, o.name("finish_reason", "finishReason", "stop_reason", "stopReason", "done_reason"))
 	isBody := r.finishReason != "" || o.value("usage", "usage_metadata", "usageMetadata", "choices", "candidates", "generations") != nil
 	if r.messages == nil && at.isOutput && (isBody || asList(o.value("tool_calls", "toolCalls")) != nil) {
-		r.messages = map[string]any{"role": "assistant", "content": o.value("content", "text"), "tool_calls": o.value("tool_calls", "toolCalls")}
+		content := firstValue(decodedParts(o["content"]), o["text"])
+		r.messages = map[string]any{"role": "assistant", "content": content, "tool_calls": o.value("tool_calls", "toolCalls")}
 		r.usage = o.object("usage")
 	} else if !isBody && o["object"] != "response" {
 		return false
@@ -266,6 +267,19 @@ func (e *evidence) addReply(o object, at position) bool {
 	}
 	messages, err := message.Parse(r.messages, message.Assistant)
 	return err == nil && e.addAnswer(asOutput(messages), r, at)
+}
+
+// decodedParts decodes content that is the JSON text of typed parts. Any other JSON stays text: the model may have written it.
+func decodedParts(content any) any {
+	parts := asList(decoded(content))
+	if len(parts) == 0 || asObject(parts[0])["type"] == nil {
+		return content
+	}
+	messages, err := message.Parse(map[string]any{"content": parts}, message.Assistant)
+	if err != nil || isOpaque(messages[0]) {
+		return content
+	}
+	return parts
 }
 
 // addStream takes in the events of a streamed reply, and reports whether a list has those.

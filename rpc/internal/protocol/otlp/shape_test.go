@@ -79,6 +79,12 @@ var shapes = map[string]struct{ span, want string }{
 
 	"facts inside the reply": {"x.input=" + someMessages + `
 		x.output=[{"role":"assistant","content":"A","metadata":{"model":"m","usage":{"input_tokens":2,"output_tokens":1}}}]`, wholeCall},
+	"parts as JSON text": {"x.a=" + chatRequest + `
+		x.response.content=[{"type":"text","text":"A"}]
+		x.response.usage={"input_tokens":2,"output_tokens":1}`, wholeCall},
+	"a model's own list": {"x.a=" + chatRequest + `
+		x.response.content=[{"type":"car"}]
+		x.response.finish_reason=stop`, `system:S user:Q >assistant:[{"type":"car"}] model=m`},
 	"printed objects": {"x.a={'model': 'm', 'messages': [SystemMessage(content='S'), M(role=<R.U: 'user'>, parts=[TextPart(text='Q')])]}\nx.b=" +
 		chatReply, wholeCall},
 	"a framework's tool parts": {answeredChat + `gen_ai.input.messages=[{"role":"ai","parts":[{"kind":"FunctionCallPart","tool_name":"f","args":{}}]},` +
