@@ -49,6 +49,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".GetContextResponse":              "reply of CallService.GetContext",
 	apiPackage + ".Recording":                       "what is known of a node from a recorded call",
 	apiPackage + ".Attachment":                      "text of a node that is stored in chunks",
+	apiPackage + ".CallReport":                      "one instrumentation's report of a call",
 	apiPackage + ".ModelCall":                       "the call behind a response",
 	apiPackage + ".ContextRun":                      "a part of a call's context",
 	apiPackage + ".ContextEntry":                    "the place of a message in a conversation",

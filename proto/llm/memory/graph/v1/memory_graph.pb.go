@@ -4495,8 +4495,6 @@ type Recording struct {
 	Recalled []*RecalledPassage `protobuf:"bytes,110,rep,name=recalled,proto3" json:"recalled,omitempty"`
 	// Of a record in `kind` that belongs to no session.
 	Origin *Origin `protobuf:"bytes,111,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
-	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	// The record of a hidden node whose type has a message of its own.
 	//
 	// Types that are valid to be assigned to Kind:
@@ -4511,7 +4509,9 @@ type Recording struct {
 	//	*Recording_DatasetRunItem
 	//	*Recording_Media
 	//	*Recording_PromptHead
-	Kind          isRecording_Kind `protobuf_oneof:"kind"`
+	Kind isRecording_Kind `protobuf_oneof:"kind"`
+	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
+	Ownership     *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4770,13 +4770,6 @@ func (x *Recording) GetOrigin() *Origin {
 	return nil
 }
 
-func (x *Recording) GetOwnership() *Ownership {
-	if x != nil {
-		return x.Ownership
-	}
-	return nil
-}
-
 func (x *Recording) GetKind() isRecording_Kind {
 	if x != nil {
 		return x.Kind
@@ -4870,6 +4863,13 @@ func (x *Recording) GetPromptHead() *PromptHead {
 		if x, ok := x.Kind.(*Recording_PromptHead); ok {
 			return x.PromptHead
 		}
+	}
+	return nil
+}
+
+func (x *Recording) GetOwnership() *Ownership {
+	if x != nil {
+		return x.Ownership
 	}
 	return nil
 }
@@ -7842,8 +7842,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x06thread\x18e \x01(\tR\x06thread\x12I\n" +
 	"\x0eprompt_version\x18f \x01(\v2\".llm.memory.graph.v1.PromptVersionR\rpromptVersion\x12@\n" +
 	"\brecalled\x18n \x03(\v2$.llm.memory.graph.v1.RecalledPassageR\brecalled\x123\n" +
-	"\x06origin\x18o \x01(\v2\x1b.llm.memory.graph.v1.OriginR\x06origin\x12=\n" +
-	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12A\n" +
+	"\x06origin\x18o \x01(\v2\x1b.llm.memory.graph.v1.OriginR\x06origin\x12A\n" +
 	"\n" +
 	"extraction\x18p \x01(\v2\x1f.llm.memory.graph.v1.ExtractionH\x00R\n" +
 	"extraction\x12T\n" +
@@ -7859,7 +7858,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x10dataset_run_item\x18\x85\x01 \x01(\v2).llm.memory.graph.v1.StoredDatasetRunItemH\x00R\x0edatasetRunItem\x128\n" +
 	"\x05media\x18\x87\x01 \x01(\v2\x1f.llm.memory.graph.v1.MediaPieceH\x00R\x05media\x12C\n" +
 	"\vprompt_head\x18\x88\x01 \x01(\v2\x1f.llm.memory.graph.v1.PromptHeadH\x00R\n" +
-	"promptHeadB\x06\n" +
+	"promptHead\x12=\n" +
+	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townershipB\x06\n" +
 	"\x04kind\"\xa6\x01\n" +
 	"\x0fRecalledPassage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
@@ -8407,17 +8407,17 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	79,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
 	58,  // 74: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
 	9,   // 75: llm.memory.graph.v1.Recording.origin:type_name -> llm.memory.graph.v1.Origin
-	82,  // 76: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
-	66,  // 77: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
-	68,  // 78: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
-	10,  // 79: llm.memory.graph.v1.Recording.score:type_name -> llm.memory.graph.v1.StoredScore
-	11,  // 80: llm.memory.graph.v1.Recording.quarantine:type_name -> llm.memory.graph.v1.StoredQuarantine
-	12,  // 81: llm.memory.graph.v1.Recording.dataset:type_name -> llm.memory.graph.v1.StoredDataset
-	13,  // 82: llm.memory.graph.v1.Recording.dataset_item:type_name -> llm.memory.graph.v1.StoredDatasetItem
-	14,  // 83: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
-	15,  // 84: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
-	60,  // 85: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
-	80,  // 86: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	66,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	68,  // 77: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	10,  // 78: llm.memory.graph.v1.Recording.score:type_name -> llm.memory.graph.v1.StoredScore
+	11,  // 79: llm.memory.graph.v1.Recording.quarantine:type_name -> llm.memory.graph.v1.StoredQuarantine
+	12,  // 80: llm.memory.graph.v1.Recording.dataset:type_name -> llm.memory.graph.v1.StoredDataset
+	13,  // 81: llm.memory.graph.v1.Recording.dataset_item:type_name -> llm.memory.graph.v1.StoredDatasetItem
+	14,  // 82: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
+	15,  // 83: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
+	60,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
+	80,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	82,  // 86: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
 	97,  // 87: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
 	97,  // 88: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
 	94,  // 89: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
