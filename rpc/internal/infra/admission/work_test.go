@@ -71,13 +71,16 @@ func simulate(t *testing.T, budget int64, roundTrip time.Duration, senders map[s
 						s.mu.Lock()
 						s.served[tenant]++
 						s.slowest = max(s.slowest, time.Since(start))
-						if time.Since(begin) > 10*time.Second {
-							s.peakBytes = max(s.peakBytes, c.Usage().Bytes)
-						}
 						s.mu.Unlock()
 					}
 				})
 			}
+		}
+		time.Sleep(10 * time.Second)
+		for time.Since(begin) < 100*time.Second {
+			synctest.Wait() // a request that is being refused holds its bytes for an instant
+			s.peakBytes = max(s.peakBytes, c.Usage().Bytes)
+			time.Sleep(25 * time.Millisecond)
 		}
 		all.Wait()
 		if c.Usage() != (Usage{}) || c.batches.running != 0 || len(c.batches.tenants) != 0 {
