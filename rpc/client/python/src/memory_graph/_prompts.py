@@ -141,9 +141,12 @@ class Lookup:
     def store(self, reply: types.PromptVersion) -> None:
         content = json.loads(reply["text"]) if reply["type"] == "chat" else reply["text"]
         config = json.loads(reply["config_json"] or "{}")
-        self._prompt = self._entry.prompt = Prompt(
+        prompt = Prompt(
             reply["name"], reply["version"], content, config, reply["labels"], reply["tags"], reply["variables"]
         )
+        self._entry.prompt = prompt
+        if self.waits:
+            self._prompt = prompt
 
     @contextmanager
     def fetching(self) -> Iterator[None]:
