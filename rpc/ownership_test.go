@@ -297,11 +297,11 @@ func TestTheSessionOfAReplacedResultIsListedForReview(t *testing.T) {
 	}
 }
 
-func TestASessionOfTwoUsersIsListedUnderBoth(t *testing.T) {
+func TestASessionOfTwoUsersIsListedUnderTheFirst(t *testing.T) {
 	f := startForgetful(t)
 	f.runOf("ada", "room")
 	f.runOf("bob", "room")
-	for user, want := range map[string]int{"ada": 1, "bob": 1, "cy": 0} {
+	for user, want := range map[string]int{"ada": 1, "bob": 0, "cy": 0} {
 		reply, err := graphgrpc.NewUsageServiceClient(f.conn).ListSessionSummaries(f.ctx(), &pb.ListSessionSummariesRequest{User: user})
 		if err != nil || len(reply.Sessions) != want {
 			t.Errorf("the sessions of %s: %v, %v", user, reply, err)

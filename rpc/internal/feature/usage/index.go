@@ -220,15 +220,10 @@ func (s *step) deriveHeader(session graph.Position) *header {
 	for i, key := range s.keys {
 		h.values[i] = metadata[key]
 	}
-	others, err := furtherUsers(s.tx, s.view, n.GetSession(), metadata)
-	s.ok(err)
-	for _, metadata := range append(others, metadata) {
-		for key, value := range metadata {
-			h.terms = append(h.terms, metadataTerms(key, value)...)
-		}
+	for key, value := range metadata {
+		h.terms = append(h.terms, metadataTerms(key, value)...)
 	}
 	slices.Sort(h.terms)
-	h.terms = slices.Compact(h.terms)
 	return h
 }
 

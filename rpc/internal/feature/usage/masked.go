@@ -4,7 +4,6 @@ package usage
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -119,39 +118,4 @@ func (a *aggregation) numberGroups() {
 			s.values[i] = value
 		}
 	}
-}
-
-// furtherUsers returns the metadata of a session once for each other user that it was sent, with that user in the place
-// of the first. A session is listed under all of them, but its calls count for the first.
-func furtherUsers(tx *derived.Tx, v graph.View, s *pb.Session, metadata subject.Resolved) (all []subject.Resolved, err error) {
-	for _, key := range subject.UserKeys() {
-		if metadata[key] == "" {
-			continue
-		}
-		_, digests, err := subject.Entries(v, &pb.Node{Id: s.Id, NodeData: &pb.Node_Session{Session: s}})
-		if err != nil {
-			return nil, err
-		}
-		first, _, _ := subject.Split(metadata[key])
-		for _, digest := range digesterOf(tx).Under(key, digests) {
-			other := maps.Clone(metadata)
-			other[key] = subject.Unknown(first) + digest
-			all = append(all, other)
-		}
-	}
-	return all, nil
-}
-
-// selectsSession reports whether a session has the metadata of a filter.
-func (r *Reader) selectsSession(f *SessionFilter, s *pb.Session) (bool, error) {
-	if s == nil || len(f.metadata) == 0 {
-		return s != nil, nil
-	}
-	metadata, err := resolveSession(r.Rows, r.View, s)
-	has := func(m subject.Resolved) bool { return r.hasMetadata(m, f.metadata) }
-	if found := has(metadata); err != nil || found || !f.byAnyUser {
-		return found, err
-	}
-	others, err := furtherUsers(r.Rows, r.View, s, metadata)
-	return slices.ContainsFunc(others, has), err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -26,8 +27,6 @@ type SessionFilter struct {
 	scores []scoreFilter
 	order  string
 	limit  int
-	// byAnyUser also selects a session by the users that it was sent after its first.
-	byAnyUser bool
 }
 
 // NewSessionFilter validates a request.
@@ -58,7 +57,7 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		labels = append(labels, scoreTerm(score.name))
 	}
 	return &SessionFilter{
-		sessionID: selected.SessionID, metadata: selected.Metadata, byAnyUser: true,
+		sessionID: selected.SessionID, metadata: selected.Metadata,
 		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
@@ -205,11 +204,12 @@ func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph
 		}
 		at, agreed = at+"\x00", 0
 		session, err := r.sessionAt(place.Position)
-		selected, more := false, true
-		if err == nil {
-			selected, err = r.selectsSession(f, session)
+		var metadata subject.Resolved
+		if session != nil && len(f.metadata) > 0 {
+			metadata, err = resolveSession(r.Rows, r.View, session)
 		}
-		if err == nil && selected {
+		more := true
+		if err == nil && session != nil && r.hasMetadata(metadata, f.metadata) {
 			more, err = fn(place, session)
 		}
 		if err != nil || !more {
