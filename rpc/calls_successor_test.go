@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func TestPreviousCallIDContinuesAClosedSession(t *testing.T) {
@@ -66,5 +67,24 @@ func TestACallResentWhileArchivedCountsOnce(t *testing.T) {
 			}
 		}
 		a.checkState()
+	}
+}
+
+func TestASuccessorWithAnotherUserIsNotTheFirstUsers(t *testing.T) {
+	for name, r := range map[string]*rig{"plain": start(t), "masked": start(t).redact()} {
+		for _, metadata := range []obj{{"user": "ada@example.com"}, {"user": "ada@example.com"}, {}, {"user": "bob@example.com"}} {
+			call := r.record(obj{"session_key": "kiosk", "input": txn.NewID(), "output": "ok", "session_metadata": metadata})
+			must[*pb.Session](t)(r.CloseSession(r.ctx(), &pb.CloseSessionRequest{SessionId: call.SessionId}))
+		}
+		for user, want := range map[string]int{"ada@example.com": 3, "bob@example.com": 1} {
+			chunks, _ := r.exportAs(&pb.ExportRequest{User: user})
+			sessions := 0
+			for _, chunk := range chunks {
+				sessions += len(slices.DeleteFunc(chunk.Nodes, func(n *pb.Node) bool { return n.GetSession() == nil }))
+			}
+			if sessions != want {
+				t.Errorf("%s: the export of %s has %d sessions, want %d", name, user, sessions, want)
+			}
+		}
 	}
 }

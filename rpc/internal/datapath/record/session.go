@@ -227,7 +227,7 @@ func (p *planner) createSession(c *call, previous *session) error {
 		return err
 	}
 	if previous != nil { // after its own, because a filter goes by the first digest of a key
-		s.subjects = subject.Join(s.subjects, previous.subjects)
+		s.subjects = subject.Join(s.subjects, p.inheritedSubjects(previous, c))
 	}
 	setSessionKeys(n, c)
 	p.current, p.sessions[id] = s, s

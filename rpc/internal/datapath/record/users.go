@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 // SharedTraceMetadata marks the session that holds the spans above several users of a trace. Its value is the trace id.
@@ -222,4 +223,19 @@ func (p *planner) sharedSession(traceID string, users subject.Users) *session {
 		p.put(n, "").SubjectDigests = []byte(subjects)
 	}
 	return s
+}
+
+// inheritedSubjects returns the digests that a session passes on to its successor. The call's user replaces a masked
+// user, as it replaces a visible one.
+func (p *planner) inheritedSubjects(previous *session, c *call) string {
+	subjects := previous.subjects
+	metadata := p.node(previous.ID).GetSession().GetMetadata()
+	for _, key := range subject.UserKeys() {
+		sent := c.SessionMetadata[key]
+		digests := p.snap.Digester().Under(key, slices.Collect(subject.Each(subjects)))
+		if sent != "" && !mask.In(sent) && mask.In(metadata[key]) && len(digests) > 0 {
+			subjects = strings.Replace(subjects, digests[0], "", 1)
+		}
+	}
+	return subjects
 }
