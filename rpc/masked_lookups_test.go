@@ -246,14 +246,12 @@ func TestAnImportReportsTheSubjectsThatItsExportLacks(t *testing.T) {
 	target.importFrom(source)
 	third := start(t)
 	third.importFrom(target)
-	// The first export names the orphan's user. At level 2 only a digest of that is stored, which the second lacks.
-	if chunks, _ := target.exportAs(&pb.ExportRequest{User: "carol"}); !strings.Contains(fmt.Sprint(chunks), "orphan") {
-		t.Error("the first import lost the user of the orphan")
-	}
-	lostUsers := map[string]int64{"first": 1, "second": 2}
 	for name, r := range map[string]*rig{"first": target, "second": third} {
+		if chunks, _ := r.exportAs(&pb.ExportRequest{User: "carol"}); !strings.Contains(fmt.Sprint(chunks), "orphan") {
+			t.Errorf("the %s import lost the user of the orphan", name)
+		}
 		f := &forgetful{archiveRig: &archiveRig{rig: r}}
-		for key, want := range map[string]int64{"user": lostUsers[name], "team": 1} {
+		for key, want := range map[string]int64{"user": 1, "team": 1} {
 			if ids, unmatched := f.exportSubject(key, "carol"); len(ids) != 0 || unmatched != want {
 				t.Errorf("after the %s import %s=carol has %d sessions and %d unmatched, want 0 and %d", name, key, len(ids), unmatched, want)
 			}
