@@ -114,10 +114,10 @@ func requireLevel(t *txn.Txn, c *Call, embedding bool) error {
 	return nil
 }
 
-func (result Result) reply() *pb.RecordCallResponse {
-	reply := &pb.RecordCallResponse{SessionId: result.SessionID, ResponseId: result.NodeID, PromptId: result.PromptID, ToolInvocationIds: result.ToolInvocationIDs}
-	reply.ContinuationToken = result.ContinuationToken
-	for _, refusal := range result.Refused {
+func (r Result) reply() *pb.RecordCallResponse {
+	reply := &pb.RecordCallResponse{SessionId: r.SessionID, ResponseId: r.NodeID, PromptId: r.PromptID, ToolInvocationIds: r.ToolInvocationIDs}
+	reply.ContinuationToken = r.ContinuationToken
+	for _, refusal := range r.Refused {
 		reply.Refused = append(reply.Refused, &pb.RefusedMessage{Field: refusal.Field, Reason: refusal.Reason})
 	}
 	return reply
