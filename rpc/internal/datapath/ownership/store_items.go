@@ -16,7 +16,9 @@ import (
 
 // isShared reports whether a store item is marked as another user's, or unmarked and written or read by others.
 func (f *finder) isShared(n *pb.Node) bool {
-	d, m, digests := f.st.Digester(), stored.Memory(n), f.digestsOf(n)
+	d := f.st.Digester()
+	m := stored.Memory(n)
+	digests := f.digestsOf(n)
 	threads := d.Under(stored.SessionKeyMetadata, digests)
 	if len(m.SessionIds)+len(threads) == 0 && !n.Recording.Ownership.GetShared() { // no run wrote it
 		return false

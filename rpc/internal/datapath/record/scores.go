@@ -184,7 +184,10 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 			Message: "session " + in.ID + " is archived: restore it before scoring it"}
 	case in != nil:
 		n.SessionId, s.ResponseId = in.ID, response.GetId()
-		r.Origin, r.SubjectDigests, r.LostKeys, r.Ownership = nil, nil, nil, nil
+		r.Origin = nil
+		r.SubjectDigests = nil
+		r.LostKeys = nil
+		r.Ownership = nil
 	}
 	r.Keys = nil
 	for _, f := range [][2]string{

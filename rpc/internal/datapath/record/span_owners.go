@@ -51,7 +51,9 @@ const maxAncestors = 256
 // and scoped spans at and below it, and of the nearest scoped span above it. A span with none of these has the owners of
 // its parent. partyOf is equal for the sessions of one party, and empty for those of none.
 func SpanOwners(members []Member, partyOf func(sessionID string) string) map[string][]string {
-	parents, stated, isCall := map[string]string{}, map[string]string{}, map[string]bool{}
+	parents := map[string]string{}
+	stated := map[string]string{}
+	isCall := map[string]bool{}
 	for _, m := range members {
 		if m.Type == stored.SpanType {
 			parents[m.SpanID] = m.ParentSpanID

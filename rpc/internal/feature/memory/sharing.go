@@ -25,7 +25,9 @@ func wasWrittenByRun(n *pb.Node) bool {
 func (p *planner) noteWriter(n, old *pb.Node) {
 	if before := old.Recording.Ownership; before != nil {
 		o := stored.EditOwnership(n)
-		o.Shared, o.Derived, o.ReaderDigests = before.Shared, before.Derived, before.ReaderDigests
+		o.Shared = before.Shared
+		o.Derived = before.Derived
+		o.ReaderDigests = before.ReaderDigests
 	}
 	// The last writer may have gained its user since, and an import leaves out the subjects of a source that it has.
 	if wasWrittenByRun(old) && !slices.Equal(stored.Memory(old).SessionIds, stored.Memory(n).SessionIds) {

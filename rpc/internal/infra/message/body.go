@@ -120,7 +120,9 @@ func ParseResponse(v any) (Response, error) {
 	}
 	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
 	counts, problem := readUsage(o.object(key), false)
-	r.Usage, r.UsageProblem, r.HourWrites = counts.Usage, counts.Problem(), counts.HourWrites
+	r.Usage = counts.Usage
+	r.UsageProblem = counts.Problem()
+	r.HourWrites = counts.HourWrites
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
 	return r, problem.under(".%s", key).orNil()
 }

@@ -218,7 +218,9 @@ func (e *evidence) addMessages(list []any, at position) bool {
 		}
 	case !hasPrompt:
 	case e.input == nil, isWhole && !e.isWhole, isWhole == e.isWhole && fullness(messages) > fullness(e.input):
-		e.input, e.request, e.isWhole = messages, at.parent, isWhole
+		e.input = messages
+		e.request = at.parent
+		e.isWhole = isWhole
 		e.inputLabel = labelOf(at.path)
 	}
 	return true
