@@ -120,6 +120,21 @@ func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
 	})
 }
 
+func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
+	r := start(t)
+	first, second, keyed := r.turn("", "one", "a:1"), r.turn("", "two", "a:2"), r.turn("k", "three", "a:3")
+	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
+	for _, m := range []record.Merge{
+		{From: second.SessionId, Into: keyed.SessionId},
+		{From: first.SessionId, Into: second.SessionId, Anchor: second.ResponseId},
+	} {
+		if err := record.MergeSessions(store, m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.wantCounts(1, 3, 3, 0)
+}
+
 func TestOTLPMergeKeepsIDsAndMatchesATrimmedHistory(t *testing.T) {
 	r := start(t)
 	r.ingest(spans(chatSpan(1, 2, 1, "q1", "a:r1"), chatSpan(1, 3, 1, "q1", "a:r1", "q2", "a:r2"), keySpan(1, 1, 0, "k")))

@@ -171,4 +171,8 @@ const DuplicateRemedy = "keep one instrumentation for each model client, or let 
 type Refusal struct{ Field, Reason string }
 
 // A Merge names a session without a key, and the session that it belongs to.
-type Merge struct{ From, Into string }
+type Merge struct {
+	From, Into string
+	// Anchor, if not empty, is a node of Into. It leads to the session that a concurrent merge has moved Into to.
+	Anchor string
+}

@@ -34,7 +34,8 @@ func resolveMerges(merges []Merge) (resolved []Merge) {
 		return id
 	}
 	for _, m := range merges {
-		m = Merge{From: current(m.From), Into: current(m.Into)}
+		m.From = current(m.From)
+		m.Into = current(m.Into)
 		if m.From != m.Into {
 			movedTo[m.From] = m.Into
 			resolved = append(resolved, m)
@@ -71,7 +72,10 @@ func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) 
 // mergeable returns the sessions of a merge, and whether it may be made.
 func (p *planner) mergeable(m Merge) (from, into *session, ok bool) {
 	from, into = p.session(m.From), p.session(m.Into)
-	return from, into, from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) && !p.haveOtherUsers(from, into)
+	if from != nil && into == nil && m.Anchor != "" {
+		into = p.session(p.node(m.Anchor).GetSessionId())
+	}
+	return from, into, from != into && from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) && !p.haveOtherUsers(from, into)
 }
 
 // moveSessions plans the first merges, as many as one command can hold.
@@ -88,6 +92,9 @@ func (p *planner) moveSessions(merges []Merge) (done int) {
 		if !ok {
 			continue
 		}
+		if into.ID != m.Into && i > 0 { // resolveMerges did not know this session, so the merge gets a plan of its own
+			return i
+		}
 		members, ok := p.members(from, 0, graph.MaxMergedNodes)
 		if !ok {
 			continue
@@ -100,7 +107,7 @@ func (p *planner) moveSessions(merges []Merge) (done int) {
 			p.writes = p.writes[:before]
 			return i
 		}
-		if bytes > planBytes {
+		if bytes > planBytes || into.ID != m.Into {
 			return i + 1
 		}
 		moved += len(members) + 1

@@ -281,9 +281,14 @@ func (r *round) report(c *record.Call, result record.Result, own bool) {
 func (r *round) merge(results []record.Result) (bool, error) {
 	var merges []record.Merge
 	for _, result := range results {
-		if result.Merge != nil {
-			merges = append(merges, *result.Merge)
+		if result.Merge == nil {
+			continue
 		}
+		m := *result.Merge
+		if result.SessionID == m.Into {
+			m.Anchor = result.NodeID
+		}
+		merges = append(merges, m)
 	}
 	return len(merges) > 0, record.MergeSessions(r.store, merges...)
 }
