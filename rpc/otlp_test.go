@@ -26,6 +26,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
@@ -133,6 +134,22 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 		}
 	}
 	r.wantCounts(1, 3, 3, 0)
+}
+
+func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
+	r := start(t)
+	r.turn("k", "question", "a:answer")
+	r.ingest(spans(testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN"})))
+	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "moving", nil))
+	move := &record.Span{StoredSpan: r.nodesOf(stored.SpanType)[0].Recording.Span, SessionKey: "k", Move: true}
+	merge := must[record.Results](t)(record.Run(store, record.Batch{Spans: []*record.Span{move}})).Spans[0].Merge
+	if merge == nil {
+		t.Fatal("the move asks for no merge")
+	}
+	if err := record.MergeSessions(store, *merge); err != nil {
+		t.Fatal(err)
+	}
+	r.wantCounts(1, 1, 1, 0)
 }
 
 func TestOTLPMergeKeepsIDsAndMatchesATrimmedHistory(t *testing.T) {

@@ -104,18 +104,22 @@ func (p *planner) looseSession(c *call) *session {
 	if c.TraceID == "" || !p.keepsTraces() {
 		return nil
 	}
-	s := p.sessionOfSpans(c)
+	if s := p.sessionOfSpans(c); p.isLoose(s) {
+		return s
+	}
+	return nil
+}
+
+// isLoose reports whether a session, which may be nil, is active and has neither a key nor a call.
+func (p *planner) isLoose(s *session) bool {
 	if s == nil || !s.active || s.hasCall || p.isKeyed(s.ID) {
-		return nil
+		return false
 	}
 	if s.position != 0 {
 		responses, err := p.view.CountNodes(s.position, responseType)
 		s.hasCall = !p.ok(err) || responses > 0
 	}
-	if s.hasCall {
-		return nil
-	}
-	return s
+	return !s.hasCall
 }
 
 // sessionOfSpans returns the session of the newest span that a call may join, or else of a file of its trace, or nil.
@@ -254,6 +258,10 @@ func (p *planner) moveSpan(old *pb.Node, c *call) {
 	p.current = p.sessionByKey(c.sessionKeys)
 	if p.current == nil || !p.current.active {
 		return
+	}
+	// A concurrent request may have stored the span before it saw the key. No later span would find the emptied session.
+	if p.isLoose(from) && !p.haveOtherUsers(from, p.current) {
+		p.result.Merge = &Merge{From: from.ID, Into: p.current.ID}
 	}
 	p.transferSpan(old, old)
 }

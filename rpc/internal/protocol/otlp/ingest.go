@@ -176,10 +176,8 @@ func (r *round) run() error {
 	}
 	unplaced := r.reportSpans(results.Spans)
 	merged, err := r.merge(slices.Concat(results.Calls, results.Spans))
-	for some := range slices.Chunk(r.moves, movesAtOnce) {
-		if err == nil {
-			_, err = record.Run(r.store, record.Batch{Spans: some})
-		}
+	if err == nil {
+		err = r.move()
 	}
 	if err == nil {
 		err = record.SeparateUsers(r.store, r.amendments, r.shared)
@@ -221,6 +219,20 @@ func (r *round) startsWaiting(e waitingExecution, result record.Result) bool {
 
 // movesAtOnce bounds the spans that one plan reads in order to move them.
 const movesAtOnce = 256
+
+// move moves the kept spans that have gained a session key, and merges the sessions that only held them.
+func (r *round) move() error {
+	for some := range slices.Chunk(r.moves, movesAtOnce) {
+		results, err := record.Run(r.store, record.Batch{Spans: some})
+		if err != nil {
+			return err
+		}
+		if _, err := r.merge(results.Spans); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // storeScopes lets the new session keys and users of kept spans wait. They are stored before the spans, which refer to them.
 func (r *round) storeScopes() error {
