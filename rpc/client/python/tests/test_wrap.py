@@ -243,6 +243,12 @@ def test_a_warning_is_logged(model: str, graph: Client, key: str, caplog: pytest
         ("openai", lambda c: c.batches.create(completion_window="24h", endpoint="e", input_file_id="f"), "batches"),
         ("openai", lambda c: c.responses.create(**respond("q"), background=True), "the results of background"),
         ("anthropic", lambda c: c.beta.messages.batches.create(requests=[]), "batches"),
+        ("openai", lambda c: c.images.generate(model="m", prompt="q"), "image, audio and video calls"),
+        ("openai", lambda c: c.audio.transcriptions.create(model="m", file=b"q"), "image, audio and video calls"),
+        ("openai", lambda c: c.post("/decisions", cast_to=object), "decisions"),
+        ("openai", lambda c: c.post("/threads/t/runs", cast_to=object), "the runs of hosted agents"),
+        ("anthropic", lambda c: c.post("/v1/sessions/s/events", cast_to=object), "the runs of hosted agents"),
+        ("google", lambda c: c._api_client.request("post", "models/m:predictLongRunning", {}), "predict requests"),
         ("google", lambda c: c.batches.create(model="m", src="files/f"), "batches"),
         ("openai", lambda c: (c.batches.list(), c.batches.cancel("b"), c.chat.completions.create(**chat("q"))), ""),
     ],
@@ -261,6 +267,24 @@ def test_an_unrecorded_call_is_logged(
     call(wrap(client, recorder))
     assert recorder.flush(120)
     assert (f"wrap does not record {what}" in caplog.text) == bool(what)
+
+
+def test_bedrock_is_recorded_except_streams(
+    model: str, graph: Client, key: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    client = anthropic.AnthropicBedrock(api_key="none", aws_region="us-east-1", base_url=model)
+    wrap(client, Recorder(graph), session_key=key)
+    arn = "arn:aws:bedrock:us-east-1:1:inference-profile/m:0"
+    client.messages.create(**message(f"q-{key}") | {"model": arn})
+    assert memory_graph.flush() and not caplog.text
+    context = graph.get_context(f"q-{key}")
+    assert context["messages"] == [SYSTEM, user(f"q-{key}")] and context["output"]["content"] == FIRST + SECOND
+    with pytest.raises(anthropic.BadRequestError):  # no reply names the model
+        client.messages.create(**message("q-refuse") | {"model": arn})
+    assert memory_graph.flush() and arn in json.dumps(graph.usage(["model"], session_key=key))
+    with pytest.raises(anthropic.BadRequestError):  # to read a stream, the SDK would need botocore
+        client.messages.create(**message("q-refuse"), stream=True)
+    assert "wrap does not record Bedrock streams" in caplog.text
 
 
 def test_a_refused_call_is_logged(model: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:

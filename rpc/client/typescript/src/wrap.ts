@@ -5,6 +5,7 @@ import { recordedFetch } from "./fetch.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { type Call, currentFields, type Labels, toFields } from "./session.js";
+import { observeWebSockets, unrecorded } from "./unrecorded.js";
 
 export interface WrapOptions extends Labels {
   sessionKey?: string | number;
@@ -39,8 +40,8 @@ export async function flush(timeoutMs = 30_000): Promise<boolean> {
   return (await Promise.all([...active].map((queue) => queue.flush(timeoutMs)))).every(Boolean);
 }
 
-/** The fetch function that each recording one calls. */
-const originals = new WeakMap<object, typeof fetch>();
+/** The fetch function that each recording one calls, and its queue. */
+const recordings = new WeakMap<object, { original: typeof fetch; queue: Queue }>();
 
 /**
  * Records the model calls of an OpenAI or Anthropic client in the background, and returns the client.
@@ -55,14 +56,17 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
   }
   const queue = queues.get(recorderOf(to))!;
   const defaults = toFields({ ...options, key: options.sessionKey });
-  const original = originals.get(sdk.fetch) ?? sdk.fetch;
+  const original = recordings.get(sdk.fetch)?.original ?? sdk.fetch;
   sdk.fetch = (url, init) => {
     const capture = begin(queue, defaults, url, init);
     return capture ? recordedFetch(capture, () => original(url, init), init) : original(url, init);
   };
-  originals.set(sdk.fetch, original);
+  recordings.set(sdk.fetch, { original, queue });
+  observeWebSockets(client, warnOfWebSocket);
   return client;
 }
+
+const warnOfWebSocket = (fetch: object): void => recordings.get(fetch)?.queue.warnUnrecorded("WebSocket calls");
 
 // One recorder for each cluster, so that an application may wrap a client for each request.
 const byClient = new WeakMap<Client, Recorder>();
@@ -97,7 +101,7 @@ function clientOf(to?: string | string[]): Client {
 }
 
 const modelCall =
-  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$/;
+  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict|\/model\/([^/]+)\/invoke)$/;
 
 function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
   const address = typeof url === "object" && "url" in url ? url.url : String(url);
@@ -105,8 +109,8 @@ function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: Requ
   const path = address.replace(/[?#].*/s, "");
   const match = modelCall.exec(path);
   if (!match) {
-    if (path.endsWith("/batches")) queue.warnUnrecorded("batches");
-    if (/\/(completions|complete)$/.test(path)) queue.warnUnrecorded("legacy completions");
+    const [what] = unrecorded.find(([, pattern]) => pattern.test(path)) ?? [];
+    if (what) queue.warnUnrecorded(what);
     return undefined;
   }
   if (typeof init.body !== "string") {
@@ -114,7 +118,8 @@ function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: Requ
     return undefined;
   }
   const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
-  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...currentFields(defaults), host: hostOf(address) } });
+  const model = match[3] ?? match[4]?.replaceAll("%2F", "/"); // on Bedrock it may be an ARN
+  return new Capture(queue, { kind, body: init.body, model, fields: { ...currentFields(defaults), host: hostOf(address) } });
 }
 
 /** Returns the host name of a URL, unless it is one that the server assumes. */

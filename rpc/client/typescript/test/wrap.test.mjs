@@ -6,6 +6,7 @@ import { after, before, test } from "node:test";
 import { promisify } from "node:util";
 import Anthropic from "@anthropic-ai/sdk";
 import OpenAI from "openai";
+import { ResponsesWSBase } from "openai/resources/responses/ws-base";
 import { Client, flush, Recorder, session, wrap } from "llm-memory-graph";
 import { apiKey, listen, startModel, startServer } from "./servers.mjs";
 
@@ -227,7 +228,7 @@ test("a call names its host", async () => {
 
 test("a call that wrap does not record is logged", async () => {
   const logged = [];
-  const recorder = new Recorder(graph, { warn: (line) => logged.push(...(/(?<=does not record )[^,]+/.exec(line) ?? [])) });
+  const recorder = new Recorder(graph, { warn: (line) => logged.push(...(/(?<=does not record ).+(?=, so usage)/.exec(line) ?? [])) });
   const fetch = async () => globalThis.Response.json({ object: "response", status: "queued", output: [] });
   const client = wrap(newOpenAI().withOptions({ fetch }), recorder);
   await client.batches.list();
@@ -240,4 +241,37 @@ test("a call that wrap does not record is logged", async () => {
   await client.responses.create({ model: "m", input: "q", background: true });
   assert.ok(await recorder.flush());
   assert.deepEqual(logged, ["batches", "legacy completions", "the results of background responses"]);
+  await client.images.generate({ prompt: "q" });
+  await client.beta.threads.runs.create("t", { assistant_id: "a" });
+  await client.post("/model/m/invoke-with-response-stream");
+  assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock streams"]);
+});
+
+test("a WebSocket is logged only if its client is wrapped", async () => {
+  // ResponsesWS with a socket that never connects, because the real one needs the package ws.
+  class Connection extends ResponsesWSBase {
+    _createSocket = () => ({ on() {}, once() {} });
+  }
+  const logged = [];
+  const client = wrap(wrap(newOpenAI(), graph), new Recorder(graph, { warn: (line) => logged.push(line) }));
+  await client.responses.create({ model: "m", input: "q" }, { query: {} });
+  new Connection(newOpenAI())._connectInitial();
+  assert.ok(await flush());
+  assert.deepEqual(logged, []);
+  new Connection(client.withOptions({}))._connectInitial();
+  assert.match(logged.join(), /wrap does not record WebSocket calls/);
+});
+
+test("a call in Bedrock's format is recorded, and has the model of its path if it fails", async () => {
+  const body = { messages, max_tokens: 9, anthropic_version: "bedrock-2023-05-31" };
+  const { id } = await session("bedrock", () => anthropic.post("/model/arn:profile%2Fm:0/invoke", { body }));
+  assert.ok(await flush());
+  const context = await graph.get("/v1/responses/{response_id}/context", { path: { response_id: id } });
+  assert.equal(context.output.content, "No rain.");
+  const fetch = async () => globalThis.Response.json({}, { status: 400 });
+  const refusing = wrap(anthropic.withOptions({ fetch }), graph, { sessionKey: "bedrock refuses" });
+  await assert.rejects(refusing.post("/model/arn:profile%2Fm:0/invoke", { body }));
+  const query = { session_id: (await summary("bedrock refuses")).id, node_type: "NODE_TYPE_RESPONSE" };
+  const { nodes } = await graph.post("/v1/nodes:query", { body: query });
+  assert.equal(nodes[0].response.metadata.model, "arn:profile/m:0");
 });

@@ -17,6 +17,7 @@ from agents.util import _error_tracing
 
 from . import _blocks, _langchain_state, _run, _scope
 from ._recorder import log
+from ._unrecorded import warn_on_use
 
 _MAX_SESSION_WRAPPERS = 8
 _OBSERVED = frozenset({"on_agent_start", "on_llm_start", "on_tool_start", "on_tool_end"})
@@ -163,6 +164,8 @@ def _install() -> None:
 
     AgentRunner.run, AgentRunner.run_streamed = observed_run, observed_run_streamed
     _error_tracing.attach_error_to_span = observed_attach_error
+    if model := getattr(agents, "OpenAIResponsesWSModel", None):  # it opens its WebSocket without the client
+        warn_on_use(model, "_prepare_websocket_url", "WebSocket calls", lambda self: self._client._client._target)
 
 
 _install()

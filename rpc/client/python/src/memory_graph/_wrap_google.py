@@ -7,9 +7,10 @@ from urllib.parse import urlsplit
 from . import _json
 from ._capture import Capture, Kind, Target
 from ._recorder import log
+from ._unrecorded import warn_on_use
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
-_UNRECORDED = re.compile(r"(?::batchGenerateContent|:asyncBatchEmbedContent|batchPredictionJobs|(:predict))(?:\?|$)")
+_UNRECORDED = re.compile(r"(?::batchGenerateContent|:asyncBatchEmbedContent|batchPredictionJobs|(:predict\w*))(?:\?|$)")
 _METHODS = ("request", "request_streamed", "async_request", "async_request_streamed")
 
 
@@ -22,6 +23,9 @@ def attach(client: Any, target: Target) -> None:
     recording = _Recording({name: getattr(api, name) for name in _METHODS}, target, urlsplit(base_url).hostname)
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
+    for owner in (type(client), type(getattr(client, "aio", client))):
+        for name, what in {"live": "WebSocket calls", "interactions": "interactions", "decisions": "decisions"}.items():
+            warn_on_use(owner, name, what, lambda sdk: sdk._api_client.request.__self__.target)
 
 
 def _body(response: Any) -> bytes:

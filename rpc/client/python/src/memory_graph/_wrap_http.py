@@ -6,12 +6,20 @@ from typing import Any
 
 from ._capture import Capture, Kind, Target
 from ._recorder import log
+from ._unrecorded import warn_on_use
 
 _MODEL_CALL = re.compile(
     r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
-    r"|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
+    r"|/model/(?P<bedrock>.+)/invoke|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
 )
-_UNRECORDED = {"completions": "legacy completions", "complete": "legacy completions", "batches": "batches"}
+_UNRECORDED = {
+    "batches": r"/batches$",
+    "legacy completions": r"/(completions|complete)$",
+    "decisions": r"/decisions$",
+    "Bedrock streams": r"/invoke-with-response-stream$",
+    "image, audio and video calls": r"/(images/\w+|audio/(speech|transcriptions|translations)|videos(/.+)?)$",
+    "the runs of hosted agents": r"/(threads/([^/]+/)?runs|agents/sessions|sessions/[^/]+/events)$",
+}
 
 
 def attach(client: Any, target: Target) -> None:
@@ -19,6 +27,7 @@ def attach(client: Any, target: Target) -> None:
     if isinstance(http, _Recording):
         http = http._inner
     client._client = (_AsyncRecording if inspect.iscoroutinefunction(http.send) else _Recording)(http, target)
+    warn_on_use(type(client), "_websocket_query_params", "WebSocket calls", lambda sdk: sdk._client._target)
 
 
 class _Recording:
@@ -46,11 +55,12 @@ class _Recording:
                 return None
             match = _MODEL_CALL.search(request.url.path)
             if not match:
-                if what := _UNRECORDED.get(request.url.path.rpartition("/")[2]):
-                    self._target.warn_unrecorded(what)
+                for what, pattern in _UNRECORDED.items():
+                    if re.search(pattern, request.url.path):
+                        self._target.warn_unrecorded(what)
                 return None
             kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
-            return Capture(self._target, request.content, match["model"], kind, request.url.host)
+            return Capture(self._target, request.content, match["model"] or match["bedrock"], kind, request.url.host)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None

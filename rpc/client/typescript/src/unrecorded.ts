@@ -1,0 +1,34 @@
+// Recognizes the model calls that wrap does not record.
+
+/** Their names, and the paths to which they are posted. */
+export const unrecorded = Object.entries({
+  batches: /\/batches$/,
+  "legacy completions": /\/(completions|complete)$/,
+  "Bedrock streams": /\/invoke-with-response-stream$/,
+  "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
+  "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|sessions\/[^/]+\/events)$/,
+});
+
+type Methods = Partial<Record<"buildRequest" | "buildURL", (this: { fetch: object }, ...args: unknown[]) => unknown>>;
+const observed = new WeakSet<Methods>();
+
+/**
+ * Reports a ResponsesWS with the fetch function of its client. It asks the client for a URL, with a query that belongs to no
+ * HTTP request. This changes the client's class, so that copies of the client are observed too.
+ */
+export function observeWebSockets(client: object, report: (fetch: object) => void): void {
+  const methods = Object.getPrototypeOf(client) as Methods;
+  const { buildRequest, buildURL } = methods;
+  if (!buildRequest || !buildURL || !("responses" in client) || observed.has(methods)) return;
+  observed.add(methods);
+  const httpQueries = new WeakSet<object>();
+  methods.buildRequest = function (options, ...rest) {
+    const { query } = options as { query?: unknown };
+    if (query instanceof Object) httpQueries.add(query);
+    return buildRequest.call(this, options, ...rest);
+  };
+  methods.buildURL = function (path, query, ...rest) {
+    if (path === "/responses" && query instanceof Object && !httpQueries.has(query)) report(this.fetch);
+    return buildURL.call(this, path, query, ...rest);
+  };
+}
