@@ -73,6 +73,14 @@ func TestSendersFollowLatePartsAndCountACallOnce(t *testing.T) {
 	r.sending("memory-graph-tenant", "other").wantSenders()
 }
 
+func TestSendersFindTheUserUnderEitherKey(t *testing.T) {
+	w := start(t).web(nil)
+	for _, key := range []string{"user_id", "user", "team"} {
+		w.call("POST /v1/calls", `{"service": "shop", "input": "`+key+`", "output": "r", "session_metadata": {"`+key+`": "ann"}}`).want(200)
+	}
+	w.wantSenders("shop/RecordCall 3 3 without_user=1 without_tokens=3")
+}
+
 func TestSendersCoverRecordCallAndLangfuse(t *testing.T) {
 	w := start(t).web(nil)
 	w.call("POST /v1/calls", `{"service": "shop", "model": "own", "input": "q", "output": "r", "usage": {"input_tokens": 3}}`).want(200)

@@ -3,12 +3,13 @@ package senders
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
@@ -68,7 +69,8 @@ func (r *reporter) check(n *pb.Node) []string {
 	}
 	outcomes := []string{checked}
 	if _, known := r.hasUser[n.SessionId]; !known {
-		r.hasUser[n.SessionId] = r.node(n.SessionId).GetSession().GetMetadata()[record.UserMetadata] != ""
+		metadata := r.node(n.SessionId).GetSession().GetMetadata()
+		r.hasUser[n.SessionId] = slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
 	}
 	if !r.hasUser[n.SessionId] {
 		outcomes = append(outcomes, withoutUser)
