@@ -95,7 +95,7 @@ func TestAPromptVersionShowsItsExperiments(t *testing.T) {
 	const score = `{"name": "recall", "value": 0.875, "run_id": "nightly"}`
 	w.call("POST /v1/scores", score).want(200)
 	w.call("GET /v1/scores?run_id=nightly", "").want(200, "0.875")
-	r.browser().page("prompt?name=p&version=1", "nightly", "(1 of 2)", "0.875")
+	r.browser().page("prompt?name=p&version=1", "nightly", "(1 of 2 scored)", "0.875")
 	r.browser().page("prompt?name=p&version=2", "No experiment").without("nightly")
 	w.call("POST /v1/dataset-runs", `{"run": {"name": "nightly"}}`).want(200)
 	w.call("POST /v1/scores", score).want(400, "several runs")

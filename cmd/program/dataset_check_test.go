@@ -23,7 +23,7 @@ func TestDatasetCompareChecksThresholds(t *testing.T) {
 		"v1 v2":                                   {exitOK, `worse in "correct", by more than chance`},
 		"v2 v1 --check":                           {exitOK, "7 better, 0 worse, 7 same"},
 		"v1 v2 --check -o json":                   {exitFailed, "7 worse, at most 0 allowed (ticket-4002, "},
-		"v1 v2 --max-worse 7":                     {exitOK, "0.5 (14 of 14)"},
+		"v1 v2 --max-worse 7":                     {exitOK, "0.5 (14 of 14 scored)"},
 		"v1 v2 --max-drop 0.5":                    {exitOK, "0.016"},
 		"v1 v2 --max-drop correct=0.4":            {exitFailed, "worse by 0.5"},
 		"v2 v1 --max-drop typo=1":                 {exitFailed, `"typo"`},
@@ -33,7 +33,7 @@ func TestDatasetCompareChecksThresholds(t *testing.T) {
 		"v1 broken --check -o markdown":           {exitFailed, "| `ticket-4001` | crashed | `a\\|b <img> @all` |"},
 		"v1 broken --max-worse 1 --max-crashed 1": {exitFailed, "failed: 12 missing"},
 		lenient:                    {exitFailed, "failed: 1 worse"},
-		lenient + " --significant": {exitOK, "0 (1 of 2)"},
+		lenient + " --significant": {exitOK, "0 (1 of 2 scored)"},
 	} {
 		r := execute(t, "", strings.Fields("dataset compare support-basics "+args+" --address "+s.api)...)
 		if r.code != want.code || !strings.Contains(r.out+r.err, want.text) {

@@ -146,7 +146,7 @@ func runsWithCoverage(runs ...*pb.DatasetRun) Sheet {
 	for i, run := range runs {
 		cells := s.rows[i][len(s.heading)-len(ofResults)-len(ofRuns):]
 		for j, name := range ofResults {
-			cells[j] = fmt.Sprintf("%s (%d of %d)", cmp.Or(cells[j], "-"), run.Summary.GetScores()[name].GetCount(), run.ItemCount)
+			cells[j] = fmt.Sprintf("%s (%d of %d scored)", cmp.Or(cells[j], "-"), run.Summary.GetScores()[name].GetCount(), run.ItemCount)
 		}
 	}
 	return s
