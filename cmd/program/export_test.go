@@ -117,3 +117,13 @@ func TestAFileIsWrittenDirectly(t *testing.T) {
 		t.Errorf("%v, %v: nothing was written before the fault", info, err)
 	}
 }
+
+func TestAGraphExportWarnsOfATableExtension(t *testing.T) {
+	s := startDevWith(t, nil, on(t.TempDir())...)
+	for name, want := range map[string]bool{"a.parquet": true, "a.CSV": true, "a.csv.gz": true, "a.jsonl.gz": false} {
+		r := execute(t, "", "export", "-o", filepath.Join(t.TempDir(), name), "--address", s.api)
+		if r.code != exitOK || strings.Contains(r.err, "add --table") != want {
+			t.Errorf("%s: got %+v, want a warning: %t", name, r, want)
+		}
+	}
+}

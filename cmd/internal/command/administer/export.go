@@ -77,9 +77,18 @@ takes the filters of the lists, such as --after and --model. An erasure does not
 			if table.Table != "" {
 				return exportTable(ctx, c, f, &table)
 			}
+			warnOfTableExtension(c, f.file)
 			return Export(ctx, c, f)
 		},
 	})
+}
+
+// warnOfTableExtension warns if the graph is exported to a file whose name promises another format than JSON Lines.
+func warnOfTableExtension(c *cli.Call, file string) {
+	switch strings.ToLower(filepath.Ext(strings.TrimSuffix(file, ".gz"))) {
+	case ".parquet", ".csv":
+		c.PrintWarnings([]string{file + " is written as JSON Lines; for Parquet or CSV, add --table calls, traces, spans or scores"})
+	}
 }
 
 func exportTable(ctx context.Context, c *cli.Call, f ExportFlags, table *investigate.TableFlags) error {
