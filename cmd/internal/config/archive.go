@@ -53,7 +53,7 @@ func (c *Archive) addFlags(cmd *cobra.Command) {
 		"file with the archive encryption keys, one per line, newest first (or set a key in "+ArchiveKeyVariable+")")
 	f.DurationVar(&c.After, "archive-after", DefaultArchiveAfter,
 		"archive sessions that have had no write for this long; 0 disables")
-	f.DurationVar(&c.Interval, "archive-interval", defaultArchiveInterval, "how often to check for idle sessions")
+	f.DurationVar(&c.Interval, "archive-interval", defaultArchiveInterval, "how often to check for idle and expired sessions")
 	f.BoolVar(&c.Keep, "archive-keep", false, "keep sessions in the graph after archiving them")
 	f.IntVar(&c.RetentionDays, "archive-retention-days", defaultRetentionDays,
 		"how long the vault should retain an archive; 0 leaves it to the vault's policies")

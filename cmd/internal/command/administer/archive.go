@@ -32,7 +32,7 @@ func newArchiveNowCommand(p *cli.Program) *cobra.Command {
 		Use: "now SESSION...", Short: "Archive sessions immediately", Args: cobra.MinimumNArgs(1), Kind: cli.Plain,
 		Long: `now exports each session, encrypts it, stores it in the vault, then reads it back and compares it. Only then
 is the session evicted from the graph, leaving a stub that points to the archive. A session that is written to
-in the meantime is not evicted.`,
+in the meantime is not evicted. SESSION is a full id. The state "removed" in the output means archived and evicted.`,
 		Example: "  memory-graph archive now 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --timeout 5m",
 		Run: eachSession(func(ctx context.Context, c *cli.Call, id string) error {
 			return cli.ShowReply(ctx, c, c.Archives.Archive, &pb.ArchiveSessionRequest{SessionId: id}, archiveText)

@@ -17,7 +17,7 @@ func newHoldCommand(p *cli.Program) *cobra.Command {
 		Use: "hold SESSION", Short: "Place a legal hold on a session", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Long: `hold prevents a session, live or archived, from being modified, deleted or archived, whether by clients,
 policies or jobs. New records can still be added to it. Agents and templates that it refers to cannot be
-deleted either, unless they have thousands of edges.`,
+deleted either. SESSION is a full id.`,
 		Example: `  memory-graph archive hold 0190f3c2-7e1a-7c3b-9d4e-5f6071829304 --reason "case 12"
   memory-graph archive list --held`,
 		Flags: func(cmd *cobra.Command) {
