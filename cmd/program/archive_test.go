@@ -78,6 +78,33 @@ func TestArchivedCallsAreExportedScoredAndRestoredByKey(t *testing.T) {
 	}
 }
 
+func TestCommandsShowAnArchivedCallAndNameTheNextStep(t *testing.T) {
+	env := map[string]string{"VAULT_URL": "file://" + t.TempDir(), config.ArchiveKeyVariable: archive.NewKey()}
+	s := startDevWith(t, env, on(t.TempDir())...)
+	traceIDs := map[string]string{"in-a-turn": "", "in-a-trace": "4bf92f3577b34da6a3ce929d0e0e4736"}
+	for id, traceID := range traceIDs {
+		call := `{"session_key": "ticket", "call_id": "` + id + `", "trace_id": "` + traceID + `", "input": "` + id + `", "output": {
+			"role": "assistant", "tool_calls": [{"id": "tool-` + id + `", "function": {"name": "find", "arguments": "{}"}}]}}`
+		if r := execute(t, call, "record", "--address", s.api); r.code != exitOK {
+			t.Fatalf("record: %+v", r)
+		}
+	}
+	headings := map[string]string{}
+	for id := range traceIDs {
+		headings[id], _, _ = strings.Cut(s.must(t, "trace", id), "\n")
+	}
+	s.must(t, "score", "put", "helpful", "0", "--call-id", "in-a-turn")
+	wantAll(t, execute(t, "", "archive", "now", "ticket", "--address", s.api).err, "full id", "session list --session")
+	s.must(t, "archive", "now", regexp.MustCompile(`[0-9a-f-]{36}`).FindString(s.must(t, "session", "get", "ticket")))
+
+	for id, heading := range headings {
+		wantAll(t, s.must(t, "trace", id), heading, "is archived")
+	}
+	wantAll(t, s.must(t, "tool-calls"), "(archived)")
+	wantAll(t, s.must(t, "score", "list"), "(archived)")
+	wantAll(t, execute(t, "", "context", "in-a-turn", "--address", s.api).err, "repeat the command after")
+}
+
 func TestRekeyRefusesUntilTheNodeHasLoadedTheNewKey(t *testing.T) {
 	file, oldKey, newKey := filepath.Join(t.TempDir(), "keys"), archive.NewKey(), archive.NewKey()
 	setKeys := func(keys ...string) {

@@ -198,6 +198,8 @@ func ReasonAdvice(reason string) string {
 		return "omit --tenant and " + TenantVariable + ": the credential selects the tenant"
 	case "QUOTA_STORED_BYTES", "QUOTA_REQUESTS_PER_SECOND", "QUOTA_STREAMS":
 		return "see: memory-graph tenant usage; an operator can raise the quota with: memory-graph tenant quota"
+	case "SESSION_ARCHIVED":
+		return "repeat the command after: memory-graph archive restore SESSION"
 	case "NO_VAULT":
 		return "restart the server with --vault-url (docs/ARCHIVES.md)"
 	case "VAULT_UNAVAILABLE":
@@ -256,6 +258,11 @@ func advice(s *status.Status) string {
 			}
 		}
 		return "list what exists with: memory-graph session list, or: memory-graph query"
+	case codes.InvalidArgument:
+		if strings.HasPrefix(s.Message(), "session_id: ") && strings.HasSuffix(s.Message(), " is not a UUID") {
+			return "this command needs the session's full id; find it with: memory-graph session list --session KEY_OR_PREFIX"
+		}
+		return ""
 	case codes.AlreadyExists:
 		return "a different record has this id and is never overwritten; see it with: memory-graph node get ID"
 	case codes.Aborted:

@@ -104,7 +104,7 @@ func ToolCallTable(tools []*pb.ToolInvocationSummary) string {
 	for _, t := range tools {
 		rows = append(rows, []string{
 			t.Id, Timestamp(t.Timestamp), t.ToolName, t.Status, cmp.Or(optionalInteger(t.DurationMs), "-"),
-			t.Parameters, cmp.Or(t.Error, t.Result),
+			cmp.Or(t.Parameters, archivedMark(t.Archived)), cmp.Or(t.Error, t.Result),
 		})
 	}
 	return Table([]string{"id", "time", "tool", "status", "ms", "parameters", "error or result"}, rows)

@@ -11,6 +11,8 @@ import (
 
 func valueOfScore(s *pb.Score) string { return fmt.Sprint(s.GetValue().AsInterface()) }
 
+func commentOfScore(s *pb.Score) string { return cmp.Or(s.Comment, archivedMark(s.Archived)) }
+
 func targetOfScore(s *pb.Score) string {
 	for _, target := range [][2]string{
 		{"call", s.CallId}, {"response", s.ResponseId}, {"trace", s.TraceId}, {"run", s.RunId}, {"session", s.SessionKey},
@@ -30,7 +32,7 @@ func Score(s *pb.Score) string {
 	} else if s.ExpiresAt != nil {
 		waiting = "the target is not recorded yet; without it the score expires at " + Timestamp(s.ExpiresAt)
 	}
-	return Fields("id", s.Id, "name", s.Name, "value", valueOfScore(s), "label", s.Label, "comment", s.Comment, "source", s.Source,
+	return Fields("id", s.Id, "name", s.Name, "value", valueOfScore(s), "label", s.Label, "comment", commentOfScore(s), "source", s.Source,
 		"target", targetOfScore(s), "span", s.SpanId, "session", s.SessionId, "time", Timestamp(s.Timestamp), "waiting", waiting)
 }
 
@@ -42,7 +44,7 @@ func Scores(r *pb.ListScoresResponse) string {
 		if s.ExpiresAt != nil || s.AwaitsRestoreOf != "" {
 			target = "(waiting) " + target
 		}
-		rows = append(rows, []string{s.Id, Timestamp(s.Timestamp), s.Name, valueOfScore(s), s.Source, target, s.Comment})
+		rows = append(rows, []string{s.Id, Timestamp(s.Timestamp), s.Name, valueOfScore(s), s.Source, target, commentOfScore(s)})
 	}
 	text := "no scores\n"
 	if len(rows) > 0 {

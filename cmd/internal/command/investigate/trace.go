@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -92,9 +94,22 @@ func latestTrace(ctx context.Context, c *cli.Call, sessionID string) (string, er
 	return list.Traces[0].TraceId, nil
 }
 
+// nodeOrStub returns a node, or only its session id if it is archived. GetNode refuses such a node, but Provenance has its facts.
+func nodeOrStub(ctx context.Context, c *cli.Call, id string) (*pb.Node, error) {
+	n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
+	if cli.ReasonOf(status.Convert(err)) != graph.ReasonSessionArchived {
+		return n, err
+	}
+	walk, err := graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, &pb.ProvenanceRequest{NodeId: id, Depth: 1, Limit: 1})
+	if len(walk.GetNodes()) == 0 {
+		return nil, err
+	}
+	return &pb.Node{SessionId: walk.Nodes[0].SessionId}, nil
+}
+
 // traceOfNode searches the steps of the node's session, because a call in a user turn stores no trace id.
 func traceOfNode(ctx context.Context, c *cli.Call, id string) (string, error) {
-	n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
+	n, err := nodeOrStub(ctx, c, id)
 	stored := cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), n.GetRecording().GetSpan().GetTraceId())
 	if stored != "" || n.GetSessionId() == "" {
 		return stored, err
