@@ -18,7 +18,7 @@ CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
 # Tests of those packages that make one call at a time, against a model or with a large payload. The detector makes them
 # ten times as slow, so `make test RACE=1` runs them without it. Each must be in one of SEQUENTIAL_PACKAGES.
-SEQUENTIAL_PACKAGES := ./rpc
+SEQUENTIAL_PACKAGES := ./rpc ./fsm/store ./cluster/raftlog ./rpc/internal/feature/search
 SEQUENTIAL := \
 	TestUsageAgreesWithABruteForceModel TestSearchAgreesWithABruteForceModel TestProvenanceAgreesWithTheModel \
 	TestOTLPCapturesGiveTheirGraphInAnyOrder TestOTLPFrameworksGiveTheirGraphInAnyOrder \
@@ -31,7 +31,12 @@ SEQUENTIAL := \
 	TestArchivalChangesNoAnswerAboutACapture TestALargeSessionCountsOnceWhileItIsSweptAndRestored \
 	TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps TestChangesNameWhatAccountsForARise \
 	TestCapturesGiveTheSameTraceRowsInAnyOrder TestEveryRouteHasBoundedRoundTrips \
-	TestPublishedLangfuseTracesImportAsTheyAreIngested
+	TestPublishedLangfuseTracesImportAsTheyAreIngested \
+	TestPurgeRemovesOverwrittenValuesAfterAnyHistory TestPurgeRewritesOnlyTheTablesWithDeletedRows \
+	TestScrubFindsEveryFlippedByteOfATable TestPackedRowsReadAsAMap \
+	TestCrashWhileInstalling TestCrashWhileChangingKeys TestCrashWhileOpening \
+	TestLargeEntriesAreCompressedOnceEnabled TestCheckTakesWhatBboltWrites TestAFileThatIsMostlyFreeIsBloated \
+	TestNoTermOfAnErasedTextIsInAnyFile
 SEQUENTIAL_PATTERN := "^($$(echo $(SEQUENTIAL) | tr ' ' '|'))\$$"
 
 # Separate from cover: counting statements under the race detector is three times as slow.
