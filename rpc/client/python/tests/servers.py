@@ -156,7 +156,6 @@ class Model(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         name = re.findall(r"q-[\w-]+", body.decode(errors="replace"))[-1]
         scripts = {"/completions": chat, "/responses": responses, "/messages": messages, "Content": gemini}
-        scripts["/invoke"] = messages
         whole, first, rest = next(script for path, script in scripts.items() if path in self.path)(name)
         failure = {"error": {"code": 400, "message": "scripted failure", "type": "api_error"}, "type": "error"}
         refuse = name.startswith("q-refuse")

@@ -269,22 +269,9 @@ def test_an_unrecorded_call_is_logged(
     assert (f"wrap does not record {what}" in caplog.text) == bool(what)
 
 
-def test_bedrock_is_recorded_except_streams(
-    model: str, graph: Client, key: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    client = anthropic.AnthropicBedrock(api_key="none", aws_region="us-east-1", base_url=model)
-    wrap(client, Recorder(graph), session_key=key)
-    arn = "arn:aws:bedrock:us-east-1:1:inference-profile/m:0"
-    client.messages.create(**message(f"q-{key}") | {"model": arn})
-    assert memory_graph.flush() and not caplog.text
-    context = graph.get_context(f"q-{key}")
-    assert context["messages"] == [SYSTEM, user(f"q-{key}")] and context["output"]["content"] == FIRST + SECOND
-    with pytest.raises(anthropic.BadRequestError):  # no reply names the model
-        client.messages.create(**message("q-refuse") | {"model": arn})
-    assert memory_graph.flush() and arn in json.dumps(graph.usage(["model"], session_key=key))
-    with pytest.raises(anthropic.BadRequestError):  # to read a stream, the SDK would need botocore
-        client.messages.create(**message("q-refuse"), stream=True)
-    assert "wrap does not record Bedrock streams" in caplog.text
+def test_wrapping_bedrock_is_logged(model: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:
+    wrap(anthropic.AnthropicBedrock(api_key="none", aws_region="us-east-1", base_url=model), graph)
+    assert "the calls of AnthropicBedrock are not recorded" in caplog.text
 
 
 def test_a_refused_call_is_logged(model: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:

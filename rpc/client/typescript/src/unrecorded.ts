@@ -4,7 +4,7 @@
 export const unrecorded = Object.entries({
   batches: /\/batches$/,
   "legacy completions": /\/(completions|complete)$/,
-  "Bedrock streams": /\/invoke-with-response-stream$/,
+  "Bedrock calls": /\/invoke(-with-response-stream)?$/,
   "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
   "the runs of hosted agents": /\/(threads\/([^/]+\/)?runs|sessions\/[^/]+\/events)$/,
 });

@@ -101,7 +101,7 @@ function clientOf(to?: string | string[]): Client {
 }
 
 const modelCall =
-  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict|\/model\/([^/]+)\/invoke)$/;
+  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$/;
 
 function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
   const address = typeof url === "object" && "url" in url ? url.url : String(url);
@@ -118,8 +118,7 @@ function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: Requ
     return undefined;
   }
   const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
-  const model = match[3] ?? match[4]?.replaceAll("%2F", "/"); // on Bedrock it may be an ARN
-  return new Capture(queue, { kind, body: init.body, model, fields: { ...currentFields(defaults), host: hostOf(address) } });
+  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...currentFields(defaults), host: hostOf(address) } });
 }
 
 /** Returns the host name of a URL, unless it is one that the server assumes. */

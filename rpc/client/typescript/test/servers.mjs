@@ -80,7 +80,6 @@ const apis = {
       error: { type: "error", error: { type: "overloaded_error", message: "overloaded" } },
     };
   },
-  invoke: (id) => apis.messages(id),
   embeddings: () => ({ whole: { object: "list", model: "embed", data: [{ index: 0, embedding: "AACAPw==" }], usage: { prompt_tokens: 5 } } }),
 };
 

@@ -243,8 +243,8 @@ test("a call that wrap does not record is logged", async () => {
   assert.deepEqual(logged, ["batches", "legacy completions", "the results of background responses"]);
   await client.images.generate({ prompt: "q" });
   await client.beta.threads.runs.create("t", { assistant_id: "a" });
-  await client.post("/model/m/invoke-with-response-stream");
-  assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock streams"]);
+  await client.post("/model/m/invoke");
+  assert.deepEqual(logged.slice(3), ["image, audio and video calls", "the runs of hosted agents", "Bedrock calls"]);
 });
 
 test("a WebSocket is logged only if its client is wrapped", async () => {
@@ -260,18 +260,4 @@ test("a WebSocket is logged only if its client is wrapped", async () => {
   assert.deepEqual(logged, []);
   new Connection(client.withOptions({}))._connectInitial();
   assert.match(logged.join(), /wrap does not record WebSocket calls/);
-});
-
-test("a call in Bedrock's format is recorded, and has the model of its path if it fails", async () => {
-  const body = { messages, max_tokens: 9, anthropic_version: "bedrock-2023-05-31" };
-  const { id } = await session("bedrock", () => anthropic.post("/model/arn:profile%2Fm:0/invoke", { body }));
-  assert.ok(await flush());
-  const context = await graph.get("/v1/responses/{response_id}/context", { path: { response_id: id } });
-  assert.equal(context.output.content, "No rain.");
-  const fetch = async () => globalThis.Response.json({}, { status: 400 });
-  const refusing = wrap(anthropic.withOptions({ fetch }), graph, { sessionKey: "bedrock refuses" });
-  await assert.rejects(refusing.post("/model/arn:profile%2Fm:0/invoke", { body }));
-  const query = { session_id: (await summary("bedrock refuses")).id, node_type: "NODE_TYPE_RESPONSE" };
-  const { nodes } = await graph.post("/v1/nodes:query", { body: query });
-  assert.equal(nodes[0].response.metadata.model, "arn:profile/m:0");
 });

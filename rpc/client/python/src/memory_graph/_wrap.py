@@ -53,6 +53,8 @@ def wrap(
     labels = _scope.labels(environment, release, tags)
     target = Target(_recorder(to), _scope.fields(session_key, metadata, agent=agent, service=service, **labels))
     for sdk, attach in clients:
+        if type(sdk).__name__.endswith("AnthropicBedrock"):
+            log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)
         try:
             attach(sdk, target)
         except AttributeError as error:

@@ -10,13 +10,12 @@ from ._unrecorded import warn_on_use
 
 _MODEL_CALL = re.compile(
     r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
-    r"|/model/(?P<bedrock>.+)/invoke|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
+    r"|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
 )
 _UNRECORDED = {
     "batches": r"/batches$",
     "legacy completions": r"/(completions|complete)$",
     "decisions": r"/decisions$",
-    "Bedrock streams": r"/invoke-with-response-stream$",
     "image, audio and video calls": r"/(images/\w+|audio/(speech|transcriptions|translations)|videos(/.+)?)$",
     "the runs of hosted agents": r"/(threads/([^/]+/)?runs|agents/sessions|sessions/[^/]+/events)$",
 }
@@ -60,7 +59,7 @@ class _Recording:
                         self._target.warn_unrecorded(what)
                 return None
             kind: Kind = "embedding" if match["embedding"] else "compaction" if match["compaction"] else "chat"
-            return Capture(self._target, request.content, match["model"] or match["bedrock"], kind, request.url.host)
+            return Capture(self._target, request.content, match["model"], kind, request.url.host)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None
