@@ -108,3 +108,14 @@ func TestAnEvaluationOfAnArchivedCallWarns(t *testing.T) {
 	a.restoreNow(id)
 	a.ingest(logsOf(evaluation("k0")))
 }
+
+func TestACallResentWithTheKeyOfAnotherSessionWarnsThatItStays(t *testing.T) {
+	r := start(t)
+	r.turn("taken", "q", "a:r")
+	for key, want := range map[string]string{"taken": "other_session", "free": ""} {
+		call := obj{"call_id": key, "input": "q " + key, "output": "r"}
+		r.wantWarnings(call, "")
+		call["session_key"] = key
+		r.wantWarnings(call, want)
+	}
+}

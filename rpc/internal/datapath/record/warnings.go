@@ -40,7 +40,8 @@ func (p *planner) warnIfInOtherSession(c *call, response *pb.Node) {
 	if response.GetRecording().GetInferred() { // the call counts in its archived session
 		return
 	}
-	if m := p.result.Merge; m != nil {
+	merges := c.Reporter != recordCallReporter || p.result.hasOtherReports // see joinSessions
+	if m := p.result.Merge; m != nil && merges {
 		if _, _, ok := p.mergeable(*m); ok {
 			return
 		}
