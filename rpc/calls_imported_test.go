@@ -16,3 +16,12 @@ func TestMaskedHistoryWarnsOnceAfterAnImport(t *testing.T) {
 		r.wantWarnings(obj{"session_key": "k", "input": say(question, "a:r1", "q2", "a:r2", "q3"), "output": "r3"}, "")
 	}
 }
+
+func TestSendersListsMaskedHistoryAfterAnImport(t *testing.T) {
+	source := start(t).redact()
+	source.record(obj{"session_key": "k", "input": "I am ada@example.com", "output": "r1"})
+	r := startOtherCluster(t, fsm.FeatureLevel).redact()
+	r.importFrom(source)
+	r.ingest(spans(chatSpan(1, 2, 1, "I am ada@example.com", "a:r1", "q2", "a:r2"), keySpan(1, 1, 0, "k")))
+	r.web(nil).call("GET /v1/senders", "").want(200, `"reason":"imported"`)
+}

@@ -36,6 +36,7 @@ var remedies = []struct{ reason, text string }{
 	{tally.Tokens, "a token count is unknown or does not add up; send the provider's usage unchanged"},
 	{"refused", "a plugin refused a text, or a part could not wait for its trace; the reply that the sender got names the cause"},
 	{record.AwaitsRestoreReason, "tokens or scores arrived for archived calls; restore their sessions, or raise --archive-after"},
+	{record.ImportedReason, "masked or deleted messages of an imported session were sent again, and may be stored twice; no change is needed"},
 	{"credential", "a credential was dropped; remove it from the attributes"},
 	{tally.Merged, "another instrumentation reports these calls too, and each counts once; no change is needed"},
 	{record.ArchivedReason, "calls of archived sessions were sent again, and each counts once; no change is needed"},
