@@ -2,6 +2,7 @@ package program
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -216,6 +217,65 @@ func TestTheRegistryCountsLateTokensOnce(t *testing.T) {
 		eventually(t, "the registry has "+step.total+" tokens", func() bool {
 			return strings.Contains(s.must(t, "registry", "status"), " 0 events") &&
 				strings.Contains(execute(t, "", "registry", "usage", session, "--address", s.api).out, "total tokens       "+step.total)
+		}, s)
+	}
+}
+
+// totals returns the number of reports and their tokens, over all sessions.
+func (r *aRegistry) totals(t *testing.T) (reports, tokens int64) {
+	t.Helper()
+	req := httptest.NewRequest(http.MethodGet, "/api/v1/usage", nil)
+	req.Header.Set("Authorization", "Bearer "+keyForTests)
+	reply := httptest.NewRecorder()
+	r.Config.Handler.ServeHTTP(reply, req)
+	var list struct{ Usage []registryserver.Usage }
+	if err := json.Unmarshal(reply.Body.Bytes(), &list); err != nil {
+		t.Fatal(err)
+	}
+	for _, u := range list.Usage {
+		reports += u.Reports
+		tokens += u.TotalTokens
+	}
+	return reports, tokens
+}
+
+func TestTheRegistryGetsEveryCallAndCountsAMovedOneOnce(t *testing.T) {
+	r := newRegistry(t)
+	env := map[string]string{"REGISTRY_URL": r.URL, config.RegistryKeyVariable: keyForTests}
+	s := startDevWith(t, env, "--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
+	const (
+		call = `"spanId":"2222222222222222","parentSpanId":"1111111111111111","attributes":[
+			{"key":"gen_ai.operation.name","value":{"stringValue":"chat"}},{"key":"gen_ai.request.model","value":{"stringValue":"m"}}`
+		usage = `,{"key":"gen_ai.usage.input_tokens","value":{"intValue":20}}`
+		// A root moves the call of its trace to the session k.
+		root = `"spanId":"1111111111111111","attributes":[{"key":"session.id","value":{"stringValue":"k"}}`
+	)
+	for _, step := range []struct {
+		trace           int
+		span            string
+		reports, tokens int64
+	}{
+		{1, call, 1, 0},
+		{1, root, 1, 0},
+		{2, call + usage, 2, 20},
+		{2, root, 2, 20},
+		{3, call, 3, 20},
+		{3, call + usage, 4, 40},
+		{3, root, 4, 40},
+		{4, call, 5, 40},
+	} {
+		body := fmt.Sprintf(`{"resourceSpans":[{"scopeSpans":[{"spans":[{"traceId":"%032d",%s]}]}]}]}`, step.trace, step.span)
+		reply, err := r.Client().Post("http://"+s.api+"/v1/traces", "application/json", strings.NewReader(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = reply.Body.Close()
+		if reply.StatusCode != http.StatusOK {
+			t.Fatalf("%+v: %s", step, reply.Status)
+		}
+		eventually(t, fmt.Sprintf("the registry has %+v", step), func() bool {
+			reports, tokens := r.totals(t)
+			return reports == step.reports && tokens == step.tokens
 		}, s)
 	}
 }

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -86,14 +88,26 @@ func (b registrySessions) Beginning(_ context.Context, sessionID string) (*regis
 	return registry.ReadBeginning(snap.View(b.tenant), sessionID)
 }
 
-func (b registrySessions) readNode(id string) (*pb.Node, error) {
+func (b registrySessions) readNode(id string) (*pb.Node, *logpb.StoredEvent, error) {
 	snap := b.machine.Store().Snapshot()
 	defer snap.Close()
 	rec, found, err := snap.View(b.tenant).NodeByID(id)
 	if err != nil || !found {
-		return nil, err
+		return nil, nil, err
 	}
-	return rec.Node()
+	n, err := rec.Node()
+	if err != nil {
+		return nil, nil, err
+	}
+	row, found, err := snap.Event(store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal})
+	if err != nil || !found {
+		return n, nil, err
+	}
+	created := &logpb.StoredEvent{}
+	if err := proto.Unmarshal(row.Body, created); err != nil || created.NodeId != id {
+		return n, nil, err
+	}
+	return n, created, nil
 }
 
 // Annotate adds metadata to a session. It ignores a refusal: a session that is deleted, archived, on legal hold or at

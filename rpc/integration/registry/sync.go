@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenantctx"
@@ -36,10 +35,13 @@ type Sync struct {
 	Refused func(int)
 	// Tenant owns the events and the Graph; 0 means `default`. Set it before the first delivery.
 	Tenant graph.Tenant
-	// ReadNode returns a node, or nil if it is gone. If ReadNode is nil, tokens that arrive after their response are missed.
-	ReadNode func(id string) (*pb.Node, error)
+	// ReadNode returns a node and the event of its creation; each is nil if it is gone. If ReadNode is nil, tokens that arrive
+	// after their response are missed.
+	ReadNode func(id string) (*pb.Node, *logpb.StoredEvent, error)
 
 	told recent
+	// unreported has the responses that were deleted before their creation was delivered.
+	unreported recent
 	// unknown are models that the registry did not know, and when it was asked.
 	mu      sync.Mutex
 	unknown map[string]time.Time // guarded by mu
@@ -63,21 +65,22 @@ type payload struct {
 type report struct {
 	response string
 	usage    Usage
-	// isUpdate marks an event without tokens.
-	isUpdate bool
 }
 
 // Deliver tells what the events say: all of it when it returns nil. After an error the same events are to come again; what the registry
 // knows by then it does not count twice. What it refuses for good is logged and passed over, as is what was deleted meanwhile.
 func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
 	ctx = tenantctx.With(ctx, s.Tenant)
-	sessions, reports := s.wanted(events)
+	sessions, reports, updated := s.wanted(events)
 	b := &batch{Sync: s}
 	// The sessions first, for some registries take no usage of a session that they do not know.
 	if err := each(ctx, sessions, b.register); err != nil {
 		return err
 	}
 	if err := each(ctx, reports, b.report); err != nil {
+		return err
+	}
+	if err := each(ctx, updated, b.reportLate); err != nil {
 		return err
 	}
 	if b.missing.Load() && !b.accepted.Load() {
@@ -94,8 +97,8 @@ func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
 	return nil
 }
 
-// wanted picks the sessions that may have to be told, and what responses have used.
-func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report) {
+// wanted returns the sessions that may need registering, the usage of new responses, and the ids of updated responses.
+func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report, updatedIDs []string) {
 	seen := map[string]bool{}
 	for _, e := range events {
 		created := e.GetType() == pb.EventType_EVENT_TYPE_NODE_CREATED
@@ -108,25 +111,27 @@ func (s *Sync) wanted(events []*pb.Event) (sessions []string, reports []report) 
 			s.logger.Error("skipped an event: its payload is not JSON", "event", e.GetId(), "error", err)
 			continue
 		}
+		isResponse := p.NodeType == pb.NodeType_NODE_TYPE_RESPONSE.String()
 		if updated {
-			if p.NodeType == pb.NodeType_NODE_TYPE_RESPONSE.String() && !seen[p.NodeID] {
+			if isResponse && s.ReadNode != nil && !seen[p.NodeID] {
 				seen[p.NodeID] = true
-				reports = append(reports, report{response: p.NodeID, isUpdate: true})
+				updatedIDs = append(updatedIDs, p.NodeID)
 			}
 			continue
 		}
-		if created && p.NodeType == pb.NodeType_NODE_TYPE_RESPONSE.String() && p.Tokens != nil {
+		if isResponse && p.Tokens != nil {
 			p.Tokens.SessionID = p.SessionID
-			seen[p.NodeID] = true
-			reports = append(reports, report{response: p.NodeID, usage: *p.Tokens})
+			reports = append(reports, report{p.NodeID, *p.Tokens})
+		} else if isResponse {
+			s.unreported.add(p.NodeID)
 		}
-		// A session without model_id can be told when it has a prompt.
+		// A session without model_id can be registered once it has a prompt.
 		if (!created || p.NodeType == pb.NodeType_NODE_TYPE_PROMPT.String()) && !seen[p.SessionID] && !s.told.has(p.SessionID) {
 			seen[p.SessionID] = true
 			sessions = append(sessions, p.SessionID)
 		}
 	}
-	return sessions, reports
+	return sessions, reports, updatedIDs
 }
 
 // batch knows how the registry has taken a batch.
@@ -200,28 +205,29 @@ func (b *batch) annotate(ctx context.Context, id, model string) (known bool, err
 	return true, b.graph.Annotate(ctx, id, metadata)
 }
 
-// report sends the tokens of a response. A registry keeps only the first report, so a recorded call has none until its
-// tokens are known.
-func (b *batch) report(ctx context.Context, r report) (err error) {
-	var n *pb.Node
-	if b.ReadNode != nil {
-		n, err = b.ReadNode(r.response)
-	}
-	recording, tokens := n.GetRecording(), n.GetResponse().GetTokenUsage()
-	switch {
-	case err != nil:
-		return err
-	case tokens.GetTotalTokens() == 0 && slices.Contains(recording.GetUnstated(), "token_usage"):
-		return nil
-	case recording.GetCall() != nil && !recording.Inferred:
-		if id := n.GetResponse().GetMetadata().GetCustom()["replaces_response_id"]; graph.CheckID("", id) == nil {
-			r.response = url.PathEscape(id) // a client can set the entry too, and it becomes a header
-		}
-		r.usage = Usage{n.SessionId, tokens.GetPromptTokens(), tokens.GetCompletionTokens(), tokens.GetTotalTokens()}
-	case r.isUpdate:
-		return nil
-	}
+func (b *batch) report(ctx context.Context, r report) error {
 	return b.pass(b.registry.ReportUsage(ctx, r.response, r.usage))
+}
+
+// reportLate sends a second report for a recorded call that was created without tokens and has them now. It names the session
+// of the first: a call can move, and a registry may compare keys only within a session.
+func (b *batch) reportLate(ctx context.Context, id string) error {
+	n, created, err := b.ReadNode(id)
+	if err != nil || created.GetDetail() == nil || created.Detail.GetTokenUsage().GetTotalTokens() > 0 {
+		return err
+	}
+	tokens := n.GetResponse().GetTokenUsage()
+	if tokens.GetTotalTokens() == 0 || n.GetRecording().GetCall() == nil || n.Recording.Inferred {
+		return nil
+	}
+	key := id + "-late"
+	if replaced := n.GetResponse().GetMetadata().GetCustom()["replaces_response_id"]; replaced != "" {
+		if !b.unreported.has(replaced) {
+			return nil
+		}
+		key = replaced // an earlier attempt at the batch may have reported it
+	}
+	return b.report(ctx, report{key, Usage{created.SessionId, tokens.PromptTokens, tokens.CompletionTokens, tokens.TotalTokens}})
 }
 
 // isUnknown says that the registry has lately said that it does not know a model: it is not asked for each session.

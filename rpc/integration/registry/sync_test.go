@@ -413,3 +413,34 @@ func TestTheOtherCalls(t *testing.T) {
 		t.Errorf("%+v, %v", u, err)
 	}
 }
+
+func TestTokensThatMoveToAnotherResponseCountOnce(t *testing.T) {
+	update := &logpb.StoredEvent{Type: pb.EventType_EVENT_TYPE_NODE_UPDATED, NodeId: "whole", NodeType: pb.NodeType_NODE_TYPE_RESPONSE}
+	whole := &pb.Node{Recording: &pb.Recording{Call: &pb.ModelCall{}}, NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
+		TokenUsage: &pb.TokenUsage{PromptTokens: 3, TotalTokens: 3},
+		Metadata:   &pb.ResponseMetadata{Custom: map[string]string{"replaces_response_id": "half"}},
+	}}}
+	for _, c := range []struct {
+		name string
+		half *pb.Event
+		want int64
+	}{
+		{"reported in another session", answered("half", "other"), 3},
+		{"deleted before its report", node(pb.NodeType_NODE_TYPE_RESPONSE, "half", "other", nil), 6},
+	} {
+		client := connect(t, &wire{handler: serve(t)})
+		sync := registry.NewSync(client, conversations{}, hclog.NewNullLogger())
+		sync.ReadNode = func(string) (*pb.Node, *logpb.StoredEvent, error) {
+			return whole, &logpb.StoredEvent{SessionId: "s", Detail: &logpb.EventDetail{}}, nil
+		}
+		events := []*pb.Event{answered("unrelated", "s"), c.half, {Type: update.Type, Payload: graph.EventPayload(update)}}
+		for range 2 {
+			if err := sync.Deliver(t.Context(), events); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, err := client.Usage(t.Context(), "s"); err != nil || got.TotalTokens != c.want {
+			t.Errorf("%s: got %+v, %v, want %d tokens", c.name, got, err, c.want)
+		}
+	}
+}
