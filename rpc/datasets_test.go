@@ -119,3 +119,16 @@ func TestConcurrentResultsOnSeveralNodesMakeOneRun(t *testing.T) {
 		t.Errorf("got %v, want one run with 12 results, and 12 versions of the item", list)
 	}
 }
+
+func TestADatasetItemIsErasedWithAnArchivedSource(t *testing.T) {
+	f := startForgetful(t)
+	call := f.runOf(dave, "k")
+	f.archiveNow(call.SessionId)
+	must[*pb.Dataset](t)(f.datasets().PutDataset(f.ctx(), &pb.Dataset{Name: "d"}))
+	item := &pb.DatasetItem{Dataset: "d", Id: "i", SourceResponseId: call.ResponseId, Json: &pb.DatasetItemJson{Input: `"q"`}}
+	must[*pb.DatasetItem](t)(f.datasets().PutItem(f.ctx(), item))
+	f.eraseNow(&pb.EraseRequest{User: dave})
+	if left := must[*pb.Dataset](t)(f.datasets().GetDataset(f.ctx(), &pb.DatasetRequest{Dataset: "d"})); left.ItemCount != 0 {
+		t.Errorf("got %d items after the erasure, want none", left.ItemCount)
+	}
+}

@@ -62,3 +62,32 @@ func TestDataset(t *testing.T) {
 	run("", "dataset delete d --run v2", "deleted run v2")
 	run("", "dataset delete d", "deleted dataset d")
 }
+
+func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	run := func(input, args, wantOut, wantErr string) string {
+		t.Helper()
+		r := execute(t, input, append(strings.Fields(args), "--address", s.api)...)
+		if r.code != 0 || !strings.Contains(r.out, wantOut) || !strings.Contains(r.err, wantErr) || wantErr == "" && r.err != "" {
+			t.Fatalf("%s: got %+v, want %q and %q", args, r, wantOut, wantErr)
+		}
+		return r.out
+	}
+	run(`{"call_id": "a", "trace_id": "t", "session_metadata": {"user_id": "ada"}, "input": "<walnut>", "output": "x"}`, "record", "", "")
+	run(`{"call_id": "b", "session_metadata": {"user_id": "bob"}, "input": "pear", "output": "y"}`, "record", "", "")
+	run(`[{"input": "walnut cake", "source_trace_id": "t"}, {"input": "plum"}]`, "dataset import d -", "1 of 2 lines", "")
+	s.must(t, "dataset", "collect", "d", "--expect-answers")
+	items := strings.ReplaceAll(run("", "dataset export d --format items", "", ""), `{"id":"`, `{"id":"copy-`)
+	run(items, "dataset import items -", "3 of 4 lines", "")
+	run(run("", "dataset export d", "", ""), "dataset import chat -", "3 of 4 lines", "")
+
+	s.must(t, "erase", "subject", "user_id=ada")
+	for _, name := range []string{"items", "chat"} {
+		if left := run("", "dataset export "+name, "pear", ""); strings.Contains(left, "walnut") || !strings.Contains(left, "plum") {
+			t.Errorf("after the erasure, the copy %q has:\n%s", name, left)
+		}
+	}
+
+	items += `{"input": "fig", "source_trace_id": "unknown"}`
+	run(items, "dataset import items - -o json", `"item_count": 5`, "the source of 3 of 5 rows is not in this cluster")
+}

@@ -23,6 +23,10 @@ type itemLine struct {
 	ExpectedOutput json.RawMessage `json:"expected_output,omitempty"`
 	Metadata       json.RawMessage `json:"metadata,omitempty"`
 	Variables      json.RawMessage `json:"variables,omitempty"`
+
+	SourceResponseID string `json:"source_response_id,omitempty"`
+	SourceTraceID    string `json:"source_trace_id,omitempty"`
+	SourceSpanID     string `json:"source_span_id,omitempty"`
 }
 
 // A chatLine is a line in the format `chat`.
@@ -66,7 +70,7 @@ func exportedLine(item *pb.DatasetItem, format string) any {
 	if format == "items" {
 		return itemLine{
 			item.Id, []byte(values.GetInput()), []byte(values.GetExpectedOutput()), []byte(values.GetMetadata()),
-			[]byte(values.GetVariables()),
+			[]byte(values.GetVariables()), item.SourceResponseId, item.SourceTraceId, item.SourceSpanId,
 		}
 	}
 	line := chatOf(values.GetInput(), "user")
@@ -82,7 +86,7 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 "tools" that the model saw, with the expected output as the last message.`,
 		Example: "  memory-graph dataset export support > train.jsonl",
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items for the id, input, expected_output, metadata and variables")
+			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items for the id, input, expected_output, metadata, variables and source")
 			cmd.Flags().StringVar(&asOf, "as-of", "", "export the items as they were at this time, or this long ago")
 			p.AddTimeZoneFlag(cmd.Flags())
 		},

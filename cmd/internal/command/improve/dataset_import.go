@@ -64,6 +64,12 @@ func textOf(value json.RawMessage) (text string) {
 // item reads a row. Without an id, its content and its dataset decide the id.
 func (r itemRow) item(dataset string) (*pb.DatasetItem, error) {
 	id := textOf(r.take("id"))
+	item := &pb.DatasetItem{
+		Dataset:          dataset,
+		SourceResponseId: textOf(r.take("source_response_id")),
+		SourceTraceId:    textOf(r.take("source_trace_id")),
+		SourceSpanId:     textOf(r.take("source_span_id")),
+	}
 	values := &pb.DatasetItemJson{ExpectedOutput: string(r.take(expectedColumns...)), Variables: string(r.takeJSON("variables"))}
 	metadata := r.takeJSON("metadata")
 	chat := chatLine{Tools: r.takeJSON("tools")}
@@ -93,13 +99,17 @@ func (r itemRow) item(dataset string) (*pb.DatasetItem, error) {
 		values.Metadata = render.CompactJSON(all)
 	}
 	digest := sha256.Sum256(append([]byte(dataset+"\x00"), r.JSON...))
-	return &pb.DatasetItem{Dataset: dataset, Id: cmp.Or(id, hex.EncodeToString(digest[:12])), Json: values}, nil
+	item.Id = cmp.Or(id, hex.EncodeToString(digest[:12]))
+	item.Json = values
+	return item, nil
 }
 
 // A fileItem is an item with its position in the file.
 type fileItem struct {
 	*pb.DatasetItem
 	where string
+	// isChat is set for a row with "messages".
+	isChat bool
 }
 
 func readItems(ctx context.Context, c *cli.Call, dataset, file, encoding string) (items []fileItem, err error) {
@@ -108,7 +118,9 @@ func readItems(ctx context.Context, c *cli.Call, dataset, file, encoding string)
 		return nil, err
 	}
 	source := importer.Source{Name: file, Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }}
-	columns := slices.Concat(inputColumns, expectedColumns, []string{"id", "messages", "tools", "metadata", "variables"})
+	columns := slices.Concat(inputColumns, expectedColumns, []string{
+		"id", "messages", "tools", "metadata", "variables", "source_response_id", "source_trace_id", "source_span_id",
+	})
 	others := map[string]json.RawMessage{}
 	size := 0
 	err = importer.ReadRows(ctx, source, importer.RowOptions{Encoding: encoding, Columns: columns}, func(row importer.Row) error {
@@ -116,8 +128,9 @@ func readItems(ctx context.Context, c *cli.Call, dataset, file, encoding string)
 		if size > maxDatasetFileBytes {
 			return fmt.Errorf("the rows have more than %d bytes: split the file", maxDatasetFileBytes)
 		}
+		isChat := row.Values["messages"] != nil
 		item, err := itemRow(row).item(dataset)
-		items = append(items, fileItem{item, row.Where})
+		items = append(items, fileItem{item, row.Where, isChat})
 		maps.Copy(others, row.Values)
 		return err
 	})
@@ -136,7 +149,10 @@ func newDatasetImportCommand(p *cli.Program) *cobra.Command {
 		Use: "import DATASET FILE", Short: "Add the rows of a CSV, JSON or JSONL file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
 		Long: `Add the rows of a file, and create the dataset if it is new. A row has "input" and "expected_output", or the
 "messages" of "dataset export". Columns other than these, "id", "tools" and "variables" become metadata. FILE - reads
-standard input. Equal rows are one item, so repeating an import changes nothing.`,
+standard input. Equal rows are one item, so repeating an import changes nothing.
+
+An item is erased with the call or trace that its row names in "source_response_id" or "source_trace_id". A row of
+"messages" takes the source of the stored item that has the same messages.`,
 		Example: "  memory-graph dataset import support cases.csv",
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&encoding, "encoding", "", "character encoding of a file without a byte order mark, such as windows-1252 (default UTF-8)")
@@ -149,14 +165,16 @@ standard input. Equal rows are one item, so repeating an import changes nothing.
 			if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: args[0]}); err != nil {
 				return err
 			}
-			for _, item := range items {
-				if _, err := datasets(c).PutItem(ctx, item.DatasetItem); err != nil {
-					fmt.Fprintf(c.Stderr, "stopped at %s; the rows before it are stored\n", item.where)
-					return err
-				}
+			if err := findChatSources(ctx, c, items); err != nil {
+				return err
+			}
+			linked, err := putItems(ctx, c, items)
+			if err != nil {
+				return err
 			}
 			return cli.ShowReply(ctx, c, datasets(c).GetDataset, &pb.DatasetRequest{Dataset: args[0]}, func(d *pb.Dataset) string {
-				return render.Fields("dataset", d.Name, "lines read", fmt.Sprint(len(items)), "items", fmt.Sprint(d.ItemCount))
+				return render.Fields("dataset", d.Name, "lines read", fmt.Sprint(len(items)), "items", fmt.Sprint(d.ItemCount),
+					"linked", fmt.Sprintf("%d of %d lines to a source call or trace", linked, len(items)))
 			})
 		},
 	})

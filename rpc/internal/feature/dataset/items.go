@@ -91,7 +91,7 @@ func (p *planner) putItem(req *pb.DatasetItem) {
 		Input: p.textOf(req.Input), ExpectedOutput: p.textOf(req.ExpectedOutput), Metadata: p.textOf(req.Metadata),
 		Variables: p.textOf(req.Variables),
 	})
-	dataset, source, id := p.dataset(req.Dataset).GetId(), p.source(req), req.Id
+	dataset, source, id := p.dataset(req.Dataset).GetId(), p.source(req, values.Input != ""), req.Id
 	if id == "" && source != nil && values.Input == "" {
 		id = copiedItemID(dataset, source.Response.Id)
 	}
@@ -134,10 +134,16 @@ func (p *planner) putItem(req *pb.DatasetItem) {
 }
 
 // source returns the call that a put names. It is nil if the item has that source already, which may be gone by now.
-func (r *reader) source(req *pb.DatasetItem) *record.Context {
+// A put with an input copies nothing, so the result has only the response, which may be archived.
+func (r *reader) source(req *pb.DatasetItem, hasInput bool) *record.Context {
 	id := req.SourceResponseId
 	if id == "" || id == itemOf(r.node(stored.ItemNodeID(req.Id), stored.ItemType).Node).SourceResponseId {
 		return nil
+	}
+	if hasInput {
+		if response := r.response(id); response != nil {
+			return &record.Context{Response: response}
+		}
 	}
 	call, err := record.ReadContext(r.Graph, id)
 	if !r.ok(txn.RenameField(err, "response_id", "source_response_id")) {
