@@ -164,11 +164,8 @@ func (r *round) add(t *trace) {
 	r.traces = append(r.traces, t)
 	for _, c := range t.calls {
 		r.own = append(r.own, now.place(c))
-		if now.isTooDeep(c.SpanID) {
-			text := fmt.Sprintf("the session, user and labels come from only the nearest %d ancestors", maxAncestors)
-			r.warn(c.SpanID, &pb.Warning{Reason: cutByServer, Message: text}, true)
-		}
 	}
+	r.warnOfDepth(t, now)
 	if t.ignoresKey {
 		r.warn(legacy.RootID(t.id), &pb.Warning{Reason: record.OtherSessionReason, Message: "the trace keeps its first session"}, true)
 	}
@@ -185,6 +182,30 @@ func (r *round) add(t *trace) {
 	}
 	for _, w := range t.waiting {
 		r.executions = append(r.executions, waitingExecution{t.prepare(w.Execution, now), w.pending})
+	}
+}
+
+// warnOfDepth warns about the request's calls that have too many ancestors, or else about one other such span. When a
+// late ancestor has a scope to pass down, loadHeirs has added the first spans beyond its reach.
+func (r *round) warnOfDepth(t *trace, now tree) {
+	warn := func(spanID string) {
+		text := fmt.Sprintf("the session, user and labels come from only the nearest %d ancestors", maxAncestors)
+		r.warn(spanID, &pb.Warning{Reason: cutByServer, Message: text}, true)
+		t.warnedOfDepth = true
+	}
+	for _, c := range t.calls {
+		if now.isTooDeep(c.SpanID) {
+			warn(c.SpanID)
+		}
+	}
+	if t.warnedOfDepth || len(t.links) < maxAncestors {
+		return
+	}
+	for id, l := range t.links {
+		if (t.keeps || l.Call) && now.isTooDeep(id) {
+			warn(id)
+			return
+		}
 	}
 }
 

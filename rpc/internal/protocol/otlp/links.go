@@ -33,9 +33,9 @@ func (t *trace) loadLinks(kept record.Trace) error {
 			return err
 		}
 	}
-	// The first key of a trace reaches every span whose ancestors have none.
+	// The first key of a trace reaches every span whose ancestors have none. This walk starts one level above the roots.
 	if slices.ContainsFunc(t.scopes, func(l *link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0 {
-		if err := t.loadHeirs(kept, "", scope{Session: now.only}, maxAncestors); err != nil {
+		if err := t.loadHeirs(kept, "", scope{Session: now.only}, maxAncestors+1); err != nil {
 			return err
 		}
 	}

@@ -273,6 +273,8 @@ type trace struct {
 	retry bool
 	// ignoresKey: the request gives a Langfuse trace a second session key.
 	ignoresKey bool
+	// warnedOfDepth: the reply already reports a span with too many ancestors.
+	warnedOfDepth bool
 }
 
 type waitingExecution struct {
