@@ -58,6 +58,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	}
 	s.memories = &memory.Service{Graph: e, Search: searches, Clock: s.cfg.Clock, Quarantines: &quarantine.Service{Graph: e}}
 	s.memories.BeforeDelete = s.keepQuarantined
+	searches.OmittedSessions = s.omittedSessions
+	searches.OmittedMemories = s.memories.OmittedMemories
 	s.erasures = &erase.Service{
 		Engine: e, Machine: s.machine, Logger: s.logger, PendingTraces: otlp.TracesOfSubject,
 		Archiver: func() (erase.Archiver, error) { return s.loadArchiver() },

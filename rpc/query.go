@@ -3,6 +3,10 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -13,9 +17,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
@@ -53,6 +60,57 @@ func (q *parsedQuery) matchMasked(scope *selection.Scope) {
 		q.lookupErr = cmp.Or(q.lookupErr, err)
 		return q.lookup.Has(metadata, map[string]string{wanted.Key: wanted.Value})
 	})
+}
+
+// omittedSessions implements [selection.Omissions] for searches and queries. A value that a plugin replaced is stored like
+// the second value of a key, which must not fail an empty stream or add a warning to every recall. So it requires a plugin.
+func (s *Server) omittedSessions(ctx context.Context, st *txn.Snapshot, rows *derived.Tx, selected *selection.Selection) ([]string, error) {
+	if s.engine.Plugins == nil || s.engine.Plugins.Idle() {
+		return nil, nil
+	}
+	return usage.OmittedSessions(ctx, st, rows, selected, usage.PluginChanges)
+}
+
+// warningIndexWait bounds the wait of a query that needs the index only for its warnings.
+const warningIndexWait = time.Second
+
+// queryWarnings returns the warnings of a query that has run. It looks for omitted records only while a plugin is enabled.
+func (s *Server) queryWarnings(ctx context.Context, q *parsedQuery, req *pb.QueryRequest, read selection.Read) ([]string, error) {
+	if q.afterQuery == nil || req.SessionId != nil {
+		return q.lookup.Warnings(), nil
+	}
+	wants := func(t pb.NodeType) bool { return req.GetNodeType() == 0 || req.GetNodeType() == t }
+	wantsMemories := len(q.sessions) == 0 && wants(stored.MemoryType)
+	period, err := selection.NewRange("", req.After, nil)
+	if err != nil {
+		return nil, err
+	}
+	selected := &selection.Selection{Metadata: maps.Clone(q.sessions), Time: period}
+	for filter, value := range req.Filters {
+		if key, ok := strings.CutPrefix(filter, "metadata."); ok && (wants(stored.SessionType) || wantsMemories) {
+			selected.Metadata[key] = value
+		}
+	}
+	if len(q.sessions) == 0 && len(selected.Metadata) > 0 && s.engine.AtLevel2() {
+		wait, cancel := context.WithTimeout(ctx, warningIndexWait)
+		defer cancel()
+		rows, err := s.engine.Indexer.Read(wait, usage.Name, read.State.Tenant)
+		if errors.Is(err, derived.ErrBehind) {
+			return q.lookup.Warnings(), nil
+		} else if err != nil {
+			return nil, err
+		}
+		defer rows.Close()
+		read.Rows = rows.Tx
+	}
+	var sessions, memories []string
+	if req.GetNodeType() != stored.MemoryType {
+		sessions, err = s.omittedSessions(ctx, read.State, read.Rows, selected)
+	}
+	if err == nil && wantsMemories {
+		memories, err = s.memories.OmittedMemories(ctx, read.State, read.Rows, selected)
+	}
+	return slices.Concat(q.lookup.Warnings(), sessions, memories), err
 }
 
 // finish runs the after-hooks, if there are any.
@@ -130,6 +188,10 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	if err := cmp.Or(err, q.lookupErr); err != nil {
 		return nil, err
 	}
+	warnings, err := s.queryWarnings(ctx, q, req, read)
+	if err != nil {
+		return nil, err
+	}
 	if seeded.QueryReportsLaterRevision {
 		callOf(ctx).SetRevision(fsm.Revision(s.machine.Store().System()))
 	}
@@ -137,7 +199,7 @@ func (s *Server) Query(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResp
 	q.finish(len(page.Nodes))
 	return &pb.QueryResponse{
 		Nodes: page.Nodes, TotalCount: page.Total, TotalIsLowerBound: page.LowerBound, NextPageToken: pages.Token(page.Next),
-		Warnings: q.lookup.Warnings(),
+		Warnings: warnings,
 	}, nil
 }
 
@@ -197,10 +259,14 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	done()
-	if warnings := q.lookup.Warnings(); sent == 0 && len(warnings) > 0 { // a stream of nodes has no place for them
+	if sent > 0 {
+		return nil
+	}
+	warnings, err := s.queryWarnings(ctx, q, req, read)
+	if err == nil && len(warnings) > 0 { // a stream of nodes has no place for them
 		return &graph.Error{Kind: graph.NotFound, Reason: "SUBJECT_MASKED", Message: "nothing matches, but " + warnings[0]}
 	}
-	return nil
+	return err
 }
 
 // countEvery is the number of streamed nodes after which the metric is updated.

@@ -2,12 +2,15 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -41,15 +44,84 @@ func TestAListWarnsOfTheDaysBeforeItsUserWasNamed(t *testing.T) {
 	}
 }
 
-func TestAListWarnsOfAnUnknownPlaceholder(t *testing.T) {
-	f := startForgetful(t, with(plugged(t, on("masker", func(_ context.Context, c *sdk.Call) error {
+// startWithUnknownPlaceholder starts a server whose plugin stores dave as "someone".
+func startWithUnknownPlaceholder(t *testing.T) *forgetful {
+	return startForgetful(t, with(plugged(t, on("masker", func(_ context.Context, c *sdk.Call) error {
 		for name, value := range c.Texts() {
-			if c.Hook.Before() && value == dave {
+			if c.Hook.Before() && c.Hook != sdk.BeforeQuery && value == dave {
 				c.Set(name, "someone")
 			}
 		}
 		return nil
 	}))))
-	f.wantOmitted(dave, f.runOf(dave, "k").SessionId)
-	f.wantOmitted("someone", "")
+}
+
+// warningAbout returns a check that a reply warns of a record, or for "" that it has no warning.
+func warningAbout(t *testing.T, id string) func(interface{ GetWarnings() []string }, error) {
+	return func(reply interface{ GetWarnings() []string }, err error) {
+		t.Helper()
+		got := strings.Join(reply.GetWarnings(), "; ")
+		if err != nil || !strings.Contains(got, id) || id == "" && got != "" {
+			t.Errorf("got the warnings %q (%v), want one for %q", got, err, id)
+		}
+	}
+}
+
+func TestReadsOfSessionsWarnOfAnUnknownPlaceholder(t *testing.T) {
+	f := startWithUnknownPlaceholder(t)
+	queries := graphgrpc.NewMemoryGraphServiceClient(f.conn)
+	f.runOf("bob", "k")
+	for user, id := range map[string]string{dave: f.runOf(dave, dave).SessionId, "someone": "", "bob": "", "nobody": ""} {
+		f.wantOmitted(user, id)
+		check := warningAbout(t, id)
+		check(graphgrpc.NewSearchServiceClient(f.conn).Search(f.ctx(), &pb.SearchRequest{Q: "q", User: user}))
+		check(graphgrpc.NewMemoryServiceClient(f.conn).Recall(f.ctx(), &pb.RecallRequest{Q: "q", User: user}))
+		check(graphgrpc.NewTraceServiceClient(f.conn).ListSpans(f.ctx(), &pb.ListSpansRequest{User: user}))
+		check(graphgrpc.NewScoreServiceClient(f.conn).List(f.ctx(), &pb.ListScoresRequest{User: user}))
+		check(queries.Query(f.ctx(), &pb.QueryRequest{User: user}))
+		check(queries.Query(f.ctx(), &pb.QueryRequest{User: user, SessionKey: user}))
+		check(queries.Query(f.ctx(), &pb.QueryRequest{Filters: map[string]string{"metadata.user_id": user}}))
+		warningAbout(t, "")(queries.Query(f.ctx(), &pb.QueryRequest{User: user, SessionKey: "k"}))
+
+		stream, err := queries.StreamQuery(f.ctx(), &pb.QueryRequest{User: user})
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		if errors.Is(err, io.EOF) != (id == "") || !strings.Contains(err.Error(), id) {
+			t.Errorf("the stream of %s ended with %v, want an error for %q", user, err, id)
+		}
+	}
+}
+
+func TestReadsOfMemoriesWarnOfAnUnknownPlaceholder(t *testing.T) {
+	f := startWithUnknownPlaceholder(t)
+	memories := graphgrpc.NewMemoryServiceClient(f.conn)
+	// The second version passes the masked value back, and the third belongs to another user.
+	for _, user := range []string{dave, "someone", "bob"} {
+		put := &pb.PutMemoryRequest{Namespace: []string{"n"}, Key: "k", Text: "walnut " + user, Metadata: asUser(user)}
+		check := warningAbout(t, must[*pb.Memory](t)(memories.Put(f.ctx(), put)).Id)
+		none := warningAbout(t, "")
+		if user == "bob" {
+			check = none
+		}
+		check(memories.List(f.ctx(), &pb.ListMemoriesRequest{User: dave}))
+		check(memories.List(f.ctx(), &pb.ListMemoriesRequest{Metadata: asUser(dave), Q: "walnut"}))
+		check(memories.Recall(f.ctx(), &pb.RecallRequest{User: dave, Q: "walnut"}))
+		check(graphgrpc.NewSearchServiceClient(f.conn).Search(f.ctx(), &pb.SearchRequest{User: dave, Q: "walnut"}))
+		query := &pb.QueryRequest{NodeType: stored.MemoryType.Enum(), Filters: map[string]string{"metadata.user_id": dave}}
+		check(graphgrpc.NewMemoryGraphServiceClient(f.conn).Query(f.ctx(), query))
+		none(memories.List(f.ctx(), &pb.ListMemoriesRequest{User: dave, Namespace: []string{"other"}}))
+		none(memories.List(f.ctx(), &pb.ListMemoriesRequest{User: "someone"}))
+	}
+	f.checkState()
+}
+
+func TestASecondUserCausesNoWarningInARecallOrAQuery(t *testing.T) {
+	r := start(t)
+	for _, user := range []string{"ada", "bob"} {
+		r.record(obj{"session_key": "k", "session_metadata": asUser(user), "input": user, "output": "a"})
+	}
+	none := warningAbout(t, "")
+	none(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: "bob", User: "bob"}))
+	none(r.Query(r.ctx(), &pb.QueryRequest{User: "bob"}))
 }

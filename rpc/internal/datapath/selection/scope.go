@@ -48,11 +48,16 @@ func (s *Scope) SetSessions(sessions []graph.Position) {
 type Read struct {
 	State *txn.Snapshot
 	Scope *Scope
+	// Rows is the derived data of the snapshot, or nil if the read uses no index.
+	Rows  *derived.Tx
 	Close func()
 }
 
 // An Index opens a snapshot, and finds in it the sessions with certain metadata.
 type Index func(context.Context, Metadata) (Read, error)
+
+// Omissions returns warnings about the records that were sent the metadata of a selection, but do not show it.
+type Omissions func(context.Context, *txn.Snapshot, *derived.Tx, *Selection) ([]string, error)
 
 // Snapshots is what Open needs of a [txn.Engine].
 type Snapshots interface {

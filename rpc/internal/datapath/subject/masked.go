@@ -107,13 +107,55 @@ const originalsTag = "\xff\xff\xff\xff\xff\xff\xff\xff"
 
 func isOriginals(element []byte) bool { return bytes.HasPrefix(element, []byte(originalsTag)) }
 
+func listedOriginals(n *pb.Node) (digests []string, found bool) {
+	all := n.GetRecording().GetSubjectDigests()
+	i := slices.IndexFunc(all, isOriginals)
+	if i < 0 {
+		return nil, false
+	}
+	return slices.Collect(Each(string(all[i][len(originalsTag):]))), true
+}
+
+// Unlisted returns the digests of the entries of a memory that no filter matches, because a plugin dropped or renamed
+// them, or left no recognized placeholder.
+func (d Digester) Unlisted(n *pb.Node) []string {
+	digests, found := listedOriginals(n)
+	if !found {
+		return nil
+	}
+	return d.ResolveMemory(n).Unlisted(digests)
+}
+
+// Unlisted removes from digests those of the originals of masked values, and returns the rest.
+func (r Resolved) Unlisted(digests []string) []string {
+	for _, resolved := range r {
+		_, original, _ := Split(resolved)
+		digests = slices.DeleteFunc(digests, func(digest string) bool { return digest == original })
+	}
+	return digests
+}
+
+// AsSent returns a copy of metadata with those wanted entries whose digests the record has.
+func (d Digester) AsSent(metadata Resolved, digests []string, wanted map[string]string) Resolved {
+	sent := Resolved{}
+	maps.Copy(sent, metadata)
+	for filterKey, value := range wanted {
+		for _, key := range Keys(filterKey) {
+			if slices.Contains(digests, d.Digest(key, value)) {
+				sent[key] = value
+			}
+		}
+	}
+	return sent
+}
+
 // originals returns the digests of the originals of a memory's masked entries. If it does not say which they are, a key
 // with one digest leaves no doubt.
 func (d Digester) originals(n *pb.Node) (digests []string) {
-	all := n.GetRecording().GetSubjectDigests()
-	if i := slices.IndexFunc(all, isOriginals); i >= 0 {
-		return slices.Collect(Each(string(all[i][len(originalsTag):])))
+	if listed, found := listedOriginals(n); found {
+		return listed
 	}
+	all := n.GetRecording().GetSubjectDigests()
 	for key, value := range metadataOf(n) {
 		if found := d.candidates(asStrings(all), key, value); len(found) == 1 {
 			digests = append(digests, found[0])
@@ -127,14 +169,19 @@ func (d Digester) originals(n *pb.Node) (digests []string) {
 func (d Digester) SetOriginals(n *pb.Node, changed [][]byte, earlier ...*pb.Node) {
 	r, metadata := n.Recording, metadataOf(n)
 	r.SubjectDigests = slices.DeleteFunc(r.SubjectDigests, isOriginals)
-	if !HasMasked(metadata) {
+	hasUnlisted := func(old *pb.Node) bool { return len(d.Unlisted(old)) > 0 }
+	if !HasMasked(metadata) && len(changed) == 0 && !slices.ContainsFunc(earlier, hasUnlisted) {
 		return
 	}
 	element := append(append([]byte(originalsTag), format), bytes.Join(changed, nil)...)
 	for _, old := range earlier {
 		resolved := d.ResolveMemory(old)
+		unlisted := d.Unlisted(old)
 		for _, key := range slices.Sorted(maps.Keys(resolved)) {
 			value, digest, _ := Split(resolved[key])
+			if found := d.Under(key, unlisted); digest == "" && len(found) > 0 {
+				digest = found[0]
+			}
 			if value == metadata[key] && !slices.ContainsFunc(changed, func(c []byte) bool { return keyOf(string(c)) == keyOf(digest) }) {
 				element = append(element, digest...)
 			}

@@ -30,7 +30,7 @@ const (
 
 // Consumer returns the consumer that maintains the indexes of memories.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 2, Apply: func(tx *derived.Tx, changes []derived.Change) error {
+	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 3, Apply: func(tx *derived.Tx, changes []derived.Change) error {
 		remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
 		d := subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
 		for _, c := range changes {
@@ -72,6 +72,9 @@ func groupsOf(d subject.Digester, n *pb.Node) (prefixes [][]byte) {
 	}
 	for key, resolved := range d.ResolveMemory(n) {
 		prefixes = append(prefixes, entryPrefixes(d, key, subject.Listed(resolved))...)
+	}
+	for _, digest := range d.Unlisted(n) {
+		prefixes = append(prefixes, unlistedPrefix(d, digest))
 	}
 	if m.Pinned {
 		prefixes = append(prefixes, pinnedPrefix())
@@ -147,11 +150,13 @@ func NewSelection(req *pb.ListMemoriesRequest, now time.Time) (*Selection, error
 }
 
 // Accepts reports whether a node is a memory that meets the conditions other than the namespace and q.
-func (s *Selection) Accepts(n *pb.Node) bool {
+func (s *Selection) Accepts(n *pb.Node) bool { return s.acceptsWith(n, s.lookup.ResolveMemory) }
+
+func (s *Selection) acceptsWith(n *pb.Node, metadataOf resolver) bool {
 	m := stored.Memory(n)
 	return m != nil && !stored.Expired(m, s.now) && (m.SupersededBy == "" || s.request.IncludeSuperseded) &&
 		(m.Pinned || !s.request.PinnedOnly) &&
-		(s.Narrow == nil || s.Narrow(n)) && (len(s.metadata) == 0 || s.lookup.Has(s.lookup.ResolveMemory(n), s.metadata)) &&
+		(s.Narrow == nil || s.Narrow(n)) && (len(s.metadata) == 0 || s.lookup.Has(metadataOf(n), s.metadata)) &&
 		(s.filter == nil || m.Json != "" && s.filter(rawValue(m.Json)))
 }
 

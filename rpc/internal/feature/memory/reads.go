@@ -128,7 +128,11 @@ func (m *Service) listMemories(ctx context.Context, l memoryList) (*pb.ListMemor
 		full, err := budget.Add(stored.Memory(n))
 		return !full, err
 	})
-	reply := &pb.ListMemoriesResponse{Memories: page}
+	if err != nil {
+		return nil, err
+	}
+	omitted, err := l.omitted(st, rows.Tx)
+	reply := &pb.ListMemoriesResponse{Memories: page, Warnings: omitted}
 	if next.At != 0 {
 		reply.NextPageToken = pages.Sign(uint64(next.At), uint64(next.Skip))
 	}
@@ -156,10 +160,14 @@ func (m *Service) searchMemories(ctx context.Context, l memoryList) (*pb.ListMem
 	}
 	withheld := m.withhold(run.State, l)
 	found, next, err := run.Search(l.query, options)
+	if err != nil {
+		return nil, err
+	}
+	omitted, err := l.omitted(run.State, run.Rows.Tx)
 	if err = cmp.Or(err, withheld.Err()); err != nil {
 		return nil, err
 	}
-	reply := &pb.ListMemoriesResponse{Warnings: found.Warnings}
+	reply := &pb.ListMemoriesResponse{Warnings: append(found.Warnings, omitted...)}
 	for _, hit := range found.Hits {
 		stored.Memory(hit.Node).Score = hit.Score
 		reply.Memories = append(reply.Memories, stored.Memory(hit.Node))

@@ -98,7 +98,14 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	accept := search.Both(r.Narrow, func(n *pb.Node) bool { return r.inScope(n, filter) })
+	acceptWith := func(n *pb.Node, metadataOf resolver) bool {
+		return (r.Narrow == nil || r.Narrow(n)) && r.inScope(n, metadataOf(n), filter)
+	}
+	omitted, err := omissionCheck{req.Namespace, metadata, acceptWith}.warnings(r.Run.State, r.Run.Rows.Tx)
+	if err != nil {
+		return nil, err
+	}
+	accept := func(n *pb.Node) bool { return acceptWith(n, r.Lookup.ResolveMemory) }
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
 	ranked, err := r.Run.RankMemories(r.Question, scope, max(int(wanted), 3*defaultItems), accept)
 	if err != nil {
@@ -133,12 +140,12 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if !complete {
 		reply.Warnings = []string{"pinned memories were left out or cut: raise limit or max_chars, or unpin some"}
 	}
+	reply.Warnings = append(reply.Warnings, omitted...)
 	return reply, err
 }
 
 // inScope makes the checks of a memory that the index cannot.
-func (r *Recaller) inScope(n *pb.Node, f search.MemoryFilter) bool {
-	metadata := r.Lookup.ResolveMemory(n)
+func (r *Recaller) inScope(n *pb.Node, metadata subject.Resolved, f search.MemoryFilter) bool {
 	has := func(key string) bool {
 		_, found := metadata[key]
 		return found

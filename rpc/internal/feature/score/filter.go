@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
 // A filter is a request with its targets looked up in one snapshot. The caller closes it.
@@ -36,6 +37,8 @@ type filter struct {
 	lastOfTrace map[string]string
 	// omitted is a waiting score that the page left out because an archived one has its id.
 	omitted *pb.Score
+	// omittedSessions has the warnings about sessions that the selection cannot match.
+	omittedSessions []string
 }
 
 func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*filter, error) {
@@ -62,7 +65,11 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 	f := &filter{Read: read, req: req, selected: selected, lastOfTrace: map[string]string{"": ""}}
 	f.view = record.WithFacts(read.State.Graph)
 	f.Scope.View = f.view
-	if err := cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession()); err != nil {
+	err = cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession())
+	if err == nil {
+		f.omittedSessions, err = usage.OmittedSessions(ctx, read.State, read.Rows, selected, usage.AllCauses)
+	}
+	if err != nil {
 		read.Close()
 		return nil, err
 	}
@@ -70,7 +77,7 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 }
 
 func (f *filter) warnings() []string {
-	all := f.Scope.Masked.Warnings()
+	all := append(f.Scope.Masked.Warnings(), f.omittedSessions...)
 	if _, err := graph.CheckSessionID("session_id", f.req.SessionId); err != nil && f.req.SessionId != "" {
 		all = append(all, err.Error()+"; to select by a key, use session_key")
 	}

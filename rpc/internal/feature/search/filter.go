@@ -182,6 +182,9 @@ func (f *filter) hideDeleted() {
 	}
 }
 
+// selectsMemories reports whether a filter names only a user.
+func selectsMemories(m selection.Metadata) bool { return len(m) == 1 && m[subject.User] != "" }
+
 // restrictSessions keeps the documents of the sessions with some metadata, and for a user alone also that user's memories.
 // The index knows neither absent keys nor what a masked value was, so it supplies candidates, each of which is read when one
 // of its documents scores high enough.
@@ -189,7 +192,7 @@ func (f *filter) restrictSessions(view stored.View, metadata selection.Metadata)
 	if len(metadata) == 0 {
 		return nil
 	}
-	withMemories := len(metadata) == 1 && metadata[subject.User] != ""
+	withMemories := selectsMemories(metadata)
 	owner := func(d document) graph.Position {
 		if withMemories && d.nodeType == stored.MemoryType {
 			return d.position

@@ -3,6 +3,7 @@ package search
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -10,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -38,6 +40,9 @@ type Service struct {
 	Scanning chan struct{}
 	// Embed is nil unless an embedding endpoint is configured.
 	Embed Embedder
+	// OmittedSessions and OmittedMemories warn of the records that were sent the metadata of a filter, but do not show it.
+	// Both are set, or neither.
+	OmittedSessions, OmittedMemories selection.Omissions
 }
 
 var errSearchOff = &graph.Error{Kind: graph.Precondition, Reason: "SEARCH_OFF", Message: "search is off on this node: start it without --search=off"}
@@ -146,10 +151,29 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 		options.vectors = r.vectorSignal
 	}
 	reply, next, err := Search(r.ctx, r.Rows, req, options)
-	if err == nil {
-		reply.Warnings = append(reply.Warnings, r.Warnings...)
+	if err != nil {
+		return nil, nil, err
 	}
+	omitted, err := r.omitted(req)
+	reply.Warnings = slices.Concat(reply.Warnings, r.Warnings, omitted)
 	return reply, next, err
+}
+
+// omitted returns the warnings about the records that the filters of a search cannot match.
+func (r *Run) omitted(req *pb.SearchRequest) (warnings []string, err error) {
+	selected, err := selectionOf(req)
+	if err != nil || len(selected.Metadata) == 0 || r.service.OmittedSessions == nil {
+		return nil, err
+	}
+	if !slices.Equal(req.Types, []pb.NodeType{stored.MemoryType}) {
+		warnings, err = r.service.OmittedSessions(r.ctx, r.State, r.Rows.Tx, selected)
+	}
+	wantsMemories := !req.GroupBySession && (len(req.Types) == 0 || slices.Contains(req.Types, stored.MemoryType))
+	if err != nil || !wantsMemories || !selectsMemories(selected.Metadata) {
+		return warnings, err
+	}
+	memories, err := r.service.OmittedMemories(r.ctx, r.State, r.Rows.Tx, selected)
+	return append(warnings, memories...), err
 }
 
 func (r *Run) startScanning() error {

@@ -114,7 +114,7 @@ func (r *Reader) warnings(ctx context.Context, sessionID string, metadata select
 	var unlisted []string
 	var err error
 	if sessionID == "" {
-		unlisted, err = r.unlistedWarnings(ctx, metadata, from)
+		unlisted, err = r.unlistedWarnings(ctx, metadata, from, AllCauses)
 		filter := &SessionFilter{labels: []term{noFactsTerm}, metadata: metadata, started: allTime, active: allTime}
 		err = cmp.Or(err, r.eachSession(ctx, filter, nil, visit))
 	} else if s, at, missing := r.sessionByID(sessionID); missing == nil {

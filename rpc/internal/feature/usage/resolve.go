@@ -25,7 +25,7 @@ func (u *Service) OpenSessions(ctx context.Context, m selection.Metadata) (selec
 	if complete {
 		scope.SetSessions(sessions)
 	}
-	return selection.Read{State: st, Scope: scope, Close: rows.Close}, nil
+	return selection.Read{State: st, Scope: scope, Rows: rows.Tx, Close: rows.Close}, nil
 }
 
 // Resolve returns the records that a text refers to.

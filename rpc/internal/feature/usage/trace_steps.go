@@ -29,7 +29,11 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 	if err := l.find(); err != nil {
 		return nil, err
 	}
-	reply = &pb.ListSpansResponse{Total: l.total, Warnings: r.lookup.Warnings()}
+	warnings, err := r.warnings(ctx, l.SessionID, l.Metadata, l.Time.From)
+	if err != nil {
+		return nil, err
+	}
+	reply = &pb.ListSpansResponse{Total: l.total, Warnings: warnings}
 	reply.Spans, reply.NextPageToken, err = tracePage(&l.traceSearch, kindStepTime, func(value []byte) (*pb.Span, error) {
 		d := decoder{rest: value}
 		n, err := r.spanAt(d.traceStep().Position)

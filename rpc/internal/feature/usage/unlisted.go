@@ -14,6 +14,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 // maxUnlistedRead bounds the sessions of one term that are read for a warning.
@@ -29,11 +32,7 @@ func (s *step) unlistedTerms(n *pb.Node, metadata subject.Resolved) (terms []ter
 	}
 	_, digests, err := subject.Entries(s.view, n)
 	s.ok(err)
-	for _, resolved := range metadata {
-		_, original, _ := subject.Split(resolved)
-		digests = slices.DeleteFunc(digests, func(digest string) bool { return digest == original })
-	}
-	for _, digest := range digests {
+	for _, digest := range metadata.Unlisted(digests) {
 		terms = append(terms, unlistedTerm(digest))
 	}
 	return terms
@@ -45,10 +44,31 @@ func holdsNoCalls(n *pb.Node) bool {
 	return record.HoldsSharedSpans(n) || rollover != nil && rollover.Day == ""
 }
 
+// Causes selects the unlisted sessions that a read warns of.
+type Causes int
+
+const (
+	// AllCauses includes second values, and archived sessions that ended before their conversation named its user.
+	AllCauses Causes = iota
+	// PluginChanges has only the sessions whose entry may have been changed by a plugin.
+	PluginChanges
+)
+
+// OmittedSessions returns the warnings about unlisted sessions for a read of another feature. rows may have been opened
+// for any consumer, so the read does not wait for this index. It finds fewer sessions while that is being built, and none
+// if rows is nil.
+func OmittedSessions(ctx context.Context, st *txn.Snapshot, rows *derived.Tx, s *selection.Selection, causes Causes) ([]string, error) {
+	if rows == nil || s.SessionID != "" || len(s.Metadata) == 0 {
+		return nil, nil
+	}
+	r := &Reader{View: st.Graph, Rows: rows, lookup: *st.NewLookup()}
+	return r.unlistedWarnings(ctx, s.Metadata, s.Time.From, causes)
+}
+
 // unlistedWarnings names one omitted session for each entry of a filter that has any with writes from a time on.
-func (r *Reader) unlistedWarnings(ctx context.Context, wanted selection.Metadata, from int64) (warnings []string, _ error) {
+func (r *Reader) unlistedWarnings(ctx context.Context, wanted selection.Metadata, from int64, causes Causes) (warnings []string, _ error) {
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
-		id, err := r.findUnlisted(ctx, wanted, key, from)
+		id, err := r.findUnlisted(ctx, wanted, key, from, causes)
 		if err != nil {
 			return nil, err
 		}
@@ -60,7 +80,7 @@ func (r *Reader) unlistedWarnings(ctx context.Context, wanted selection.Metadata
 	return warnings, nil
 }
 
-func (r *Reader) findUnlisted(ctx context.Context, wanted selection.Metadata, filterKey string, from int64) (id string, err error) {
+func (r *Reader) findUnlisted(ctx context.Context, wanted selection.Metadata, filterKey string, from int64, causes Causes) (id string, err error) {
 	search := func(t term, metadata selection.Metadata, omitted func(*pb.Session) (*pb.Session, error)) {
 		if id != "" || err != nil || wanted[filterKey] == "" {
 			return
@@ -79,18 +99,35 @@ func (r *Reader) findUnlisted(ctx context.Context, wanted selection.Metadata, fi
 	others := maps.Clone(wanted)
 	delete(others, filterKey)
 	for _, key := range subject.Keys(filterKey) {
-		search(unlistedTerm(digesterOf(r.Rows).Digest(key, wanted[filterKey])), others, func(s *pb.Session) (*pb.Session, error) {
-			metadata, err := resolveSession(r.Rows, r.View, s)
-			if r.hasMetadata(metadata, wanted) {
-				return nil, err
+		omitted := func(s *pb.Session) (*pb.Session, error) {
+			if causes == PluginChanges && mask.In(s.Metadata[key]) { // the placeholder is recognized, so this is a second value
+				return nil, nil
 			}
-			return s, err
-		})
+			return r.matchingOnlyAsSent(s, wanted)
+		}
+		unlisted := unlistedTerm(digesterOf(r.Rows).Digest(key, wanted[filterKey]))
+		search(unlisted, others, omitted)
+		if len(others) > 0 { // they may be unlisted too
+			search(unlisted, nil, omitted)
+		}
 	}
-	if filterKey == subject.User || slices.Contains(subject.UserKeys(), filterKey) {
+	if causes == AllCauses && (filterKey == subject.User || slices.Contains(subject.UserKeys(), filterKey)) {
 		search(continuesTerm, wanted, r.unnamedPredecessor)
 	}
 	return id, err
+}
+
+// matchingOnlyAsSent returns a session if it was sent the wanted entries but does not show them all, or else nil.
+func (r *Reader) matchingOnlyAsSent(s *pb.Session, wanted selection.Metadata) (*pb.Session, error) {
+	metadata, err := resolveSession(r.Rows, r.View, s)
+	if err != nil || r.hasMetadata(metadata, wanted) {
+		return nil, err
+	}
+	_, digests, err := subject.Entries(r.View, &pb.Node{Id: s.Id, NodeData: &pb.Node_Session{Session: s}})
+	if err != nil || !r.hasMetadata(digesterOf(r.Rows).AsSent(metadata, digests, wanted), wanted) {
+		return nil, err
+	}
+	return s, nil
 }
 
 // unnamedPredecessor returns the session that another continues, if it was archived without a user, or nil.
