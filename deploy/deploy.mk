@@ -14,7 +14,7 @@ version:
 
 # As a snapshot, goreleaser publishes nothing and needs neither a tag nor a remote.
 release: VERSION = $(RELEASE_VERSION)
-release: ## build archives, .deb packages, SBOMs and checksums in bin/release (about 5 CPU-minutes for each of 5 platforms)
+release: ## build archives, .deb packages, SBOMs and checksums in bin/release, for five platforms
 	@test -n '$(SOURCE_DATE_EPOCH)' || { echo 'outside a git checkout, set SOURCE_DATE_EPOCH and COMMIT'; exit 1; }
 	$(NEED_TOOLS) goreleaser syft jq
 	$(WITH_TOOLS) TZ=UTC SOURCE_DATE_EPOCH=$(SOURCE_DATE_EPOCH) RELEASE_ROOT='$(CURDIR)' RELEASE_VERSION='$(VERSION)' \
