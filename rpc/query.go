@@ -91,7 +91,7 @@ func (s *Server) queryWarnings(ctx context.Context, q *parsedQuery, req *pb.Quer
 			selected.Metadata[key] = value
 		}
 	}
-	if len(q.sessions) == 0 && len(selected.Metadata) > 0 && s.engine.AtLevel2() {
+	if wantsMemories && len(selected.Metadata) > 0 && s.engine.AtLevel2() {
 		wait, cancel := context.WithTimeout(ctx, warningIndexWait)
 		defer cancel()
 		rows, err := s.engine.Indexer.Read(wait, usage.Name, read.State.Tenant)
@@ -104,7 +104,8 @@ func (s *Server) queryWarnings(ctx context.Context, q *parsedQuery, req *pb.Quer
 		read.Rows = rows.Tx
 	}
 	var sessions, memories []string
-	if req.GetNodeType() != stored.MemoryType {
+	// A warning fails an empty stream. A filter on metadata alone must not fail because a session had a second value.
+	if len(q.sessions) > 0 && req.GetNodeType() != stored.MemoryType {
 		sessions, err = s.omittedSessions(ctx, read.State, read.Rows, selected)
 	}
 	if err == nil && wantsMemories {

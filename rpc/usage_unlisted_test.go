@@ -80,7 +80,6 @@ func TestReadsOfSessionsWarnOfAnUnknownPlaceholder(t *testing.T) {
 		check(graphgrpc.NewScoreServiceClient(f.conn).List(f.ctx(), &pb.ListScoresRequest{User: user}))
 		check(queries.Query(f.ctx(), &pb.QueryRequest{User: user}))
 		check(queries.Query(f.ctx(), &pb.QueryRequest{User: user, SessionKey: user}))
-		check(queries.Query(f.ctx(), &pb.QueryRequest{Filters: map[string]string{"metadata.user_id": user}}))
 		warningAbout(t, "")(queries.Query(f.ctx(), &pb.QueryRequest{User: user, SessionKey: "k"}))
 
 		stream, err := queries.StreamQuery(f.ctx(), &pb.QueryRequest{User: user})
@@ -124,4 +123,18 @@ func TestASecondUserCausesNoWarningInARecallOrAQuery(t *testing.T) {
 	none := warningAbout(t, "")
 	none(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: "bob", User: "bob"}))
 	none(r.Query(r.ctx(), &pb.QueryRequest{User: "bob"}))
+}
+
+func TestASecondUserDoesNotFailAStreamByMetadata(t *testing.T) {
+	f := startWithUnknownPlaceholder(t)
+	f.runOf("ada", "k")
+	f.runOf("bob", "k")
+	query := &pb.QueryRequest{NodeType: stored.SessionType.Enum(), Filters: map[string]string{"metadata.user_id": "bob"}}
+	stream, err := graphgrpc.NewMemoryGraphServiceClient(f.conn).StreamQuery(f.ctx(), query)
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Errorf("the stream ended with %v, want an empty result", err)
+	}
 }
