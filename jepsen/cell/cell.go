@@ -46,7 +46,7 @@ type Config struct {
 	Pace time.Duration
 	// Plenty is how many answers are enough, so that clients may rest; 0 for never.
 	Plenty int
-	// Duration is how long the cluster is hurt at least. It goes on until there were enough faults and operations, for seven times
+	// Duration is how long the cluster is hurt at least. It goes on until there were enough faults and operations, for ten times
 	// that at most.
 	Duration time.Duration
 	// Until is when it must no longer be hurt, though it then does too little; zero for no bound.
@@ -203,9 +203,9 @@ func (p *play) skip(workloads []string) {
 }
 
 const (
-	// mostTimes is how many times as long as asked a cell may take to have enough faults and operations. A node that was replaced votes after ten
-	// seconds, when it is well again all that time: ten of them take up to four minutes.
-	mostTimes = 7
+	// mostTimes limits how far a cell extends its duration to reach enough faults and operations. The slowest fault is
+	// removed-unheard: ten rounds take about five minutes on a shared machine.
+	mostTimes = 10
 	// So many faults follow each other closely. Then the cluster is left alone for one in calmShare of the time at least: only what lies longer
 	// after a fault than an election may take says how available a cluster is.
 	atAStretch, calmShare = 5, 6

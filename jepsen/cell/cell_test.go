@@ -274,8 +274,8 @@ func TestACellLeavesTheClusterAlone(t *testing.T) {
 	}{
 		"quick":           {time.Second, ledger.LeastOperations, 10, duration, 0},
 		"slow":            {8 * time.Second, ledger.LeastOperations, 10, 92 * time.Second, 0},
-		"a lazy load":     {time.Second, 1, 70, mostTimes * duration, 0},
-		"as slow as lazy": {29 * time.Second, 1, 9, 273 * time.Second, 0},
+		"a lazy load":     {time.Second, 1, 100, mostTimes * duration, 0},
+		"as slow as lazy": {29 * time.Second, 1, 12, 366 * time.Second, 0},
 		"too late":        {8 * time.Second, 1, 7, 68 * time.Second, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
