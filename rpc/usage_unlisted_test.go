@@ -127,8 +127,9 @@ func TestASecondUserCausesNoWarningInARecallOrAQuery(t *testing.T) {
 
 func TestASecondUserDoesNotFailAStreamByMetadata(t *testing.T) {
 	f := startWithUnknownPlaceholder(t)
-	f.runOf("ada", "k")
-	f.runOf("bob", "k")
+	for _, user := range []string{"ada", "bob"} {
+		f.record(obj{"session_key": "k", "session_metadata": asUser(user), "input": user, "output": "a"})
+	}
 	query := &pb.QueryRequest{NodeType: stored.SessionType.Enum(), Filters: map[string]string{"metadata.user_id": "bob"}}
 	stream, err := graphgrpc.NewMemoryGraphServiceClient(f.conn).StreamQuery(f.ctx(), query)
 	if err == nil {
