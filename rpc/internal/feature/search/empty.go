@@ -28,6 +28,15 @@ func (s *searcher) explainEmpty(rows *derived.Reader) (warnings []string, err er
 		warnings = append(warnings, fmt.Sprintf("nothing is left after the exclusion of %s: a word after - is excluded. "+
 			"To search for the text as it is, put it in double quotes", s.query.exclusionNames()))
 	}
+	if s.filter != nil && s.options.warnOfArchives {
+		archived, err := s.selectsArchived(rows)
+		if err != nil {
+			return nil, err
+		}
+		if archived {
+			warnings = append(warnings, archivedWarning)
+		}
+	}
 	// A search by sessions is mostly for their turns, so it warns only if the query has an at sign or a digit.
 	if s.filter == nil || !s.types[sessionType] || len(s.request.Types) == 0 && len(mask.Hints(s.request.Q)) == 1 {
 		return warnings, nil

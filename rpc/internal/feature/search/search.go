@@ -37,6 +37,8 @@ type Options struct {
 	Fits func(proto.Message) (bool, error)
 	// Bounded ends a page that has read too many nodes in vain.
 	Bounded bool
+	// warnOfArchives makes an empty answer mention archived sessions. For a recall, an empty answer is ordinary.
+	warnOfArchives bool
 }
 
 // A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.

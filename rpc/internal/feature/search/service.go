@@ -66,6 +66,7 @@ func (s *Service) Search(ctx context.Context, given *pb.SearchRequest) (*pb.Sear
 	defer run.Rows.Close()
 	pages := run.State.PageTokens(given)
 	options.Bounded = true
+	options.warnOfArchives = true
 	if options.From, err = CursorOf(pages, req.PageToken, 0); err != nil {
 		return nil, err
 	}
