@@ -3,6 +3,7 @@ package usage
 // This file selects traces by their steps, scores and sources, which their rows do not have.
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -11,15 +12,42 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 var stepClasses = []class{callClass, toolClass, otherFailureClass}
 
-// eachOfTraces visits the entries that can belong to the traces that start in the search's range: steps within a day of it,
+// stepMargin returns how far outside the search's range a step of its traces can end: the duration of the longest, and a day
+// more, because the duration of a trace with spans leaves out the calls that have none.
+func (s *traceSearch) stepMargin() (int64, error) {
+	const maxMs = (math.MaxInt64 - day) / millisecond
+	var longestMs int64
+	var t totals
+	rows := derived.Range{
+		Kind: kindTraceHour, From: appendOrdered(nil, bucketOf(s.from.Time, hour)), To: appendOrdered(nil, bucketOf(s.to.Time, hour)+1),
+	}
+	err := s.Rows.Scan(rows, func(_, value []byte) (bool, error) {
+		err := t.decode(value)
+		if t.counters[outOfRange] > 0 {
+			longestMs = maxMs
+		} else if n := len(t.durations); n > 0 {
+			above := bin{index: t.durations[n-1].index + 1}
+			longestMs = max(longestMs, int64(above.middle()))
+		}
+		return true, cmp.Or(err, s.ctx.Err())
+	})
+	return min(longestMs, maxMs)*millisecond + day, err
+}
+
+// eachOfTraces visits the entries that can belong to the traces that start in the search's range: steps within its margin,
 // and also later scores, because a score without a call has its own time.
 func (s *traceSearch) eachOfTraces(classes []class, visit func(*entry) error) error {
+	margin, err := s.stepMargin()
+	if err != nil {
+		return err
+	}
 	for _, c := range classes {
-		within := span{max(s.from.Time, math.MinInt64+day) - day, min(s.to.Time, math.MaxInt64-day) + day}
+		within := span{max(s.from.Time, math.MinInt64+margin) - margin, min(s.to.Time, math.MaxInt64-margin) + margin}
 		if c == scoreClass {
 			within.to = math.MaxInt64
 		}
