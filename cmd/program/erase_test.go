@@ -171,3 +171,13 @@ func TestAnErasureSaysToDeleteTheLogOfARecovery(t *testing.T) {
 		return strings.Contains(s.must(t, "erase", "show", started.ID, "-o", "json"), "raft.before-recovery-1; delete any raft.before-recovery-*")
 	}, s)
 }
+
+func TestEraseDoesNotCallDatasetItemsMemories(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	call := `{"session_metadata": {"user": "ada"}, "input": "q", "output": "a"}`
+	wantAll(t, execute(t, call, "--address", s.api, "record", "-").out, "response")
+	s.must(t, "dataset", "create", "cases")
+	s.must(t, "dataset", "collect", "cases", "--user", "ada")
+	wantAll(t, s.must(t, "erase", "--user", "ada"), "records    1 outside sessions")
+	wantAll(t, s.must(t, "erase", "list", "-o", "json"), `"memories"`)
+}

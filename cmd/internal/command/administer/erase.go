@@ -198,9 +198,17 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
-		"memories", cli.CountIfAny(e.GetMemories()), "to review", cli.CountIfAny(e.GetRecordsToReview()),
+		"records", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()),
 		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
+}
+
+// outsideSessionsText is the table field for Erasure.memories, which counts every kind of record outside sessions.
+func outsideSessionsText(e *pb.Erasure) string {
+	if e.GetMemories() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d outside sessions, such as memories and dataset items", e.GetMemories())
 }
 
 func newEraseListCommand(p *cli.Program) *cobra.Command {
