@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
 // OfTrace returns the scores of a trace and of its spans, including those that wait.
@@ -109,7 +110,13 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListScoresResponse{Scores: page.Items, NextPageToken: tokens.Token(page.Next), Warnings: f.warnings()}, nil
+	reply := &pb.ListScoresResponse{Scores: page.Items, NextPageToken: tokens.Token(page.Next), Warnings: f.warnings()}
+	if page.Next != nil {
+		return reply, nil
+	}
+	expired, err := usage.ExpiredWarnings(f.State, req, len(page.Items))
+	reply.Warnings = append(reply.Warnings, expired...)
+	return reply, err
 }
 
 // offer adds a score to a page if it matches.

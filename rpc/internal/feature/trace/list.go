@@ -122,7 +122,8 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 			return &pb.ListSpansResponse{Spans: spans.Items, NextPageToken: tokens.Token(spans.Next)}, err
 		}
 	}
-	return &pb.ListSpansResponse{Spans: spans.Items}, nil
+	warnings, err := usage.ExpiredWarnings(st, req, len(spans.Items))
+	return &pb.ListSpansResponse{Spans: spans.Items, Warnings: warnings}, err
 }
 
 // listed returns a span with its attributes, even if the page has no inputs and outputs.

@@ -52,21 +52,9 @@ func (a *aggregation) readExpired() ([]string, error) {
 	if a.live == nil || a.selected.SessionID != "" || a.req.TraceId != "" {
 		return nil, nil
 	}
-	warnings := map[string]bool{}
-	for n, err := range stored.Lookup(a.live, dailyKey(uncountedDay)) {
-		if err != nil {
-			return nil, err
-		}
-		if bucketStart(n.Recording.GetDailyTotal().GetLastHour()+1, hour) > a.span.from {
-			warnings[uncountedWarning] = true
-		}
-	}
-	before, err := a.uncountedBefore()
+	warnings, err := a.uncountedWarnings(a.span.from)
 	if err != nil {
 		return nil, err
-	}
-	if before > max(0, a.span.from) {
-		warnings[fmt.Sprintf(belowLevelWarning, time.Unix(0, before).UTC().Format(time.DateOnly))] = true
 	}
 	a.resolvedSession = resolvedSession{}
 	a.callMetadata = nil
@@ -79,6 +67,27 @@ func (a *aggregation) readExpired() ([]string, error) {
 		return true, a.addDailyTotal(d, covered, warnings)
 	})
 	return slices.Sorted(maps.Keys(warnings)), err
+}
+
+// uncountedWarnings returns those about sessions that expired without daily totals, and may have had calls from a time on.
+func (r *Reader) uncountedWarnings(from int64) (map[string]bool, error) {
+	warnings := map[string]bool{}
+	for n, err := range stored.Lookup(r.live, dailyKey(uncountedDay)) {
+		if err != nil {
+			return nil, err
+		}
+		if bucketStart(n.Recording.GetDailyTotal().GetLastHour()+1, hour) > from {
+			warnings[uncountedWarning] = true
+		}
+	}
+	before, err := r.uncountedBefore()
+	if err != nil {
+		return nil, err
+	}
+	if before > max(0, from) {
+		warnings[fmt.Sprintf(belowLevelWarning, time.Unix(0, before).UTC().Format(time.DateOnly))] = true
+	}
+	return warnings, nil
 }
 
 // uncountedBefore returns the time before which the tenant's policies may have deleted calls without daily totals, or 0.

@@ -102,7 +102,9 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 		if l.skippedArchived {
 			warnings = append(warnings, "the parameters and results of archived tool invocations were not searched")
 		}
-		return err
+		expired, expiredErr := r.expiredWarnings(req, pageSpan(l.order, l.cursor, next), len(page))
+		warnings = append(warnings, expired...)
+		return cmp.Or(err, expiredErr)
 	})
 	if err == nil && finish != nil {
 		finish(len(page))

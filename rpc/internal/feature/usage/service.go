@@ -91,13 +91,17 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 		if err != nil {
 			return err
 		}
-		reply.Sessions, cursor, err = r.Sessions(ctx, filter, cursor)
+		var next *graph.Place
+		reply.Sessions, next, err = r.Sessions(ctx, filter, cursor)
 		if err != nil {
 			return err
 		}
-		reply.NextPageToken = pages.Token(cursor)
+		reply.NextPageToken = pages.Token(next)
 		reply.Warnings, err = r.warnings(ctx, filter.sessionID, filter.metadata, filter.active.from)
-		return err
+		covered := pageSpan(filter.order, cursor, next).intersect(filter.active)
+		expired, expiredErr := r.expiredWarnings(req, covered, len(reply.Sessions))
+		reply.Warnings = append(reply.Warnings, expired...)
+		return cmp.Or(err, expiredErr)
 	})
 }
 

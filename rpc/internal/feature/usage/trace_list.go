@@ -48,8 +48,9 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 		}
 		reply.Warnings, err = r.warnings(ctx, l.SessionID, l.Metadata, l.Time.From)
 		moved, movedErr := l.movedWarnings()
-		reply.Warnings = append(reply.Warnings, moved...)
-		return cmp.Or(err, movedErr)
+		expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Traces))
+		reply.Warnings = slices.Concat(reply.Warnings, moved, expired)
+		return cmp.Or(err, movedErr, expiredErr)
 	})
 }
 

@@ -46,6 +46,8 @@ type traceSearch struct {
 	oldestFirst   bool
 
 	found []graph.Place
+	// next is the cursor of the next page, once tracePage has found that there is one.
+	next *graph.Place
 	// total is nil unless the matches are counted.
 	total *int64
 	// inputs is nil until sourcesOf needs it.
@@ -249,6 +251,17 @@ func (s *traceSearch) count() {
 	}
 }
 
+// covered returns the times that the page and its total cover.
+func (s *traceSearch) covered(req traceRequest) span {
+	switch {
+	case s.cursor == nil && req.GetWithTotal():
+		return allTime
+	case s.oldestFirst:
+		return pageSpan("time", s.next, s.cursor)
+	}
+	return pageSpan("time", s.cursor, s.next)
+}
+
 // tracePage describes the page of a search from the rows of a time index, and returns the token of the next.
 func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value []byte) (M, error)) ([]M, string, error) {
 	slices.SortFunc(s.found, txn.ComparePlaces)
@@ -266,6 +279,7 @@ func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value [
 			return nil, "", err
 		}
 		if added, err := page.Add(m, place); !added {
+			s.next = page.Next
 			return page.Items, s.token(page.Next), err
 		}
 	}

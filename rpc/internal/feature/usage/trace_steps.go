@@ -42,7 +42,9 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 		}
 		return present(n.Node)
 	})
-	return reply, err
+	expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Spans))
+	reply.Warnings = append(reply.Warnings, expired...)
+	return reply, cmp.Or(err, expiredErr)
 }
 
 type stepListing struct {
