@@ -172,12 +172,12 @@ func TestAnErasureSaysToDeleteTheLogOfARecovery(t *testing.T) {
 	}, s)
 }
 
-func TestEraseDoesNotCallDatasetItemsMemories(t *testing.T) {
+func TestEraseSaysThatItCountsDatasetItemsWithMemories(t *testing.T) {
 	s := startDev(t, on(t.TempDir())...)
 	call := `{"session_metadata": {"user": "ada"}, "input": "q", "output": "a"}`
 	wantAll(t, execute(t, call, "--address", s.api, "record", "-").out, "response")
 	s.must(t, "dataset", "create", "cases")
 	s.must(t, "dataset", "collect", "cases", "--user", "ada")
-	wantAll(t, s.must(t, "erase", "--user", "ada"), "records    1 outside sessions")
+	wantAll(t, s.must(t, "erase", "--user", "ada"), "memories   1 (including dataset items")
 	wantAll(t, s.must(t, "erase", "list", "-o", "json"), `"memories"`)
 }

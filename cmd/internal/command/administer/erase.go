@@ -198,7 +198,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
-		"records", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()),
+		"memories", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()),
 		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }
@@ -208,7 +208,7 @@ func outsideSessionsText(e *pb.Erasure) string {
 	if e.GetMemories() == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d outside sessions, such as memories and dataset items", e.GetMemories())
+	return fmt.Sprintf("%d (including dataset items and other records outside sessions)", e.GetMemories())
 }
 
 func newEraseListCommand(p *cli.Program) *cobra.Command {
