@@ -39,6 +39,8 @@ type filter struct {
 	omitted *pb.Score
 	// omittedSessions has the warnings about sessions that the selection cannot match.
 	omittedSessions []string
+	// cursor is zero unless the scores are listed by page token.
+	cursor facts.Cursor
 }
 
 func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*filter, error) {

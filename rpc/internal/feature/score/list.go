@@ -100,17 +100,17 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 		return nil, err
 	}
 	defer f.Close()
-	tokens := f.State.PageTokens(req)
-	cursor, err := tokens.Cursor(req.PageToken)
+	f.cursor, err = facts.ReadCursor(f.State.PageTokens(req), req.PageToken)
 	if err != nil {
 		return nil, err
 	}
 	page := txn.NewPage[*pb.Score](ctx, limit)
-	err = f.eachInOrder(cursor, func(n stored.Node, place graph.Place) (bool, error) { return f.offer(page, n, place) })
+	err = f.eachInOrder(f.cursor.Place, func(n stored.Node, place graph.Place) (bool, error) { return f.offer(page, n, place) })
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ListScoresResponse{Scores: page.Items, NextPageToken: tokens.Token(page.Next), Warnings: f.warnings()}
+	reply := &pb.ListScoresResponse{Scores: page.Items, NextPageToken: f.cursor.Token(page.Next), Warnings: f.warnings()}
+	reply.Warnings = append(reply.Warnings, f.cursor.Warnings()...)
 	if page.Next != nil {
 		return reply, nil
 	}

@@ -36,6 +36,7 @@ func (f *filter) eachInOrder(after *graph.Place, visit visitor) error {
 			}
 			commit = commit[:0]
 		}
+		f.cursor.Observe(placeOf(n))
 		commit = append(commit, n)
 	}
 	_, err := visitCommit(commit, after, visit)

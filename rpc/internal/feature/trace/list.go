@@ -3,12 +3,14 @@ package trace
 import (
 	"cmp"
 	"context"
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -100,7 +102,7 @@ func (s *Service) findSpan(ctx context.Context, st *txn.Snapshot, id string) (sp
 
 func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansRequest) (*pb.ListSpansResponse, error) {
 	tokens := st.PageTokens(&pb.ListSpansRequest{SessionId: req.SessionId})
-	last, err := tokens.Cursor(req.PageToken)
+	cursor, err := facts.ReadCursor(tokens, req.PageToken)
 	var session graph.NodeRecord
 	if err == nil && req.SessionId != "" {
 		_, session, err = stored.GetSession(st.Graph, strings.ToLower(req.SessionId))
@@ -110,7 +112,19 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 	}
 	p := &page{state: st}
 	spans := txn.NewPage[*pb.Span](ctx, cmp.Or(int(req.PageSize), txn.DefaultLimit))
-	for n, err := range stored.Walk(p.view(), graph.Walk{Session: session.Position, Type: stored.SpanType, From: last}) {
+	walk := graph.Walk{Session: session.Position, Type: stored.SpanType}
+	if cursor.Place != nil { // of the spans that tie with the cursor, the first was archived last
+		walk.From = &graph.Place{Time: cursor.Place.Time, Position: math.MaxInt64}
+		for n, err := range stored.Walk(p.view(), walk) {
+			if err != nil {
+				return nil, err
+			}
+			cursor.Observe(graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position})
+			break
+		}
+	}
+	walk.From = cursor.Place
+	for n, err := range stored.Walk(p.view(), walk) {
 		if err != nil {
 			return nil, err
 		}
@@ -118,12 +132,15 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 		if err != nil {
 			return nil, err
 		}
-		if added, err := spans.Add(span, graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}); !added {
-			return &pb.ListSpansResponse{Spans: spans.Items, NextPageToken: tokens.Token(spans.Next)}, err
+		place := graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}
+		cursor.Observe(place)
+		added, err := spans.Add(span, place)
+		if !added {
+			return &pb.ListSpansResponse{Spans: spans.Items, NextPageToken: cursor.Token(spans.Next), Warnings: cursor.Warnings()}, err
 		}
 	}
 	warnings, err := usage.ExpiredWarnings(st, req, len(spans.Items))
-	return &pb.ListSpansResponse{Spans: spans.Items, Warnings: warnings}, err
+	return &pb.ListSpansResponse{Spans: spans.Items, Warnings: append(warnings, cursor.Warnings()...)}, err
 }
 
 // listed returns a span with its attributes, even if the page has no inputs and outputs.

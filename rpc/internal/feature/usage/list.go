@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -25,8 +27,9 @@ type listRequest interface {
 type listing struct {
 	callFilter
 	top
-	class class
-	order string
+	resume facts.Cursor
+	class  class
+	order  string
 	// accept applies the filters that Usage lacks.
 	accept func(*entry) (bool, error)
 	// contains is the text to look for, and narrowed, if not nil, the query that plugins have made of the request.
@@ -86,24 +89,24 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 		return nil, "", nil, err
 	}
 	err = u.ReadLocal(ctx, func(st *txn.Snapshot, r *Reader) (err error) {
-		tokens := st.PageTokens(req)
 		l.Reader = r
-		l.cursor, err = tokens.Cursor(req.GetPageToken())
+		l.resume, err = facts.ReadCursor(st.PageTokens(req), req.GetPageToken())
 		if err != nil {
 			return err
 		}
+		l.cursor = l.resume.Place
 		var next *graph.Place
 		page, next, err = readPage(ctx, l, describe)
 		if err != nil {
 			return err
 		}
-		token = tokens.Token(next)
+		token = l.resume.Token(next)
 		warnings, err = r.warnings(ctx, l.selected.SessionID, l.selected.Metadata, l.span.from)
 		if l.skippedArchived {
 			warnings = append(warnings, "the parameters and results of archived tool invocations were not searched")
 		}
 		expired, expiredErr := r.expiredWarnings(req, pageSpan(l.order, l.cursor, next), len(page))
-		warnings = append(warnings, expired...)
+		warnings = slices.Concat(warnings, l.resume.Warnings(), expired)
 		return cmp.Or(err, expiredErr)
 	})
 	if err == nil && finish != nil {
@@ -172,6 +175,7 @@ func (l *listing) remainingSpan(ctx context.Context) (s span, err error) {
 func (l *listing) findRanked(ctx context.Context, ranking string) error {
 	var e entry
 	return l.eachRanked(ctx, ranking, l.span, func(rank graph.Place, time int64) (bool, error) {
+		l.resume.Observe(rank)
 		if !l.admits(rank) || !l.span.contains(time) {
 			return !l.isFullAbove(rank), nil
 		}
@@ -185,6 +189,7 @@ func (l *listing) findRanked(ctx context.Context, ranking string) error {
 // consider adds an entry to the top if it ranks high enough and matches.
 func (l *listing) consider(ctx context.Context, e *entry) error {
 	rank := graph.Place{Time: l.sortValue(e), Position: e.node}
+	l.resume.Observe(rank)
 	if !l.admits(rank) {
 		return nil
 	}

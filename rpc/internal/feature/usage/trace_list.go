@@ -48,9 +48,10 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 		}
 		reply.Warnings, err = r.warnings(ctx, l.SessionID, l.Metadata, l.Time.From)
 		moved, movedErr := l.movedWarnings()
+		crossed, crossedErr := l.crossedWarnings(kindTraceTime)
 		expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Traces))
-		reply.Warnings = slices.Concat(reply.Warnings, moved, expired)
-		return cmp.Or(err, movedErr, expiredErr)
+		reply.Warnings = slices.Concat(reply.Warnings, moved, crossed, expired)
+		return cmp.Or(err, movedErr, crossedErr, expiredErr)
 	})
 }
 

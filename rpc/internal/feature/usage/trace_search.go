@@ -5,12 +5,14 @@ package usage
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -260,6 +262,30 @@ func (s *traceSearch) covered(req traceRequest) span {
 		return pageSpan("time", s.next, s.cursor)
 	}
 	return pageSpan("time", s.cursor, s.next)
+}
+
+// crossedWarnings warns if an archival or a restore may have moved rows of a time index across the cursor. Of the rows that
+// tie with the cursor and have a new position, the lowest is a live one if there is any, and the highest was archived last.
+func (s *traceSearch) crossedWarnings(kind byte) (warnings []string, err error) {
+	if s.cursor == nil || s.newest == s.newestBefore {
+		return nil, nil
+	}
+	from := placeKey(graph.Place{Time: s.cursor.Time, Position: s.newestBefore + 1})
+	to := placeKey(graph.Place{Time: s.cursor.Time, Position: math.MaxInt64})
+	for _, reverse := range []bool{false, true} {
+		err := s.Rows.Scan(derived.Range{Kind: kind, From: from, To: to, Reverse: reverse}, func(key, _ []byte) (bool, error) {
+			d := decoder{rest: key}
+			row := graph.Place{Time: d.ordered(), Position: graph.Position(d.ordered())}
+			if facts.MayHaveCrossed(row, *s.cursor, s.newestBefore) {
+				warnings = []string{facts.CrossedWarning}
+			}
+			return false, d.err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return warnings, nil
 }
 
 // tracePage describes the page of a search from the rows of a time index, and returns the token of the next.

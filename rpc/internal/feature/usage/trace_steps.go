@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -42,9 +43,10 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 		}
 		return present(n.Node)
 	})
+	crossed, crossedErr := l.crossedWarnings(kindStepTime)
 	expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Spans))
-	reply.Warnings = append(reply.Warnings, expired...)
-	return reply, cmp.Or(err, expiredErr)
+	reply.Warnings = slices.Concat(reply.Warnings, crossed, expired)
+	return reply, cmp.Or(err, crossedErr, expiredErr)
 }
 
 type stepListing struct {
