@@ -49,7 +49,8 @@ type engine interface {
 	flush() error
 	// checkpoint captures a state that includes the last flush. name is a directory that does not exist yet.
 	checkpoint(name string) (frozen, error)
-	// retire stops reporting corruption: another engine has replaced this one, and only old snapshots still read it.
+	// retire ends manual compactions and stops reporting corruption: another engine has replaced this one, and only old
+	// snapshots still read it.
 	retire()
 	close() error
 }

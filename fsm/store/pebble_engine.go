@@ -5,6 +5,7 @@ package store
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -45,16 +45,18 @@ type pebbleEngine struct {
 	dir        string
 	purge      purgeProgress
 	garbage    garbageCount
-	retired    *atomic.Bool
 	boundaries *tableBoundaries
+	// inService ends when another engine replaces this one.
+	inService  context.Context
+	endService context.CancelFunc
 }
 
 // openEngine opens the database in dir. If fresh is set it creates one; otherwise a missing database means corruption.
 func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngine, error) {
-	retired := new(atomic.Bool)
+	inService, endService := context.WithCancel(context.Background())
 	report := o.report
 	o.OnError = func(err error) {
-		if !retired.Load() || !errors.Is(err, ErrDamaged) {
+		if inService.Err() == nil || !errors.Is(err, ErrDamaged) {
 			report(err)
 		}
 	}
@@ -76,11 +78,12 @@ func openEngine(fs vfs.FS, dir string, o pebbleOptions, fresh bool) (*pebbleEngi
 		} else if errors.Is(err, ErrDamaged) {
 			err = fmt.Errorf("MANIFEST, OPTIONS or a file that they name: %w", err)
 		}
+		endService()
 		return nil, fmt.Errorf("generation in %s: %w", dir, err)
 	}
 	return &pebbleEngine{
 		db: db, fs: fs, o: o, unflushed: newUnflushedIDs(), lookups: newLookupFilter(o.CacheBytes), dir: dir,
-		retired: retired, boundaries: boundaries,
+		boundaries: boundaries, inService: inService, endService: endService,
 	}, nil
 }
 
@@ -268,7 +271,7 @@ func (e *pebbleEngine) durable(key []byte) (value []byte, ok bool, err error) {
 	return append([]byte(nil), v...), err == nil, err
 }
 
-func (e *pebbleEngine) retire() { e.retired.Store(true) }
+func (e *pebbleEngine) retire() { e.endService() }
 
 func (e *pebbleEngine) flush() error { return e.db.Flush() }
 

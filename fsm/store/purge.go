@@ -144,11 +144,27 @@ func (s *Store) compactAll(ctx context.Context, e *pebbleEngine) error {
 	if err := e.flush(); err != nil {
 		return fmt.Errorf("compact: %w", err)
 	}
-	if err := e.db.Compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
+	if err := e.compact(ctx, []byte{0}, []byte{0xff}, true); err != nil {
 		return fmt.Errorf("compact: %w", err)
 	}
 	s.dropReadState()
 	return nil
+}
+
+var errReplaced = errors.New("the store was replaced by a snapshot")
+
+// compact compacts a range, and fails once the engine is replaced. Pebble retries the background compaction of a corrupt
+// table ahead of any manual one, so the caller would otherwise wait forever and keep the old files on disk.
+func (e *pebbleEngine) compact(ctx context.Context, lower, upper []byte, parallel bool) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stop := context.AfterFunc(e.inService, cancel)
+	defer stop()
+	err := e.db.Compact(ctx, lower, upper, parallel)
+	if err != nil && e.inService.Err() != nil {
+		return errReplaced
+	}
+	return err
 }
 
 // Stir rewrites one row of each table unchanged, so that the next CompactAll reaches every table. A compaction skips
@@ -236,7 +252,7 @@ func (e *pebbleEngine) dropTombstones(ctx context.Context, write func(func() err
 			return err
 		}
 		for _, r := range left {
-			if err := e.db.Compact(ctx, r.lower, r.upper, false); err != nil {
+			if err := e.compact(ctx, r.lower, r.upper, false); err != nil {
 				return err
 			}
 		}
@@ -320,7 +336,7 @@ func (e *pebbleEngine) growManifest(ctx context.Context, current uint64) error {
 		}
 		suffix = nil
 	}
-	return e.db.Compact(ctx, []byte{spacePadding}, []byte{spacePadding + 1}, false)
+	return e.compact(ctx, []byte{spacePadding}, []byte{spacePadding + 1}, false)
 }
 
 const manifestPrefix = "MANIFEST-"

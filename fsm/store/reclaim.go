@@ -70,7 +70,7 @@ func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) err
 		}
 		for _, r := range compactionSteps(slices.Concat(levels...), reclaimStepBytes) {
 			s.dropReadState() // it would pin the replaced tables
-			if err := e.db.Compact(ctx, r.lower, r.upper, true); err != nil {
+			if err := e.compact(ctx, r.lower, r.upper, true); err != nil {
 				return fmt.Errorf("compact: %w", err)
 			}
 		}

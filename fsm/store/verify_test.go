@@ -4,10 +4,13 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -116,4 +119,43 @@ func TestCorruptTableIsNotStaged(t *testing.T) {
 		_, err = receiver.Stage(&stream)
 		wantCorrupt(t, err, disk.PathBase(table))
 	})
+}
+
+// Pebble retries a failing background compaction ahead of any manual one, so the purge cannot finish or fail by itself.
+func TestReplacingACorruptStoreEndsItsPurge(t *testing.T) {
+	disk := vfs.NewMem()
+	options := crashOptions()
+	options.OnError = func(error) {}
+	s, err := openPebble(disk, crashDir, options)
+	noError(t, err)
+	defer s.Close()
+	work(t, s, 1)
+	staged, err := s.Stage(bytes.NewReader(streamOf(t, s)))
+	noError(t, err)
+	e := s.current.engine.(*pebbleEngine)
+	for i := range 4 * mergedSublevels {
+		noError(t, e.db.Set([]byte{spaceDerived, 9}, []byte("value"), pebble.NoSync))
+		noError(t, s.Flush())
+		if i > 0 {
+			continue
+		}
+		names, err := disk.List(e.dir)
+		noError(t, err)
+		names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".sst") })
+		flipBit(t, disk, disk.PathJoin(e.dir, slices.Max(names)), int(fileHeader)+1)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	err = s.withPebble(func(e *pebbleEngine) error {
+		ended := make(chan error, 1)
+		go func() { ended <- s.compactDeleted(ctx, e, noWriter) }()
+		noError(t, s.Install(staged, 1, 1))
+		return <-ended
+	})
+	if err == nil || ctx.Err() != nil {
+		t.Fatalf("the purge of the replaced store ended with %v, want an error before the deadline", err)
+	}
+	wantNoLeftovers(t, disk)
+	noError(t, s.Purge(ctx, noWriter, polls()))
 }
