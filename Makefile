@@ -277,7 +277,7 @@ jepsen-short: build ## two of those cells at once, in plaintext, about a minute;
 	$(JEPSEN) matrix -binary $(BIN)/memory-graph -dir $(BIN)/jepsen $(SHARED) -faults leader-killed,leader-isolated $(ARGS)
 
 PASSES := 3
-jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about an hour for each of three passes; resumes an interrupted run (PASSES=3, ARGS='-for 2h')
+jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about 100 minutes for each of three passes; resumes an interrupted run (PASSES=3, ARGS='-for 2h')
 	$(JEPSEN) matrix $(CELLS) -faults none,all,swarm -seeds $(PASSES) -missing $(SHARED) -ledger jepsen/results $(ARGS)
 
 jepsen-noise: ## inject faults into clusters whose servers pause at random statements, about five minutes, as root (ARGS='-faults all -seeds 3 -for 3h')
