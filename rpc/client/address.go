@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// An endpoint is one place to connect to.
+// An endpoint is one address to connect to.
 type endpoint struct {
-	// dial is what is connected to: `10.0.0.1:50051`, `unix:/run/graph.sock`.
+	// dial is the gRPC target: `10.0.0.1:50051`, `unix:/run/graph.sock`.
 	dial string
 	// host is what the server's certificate must name.
 	host string
@@ -38,7 +38,7 @@ func ParseAddresses(text string) ([]string, error) {
 	for _, scheme := range []string{"ipv4:", "ipv6:", "dns:", "passthrough:"} {
 		if rest, ok := strings.CutPrefix(text, scheme); ok {
 			text = rest
-			if strings.HasPrefix(text, "//") { // an authority, `dns:///host`, which we have no use for
+			if strings.HasPrefix(text, "//") { // skip the authority, as in `dns:///host`
 				_, text, _ = strings.Cut(text[2:], "/")
 			}
 			break

@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-// Bounds of retries against all nodes together. A client begins with room for one burst: so many calls may be in flight on a node that
-// dies, and each needs one retry.
+// The retry budget, shared by all nodes. A client starts with one burst of tokens, because that many calls may be in
+// flight on a node that fails, and each needs one retry.
 const (
 	budgetBurst = 1000
-	// budgetRate is how many retries a second there may be when nothing succeeds.
+	// budgetRate is the number of retries allowed per second while no call succeeds.
 	budgetRate = 10
-	// What a success gives back: that of a retry more than it has cost, so that many waiting calls get through within a few rounds once a
-	// cluster is back; that of a first attempt a tenth.
+	// The tokens that a success earns. A retry earns more than it cost, so that a backlog clears within a few rounds once the
+	// cluster recovers.
 	retryReward = 2
 	firstReward = 0.1
 )
 
-// A budget keeps retries from multiplying the load of a cluster that is in trouble: each costs a token. When none is left,
-// retries wait for one instead of failing, each within its deadline. As long as half of the retries succeed they cost nothing in
-// the end, and the load is at most double; below that they run dry and trickle.
+// A budget keeps retries from multiplying the load on a failing cluster. Each retry costs a token, and waits for one until
+// its deadline. While half of the retries succeed, they pay for themselves and the load at most doubles. Otherwise they
+// slow down to budgetRate.
 type budget struct {
 	mu     sync.Mutex
 	tokens float64
@@ -42,7 +42,7 @@ func (b *budget) take(ctx context.Context) error {
 
 func (b *budget) try() bool { return b.tryAbove(0) }
 
-// tryAbove takes a token only if so many are left after that.
+// tryAbove takes a token only if at least left tokens would remain.
 func (b *budget) tryAbove(left float64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,7 +56,7 @@ func (b *budget) tryAbove(left float64) bool {
 	return true
 }
 
-// succeeded gives back for a call that a node has answered.
+// succeeded adds the tokens for a call that a node answered.
 func (b *budget) succeeded(retry bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,12 +69,12 @@ func (b *budget) succeeded(retry bool) {
 
 func (b *budget) addLocked(tokens float64) { b.tokens = min(b.tokens+tokens, budgetBurst) }
 
-// jitter is d, give or take a quarter.
+// jitter returns d, varied randomly by up to 25 %.
 func jitter(d time.Duration) time.Duration {
 	return d*3/4 + rand.N(d/2+1)
 }
 
-// pause waits for d, or returns why ctx ended before.
+// pause waits for d. If ctx ends first, it returns the cause.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

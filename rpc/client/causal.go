@@ -17,27 +17,28 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// A Causal is a line of calls in which each sees what those before it have written or seen, whichever nodes they went to: it
-// remembers the highest revision of the replies, and asks every node to have reached it. With Local reads that gives the speed of any
-// node without ever going back in time. It is safe for concurrent use and holds nothing that has to be closed.
+// A Causal is a sequence of calls in which each sees what the earlier ones wrote or read, on any node. It tracks the
+// highest revision in the replies, and requires the next node to have reached it. This makes Local reads monotonic. It is
+// safe for concurrent use and need not be closed.
 type Causal struct {
 	client *Client
 
 	mu sync.Mutex
-	// at is the highest revision that was seen of the lineage; since is when that lineage was first seen.
+	// at is the highest revision seen in the lineage; since is when that lineage was first seen.
 	lineage string
 	at      uint64
 	since   time.Time
-	// doubt says that a call has waited in vain: perhaps the graph is another one, which never comes to that revision.
+	// doubt is set when a call timed out waiting for the revision. The graph may have been replaced by one that never reaches
+	// it.
 	doubt bool
 }
 
 var _ grpc.ClientConnInterface = (*Causal)(nil)
 
-// Causal begins a line of calls.
+// Causal starts a causally consistent sequence of calls.
 func (c *Client) Causal() *Causal { return &Causal{client: c} }
 
-// CausalAfter begins a line of calls after what another has seen, by its [Causal.Token]; "" is nothing.
+// CausalAfter continues a sequence from its [Causal.Token]. An empty token starts a new one.
 func (c *Client) CausalAfter(token string) (*Causal, error) {
 	line := c.Causal()
 	if token == "" {
@@ -52,7 +53,8 @@ func (c *Client) CausalAfter(token string) (*Causal, error) {
 	return line, nil
 }
 
-// Token tells how much the line has seen, to go on in another process: `<lineage>-<revision>`, both hexadecimal; "" for nothing.
+// Token returns the position of the sequence, so that another process can continue it: `<lineage>-<revision>`, both
+// hexadecimal, or "" before the first reply.
 func (l *Causal) Token() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,12 +64,12 @@ func (l *Causal) Token() string {
 	return fmt.Sprintf("%s-%016x", l.lineage, l.at)
 }
 
-// Graph is the stub of MemoryGraphService whose calls are part of the line.
+// Graph returns a MemoryGraphService stub whose calls belong to the sequence.
 func (l *Causal) Graph() graphgrpc.MemoryGraphServiceClient {
 	return graphgrpc.NewMemoryGraphServiceClient(l)
 }
 
-// Transfer is the stub of GraphTransferService whose calls are part of the line.
+// Transfer returns a GraphTransferService stub whose calls belong to the sequence.
 func (l *Causal) Transfer() graphgrpc.GraphTransferServiceClient {
 	return graphgrpc.NewGraphTransferServiceClient(l)
 }
@@ -75,7 +77,7 @@ func (l *Causal) Transfer() graphgrpc.GraphTransferServiceClient {
 // Invoke makes one unary call. Generated stubs call it.
 func (l *Causal) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
 	if l.doubtful() {
-		// Health waits for no revision, and its reply tells of which lineage the graph is.
+		// Health waits for no revision, and its reply carries the current lineage.
 		_, _ = l.client.Graph().Health(ctx, &emptypb.Empty{}, option{set: func(s *settings) { s.tell = l }})
 	}
 	err := l.client.invoke(ctx, method, args, reply, options, l)
@@ -87,7 +89,7 @@ func (l *Causal) Invoke(ctx context.Context, method string, args, reply any, opt
 	return err
 }
 
-// doubtful reports a doubt, once.
+// doubtful returns doubt and clears it.
 func (l *Causal) doubtful() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +103,7 @@ func (l *Causal) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	return l.client.newStream(ctx, desc, method, options, l)
 }
 
-// revision is what a node must have reached; 0 for a nil line.
+// revision returns the revision that a node must have reached, or 0 if l is nil.
 func (l *Causal) revision() uint64 {
 	if l == nil {
 		return 0
@@ -111,7 +113,7 @@ func (l *Causal) revision() uint64 {
 	return l.at
 }
 
-// note takes in the headers of a reply to a request that was sent at the given time.
+// note records the headers of a reply to a request that was sent at the given time.
 func (l *Causal) note(header metadata.MD, sent time.Time) {
 	if l == nil {
 		return
@@ -125,8 +127,9 @@ func (l *Causal) note(header metadata.MD, sent time.Time) {
 	l.saw(lineage, at, sent)
 }
 
-// saw takes in a revision. Revisions of a new lineage lie above those of the one that it continues; when they do not, the graph is
-// another one, and is believed if it was asked after the present one was first seen: else an old reply that comes late would win.
+// saw records a revision. A new lineage has higher revisions than the one that it continues, so a lower one belongs to an
+// unrelated graph. That is accepted only if the request was sent after the current lineage was first seen; otherwise a
+// delayed reply could restore an old lineage.
 func (l *Causal) saw(lineage string, at uint64, sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

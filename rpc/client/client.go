@@ -23,12 +23,12 @@ type Client struct {
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
 
-// Dial makes a client of the nodes at these addresses with the default [Config].
+// Dial creates a client for the nodes at these addresses, with the default [Config].
 func Dial(addresses ...string) (*Client, error) { return Config{}.Dial(addresses...) }
 
-// Dial makes a client of the nodes at these addresses: host:port, where a host name may have several addresses and is looked up
-// again from time to time; [::1]:port; unix:/path. One text may have several, separated by commas; a missing port is 50051. It
-// does not wait for a connection: [Client.Ready] does. The error is that of a wrong configuration.
+// Dial creates a client for the nodes at these addresses: host:port, [::1]:port or unix:/path. A host name may resolve to
+// several nodes, and is resolved again periodically. An argument may list several addresses, separated by commas, and the
+// default port is 50051. Dial fails only on an invalid configuration; [Client.Ready] waits for a connection.
 //
 // An address may also be a URL ([ParseAddresses]). If [Config.TLS] is nil, https URLs use TLS with the system's CAs.
 func (c Config) Dial(addresses ...string) (*Client, error) {
@@ -53,7 +53,7 @@ func (c Config) Dial(addresses ...string) (*Client, error) {
 	return client, nil
 }
 
-// Close ends what is under way, closes all connections and waits until nothing of the client runs any more. Its error is nil.
+// Close cancels the calls in flight, closes all connections and waits for the client's goroutines. It always returns nil.
 func (c *Client) Close() error {
 	c.stop()
 	c.pool.close()
@@ -74,7 +74,7 @@ func (c *Client) Transfer() graphgrpc.GraphTransferServiceClient {
 	return graphgrpc.NewGraphTransferServiceClient(c)
 }
 
-// Ready waits until a node says that it serves. The error is an [*Error] that tells what each address has said.
+// Ready waits until a node reports that it is serving. The error is an [*Error] with the response of each address.
 func (c *Client) Ready(ctx context.Context) error {
 	tried := &tries{}
 	for {
@@ -92,26 +92,26 @@ func (c *Client) Ready(ctx context.Context) error {
 		case hopeless:
 			return (&Error{Method: "Ready", Tried: tried.all}).conclude(nil, why)
 		}
-		// An ejection ends without a sign, so it is looked for.
+		// Nothing signals the end of an ejection, so poll for it.
 		if err := await(ctx, changed, firstEjection); err != nil {
 			return (&Error{Method: "Ready", Tried: tried.all}).conclude(nil, err)
 		}
 	}
 }
 
-// NodeStatus is what a client knows of a node.
+// NodeStatus is the client's view of a node.
 type NodeStatus struct {
-	// Address is what is connected to, Host the name in the address that led there.
+	// Address is the dialed address, and Host the name that resolved to it.
 	Address, Host string
-	// Connected: the transport stands. Serving: the node says that it serves. Preferred: it gets calls now.
+	// Connected: the transport is up. Serving: the node reports that it is serving. Preferred: it currently receives calls.
 	Connected, Serving, Preferred bool
-	// UnderWay are the calls and streams on it.
+	// UnderWay is the number of calls and streams in flight.
 	UnderWay int
-	// Err is why it cannot be reached; nil when it can.
+	// Err is the reason that the node is unreachable, or nil.
 	Err error
 }
 
-// Nodes tells what the client knows of each node, in the order of their addresses.
+// Nodes returns the status of each node, ordered by address.
 func (c *Client) Nodes() []NodeStatus {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()

@@ -30,15 +30,15 @@ const (
 	MaxNodes = 64
 )
 
-// Config is how a client behaves. The zero value is a good one: plaintext, 30 s a call, linearizable reads.
+// Config configures a client. The zero value uses plaintext, a timeout of 30 s and linearizable reads.
 type Config struct {
-	// TLS encrypts, and authenticates the servers by the host names of their addresses unless it names one; nil is plaintext. It
-	// is copied. [TLSFiles.Load] builds one from PEM files.
+	// TLS enables encryption; nil means plaintext. Unless it sets ServerName, each server is verified against the host name of
+	// its address. It is copied. [TLSFiles.Load] builds one from PEM files.
 	TLS *tls.Config
-	// APIKey returns the key that is sent with every call, as `authorization: Bearer <key>`; nil sends none. It is asked each
-	// time, so a key can be changed while the client runs. It must not block. Dial refuses it without TLS.
+	// APIKey returns the key for `authorization: Bearer <key>`; nil sends none. It is called for every request, so the key can
+	// be rotated while the client runs. It must not block. Dial rejects it without TLS.
 	APIKey func() (string, error)
-	// PlaintextAPIKey lets APIKey travel without TLS, where the network is trusted.
+	// PlaintextAPIKey allows APIKey without TLS, for trusted networks.
 	PlaintextAPIKey bool
 	// Tenant is the tenant that all calls act for; only an operator may name another one than that of its credential.
 	// Empty means the tenant of the credential.
@@ -46,31 +46,31 @@ type Config struct {
 
 	// Timeout bounds unary calls whose context has no deadline; 0 is 30 s, the server's own bound.
 	Timeout time.Duration
-	// AttemptTimeout is how long one node may take for a unary call before another one is asked, where that is safe; 0 leaves it
-	// all of the call's time. Calls that rightly take longer fail with it.
+	// AttemptTimeout limits a unary call on one node, after which it is retried on another if that is safe; 0 means no
+	// separate limit. A call that always needs longer fails.
 	AttemptTimeout time.Duration
 	// ConnectTimeout bounds one attempt to connect, TLS included; 0 is 5 s.
 	ConnectTimeout time.Duration
-	// Silence is how long a node with calls under way may say nothing before it is asked whether it lives; 0 is 2 s. When it
-	// does not answer within ProbeTimeout (0 is 3 s), its calls go to other nodes.
+	// Silence is how long a node with calls in flight may send nothing before it is probed; 0 is 2 s. If it does not answer
+	// within ProbeTimeout (0 is 3 s), its calls move to other nodes.
 	Silence, ProbeTimeout time.Duration
-	// Resolve is how often host names are looked up again; 0 is 30 s. They also are when a node is lost.
+	// Resolve is the interval between DNS lookups; 0 is 30 s. Losing a node also triggers one.
 	Resolve time.Duration
-	// Patience is how long a stream of events that has lost its node looks for another one before it ends with an error; 0 is 5 min. While a node
-	// answers that nobody leads, it looks on.
+	// Patience is how long a disconnected event stream tries to reconnect before it fails; 0 is 5 min. It keeps trying while a
+	// node reports that there is no leader.
 	Patience time.Duration
-	// FailFast ends a call as soon as every address has refused it, instead of at its deadline: for tools in the hands of
-	// people. Streams of events fail fast only until they have begun.
+	// FailFast ends a call as soon as every address has refused it, instead of at its deadline, which suits interactive tools.
+	// Event streams fail fast only until they have started.
 	FailFast bool
-	// Reads is how fresh reads must be that do not say so themselves; the zero value leaves it to the server: linearizable.
+	// Reads is the default consistency level. The zero value uses the server's default, Linearizable.
 	Reads Level
-	// MaxStaleness goes with Bounded: how old an answer may be; 0 leaves it to the server: 5 s.
+	// MaxStaleness is the maximum age of a Bounded read; 0 uses the server's default, 5 s.
 	MaxStaleness time.Duration
 	// MaxReplyBytes bounds one message from a server; 0 is 8 MiB.
 	MaxReplyBytes int
-	// UserAgent goes before that of gRPC; optional.
+	// UserAgent is an optional prefix for gRPC's user agent.
 	UserAgent string
-	// Watch is told what happens underneath; its functions may be nil and must not block.
+	// Watch observes retries and reconnections. Its functions may be nil and must not block.
 	Watch Watch
 
 	// Dialer connects to an address; nil is TCP, or a socket for unix: addresses.
@@ -81,13 +81,13 @@ type Config struct {
 	DialOptions []grpc.DialOption
 }
 
-// Watch hears of what a caller does not see. All functions may be called from several goroutines at once.
+// Watch has callbacks for the failures that the client handles itself. They may be called concurrently.
 type Watch struct {
-	// Retry hears that an attempt has failed and the call goes on with another one.
+	// Retry is called when an attempt has failed and the call will be retried.
 	Retry func(method, address string, err error)
-	// Lost hears that a stream of events has lost its node and looks for another one.
+	// Lost is called when an event stream has lost its node and starts to reconnect.
 	Lost func(method, address string, err error)
-	// Resumed hears that it goes on, after which event; "" when none has been delivered yet.
+	// Resumed is called when the stream continues. after is the last event delivered, or "" before the first.
 	Resumed func(method, address, after string)
 }
 
@@ -172,8 +172,8 @@ func (c Config) dialOptions() []grpc.DialOption {
 	return append(options, c.DialOptions...)
 }
 
-// pingAfter is after how long a silent connection is pinged by gRPC, and given up if that is not answered: one whose other end is
-// gone without a word would be kept for as long as TCP tries. Servers of ours allow a ping every 10 s.
+// pingAfter is the gRPC keepalive interval. Without it, a connection to a vanished peer stays open until TCP gives up. The
+// server allows a ping every 10 s.
 const pingAfter = 20 * time.Second
 
 // apiKey sends the key of a Config with each call.
@@ -194,7 +194,7 @@ func (k apiKey) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (k apiKey) RequireTransportSecurity() bool { return !k.plaintext }
 
-// A Level is how fresh a read must be.
+// A Level is the consistency level of a read.
 type Level string
 
 // The levels. The empty one is the server's default, Linearizable.
@@ -203,7 +203,7 @@ const (
 	Linearizable Level = "linearizable"
 	// Bounded reads see every write older than the bound: MaxStaleness, else 5 s.
 	Bounded Level = "bounded"
-	// Local reads see what the node has, however old. They go on when the cluster has no quorum.
+	// Local reads return the node's own state, however old. They also work without a quorum.
 	Local Level = "local"
 )
 
@@ -221,11 +221,11 @@ const (
 	headerLineage   = "memory-graph-lineage"
 	headerLastEvent = "memory-graph-last-event"
 
-	// lifeRetry says that a key serves the retries of one call.
+	// lifeRetry marks a key that is needed only for the retries of one call.
 	lifeRetry = "retry"
 )
 
-// only is the value of a header that is there once.
+// only returns the value of a header that occurs exactly once.
 func only(md metadata.MD, key string) (value string, ok bool) {
 	if values := md.Get(key); len(values) > 0 {
 		return values[0], true

@@ -13,57 +13,58 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 )
 
-// ErrClosed is why calls fail after Close.
+// ErrClosed is the cause of failures after Close.
 var ErrClosed = errors.New("the client is closed")
 
-// errSilent cuts off the calls of a node that gives no sign of life.
+// errSilent cancels the calls on an unresponsive node.
 var errSilent = errors.New("the node does not respond")
 
 // errAside moves streams of events away from a node that no longer serves.
 var errAside = errors.New("the node is no longer serving")
 
-// domain is that of the ErrorInfo of every error of a server of ours.
+// domain is the ErrorInfo domain of the server's errors.
 const domain = "memory-graph"
 
-// reasonNoLeader is what a node says that finds no leader.
+// reasonNoLeader is the error reason of a node that knows no leader.
 const reasonNoLeader = "NO_LEADER"
 
-// Attempts are what one address has said to a call.
+// Attempts summarizes the attempts of a call on one address.
 type Attempts struct {
 	// Address is that of the node, as it was dialled.
 	Address string
-	// Times is how often it was asked in this call; 0 when it could not be reached.
+	// Times is the number of attempts; 0 if the node was unreachable.
 	Times int
-	// Err is the last that it said, or why it could not be reached.
+	// Err is the last error from the node, or the reason that it was unreachable.
 	Err error
 }
 
-// An Error is why a call has failed, of all that a [Client] returns. status.FromError and status.Code see the last answer of a
-// server, details included, with the code DEADLINE_EXCEEDED or CANCELLED when the caller's time was up. errors.As finds
-// *[EventsTrimmedError], *[EventNotYetError] and *[LineageChangedError] in it, errors.Is the error of the context.
+// An Error describes a failed call of a [Client]. status.FromError and status.Code return the last response of a server
+// with its details; the code is DEADLINE_EXCEEDED or CANCELLED if the caller's context ended. errors.As finds
+// *[EventsTrimmedError], *[EventNotYetError] and *[LineageChangedError] in it, and errors.Is finds the context's error.
 type Error struct {
 	// Method is the short name of the call, `AddPrompt`.
 	Method string
 	// Tried are the addresses, in the order in which they were tried first.
 	Tried []Attempts
-	// MayHaveHappened says that the change may have taken effect, or may yet: some attempt was lost. It is false for calls that change nothing.
+	// MayHaveHappened is true if an attempt has an unknown outcome, so the write may have taken effect or still may. It is
+	// false for reads.
 	MayHaveHappened bool
-	// IdempotencyKey is what the call was sent with, "" for none. The same request with it again takes effect once.
+	// IdempotencyKey is the key that was sent, if any. Repeating the request with this key takes effect once.
 	IdempotencyKey string
 	// Delivered is how many messages of a stream the caller has received.
 	Delivered int
 
 	status *status.Status
-	// cause is the error of the context, or one of ours; nil when the last answer says it all.
+	// cause is the context's or the client's error; nil if the last response explains the failure.
 	cause error
-	// last is the last answer, typed what it stands for.
+	// last is the last response, and typed its typed equivalent.
 	last, typed error
 }
 
-// GRPCStatus is what status.FromError finds.
+// GRPCStatus returns the status for status.FromError.
 func (e *Error) GRPCStatus() *status.Status { return e.status }
 
-// Unwrap lets errors.Is and errors.As see what is behind it.
+// Unwrap returns the underlying errors.
 func (e *Error) Unwrap() []error {
 	var all []error
 	for _, err := range []error{e.cause, e.typed, e.last} {
@@ -86,7 +87,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// toldByStatus reports that the message of the status names the addresses itself.
+// toldByStatus reports whether the status message already lists the addresses.
 func (e *Error) toldByStatus() bool { return e.cause != nil }
 
 // tried lists the addresses: ` [10.0.0.1:50051: Unavailable: going down, 2 times; …]`.
@@ -115,7 +116,7 @@ func told(err error) string {
 	return err.Error()
 }
 
-// conclude fills in status, cause and typed of an error: last is the last answer, nil for none; cause why there are no more.
+// conclude sets status, cause and typed. last is the last response, if any, and cause the reason that retries stopped.
 func (e *Error) conclude(last error, cause error) *Error {
 	e.cause, e.last = cause, last
 	var s *status.Status
@@ -144,7 +145,7 @@ func (e *Error) conclude(last error, cause error) *Error {
 	return e
 }
 
-// withDetails takes over the details of an answer: its reason, and when to try again.
+// withDetails copies the details of a response, such as its reason and retry delay.
 func withDetails(s, from *status.Status) *status.Status {
 	var details []protoadapt.MessageV1
 	for _, d := range from.Details() {
@@ -158,7 +159,7 @@ func withDetails(s, from *status.Status) *status.Status {
 	return s
 }
 
-// EventsTrimmedError ends a stream of events that cannot go on without a gap: what comes next is no longer kept.
+// EventsTrimmedError ends an event stream that cannot continue without a gap, because its next event has been trimmed.
 type EventsTrimmedError struct {
 	// OldestEventID is the oldest event that is still kept; "" when there is none.
 	OldestEventID string
@@ -171,13 +172,13 @@ func (e *EventsTrimmedError) Error() string {
 	return "the next events are no longer retained; the oldest is " + e.OldestEventID
 }
 
-// EventNotYetError refuses to go on after an event of this history that has not happened.
+// EventNotYetError rejects a request to resume after an event that this lineage has not reached.
 type EventNotYetError struct{}
 
 func (*EventNotYetError) Error() string { return "the event has not happened yet" }
 
-// LineageChangedError refuses a place, an event id or a page token, of a history that ended when the graph was restored or
-// recovered. Whoever keeps a copy starts over.
+// LineageChangedError rejects an event id or page token from before a restore or recovery. A consumer that keeps a copy of
+// the graph must rebuild it.
 type LineageChangedError struct {
 	// Current is the lineage of the graph now, 8 hexadecimal digits.
 	Current string
@@ -187,7 +188,7 @@ func (e *LineageChangedError) Error() string {
 	return "the graph was restored or recovered and has lineage " + e.Current + " now; start over"
 }
 
-// typedOf is the typed error that a status stands for; nil for none.
+// typedOf returns the typed error for a status, or nil.
 func typedOf(s *status.Status) error {
 	info := infoOf(s)
 	switch info.GetReason() {
@@ -202,7 +203,7 @@ func typedOf(s *status.Status) error {
 	}
 }
 
-// infoOf is the ErrorInfo of a server of ours; nil when it has none, or is not ours.
+// infoOf returns the ErrorInfo in the server's domain, or nil.
 func infoOf(s *status.Status) *errdetails.ErrorInfo {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetDomain() == domain {
@@ -212,7 +213,7 @@ func infoOf(s *status.Status) *errdetails.ErrorInfo {
 	return nil
 }
 
-// retryAfter is when a server says that a retry makes sense; ok is false when it does not.
+// retryAfter returns the server's retry delay; ok is false if it gave none.
 func retryAfter(s *status.Status) (after time.Duration, ok bool) {
 	for _, d := range s.Details() {
 		if info, is := d.(*errdetails.RetryInfo); is {

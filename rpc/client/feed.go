@@ -11,16 +11,17 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A cursor is how far a stream of events has come: what makes the next node go on where the last one ended.
+// A cursor is the position of an event stream, from which another node can resume it.
 type cursor struct {
 	request proto.Message
-	// after is the last event that was delivered, or else the newest that there was when the stream began; "" with known when there was none.
+	// after is the last event delivered, or else the newest event when the stream began. It is "" with known set if the feed
+	// was empty.
 	after string
-	// known says that after was told; before, a stream that begins with what happens from now on cannot go on elsewhere.
+	// known is true once after is valid. Until then, a stream of new events cannot resume on another node.
 	known bool
 }
 
-// newCursor takes a request for events; nil for one that is none.
+// newCursor returns the cursor of a request for events, or nil for any other request.
 func newCursor(request any) *cursor {
 	switch r := request.(type) {
 	case *pb.StreamEventsRequest:
@@ -32,7 +33,7 @@ func newCursor(request any) *cursor {
 	}
 }
 
-// next is the request that goes on where the stream is.
+// next returns the request that resumes the stream.
 func (c *cursor) next() proto.Message {
 	switch r := c.request.(type) {
 	case *pb.StreamEventsRequest:
@@ -43,7 +44,7 @@ func (c *cursor) next() proto.Message {
 	return c.request
 }
 
-// began takes in the headers of a stream: one that begins with what happens from now on learns where that is.
+// began reads the starting position of a stream of new events from its headers.
 func (c *cursor) began(header metadata.MD) {
 	if c.known {
 		return
@@ -51,7 +52,8 @@ func (c *cursor) began(header metadata.MD) {
 	c.after, c.known = only(header, headerLastEvent)
 }
 
-// deliver moves on to an event; false when it was delivered before. Ids sort as text within a lineage, and a stream stays in one.
+// deliver advances to an event, and returns false for a duplicate. Ids sort as text within a lineage, and a stream stays
+// in one.
 func (c *cursor) deliver(m any) bool {
 	var e *pb.Event
 	switch m := m.(type) {
@@ -67,7 +69,7 @@ func (c *cursor) deliver(m any) bool {
 	return true
 }
 
-// revision is that of the last event: a node that is behind it must catch up before it goes on; 0 when there is none.
+// revision returns the last event's revision, or 0. A node must reach it before it resumes the stream.
 func (c *cursor) revision() uint64 {
 	parts := strings.Split(c.after, "-")
 	if len(parts) != 3 {

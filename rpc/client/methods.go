@@ -6,7 +6,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// A kind of call decides what may be repeated.
+// A kind determines when a call may be retried.
 type kind int
 
 const (
@@ -18,7 +18,7 @@ const (
 	writes
 	// feeds are streams of events: resumable after any event.
 	feeds
-	// readStreams change nothing, but are of one snapshot: they can be begun again, not resumed.
+	// readStreams read one snapshot, so they can be restarted but not resumed.
 	readStreams
 )
 

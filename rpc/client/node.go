@@ -15,37 +15,38 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A node is one connection, and what is known of who is at its other end.
+// A node is one connection and the known state of its server.
 type node struct {
 	endpoint
 	pool *pool
 	conn *grpc.ClientConn
-	// heard counts what has come from it.
+	// heard counts the messages received.
 	heard atomic.Uint64
 	stop  context.CancelFunc
 	done  chan struct{}
 
 	// The rest is guarded by pool.mu.
 
-	// connected and serving: the transport stands; the node says that it serves. silent: it gives no sign of life.
+	// connected: the transport is up. serving: the node reports that it is serving. silent: it is unresponsive.
 	connected, serving, silent bool
-	// aside is since when it has said that it does not serve; zero while it does.
+	// aside is when the node stopped serving; zero while it serves.
 	aside time.Time
-	// settling is until when its first word is waited for; zero once it has come.
+	// settling is the deadline for its first health status; zero once that has arrived.
 	settling time.Time
-	// strikes are failures in a row; until then it is used only when there is no better: for all calls, and for changes alone.
+	// strikes counts consecutive failures. Until the two times below, the node is a last resort for all calls and for writes,
+	// respectively.
 	strikes           int
 	ejected, noWrites time.Time
-	// underway are the calls on it; gone says that its address is no longer one of ours: it is closed with the last of them.
+	// underway counts the calls in flight. gone means that its address was removed, so it closes after the last of them.
 	underway int
 	gone     bool
 	// failure is why it could not be reached; nil when it could.
 	failure error
-	// calls and feed end when the node is given up: all that runs on it, or only what can move without harm.
+	// calls cancels everything in flight on the node, and feed only the event streams, which can move safely.
 	calls, feed life
 }
 
-// A life ends at once what hangs on it, and is then followed by another.
+// A life is a context that is replaced by a new one each time it is canceled.
 type life struct {
 	ctx context.Context
 	end context.CancelCauseFunc
@@ -56,7 +57,7 @@ func newLife() life {
 	return life{ctx, end}
 }
 
-// hold makes a context for one attempt: that of the caller, which also ends when the node is given up.
+// hold derives an attempt's context from the caller's. It is also canceled when the client abandons the node.
 func (n *node) hold(ctx context.Context, k kind) (context.Context, context.CancelFunc) {
 	held, cancel := context.WithCancelCause(ctx)
 	n.pool.mu.Lock()
@@ -96,7 +97,7 @@ func (n *node) run(ctx context.Context) {
 	}
 }
 
-// why asks gRPC why it cannot connect: a call says so at once.
+// why returns gRPC's connection error, by making a call that fails immediately.
 func (n *node) why(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, n.pool.cfg.ProbeTimeout)
 	defer cancel()
@@ -107,7 +108,7 @@ func (n *node) why(ctx context.Context) error {
 	return err
 }
 
-// stay looks after a connection that stands, until it falls.
+// stay monitors an established connection until it breaks.
 func (n *node) stay(ctx context.Context) {
 	n.pool.reached(n)
 	defer n.pool.unreachable(n, errors.New("the connection was lost"))
@@ -120,7 +121,7 @@ func (n *node) stay(ctx context.Context) {
 	all.Wait()
 }
 
-// listen follows what the node says of itself. One that does not offer that is believed to serve.
+// listen watches the node's health status. A node without the health service is assumed to be serving.
 func (n *node) listen(ctx context.Context) {
 	for attempts := 1; ; attempts++ {
 		err := n.watch(ctx)
@@ -131,7 +132,7 @@ func (n *node) listen(ctx context.Context) {
 			n.pool.says(n, true)
 			return
 		}
-		// It was turned away, or is going down; in the latter case the connection falls next.
+		// The watch was rejected, or the node is shutting down and will close the connection.
 		n.pool.says(n, false)
 		if pause(ctx, jitter(min(firstPause<<min(attempts, 8), lastPause))) != nil {
 			return
@@ -156,10 +157,10 @@ func (n *node) watch(ctx context.Context) error {
 	}
 }
 
-// looks is how often in the time of Config.Silence it is looked whether a node has said something.
+// looks is the number of activity checks per Config.Silence.
 const looks = 4
 
-// attend looks whether the node still lives, while something depends on it.
+// attend checks that the node responds while calls depend on it.
 func (n *node) attend(ctx context.Context) {
 	ticker := time.NewTicker(max(n.pool.cfg.Silence/looks, time.Millisecond))
 	defer ticker.Stop()
@@ -188,13 +189,13 @@ func (n *node) attend(ctx context.Context) {
 			return
 		case timedOut && err != nil:
 			n.pool.silence(n)
-		default: // any answer is a sign of life; a broken connection is gRPC's to notice
+		default: // any response proves liveness; gRPC detects broken connections
 			n.pool.speaks(n)
 		}
 	}
 }
 
-// check asks the node for any answer.
+// check probes the node.
 func (n *node) check(ctx context.Context) error {
 	_, err := grpc_health_v1.NewHealthClient(n.conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{})
 	return err

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// option is a grpc.CallOption of ours: generated stubs pass it on, and gRPC itself ignores it.
+// option is this package's grpc.CallOption. Generated stubs pass it on, and gRPC ignores it.
 type option struct {
 	grpc.EmptyCallOption
 	set func(*settings)
 }
 
-// settings are the conditions of one call.
+// settings are the options of one call.
 type settings struct {
 	key          string
 	tenant       string
@@ -25,12 +25,12 @@ type settings struct {
 	minRevision  uint64
 	cascade      bool
 	once         bool
-	// tell hears of the revision of the reply without asking for one.
+	// tell receives the reply's revision without setting a minimum for the request.
 	tell *Causal
 }
 
-// IdempotencyKey gives a change its key, 1 to 128 bytes, instead of a minted one: the same request with the same key takes effect
-// once, for 24 h, also from another process.
+// IdempotencyKey sets a write's key, 1 to 128 bytes, instead of a generated one. For 24 h, the same request with the same
+// key takes effect once, also from another process.
 func IdempotencyKey(key string) grpc.CallOption {
 	return option{set: func(s *settings) { s.key = key }}
 }
@@ -38,7 +38,7 @@ func IdempotencyKey(key string) grpc.CallOption {
 // Tenant makes one call act for a tenant, in place of [Config.Tenant].
 func Tenant(name string) grpc.CallOption { return option{set: func(s *settings) { s.tenant = name }} }
 
-// Reads says how fresh one read, or the start of one stream, must be.
+// Reads sets the consistency level of one read, or of the start of one stream.
 func Reads(level Level) grpc.CallOption { return option{set: func(s *settings) { s.reads = level }} }
 
 // MaxStaleness makes a read Bounded: it sees every write older than d.
@@ -46,18 +46,18 @@ func MaxStaleness(d time.Duration) grpc.CallOption {
 	return option{set: func(s *settings) { s.reads, s.maxStaleness = Bounded, d }}
 }
 
-// MinRevision makes a call wait until the node has reached a revision. [Client.Causal] does it by itself.
+// MinRevision makes a call wait until the node has reached a revision. [Client.Causal] sets it automatically.
 func MinRevision(revision uint64) grpc.CallOption {
 	return option{set: func(s *settings) { s.minRevision = max(s.minRevision, revision) }}
 }
 
-// Cascade makes DeleteNode take along what hangs below the node.
+// Cascade makes DeleteNode also delete the node's descendants.
 func Cascade() grpc.CallOption { return option{set: func(s *settings) { s.cascade = true }} }
 
-// Once makes a call be tried once, whatever comes back, and without a minted key.
+// Once disables retries and the generated idempotency key for a call.
 func Once() grpc.CallOption { return option{set: func(s *settings) { s.once = true }} }
 
-// split takes our options out of those of a call.
+// split separates this package's call options from gRPC's.
 func (c Config) split(options []grpc.CallOption) (settings, []grpc.CallOption) {
 	s := settings{tenant: c.Tenant, reads: c.Reads, maxStaleness: c.MaxStaleness}
 	var rest []grpc.CallOption
@@ -71,8 +71,8 @@ func (c Config) split(options []grpc.CallOption) (settings, []grpc.CallOption) {
 	return s, rest
 }
 
-// outgoing adds the metadata of a call to those that the caller has put into ctx, which win. It returns the idempotency key
-// that the call is sent with, "" for none, and whether that is one of ours, which nodes forget soon.
+// outgoing adds the call's metadata to ctx; values that the caller has set take precedence. It returns the idempotency
+// key, if any, and whether it was generated. Nodes keep generated keys only briefly.
 func (s settings) outgoing(ctx context.Context, k kind) (_ context.Context, key string, minted bool) {
 	given, _ := metadata.FromOutgoingContext(ctx)
 	var pairs []string
@@ -115,5 +115,5 @@ func (s settings) outgoing(ctx context.Context, k kind) (_ context.Context, key 
 	return ctx, key, minted
 }
 
-// mint makes a key that no other call has: 128 random bits.
+// mint generates a key of 128 random bits.
 func mint() string { return rand.Text() }

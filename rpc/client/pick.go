@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// good reports that nothing speaks against a node. Called with pool.mu held.
+// good reports whether the node is healthy for this kind of call. The caller holds pool.mu.
 func (n *node) good(k kind, now time.Time) bool {
 	return n.usable() && n.serving && !now.Before(n.ejected) && (k == reads || k == readStreams || k == feeds || !now.Before(n.noWrites))
 }
@@ -23,8 +23,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// better orders nodes for a call: first those that have not asked it to wait, then those that nothing speaks against, then those that it
-// has tried least, then those that serve.
+// better ranks nodes for a call. It prefers, in order: no pending retry delay, good health, fewer attempts, and serving.
 func (n *node) better(o *node, k kind, tried *tries, now time.Time) bool {
 	if a, b := now.Before(tried.rests[n]), now.Before(tried.rests[o]); a != b {
 		return b
@@ -38,7 +37,7 @@ func (n *node) better(o *node, k kind, tried *tries, now time.Time) bool {
 	return n.serving && !o.serving
 }
 
-// best is the node for the next attempt, nil for none yet; wait is for how long it makes sense to wait for another one.
+// bestLocked returns the node for the next attempt, or nil. wait is how long it is worth waiting for another.
 func (p *pool) bestLocked(k kind, tried *tries, now time.Time) (best *node, wait time.Duration) {
 	for i := range p.nodes {
 		n := p.nodes[(p.next+i)%len(p.nodes)]
@@ -55,8 +54,8 @@ func (p *pool) bestLocked(k kind, tried *tries, now time.Time) (best *node, wait
 	return best, wait
 }
 
-// pick takes the best node for an attempt and counts it there; release it. It waits for one as long as ctx lives; with failFast
-// it gives up when none can be reached.
+// pick reserves the best node for an attempt; the caller must release it. It waits until ctx ends, or with failFast until
+// all nodes are unreachable.
 func (p *pool) pick(ctx context.Context, k kind, tried *tries, failFast bool) (*node, error) {
 	for {
 		p.mu.Lock()
@@ -86,7 +85,7 @@ func (p *pool) pick(ctx context.Context, k kind, tried *tries, failFast bool) (*
 	}
 }
 
-// await waits for a change, for no longer than a while if that is not 0. The error is why ctx ended.
+// await waits for a change, for at most wait unless that is 0. If ctx ends, it returns the cause.
 func await(ctx context.Context, changed <-chan struct{}, wait time.Duration) error {
 	var enough <-chan time.Time
 	if wait > 0 {
@@ -104,7 +103,7 @@ func await(ctx context.Context, changed <-chan struct{}, wait time.Duration) err
 	}
 }
 
-// hopelessLocked reports that every node has refused to be connected to.
+// hopelessLocked reports whether connecting has failed for every node.
 func (p *pool) hopelessLocked() bool {
 	for _, n := range p.nodes {
 		if n.failure == nil {
@@ -114,7 +113,7 @@ func (p *pool) hopelessLocked() bool {
 	return p.known
 }
 
-// whyLocked notes in tried why each node could not be reached, and returns what there is to say beyond.
+// whyLocked records each node's connection error in tried, and returns the overall cause.
 func (p *pool) whyLocked(tried *tries) error {
 	for _, n := range p.nodes {
 		switch {
@@ -137,14 +136,14 @@ func (p *pool) whyLocked(tried *tries) error {
 // errUnreachable ends calls that have found no node.
 var errUnreachable = errors.New("no node can be reached")
 
-// doubtPause is the longest that a call waits, after one node has asked it to, before it tries another that something speaks against: that
-// one may have refused other calls a moment ago, and have changed its mind.
+// doubtPause is the longest that a call observes one node's retry delay before it tries an unhealthy node, which may have
+// recovered.
 const doubtPause = time.Second
 
 var errNoTime = fmt.Errorf("no time is left for another attempt: %w", context.DeadlineExceeded)
 
-// rest waits until a call that has failed can ask a node again: a random pause, and as long as the nodes want. It gives up at once when
-// none can be asked before the deadline; a zero one is for none.
+// rest waits for the backoff and the nodes' retry delays. It fails immediately if no node is available before the
+// deadline. A zero deadline means none.
 func (p *pool) rest(ctx context.Context, k kind, tried *tries, deadline time.Time) error {
 	for {
 		p.mu.Lock()
@@ -164,8 +163,8 @@ func (p *pool) rest(ctx context.Context, k kind, tried *tries, deadline time.Tim
 	}
 }
 
-// restLocked is when the first node can be asked: what one has said of when to try again binds nobody but itself. coming says that another
-// is being connected to for the first time, and may be there before that.
+// restLocked returns the earliest time at which a node can be tried; a retry delay applies only to the node that sent it.
+// coming is true if a first connection to another node is in progress and may be ready sooner.
 func (p *pool) restLocked(k kind, tried *tries, now time.Time) (until time.Time, coming bool) {
 	for _, n := range p.nodes {
 		if !n.usable() {
@@ -180,13 +179,14 @@ func (p *pool) restLocked(k kind, tried *tries, now time.Time) (until time.Time,
 			until = at
 		}
 	}
-	if until.IsZero() { // whoever picks a node waits for one
+	if until.IsZero() { // pick waits for a node
 		until = tried.next
 	}
 	return until, coming
 }
 
-// allRefuse reports that every node that can be reached has refused changes for a good while, as those do whose disks are full.
+// allRefuse reports whether every reachable node has refused writes with a long retry delay, as it does when its disk is
+// full.
 func (p *pool) allRefuse() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,8 +212,8 @@ type tries struct {
 	all   []Attempts
 	nodes []*node
 	count int
-	// next is when the random pause after the last attempt ends, doubts when nodes may be asked that something speaks against; rests are
-	// until when single nodes want to be left alone.
+	// next is the end of the backoff, and doubts the time from which unhealthy nodes may be tried. rests has the end of each
+	// node's retry delay.
 	next, doubts time.Time
 	rests        map[*node]time.Time
 }
@@ -226,7 +226,8 @@ func (t *tries) times(n *node) int {
 	return 0
 }
 
-// failed notes an attempt, and for how long the node wants to be left alone. What was said last stands last, so that it is the one that counts.
+// failed records an attempt and the node's retry delay. The latest response is stored last, where it determines the call's
+// error.
 func (t *tries) failed(n *node, err error, after time.Duration) {
 	t.count++
 	t.note(n, err, 1)

@@ -12,22 +12,21 @@ import (
 	"google.golang.org/grpc"
 )
 
-// How long a node that fails is used only for want of a better one: doubled with each failure in a row, give or take a quarter.
+// How long a failing node is a last resort. The time doubles with each consecutive failure, with jitter.
 const (
 	firstEjection = 200 * time.Millisecond
 	lastEjection  = 10 * time.Second
-	// settleTime is how long a new connection is waited for when no node is known to serve.
+	// settleTime is how long a call waits for a new connection when no node is known to be serving.
 	settleTime = time.Second
-	// asideGrace is how long a node may say that it does not serve before streams of events move to one that does: an election
-	// is no reason to move.
+	// asideGrace is how long a node may be out of service before its event streams move. It outlasts an election.
 	asideGrace = 3 * time.Second
 )
 
-// A pool is the nodes that there are, and which of them is the best for a call.
+// A pool holds the known nodes and selects one for each attempt.
 type pool struct {
 	cfg     Config
 	options []grpc.DialOption
-	// lost is told, without waiting, that a node cannot be reached.
+	// lost receives a non-blocking signal when a node becomes unreachable.
 	lost chan struct{}
 	all  sync.WaitGroup
 
@@ -36,11 +35,11 @@ type pool struct {
 	// leaving are nodes whose address is gone and on which calls still run.
 	leaving []*node
 	next    int
-	// known says that every host name has been looked up at least once; lookup is why one could not be.
+	// known is true once every host name has been looked up; lookup is the last lookup error.
 	known  bool
 	lookup error
 	closed bool
-	// changed is closed, and replaced, when a node has become better or the nodes are others.
+	// changed is closed and replaced when a node's state improves or the set of nodes changes.
 	changed chan struct{}
 }
 
@@ -53,7 +52,8 @@ func (p *pool) changeLocked() {
 	p.changed = make(chan struct{})
 }
 
-// set makes these the nodes. One that was there stays; one that is gone takes no new calls, and ends with its last.
+// set replaces the set of nodes and keeps existing connections. A removed node gets no new calls, and closes after its
+// last one.
 func (p *pool) set(endpoints []endpoint, lookup error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -103,7 +103,7 @@ func (p *pool) startLocked(e endpoint) (*node, error) {
 	return n, nil
 }
 
-// retireLocked lets go of a node whose address is gone: streams of events move at once, calls may finish.
+// retireLocked removes a node. Its event streams move immediately, and its other calls may finish.
 func (p *pool) retireLocked(n *node) {
 	n.gone = true
 	p.leaving = append(p.leaving, n)
@@ -113,13 +113,13 @@ func (p *pool) retireLocked(n *node) {
 	}
 }
 
-// closeLocked ends a node on which nothing runs, or no longer will.
+// closeLocked closes a node that has no calls left to finish.
 func (p *pool) closeLocked(n *node) {
 	p.leaving = slices.DeleteFunc(p.leaving, func(o *node) bool { return o == n })
 	n.stop()
 	p.all.Go(func() {
 		<-n.done
-		_ = n.conn.Close() // what it says is that it was closed before
+		_ = n.conn.Close() // fails only if already closed
 	})
 }
 
@@ -141,7 +141,7 @@ func (p *pool) close() {
 	p.all.Wait()
 }
 
-// reached notes that a node is connected; its first word is waited for.
+// reached marks a node as connected, pending its first health status.
 func (p *pool) reached(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +163,7 @@ func (p *pool) unreachable(n *node, why error) {
 	}
 }
 
-// says notes what a node says of itself.
+// says records a node's health status.
 func (p *pool) says(n *node, serving bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,14 +180,14 @@ func (p *pool) says(n *node, serving bool) {
 	}
 }
 
-// doubtful reports a node that should give a sign of life and has not.
+// doubtful reports whether a response from the node is outstanding.
 func (p *pool) doubtful(n *node) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return n.silent || n.underway > 0
 }
 
-// silence gives up a node that has not answered: what runs on it ends, and nothing new comes until it speaks.
+// silence cancels the calls of an unresponsive node, which gets no new ones until it responds.
 func (p *pool) silence(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +198,7 @@ func (p *pool) silence(n *node) {
 	p.changeLocked()
 }
 
-// speaks notes a sign of life.
+// speaks marks a node as responsive.
 func (p *pool) speaks(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -220,7 +220,7 @@ func (p *pool) moveAside(n *node) {
 	n.feed = newLife()
 }
 
-// judged notes what an answer told of a node.
+// judged updates a node's health from a response.
 func (p *pool) judged(n *node, v verdict) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

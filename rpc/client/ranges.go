@@ -16,8 +16,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
-// Events ranges over events as they come, across nodes, until ctx ends, the caller stops, or a gap could not be avoided; an error is
-// the last pair. With a graph of a plain connection it is a plain stream.
+// Events yields events as they arrive, until ctx ends, the caller stops, or a gap is unavoidable. An error is the last
+// pair. It resumes on other nodes only if graph is a stub of a [Client].
 func Events(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req *pb.StreamEventsRequest, options ...grpc.CallOption) iter.Seq2[*pb.Event, error] {
 	return func(yield func(*pb.Event, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -48,9 +48,9 @@ func Pages[Request interface {
 	return paging.Pages(ctx, list, req, options...)
 }
 
-// QueryAll ranges over all nodes that match, page by page, so that it goes on when a node dies. Each page is of a state of its
-// own: what is created meanwhile is not seen, what is deleted meanwhile may not be. Limit is the size of a page; 0 is 100. An error
-// is the last pair.
+// QueryAll yields all matching nodes page by page, so it survives a server failure. Each page reads its own snapshot:
+// nodes created meanwhile are omitted, and nodes deleted meanwhile may be. Limit is the page size; 0 is 100. An error is
+// the last pair.
 func QueryAll(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req *pb.QueryRequest, options ...grpc.CallOption) iter.Seq2[*pb.Node, error] {
 	return func(yield func(*pb.Node, error) bool) {
 		page := proto.CloneOf(req)

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// lookupPause keeps a lost node from having host names looked up all the time.
+// lookupPause limits the rate of lookups while a node is unreachable.
 const lookupPause = time.Second
 
-// A resolver turns the addresses of a client into endpoints, again and again where they are host names.
+// A resolver turns a client's addresses into endpoints, and refreshes host names periodically.
 type resolver struct {
 	cfg    Config
 	places []place
 	pool   *pool
-	// last is what each place meant when it was last known.
+	// last has the latest successful result for each address.
 	last [][]endpoint
 }
 
-// names reports that there is something to look up.
+// names reports whether any address is a host name.
 func (r *resolver) names() bool {
 	return slices.ContainsFunc(r.places, func(p place) bool { return p.name != "" })
 }
@@ -59,7 +59,7 @@ func (r *resolver) resolve(ctx context.Context) {
 		}
 		all = append(all, r.last[i]...)
 	}
-	// An endpoint that gRPC does not take is missing, and told with what else is wrong.
+	// An endpoint that gRPC rejects is left out, and reported with the lookup errors.
 	if err := r.pool.set(all, failed); err != nil {
 		r.pool.set(all, errors.Join(failed, err)) //nolint:errcheck // the same again
 	}

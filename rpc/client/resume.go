@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errImpatient ends a stream that has found no node to go on with.
+// errImpatient ends a stream that no node accepted in time.
 var errImpatient = errors.New("no node accepted the stream before the retry timeout")
 
-// until is how long a node is looked for: Config.Patience for a stream that has lost one, else Config.Timeout.
+// until returns the deadline for finding a node: Config.Patience when reconnecting, otherwise Config.Timeout.
 func (s *stream) until() time.Time {
 	if s.begun {
 		return s.lost.Add(s.client.cfg.Patience)
@@ -23,8 +23,8 @@ func (s *stream) until() time.Time {
 	return s.lost.Add(s.client.cfg.Timeout)
 }
 
-// tryLocked opens a stream on one node and waits for its headers, which say that it was accepted. What goes wrong either ends the
-// stream or leaves it without one underneath, when it is time for the next attempt.
+// tryLocked opens the stream on one node and waits for the headers that accept it. On failure it either ends the stream or
+// returns, with no current attempt, when the next one is due.
 func (s *stream) tryLocked() {
 	ctx, cancel := context.WithDeadlineCause(s.ctx, s.until(), errImpatient)
 	defer cancel()
@@ -39,7 +39,7 @@ func (s *stream) tryLocked() {
 		s.brokenLocked(err)
 		return
 	}
-	header, _ := s.current.Header() // what goes wrong comes with RecvMsg
+	header, _ := s.current.Header() // RecvMsg returns the error
 	s.seen.note(header, start)
 	if s.header == nil || header != nil {
 		s.header = header
@@ -47,7 +47,7 @@ func (s *stream) tryLocked() {
 	if s.call.kind != feeds {
 		return // accepted with the first message
 	}
-	// A stream that was refused does not tell its place; why, comes with RecvMsg.
+	// A rejected stream has no position header, and RecvMsg returns the reason.
 	if _, accepted := only(header, headerLastEvent); !accepted {
 		return
 	}
@@ -58,7 +58,7 @@ func (s *stream) tryLocked() {
 	s.beganLocked()
 }
 
-// beganLocked notes that the stream underneath was accepted.
+// beganLocked records that the current attempt was accepted.
 func (s *stream) beganLocked() {
 	if s.begun && s.lost.IsZero() {
 		return
@@ -86,7 +86,7 @@ func (a *attempt) open(s *stream) error {
 		err = a.SendMsg(request)
 	}
 	if errors.Is(err, io.EOF) {
-		return a.RecvMsg(nil) // which says why
+		return a.RecvMsg(nil) // returns the actual error
 	}
 	if err == nil {
 		err = a.CloseSend()
@@ -94,7 +94,7 @@ func (a *attempt) open(s *stream) error {
 	return err
 }
 
-// hold makes the context of an attempt. What it holds is let go of when the attempt or the caller's context ends.
+// hold creates the attempt's context. The node is released when the attempt or the caller's context ends.
 func (a *attempt) hold(ctx context.Context, k kind) {
 	held, release := a.node.hold(ctx, k)
 	done := sync.OnceFunc(func() {
@@ -112,8 +112,7 @@ func (a *attempt) with(options []grpc.CallOption) []grpc.CallOption {
 	return append(options[:len(options):len(options)], grpc.Peer(&a.from))
 }
 
-// brokenLocked decides what becomes of the stream after the one underneath has ended with an error, and waits until it is time for the
-// next.
+// brokenLocked handles a failed attempt: it ends the stream, or waits until the next attempt is due.
 func (s *stream) brokenLocked(err error) {
 	a := s.current
 	s.current = nil
@@ -143,7 +142,7 @@ func (s *stream) brokenLocked(err error) {
 		s.client.cfg.Watch.retry(shortName(s.call.method), a.node.dial, err)
 	}
 	if s.begun && infoOf(status.Convert(err)).GetReason() == reasonNoLeader {
-		s.lost = time.Now() // the cluster is there, and will have a leader again
+		s.lost = time.Now() // the cluster is reachable and will elect a leader
 	}
 	if moved {
 		return
@@ -169,7 +168,7 @@ func cutOff(ctx, held context.Context, err error) error {
 	return status.Error(codes.Unavailable, cut.Error())
 }
 
-// judge says whether the stream can go on after an error.
+// judge decides whether the stream can continue after an error.
 func (s *stream) judge(a *attempt, err error) verdict {
 	v := judge(s.call.kind, false, a.from.Addr != nil, err)
 	if s.call.kind == readStreams {
@@ -179,12 +178,12 @@ func (s *stream) judge(a *attempt, err error) verdict {
 	if torn(s.ctx, err) && context.Cause(a.held) != ErrClosed {
 		v.again, v.node = true, failing
 	}
-	// Where it would have to go on must be known, unless it has never begun.
+	// A stream that has begun can resume only from a known position.
 	v.again = v.again && s.cursor != nil && (s.cursor.known || !s.begun)
 	return v
 }
 
-// torn reports the end of a stream that no server of ours has decided upon, and a deadline that is not the caller's.
+// torn reports whether a stream was ended by something other than the server or the caller's deadline.
 func torn(ctx context.Context, err error) bool {
 	st := status.Convert(err)
 	switch st.Code() {
@@ -218,7 +217,7 @@ func (s *stream) finishLocked(err error) {
 	s.cancel()
 }
 
-// A passage is a stream that is made on one node and stays there: uploads, and calls that are not known here.
+// A passage is a stream that stays on one node: an upload or an unknown method.
 type passage struct {
 	*attempt
 	call call
@@ -228,7 +227,7 @@ type passage struct {
 	received int
 }
 
-// upload begins a stream on one node. It is never begun again: what was sent is not kept.
+// upload starts a stream on one node. It is never retried, because sent messages are not buffered.
 func (c *Client) upload(ctx context.Context, desc *grpc.StreamDesc, a call, options []grpc.CallOption) (grpc.ClientStream, error) {
 	limited, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()

@@ -8,15 +8,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Pauses between the attempts of one call: a random part of the first, doubled each time, up to the last.
+// The bounds of the exponential backoff, with jitter, between the attempts of a call.
 const (
 	firstPause = 20 * time.Millisecond
 	lastPause  = time.Second
-	// spentPause is longer than what a node leaves of a call's time to say why it has no answer: the same one is not asked again.
+	// spentPause exceeds the margin by which a node answers before the deadline, so that the same node is not tried again.
 	spentPause = 400 * time.Millisecond
 )
 
-// backoff is how long to wait before the attempt after so many.
+// backoff returns the delay after the given number of attempts.
 func backoff(attempts int) time.Duration {
 	most := lastPause
 	if shift := attempts - 1; shift < 6 {
@@ -29,19 +29,19 @@ func backoff(attempts int) time.Duration {
 type verdict struct {
 	// again: another attempt is safe and makes sense.
 	again bool
-	// after is when, on the same node; 0 when the node does not say.
+	// after is the retry delay for the same node, or 0 if it gave none.
 	after time.Duration
-	// node says what the answer tells of the node.
+	// node is the health that the response implies.
 	node health
 	// lost: the change may have taken effect.
 	lost bool
 }
 
-// health is what an answer tells of the node that gave it.
+// health is a node's state, as inferred from a response.
 type health int
 
 const (
-	// well: it works, whatever it has said.
+	// well: it works, even if it returned an error.
 	well health = iota
 	// failing: it cannot serve anything now.
 	failing
@@ -49,7 +49,8 @@ const (
 	busy
 )
 
-// judge reads an answer. sent says that the request may have reached the node; keyed that it had an idempotency key.
+// judge classifies a response. sent means that the request may have reached the node, and keyed that it had an idempotency
+// key.
 func judge(k kind, keyed, sent bool, err error) verdict {
 	s := status.Convert(err)
 	info := infoOf(s)
@@ -62,8 +63,8 @@ func judge(k kind, keyed, sent bool, err error) verdict {
 	case codes.Unavailable:
 		v.again, v.node = repeatable, failing
 	case codes.ResourceExhausted:
-		// It is refused before anything happens, unless the server says that it does not know. What bears no name is gRPC's: a message
-		// that is too long, which may be the reply.
+		// The request had no effect, unless the server reports an unknown outcome. An error without a reason comes from gRPC, for
+		// an oversized message, which may be the reply.
 		surelyNot = surelyNot || !told && (wait || info != nil)
 		v.again = wait && (repeatable || surelyNot)
 		if wait {
@@ -84,7 +85,7 @@ func isRateLimit(err error) bool {
 	return infoOf(status.Convert(err)).GetReason() == "QUOTA_REQUESTS_PER_SECOND"
 }
 
-// unknown reports codes that leave open what became of a change; with the others a server has refused it.
+// unknown reports whether a code leaves the outcome of a write open. Other codes mean that it was rejected.
 func unknown(c codes.Code) bool {
 	switch c {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown, codes.Internal, codes.DataLoss, codes.ResourceExhausted:

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A stream is one that a server sends, of any number of streams underneath. Streams of events go on where they were, others only
-// begin again, before the first message. It sends nothing before the request has come in full.
+// A stream is a server stream that can span several attempts. Event streams resume at their position; others restart, and
+// only before their first message. Nothing is sent until the request is complete.
 type stream struct {
 	client  *Client
 	ctx     context.Context
@@ -24,24 +24,24 @@ type stream struct {
 	options []grpc.CallOption
 	seen    *Causal
 
-	// mu guards what follows against a caller who asks for the headers while another one receives.
+	// mu guards the fields below, because Header and RecvMsg may run concurrently.
 	mu      sync.Mutex
 	call    call
 	request any
 	cursor  *cursor // nil for streams that are not of events
 	closed  bool    // the request is complete
 	current *attempt
-	// header is that of the first stream underneath that was accepted; begun says that there was one.
+	// header is that of the first accepted attempt; begun is true once there was one.
 	header metadata.MD
 	begun  bool
-	// lost is since when there is no stream underneath; zero while there is one.
+	// lost is when the stream was disconnected; zero while it is connected.
 	lost time.Time
 	// delivered counts messages.
 	delivered int
-	end       error // io.EOF or why it has ended; nil while it goes on
+	end       error // io.EOF or the final error; nil while the stream is open
 }
 
-// An attempt is one stream underneath.
+// An attempt is one underlying gRPC stream.
 type attempt struct {
 	grpc.ClientStream
 	node    *node
@@ -96,7 +96,7 @@ func (s *stream) Header() (metadata.MD, error) {
 	return s.header, nil
 }
 
-// Trailer is empty: it would be that of one of many streams.
+// Trailer returns nil, because each attempt has its own trailer.
 func (s *stream) Trailer() metadata.MD { return nil }
 
 // RecvMsg receives the next message, from whichever node.
@@ -128,7 +128,7 @@ func (s *stream) RecvMsg(m any) error {
 	}
 }
 
-// openLocked is the stream underneath; it makes one if there is none.
+// openLocked returns the current attempt, and starts one if needed.
 func (s *stream) openLocked() (*attempt, error) {
 	for s.end == nil && s.current == nil {
 		if s.request == nil || !s.closed {

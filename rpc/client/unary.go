@@ -19,13 +19,13 @@ type call struct {
 	kind   kind
 	key    string
 	once   bool
-	// minted: nodes remember the key for a quarter of an hour. began is when the first attempt did.
+	// minted is true for a generated key, which nodes keep for 15 minutes. began is the start of the first attempt.
 	minted bool
 	began  time.Time
 	tries  tries
 	// lost says that an attempt may have taken effect.
 	lost bool
-	// seen is told the revision of every reply; nil for none.
+	// seen, if not nil, receives the revision of every reply.
 	seen *Causal
 }
 
@@ -47,7 +47,7 @@ func (c *Client) invoke(ctx context.Context, method string, args, reply any, opt
 		if err != nil {
 			return a.fail(a.lastAnswer(), err)
 		}
-		if a.forgotten() { // there was no node for long
+		if a.forgotten() { // waiting for a node took too long
 			c.pool.release(n)
 			return a.fail(a.lastAnswer(), errForgotten)
 		}
@@ -89,7 +89,7 @@ func (a *call) attempt(ctx context.Context, n *node, args, reply any, options []
 // errSlow ends an attempt that has taken longer than Config.AttemptTimeout.
 var errSlow = errors.New("the attempt timed out")
 
-// An answer is an error with what it means.
+// An answer is an error with its verdict.
 type answer struct {
 	error
 	verdict verdict
@@ -97,7 +97,7 @@ type answer struct {
 
 func (a answer) Unwrap() error { return a.error }
 
-// failed reads what came instead of an answer, and draws the conclusions about the node.
+// failed classifies an attempt's error and updates the node's health.
 func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) error {
 	err = cutOff(ctx, held, err)
 	v := judge(a.kind, a.key != "", sent, err)
@@ -112,13 +112,14 @@ func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) 
 	return answer{err, v}
 }
 
-// repeatFor is how long a change that may have taken effect is repeated with a key of ours: later nodes may have forgotten the key.
+// repeatFor is how long a write with an unknown outcome is retried with a generated key, which nodes may expire
+// afterwards.
 const repeatFor = 10 * time.Minute
 
 var errForgotten = fmt.Errorf("it may have taken effect, and is not retried after %v because its generated idempotency key expires; supply your own key, which is kept for a day", repeatFor)
 
-// forgotten: nodes may no longer know the key of a change that may have taken effect. The clock of the process stands still while the machine is suspended, the
-// wall's does not.
+// forgotten reports whether nodes may have expired the key of a write with an unknown outcome. It also checks the wall
+// clock, because the monotonic clock stops while the machine is suspended.
 func (a *call) forgotten() bool {
 	lasted := max(time.Since(a.began), time.Now().Round(0).Sub(a.began.Round(0)))
 	return a.minted && a.lost && lasted > repeatFor
@@ -172,7 +173,7 @@ func (a *call) triedAll() bool {
 	return true
 }
 
-// lastAnswer is the last that a node has answered; nil when none has.
+// lastAnswer returns the latest response of any node, or nil.
 func (a *call) lastAnswer() error {
 	for i := len(a.tries.all) - 1; i >= 0; i-- {
 		if t := a.tries.all[i]; t.Times > 0 {
@@ -182,7 +183,7 @@ func (a *call) lastAnswer() error {
 	return nil
 }
 
-// fail is the error of the call: what was answered last, and why nobody is asked any more if that is not it.
+// fail builds the call's error from the last response and, if different, the reason that retries stopped.
 func (a *call) fail(last, cause error) *Error {
 	e := &Error{Method: shortName(a.method), Tried: a.tries.all, MayHaveHappened: a.lost, IdempotencyKey: a.key}
 	return e.conclude(last, cause)
