@@ -61,9 +61,24 @@ func (b *bench) startTrio(start func(*trio) error) (*trio, error) {
 	}
 	t := &trio{bench: b, folder: folder, secret: rand.Text() + rand.Text()}
 	if err := start(t); err != nil {
-		return nil, errors.Join(err, t.stop())
+		logs := t.logTails()
+		return nil, errors.Join(err, logs, t.stop())
 	}
 	return t, nil
+}
+
+// logTails returns the end of each node's log. The node that is not ready may only be waiting for one that has failed.
+func (t *trio) logTails() error {
+	const tailBytes = 1000
+	var tails []error
+	for _, n := range t.nodes {
+		log, err := os.ReadFile(filepath.Join(t.folder, n.name+".log"))
+		if err == nil {
+			err = fmt.Errorf("the log of %s ends with %q", n.name, log[max(0, len(log)-tailBytes):])
+		}
+		tails = append(tails, err)
+	}
+	return errors.Join(tails...)
 }
 
 // ports are addresses that were free a moment ago.
