@@ -79,7 +79,7 @@ type privacyBackup struct {
 
 func (h *privacyHistory) name() string {
 	h.count++
-	return fmt.Sprintf("zq%dx", h.count)
+	return numbered(h.count)
 }
 
 // mark returns a new marker of a record.
@@ -346,7 +346,10 @@ func (f *forgetful) markersIn() map[string]bool {
 	return found
 }
 
-var markerPattern = regexp.MustCompile(`zq\d+x`)
+// numbered returns a marker. It is too long to occur by chance in base64, such as the digests of a receipt.
+func numbered(n int) string { return fmt.Sprintf("zq%06dx", n) }
+
+var markerPattern = regexp.MustCompile(`zq\d{6}x`)
 
 // compare requires that a server has no marker of the erased user, and all the others that it had before.
 func (h *privacyHistory) compare(where string, f *forgetful, before map[string]bool) {

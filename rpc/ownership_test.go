@@ -38,8 +38,6 @@ func (f *forgetful) wantExport(user string, want ...int) {
 	}
 }
 
-func numbered(n int) string { return fmt.Sprintf("zq%dx", n) }
-
 // wantErasure erases the user, here and in a backup, and compares the markers that stay.
 func (f *forgetful) wantErasure(stay ...int) erasure.Receipt {
 	f.t.Helper()
@@ -158,7 +156,7 @@ func TestAStoreItemIsErasedUnlessOthersShareIt(t *testing.T) {
 			first, own, other := f.runOf(erasedUser, "first").SessionId, f.runOf(erasedUser, "own").SessionId, f.runOf(otherUser, "other").SessionId
 			f.putStoreItem(1, nil, first)
 			f.putStoreItem(2, asUser(erasedUser), other)
-			f.putMemory(putAt("store/3", `{"text":"zq3x"}`, own)) // its source is stated
+			f.putMemory(putAt("store/3", `{"text":"`+numbered(3)+`"}`, own)) // its source is stated
 			f.putStoreItem(4, nil)
 			f.putStoreItem(5, nil, other)
 			f.putStoreItem(8, asUser(otherUser), own)

@@ -272,7 +272,7 @@ type spanGenerator struct {
 }
 
 func (g *spanGenerator) text() string {
-	g.markers = append(g.markers, fmt.Sprintf("zq%dx", len(g.markers)))
+	g.markers = append(g.markers, numbered(len(g.markers)))
 	return g.markers[len(g.markers)-1]
 }
 
