@@ -2,6 +2,8 @@ package rpc
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -140,5 +143,65 @@ func TestAConversationThatASuccessorCopiedIsErased(t *testing.T) {
 	f.eraseNow(eraseUser(dave))
 	if found := f.remains("zebra"); len(found) > 0 {
 		t.Errorf("left: %v", found)
+	}
+}
+
+// A span without AI attributes names the user. The rest of its trace does not arrive through OTLP.
+func TestAFileOrCallGetsTheUserOfItsTraceInAnyOrder(t *testing.T) {
+	t.Run("without a session key", func(t *testing.T) { testUserOfTrace(t, obj{"user.id": dave}) })
+	t.Run("with a session key", func(t *testing.T) { testUserOfTrace(t, obj{"user.id": dave, "session.id": "chat"}) })
+}
+
+func testUserOfTrace(t *testing.T, attributes obj) {
+	root := testSpan(1, 1, 0, attributes)
+	traceID := hex.EncodeToString(root.TraceId)
+	sendSpan := func(f *forgetful) { f.ingest(spans(root)) }
+	sendCall := func(f *forgetful) { f.record(obj{"trace_id": traceID, "input": "zebra", "output": "ok"}) }
+	sendFile := func(f *forgetful) {
+		sum := sha256.Sum256([]byte("zebra"))
+		req := &pb.PutMediaRequest{TraceId: traceID, ContentType: "text/plain", Data: []byte("zebra"), Sha256: sum[:]}
+		must[*pb.Media](f.t)(graphgrpc.NewTraceServiceClient(f.conn).PutMedia(f.ctx(), req))
+	}
+	expire := func(f *forgetful) {
+		f.log.set(func() { f.log.stamp += int64(2 * record.PendingTTL) })
+		if err := f.server.expire(f.t.Context()); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+	for name, steps := range map[string][]func(*forgetful){
+		"file, span": {sendFile, sendSpan},
+		"span, file": {sendSpan, sendFile},
+		"call, span": {sendCall, sendSpan},
+		"span, call": {sendSpan, sendCall, expire},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := startForgetful(t)
+			for _, step := range steps {
+				step(f)
+			}
+			imported := startForgetful(t)
+			imported.take(f.lines())
+			expire(f)
+			for _, g := range []*forgetful{f, imported} {
+				if len(g.remains("zebra")) == 0 || g.pendingNodes() > 0 {
+					t.Fatalf("before the erasure, the text is in %q and %d parts wait", g.remains("zebra"), g.pendingNodes())
+				}
+				g.eraseNow(&pb.EraseRequest{User: dave})
+				if found := g.remains("zebra"); len(found) > 0 {
+					t.Errorf("the text remains in %q", found)
+				}
+			}
+		})
+	}
+}
+
+func TestAnErasureFindsACallWhoseUserIsOnlyInAWaitingSpan(t *testing.T) {
+	f := startForgetful(t)
+	root := testSpan(1, 1, 0, obj{"user.id": dave})
+	f.ingest(spans(root))
+	f.record(obj{"trace_id": hex.EncodeToString(root.TraceId), "input": "zebra", "output": "ok"})
+	f.eraseNow(&pb.EraseRequest{User: dave})
+	if found := f.remains("zebra"); len(found) > 0 {
+		t.Errorf("the text remains in %q", found)
 	}
 }

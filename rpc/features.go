@@ -87,7 +87,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
-	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals})
+	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals, KeepWaitingSpans: otlp.KeepWaitingSpans})
 	s.registerOTLP(services, cache)
 }
 

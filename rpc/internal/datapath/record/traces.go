@@ -16,7 +16,7 @@ type Trace struct {
 	ID   string
 }
 
-// Exists reports whether a session has a span or a call of the trace.
+// Exists reports whether a session has a span, a call or a file of the trace.
 func (t Trace) Exists() (bool, error) {
 	n, err := first(stored.Lookup(t.View, TraceMark(t.ID)))
 	return n != nil, err

@@ -38,6 +38,9 @@ func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Me
 	if err == nil {
 		err = record.PutMedia(t, m, req)
 	}
+	if err == nil && req.TraceId != "" {
+		err = s.KeepWaitingSpans(t, req.TraceId)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -43,6 +43,8 @@ type Service struct {
 	Graph Graph
 	// Index has the rows of traces.
 	Index *usage.Service
+	// KeepWaitingSpans stores the spans that arrived before their traces had a session.
+	KeepWaitingSpans func(t *txn.Txn, traceIDs ...string) error
 }
 
 const (

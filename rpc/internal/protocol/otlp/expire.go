@@ -22,6 +22,9 @@ func expire(store *txn.Txn, warn func(string)) error {
 			return err
 		}
 		err = recordExpired(store, expired, warn)
+		if err == nil {
+			err = KeepWaitingSpans(store, tracesWithLinks(expired)...)
+		}
 		if err != nil && !errors.Is(err, graph.Exhausted) { // a full quota must not keep them
 			return err
 		}
@@ -29,6 +32,16 @@ func expire(store *txn.Txn, warn func(string)) error {
 			return err
 		}
 	}
+}
+
+func tracesWithLinks(all []*record.Pending) (traceIDs []string) {
+	for _, pending := range all {
+		var p parts
+		if json.Unmarshal(pending.Data, &p) == nil && len(p.Links) > 0 {
+			traceIDs = append(traceIDs, pending.TraceID)
+		}
+	}
+	return traceIDs
 }
 
 // recordExpired gives a tool run that no call has named to the response before it in its trace, and an input without a

@@ -58,6 +58,31 @@ func (r *Request) Ingest(store *txn.Txn) error {
 	return nil
 }
 
+// KeepWaitingSpans stores the waiting spans of those traces that have gained a file or a call outside OTLP. The spans may
+// be all that names its user.
+func KeepWaitingSpans(store *txn.Txn, traceIDs ...string) error {
+	r := &Request{traces: map[string]*trace{}}
+	err := store.View(func(snap *txn.Snapshot) error {
+		if snap.System().FeatureLevel < txn.TraceLevel {
+			return nil
+		}
+		for _, id := range traceIDs {
+			exists, err := record.Trace{View: snap.Graph, ID: id}.Exists()
+			if err != nil {
+				return err
+			}
+			if exists {
+				r.trace(id)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.Ingest(store)
+}
+
 // load takes in what other requests stored of the traces. first is true before the first round.
 func (r *Request) load(snap *txn.Snapshot, first bool) error {
 	if first {
