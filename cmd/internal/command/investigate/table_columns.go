@@ -136,6 +136,7 @@ func traceIDColumn() []tableColumn {
 	})
 }
 
+// #nosec G101 -- names of columns
 const tokenFields = "prompt_tokens completion_tokens total_tokens cached_tokens cache_creation_tokens reasoning_tokens"
 
 func callColumns() (facts, texts []tableColumn) {

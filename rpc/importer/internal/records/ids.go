@@ -1,7 +1,7 @@
 package records
 
 import (
-	"crypto/sha1"
+	"crypto/sha1" // #nosec G505 -- for UUIDs of version 5
 	"crypto/sha256"
 	"encoding/hex"
 

@@ -125,7 +125,7 @@ func (b *builder) observation(kind string) {
 	b.set(Observation+"prompt.name", b.text("promptName"))
 	b.set(Observation+"prompt.version", b.text("promptVersion"))
 	if at := b.time("completionStartTime"); at != 0 {
-		b.set(Observation+"completion_start_time", time.Unix(0, int64(at)).UTC().Format(time.RFC3339Nano)) // #nosec G115
+		b.set(Observation+"completion_start_time", time.Unix(0, int64(at)).UTC().Format(time.RFC3339Nano)) // #nosec G115 -- it was converted from UnixNano
 	}
 	b.usage()
 	b.originalAttributes()
