@@ -136,6 +136,29 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 	r.wantCounts(1, 3, 3, 0)
 }
 
+// The merged session has two copies of the tool call, from a trimmed and from a whole history.
+func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
+	r := start(t)
+	r.ingest(messageLogs(2, 2, callsTools("c1"), toolResult("c1", "found"), "a:r1")...)
+	r.ingest(messageLogs(2, 4, "q1", callsTools("c1"), toolResult("c1", "found"), "a:r2")...)
+	from := r.nodesOf(stored.SessionType)[0].Id
+	into := r.record(obj{
+		"session_id": r.session().Id, "input": "q1", "output": callsTools("c1"),
+		"tool_executions": []any{obj{"tool_call_id": "c1", "start_time": "2026-03-01T11:00:00Z", "end_time": "2026-03-01T11:00:02Z"}},
+	}).SessionId
+	if copies := len(r.nodesOf(stored.ToolType)); copies != 3 {
+		t.Fatalf("%d invocations before the merge, want 3", copies)
+	}
+	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
+	if err := record.MergeSessions(store, record.Merge{From: from, Into: into}); err != nil {
+		t.Fatal(err)
+	}
+	r.wantCounts(1, 1, 3, 1)
+	if tool := r.nodesOf(stored.ToolType)[0].GetToolInvocation(); tool.DurationMs != 2000 || tool.GetResult() != "found" {
+		t.Errorf("the invocation lost its run or its result: %v", tool)
+	}
+}
+
 func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
 	r := start(t)
 	r.turn("k", "question", "a:answer")

@@ -222,7 +222,7 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 			continue
 		}
 		m.successor[goes.Id] = stays.Id
-		m.copyExecution(m.version(stays), goes)
+		m.copyExecution(m.version(stays), m.version(goes)) // goes may have received its execution in this merge
 		if !kept.GetRecording().GetInferred() { // see isOfEarlierDay
 			m.version(stays).Recording.Inferred = false
 		}
@@ -241,9 +241,6 @@ func (p *planner) copyExecution(n, duplicate *pb.Node) bool {
 	}
 	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
 	to.RetryCount = from.RetryCount
-	for _, key := range r.Keys {
-		addKey(n, key)
-	}
 	var text *string
 	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, resultField) != nil {
 		text = new(p.text(duplicate, resultField))
