@@ -222,7 +222,8 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 			continue
 		}
 		m.successor[goes.Id] = stays.Id
-		m.copyExecution(m.version(stays), m.version(goes)) // goes may have received its execution in this merge
+		// The duplicate may have received its execution earlier in this merge.
+		m.copyExecution(m.version(stays), m.version(goes))
 		if !kept.GetRecording().GetInferred() { // see isOfEarlierDay
 			m.version(stays).Recording.Inferred = false
 		}
