@@ -316,7 +316,7 @@ crash: ## kill -9 a server during imports and single writes, again and again (CR
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/workflow
 
-conformance: build ## run the whole conformance suite against three nodes, each case in isolation (about 8 minutes)
+conformance: build ## run the whole conformance suite against three nodes, each case in isolation
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 2h -v -run '^TestAClusterConforms$$' ./jepsen
 
 CHECKS := 10000
