@@ -52,7 +52,7 @@ func TestTheLookupFilterExcludesOnlyAbsentKeys(t *testing.T) {
 		newer.Close()
 	}
 	sought := 0
-	f.must(f.s.withPebble(func(e *pebbleEngine) error {
+	f.must(withPebble(f.s, func(e *pebbleEngine) error {
 		for i := range 1000 {
 			if !e.lookups.excludes(prefixRange(prefix(2*rows + i))) {
 				sought++

@@ -79,7 +79,7 @@ func (b *tableBoundaries) spanPolicy(start []byte) (pebble.SpanPolicy, []byte, e
 // the flush that precedes a [Store.Purge]. It changes only the cost, and does nothing in memory.
 func (s *Store) AlignTables() (stop func()) {
 	stop = func() {}
-	_ = s.withPebble(func(e *pebbleEngine) error { // Purge reports the same errors
+	_ = withPebble(s, func(e *pebbleEngine) error { // Purge reports the same errors
 		levels, err := e.db.SSTables()
 		var keys []string
 		tables := slices.Concat(levels...)

@@ -52,7 +52,7 @@ var errTombstonePinned = errors.New("a backup, export or long query still pins a
 // uses it only briefly. poll paces its waits for background compactions and should tick about every 10 ms. If a
 // long-running reader is in the way, Purge fails and can be retried.
 func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, poll <-chan time.Time) error {
-	return s.withPebble(func(e *pebbleEngine) error {
+	return withPebble(s, func(e *pebbleEngine) error {
 		e.purge.running.Lock()
 		defer e.purge.running.Unlock()
 		write := func(do func() error) error {
@@ -67,10 +67,10 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 		if s.OldestRead() < s.System().Applied { // a reader may pin the latest deletions, which are not the purge's
 			deleted = 0
 		}
-		if err := s.stirAfterKeyChange(e, write); err != nil {
+		if err := stirAfterKeyChange(s, e, write); err != nil {
 			return err
 		}
-		if err := s.compactDeleted(ctx, e, write); err != nil {
+		if err := compactDeleted(ctx, s, e, write); err != nil {
 			return err
 		}
 		e.garbage.markFreed(deleted)
@@ -85,7 +85,7 @@ func (s *Store) Purge(ctx context.Context, exclusive func(func() error) error, p
 }
 
 // stirAfterKeyChange makes the next compaction rewrite all tables if any is not under the active encryption key.
-func (s *Store) stirAfterKeyChange(e *pebbleEngine, write func(func() error) error) error {
+func stirAfterKeyChange(s *Store, e *pebbleEngine, write func(func() error) error) error {
 	if s.o.Keys == nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (s *Store) stirAfterKeyChange(e *pebbleEngine, write func(func() error) err
 // compactDeleted removes every deleted or overwritten row. Such a row is either below a newer table, or in the same table
 // as its successor because a reader pinned it. Merging the upper levels into the last removes the first sort, and the
 // properties of a table show the second. Other tables are not rewritten.
-func (s *Store) compactDeleted(ctx context.Context, e *pebbleEngine, write func(func() error) error) error {
+func compactDeleted(ctx context.Context, s *Store, e *pebbleEngine, write func(func() error) error) error {
 	if err := e.flush(); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (s *Store) compactDeleted(ctx context.Context, e *pebbleEngine, write func(
 	for _, t := range slices.Concat(levels...) {
 		flushed = max(flushed, t.LargestSeqNum)
 	}
-	if err := s.compactAll(ctx, e); err != nil {
+	if err := compactAll(ctx, s, e); err != nil {
 		return err
 	}
 	if levels, err = e.db.SSTables(pebble.WithProperties()); err != nil {
@@ -130,17 +130,17 @@ func (s *Store) compactDeleted(ctx context.Context, e *pebbleEngine, write func(
 	if err := write(func() error { return e.overlap(stale) }); err != nil {
 		return err
 	}
-	return s.compactAll(ctx, e)
+	return compactAll(ctx, s, e)
 }
 
 // CompactAll merges all levels into the last. After [Store.Stir] that rewrites the whole store, so that it holds no row
 // twice and none that was deleted before the oldest state that is still read. It may need as much free space as the
 // store takes, and works only on disk.
 func (s *Store) CompactAll(ctx context.Context) error {
-	return s.withPebble(func(e *pebbleEngine) error { return s.compactAll(ctx, e) })
+	return withPebble(s, func(e *pebbleEngine) error { return compactAll(ctx, s, e) })
 }
 
-func (s *Store) compactAll(ctx context.Context, e *pebbleEngine) error {
+func compactAll(ctx context.Context, s *Store, e *pebbleEngine) error {
 	if err := e.flush(); err != nil {
 		return fmt.Errorf("compact: %w", err)
 	}
@@ -173,7 +173,7 @@ func (e *pebbleEngine) compact(ctx context.Context, lower, upper []byte, paralle
 func (s *Store) Stir() error {
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
-	return s.withPebble((*pebbleEngine).stir)
+	return withPebble(s, (*pebbleEngine).stir)
 }
 
 func (e *pebbleEngine) stir() error {
@@ -358,7 +358,7 @@ func (e *pebbleEngine) manifests() (numbers []uint64, err error) {
 // from before the last Purge. Pebble deletes them shortly, or once the readers of older states have finished.
 func (s *Store) Outdated() (files uint64, err error) {
 	s.dropReadState() // Pebble may have compacted by itself since the state was made
-	err = s.withPebble(func(e *pebbleEngine) error {
+	err = withPebble(s, func(e *pebbleEngine) error {
 		t := e.db.Metrics().Table
 		numbers, err := e.manifests()
 		stale, _ := slices.BinarySearch(numbers, e.purge.staleManifest.Load()+1)

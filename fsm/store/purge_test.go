@@ -59,7 +59,7 @@ func deleteCanary(db *pebble.DB) error { return db.Delete(canaryKey(), pebble.No
 
 // commit makes a change as the next entry, and flushes it.
 func (f *purgeFixture) commit(change func(*pebble.DB) error) {
-	f.must(f.s.withPebble(func(e *pebbleEngine) error { return change(e.db) }))
+	f.must(withPebble(f.s, func(e *pebbleEngine) error { return change(e.db) }))
 	b := f.s.Begin()
 	b.System().Applied++
 	f.must(errors.Join(b.Commit(), f.s.Flush()))
@@ -128,7 +128,7 @@ func TestPurgeRemovesABoundaryKey(t *testing.T) {
 		"among many tables": func(f *purgeFixture) {
 			for i := range 12 {
 				key := fmt.Appendf([]byte{spaceOutcome}, "%02d", i)
-				f.must(f.s.withPebble(func(e *pebbleEngine) error {
+				f.must(withPebble(f.s, func(e *pebbleEngine) error {
 					return errors.Join(e.db.Set(key, nil, pebble.NoSync), e.db.Compact(f.Context(), key, extend(key, 0), false))
 				}))
 			}
@@ -177,7 +177,7 @@ func TestPurgeDropsATombstoneThatPebbleLeaves(t *testing.T) {
 		return err
 	})
 	f.deletePinned()
-	f.must(f.s.withPebble(func(e *pebbleEngine) error {
+	f.must(withPebble(f.s, func(e *pebbleEngine) error {
 		e.purge.tombstones = []string{string(canaryKey())}
 		return e.dropTombstones(t.Context(), noWriter, polls())
 	}))
@@ -239,7 +239,7 @@ func (f *purgeFixture) fillTables(megabytes int) (keys [][]byte) {
 }
 
 func (f *purgeFixture) tables() (names map[string]bool) {
-	f.must(f.s.withPebble(func(e *pebbleEngine) (err error) {
+	f.must(withPebble(f.s, func(e *pebbleEngine) (err error) {
 		names, err = tableNames(e.db)
 		return err
 	}))
@@ -275,7 +275,7 @@ func TestPurgeRemovesOverwrittenValuesAfterAnyHistory(t *testing.T) {
 	keys = append(keys, positionKey(graph.DefaultTenant+1, kindState, 1)) // its table overlaps no other, and is moved
 	for history := range 16 {
 		key := keys[history%2*(len(keys)-1)]
-		f.must(f.s.withPebble(func(e *pebbleEngine) error { return e.db.Set(key, []byte(canary), pebble.NoSync) }))
+		f.must(withPebble(f.s, func(e *pebbleEngine) error { return e.db.Set(key, []byte(canary), pebble.NoSync) }))
 		if history&2 != 0 {
 			f.must(f.s.CompactAll(t.Context()))
 		}

@@ -32,7 +32,7 @@ func (g *garbageCount) markFreed(deleted int64) { g.freed.Store(max(g.freed.Load
 // Garbage returns an estimate of the bytes that [Store.Reclaim] would free, and the bytes of all tables. The estimate
 // ignores compression and background compactions, so it may exceed the total. It works only on disk.
 func (s *Store) Garbage() (garbage, total uint64, err error) {
-	err = s.withPebble(func(e *pebbleEngine) error {
+	err = withPebble(s, func(e *pebbleEngine) error {
 		t := e.db.Metrics().Table
 		freed := e.garbage.freed.Load() // first, so that the difference is not negative
 		garbage, total = uint64(e.garbage.deleted.Load()-freed), t.Local.LiveSize
@@ -51,7 +51,7 @@ func (s *Store) Garbage() (garbage, total uint64, err error) {
 // exclusive must run its argument while no Batch is open.
 func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) error, exclusive func(func() error) error) error {
 	exclusive = s.withoutDerivedCommits(exclusive)
-	return s.withPebble(func(e *pebbleEngine) error {
+	return withPebble(s, func(e *pebbleEngine) error {
 		deleted := e.garbage.deleted.Load()
 		if err := awaitReaders(s.System().Applied); err != nil {
 			return err

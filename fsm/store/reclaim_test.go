@@ -23,7 +23,7 @@ func TestReclaimReachesRowsThatAReaderPinned(t *testing.T) {
 	})
 	f.deletePinned()
 	f.must(f.s.Reclaim(t.Context(), func(uint64) error { return nil }, noWriter))
-	f.must(f.s.withPebble(func(e *pebbleEngine) error {
+	f.must(withPebble(f.s, func(e *pebbleEngine) error {
 		levels, err := e.db.SSTables(pebble.WithProperties())
 		for level, tables := range levels {
 			if left := withTombstones(tables); len(left) > 0 {

@@ -23,14 +23,14 @@ type SpaceUsage struct {
 
 // Bytes returns the disk usage of the store.
 func (s *Store) Bytes() (bytes uint64, err error) {
-	err = s.withPebble(func(e *pebbleEngine) error { bytes = e.db.Metrics().DiskSpaceUsage(); return nil })
+	err = withPebble(s, func(e *pebbleEngine) error { bytes = e.db.Metrics().DiskSpaceUsage(); return nil })
 	return bytes, err
 }
 
 // DiskUsage estimates the disk usage by keyspace; the graph's keyspaces cover only tenant t. Unflushed rows are not
 // counted.
 func (s *Store) DiskUsage(t graph.Tenant) (all []SpaceUsage, err error) {
-	err = s.withPebble(func(e *pebbleEngine) error {
+	err = withPebble(s, func(e *pebbleEngine) error {
 		for _, prefix := range spacePrefixes(t) {
 			bytes, err := e.db.EstimateDiskUsage(prefix, successor(prefix))
 			if err != nil {
@@ -58,7 +58,9 @@ func spacePrefixes(t graph.Tenant) [][]byte {
 // errNoDisk is returned by operations that need an on-disk store.
 var errNoDisk = errors.New("the store is in memory")
 
-func (s *Store) withPebble(do func(*pebbleEngine) error) error {
+// withPebble calls do with the on-disk engine. No method of Store may name that type: every package that imports this one
+// would then compile the generic code of Pebble again.
+func withPebble(s *Store, do func(*pebbleEngine) error) error {
 	g, err := s.acquire()
 	if err != nil {
 		return err

@@ -64,12 +64,12 @@ func TestOldFilesGoThoughNobodyWrites(t *testing.T) {
 	for applied := range uint64(2) {
 		b := s.Begin()
 		b.System().Applied = applied + 1
-		if err := errors.Join(b.Commit(), s.withPebble((*pebbleEngine).flush)); err != nil {
+		if err := errors.Join(b.Commit(), withPebble(s, (*pebbleEngine).flush)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s.Snapshot().Close()
-	if err := s.withPebble(func(e *pebbleEngine) error { return e.db.Compact(t.Context(), []byte{0}, []byte{0xff}, true) }); err != nil {
+	if err := withPebble(s, func(e *pebbleEngine) error { return e.db.Compact(t.Context(), []byte{0}, []byte{0xff}, true) }); err != nil {
 		t.Fatal(err)
 	}
 	files := uint64(1)

@@ -25,7 +25,7 @@ import (
 // wraps ErrDamaged and names the file; it is not reported to Options.OnError. The store must be on disk.
 func (s *Store) Scrub(onBlock func(bytes int) error) error {
 	var tables map[string]bool
-	err := s.withPebble(func(e *pebbleEngine) (err error) {
+	err := withPebble(s, func(e *pebbleEngine) (err error) {
 		if tables, err = tableNames(e.db); err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (s *Store) Scrub(onBlock func(bytes int) error) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
 		// One table at a time, so that a slow pass does not keep a replaced generation on disk.
-		if err := s.withPebble(func(e *pebbleEngine) error { return e.scrubTable(name, onBlock) }); err != nil {
+		if err := withPebble(s, func(e *pebbleEngine) error { return e.scrubTable(name, onBlock) }); err != nil {
 			return err
 		}
 	}

@@ -147,9 +147,9 @@ func TestReplacingACorruptStoreEndsItsPurge(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	err = s.withPebble(func(e *pebbleEngine) error {
+	err = withPebble(s, func(e *pebbleEngine) error {
 		ended := make(chan error, 1)
-		go func() { ended <- s.compactDeleted(ctx, e, noWriter) }()
+		go func() { ended <- compactDeleted(ctx, s, e, noWriter) }()
 		noError(t, s.Install(staged, 1, 1))
 		return <-ended
 	})
