@@ -82,8 +82,8 @@ cluster: build ## start three local nodes
 test: build ## run the tests, except the slow ones
 ifeq ($(RACE),1)
 	$(WITH_SKIPS) $(GOTEST) -short $$($(ALL_PACKAGES) | grep -vxE $(CONCURRENT_PATTERNS))
-	$(WITH_SKIPS) $(GOTEST) -short -run $(SEQUENTIAL_PATTERN) $(SEQUENTIAL_PACKAGES)
-	$(WITH_SKIPS) $(RACETEST) -skip $(SEQUENTIAL_PATTERN) $$($(ALL_PACKAGES) | grep -xE $(CONCURRENT_PATTERNS))
+	$(WITH_SKIPS) $(GOTEST) -short -run $(NORACE_PATTERN) $(NORACE_PACKAGES)
+	$(WITH_SKIPS) $(RACETEST) -skip $(NORACE_PATTERN) $$($(ALL_PACKAGES) | grep -xE $(CONCURRENT_PATTERNS))
 else
 	$(WITH_SKIPS) $(GOTEST) -short $$($(ALL_PACKAGES))
 endif

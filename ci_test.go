@@ -118,21 +118,28 @@ func startsGoroutines(f *goFile) bool {
 	return len(f.calls(modulePath+"/cluster/jobs", "Loop")) > 0
 }
 
-// CI skips the SEQUENTIAL tests in every package under the race detector, and runs them in SEQUENTIAL_PACKAGES without
-// it. One that moved to another package would run nowhere.
+// The race pass skips the marked names in every package, and CI runs them only in packages that have a marker. An
+// unmarked test of the same name might run nowhere.
 func TestCIRunsTheTestsThatTheRacePassSkips(t *testing.T) {
-	dirs := map[string][]string{}
-	for _, f := range goFiles(t) {
-		for _, decl := range f.syntax.Decls {
-			if fn, ok := decl.(*ast.FuncDecl); ok && f.test {
-				dirs[fn.Name.Name] = append(dirs[fn.Name.Name], "./"+f.dir)
+	marker := regexp.MustCompile(`(?m)^//test:norace\n(?:func (Test\w+))?`)
+	files := goFiles(t)
+	markedIn := map[string]string{}
+	for _, f := range files {
+		for _, m := range marker.FindAllSubmatch(f.text, -1) {
+			if m[1] == nil {
+				t.Errorf("%s: //test:norace must be the last line before a test", f.name)
 			}
+			markedIn[string(m[1])] = f.name
 		}
 	}
-	packages := makeVariable(t, "SEQUENTIAL_PACKAGES")
-	for _, name := range makeVariable(t, "SEQUENTIAL") {
-		if got := dirs[name]; len(got) != 1 || !slices.Contains(packages, got[0]) {
-			t.Errorf(".ci/race.mk: %s is in %v, want one of %v", name, got, packages)
+	if len(markedIn) == 0 {
+		t.Fatal("no test is marked: the marker has changed its form")
+	}
+	for _, f := range files {
+		for name := range functionNames(f) {
+			if marked, ok := markedIn[name]; ok && marked != f.name {
+				t.Errorf("%s: rename %s, because %s marks a test of that name with //test:norace", f.name, name, marked)
+			}
 		}
 	}
 }

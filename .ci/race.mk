@@ -16,32 +16,11 @@ CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memn
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
-# Tests of those packages that make one call at a time, against a model or with a large payload. The detector makes them
-# ten times as slow, so `make test RACE=1` runs them without it. Each must be in one of SEQUENTIAL_PACKAGES.
-SEQUENTIAL_PACKAGES := ./rpc ./fsm/store ./cluster/raftlog ./rpc/internal/feature/search
-SEQUENTIAL := \
-	TestUsageAgreesWithABruteForceModel TestSearchAgreesWithABruteForceModel TestProvenanceAgreesWithTheModel \
-	TestOTLPCapturesGiveTheirGraphInAnyOrder TestOTLPFrameworksGiveTheirGraphInAnyOrder \
-	TestOTLPOrderDoesNotChangeTheGraph TestAnyGraphExportsTheSameAfterAnImport TestNoInputIsOurFault \
-	TestAnotherTenantsIDsLookMissingInEveryField TestARestoreErasesSessionsInEveryState TestKeyLimitDropsDeadKeysFirst \
-	TestLongPartsAreKeptWhole TestImportKeepsLongTextsWholeAndShowsThemToPlugins TestOversizedHTTPRequestsAreRefused \
-	TestProvenanceIsBounded TestOTLPCapturesGiveTheirGraphOverHTTP TestARestoreAppliesMoreErasuresThanItCanRecord \
-	TestAnErasureRemovesItsSubjectAndNothingElse TestSubjectsBeyondTheLimitsAreReported TestALongTraceKeepsItsKey \
-	TestEveryTextOfAnAISpanCanBeReadBack TestALongValueIsCutWithAWarning TestImportedSpansEqualLiveOnes \
-	TestArchivalChangesNoAnswerAboutACapture TestALargeSessionCountsOnceWhileItIsSweptAndRestored \
-	TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps TestChangesNameWhatAccountsForARise \
-	TestCapturesGiveTheSameTraceRowsInAnyOrder TestEveryRouteHasBoundedRoundTrips \
-	TestPublishedLangfuseTracesImportAsTheyAreIngested \
-	TestEveryReasonIsDocumented TestLateRootsMergeTogetherAsTheyDoSingly TestAStoreItemIsErasedUnlessOthersShareIt \
-	TestAnExportGivesBackTheSameGraph TestConsoleBelowABasePath TestOrderNodeAndRepetitionDoNotChangeTheGraph \
-	TestDeletingARecordedSessionLeavesNothing TestDeflateAndZstdAreAcceptedWithinTheLimits \
-	TestAUserWhoIsNamedAfterArchivalIsErasedFromTheWholeConversation TestAnErasureFindsAnExperimentAfterItsRecordsWereDeleted \
-	TestPurgeRemovesOverwrittenValuesAfterAnyHistory TestPurgeRewritesOnlyTheTablesWithDeletedRows \
-	TestScrubFindsEveryFlippedByteOfATable TestPackedRowsReadAsAMap \
-	TestCrashWhileInstalling TestCrashWhileChangingKeys TestCrashWhileOpening \
-	TestLargeEntriesAreCompressedOnceEnabled TestCheckTakesWhatBboltWrites TestAFileThatIsMostlyFreeIsBloated \
-	TestNoTermOfAnErasedTextIsInAnyFile
-SEQUENTIAL_PATTERN := "^($$(echo $(SEQUENTIAL) | tr ' ' '|'))\$$"
+# A //test:norace line above a test marks one that makes one call at a time, against a model or with a large payload. The
+# detector makes such tests ten times as slow, so `make test RACE=1` runs them without it.
+NORACE_FILES    = $(shell grep -rlx --include='*_test.go' //test:norace cluster cmd fsm jepsen rpc)
+NORACE_PACKAGES = $$($(GO) list $(sort $(dir $(NORACE_FILES:%=./%))) | grep -xE $(CONCURRENT_PATTERNS))
+NORACE_PATTERN  = "^($$(grep -hx -A1 //test:norace $(NORACE_FILES) | grep -o '^func Test\w*' | cut -c6- | paste -sd'|' -))\$$"
 
 # Separate from cover: counting statements under the race detector is three times as slow.
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)

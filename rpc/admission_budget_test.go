@@ -56,6 +56,7 @@ func (r *rig) blocked(call func(context.Context) error) (release func()) {
 
 // They are refused at once and can be retried. Small requests still succeed.
 func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t, tight)
 	s := r.session()
 	release := r.blocked(calling(r.BatchCreateNodes, huge(s.Id)))
@@ -91,6 +92,7 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 
 // Each request is either served or refused with a retry hint.
 func TestManyLargeRequestsAtOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t, tight)
 	s := r.session()
 	var wait sync.WaitGroup
@@ -117,6 +119,7 @@ func TestManyLargeRequestsAtOnce(t *testing.T) {
 
 // gRPC abandons these calls after decoding them, so no interceptor sees them.
 func TestAbandonedCallsReleaseTheirBytes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	body := protowire.AppendString(protowire.AppendTag(nil, 2, protowire.BytesType), strings.Repeat("x", 1_000_000))
 	large := &emptypb.Empty{}
@@ -159,6 +162,7 @@ func TestAbandonedCallsReleaseTheirBytes(t *testing.T) {
 
 // An import of any length reserves no more than its largest chunk.
 func TestOnlyTheLastMessageOfAStreamIsHeld(t *testing.T) {
+	t.Parallel()
 	r := start(t, tight)
 	if _, err := r.importChunks(largeChunk(), largeChunk(), largeChunk(), largeChunk()); err != nil {
 		t.Fatal(err)
@@ -182,6 +186,7 @@ func largeChunk() *pb.ImportRequest {
 }
 
 func TestRequestsOfManySmallPartsAreRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	err := calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 300_000)})(r.ctx())
 	refusedWith(t, err, codes.ResourceExhausted, "", "")
@@ -194,6 +199,7 @@ func TestRequestsOfManySmallPartsAreRefused(t *testing.T) {
 }
 
 func TestAnExportAboveTheWholeBudgetIsNotRetried(t *testing.T) {
+	t.Parallel()
 	for _, partial := range []int64{graph.MaxRequestBytes, DefaultPartialBudget} {
 		r := start(t, func(c *Config) { c.RequestBudget, c.PartialBudget = graph.MaxRequestBytes, partial })
 		_, _, err := r.tryExport(spans(chatSpan(1, 1, 0, strings.Repeat("x", graph.MaxRequestBytes+1<<20), "a:r")))
@@ -204,6 +210,7 @@ func TestAnExportAboveTheWholeBudgetIsNotRetried(t *testing.T) {
 }
 
 func TestAnExportBetweenTheTwoBudgetsIsStored(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })
 	r.ingest(spans(chatSpan(1, 1, 0, strings.Repeat("x", graph.MaxRequestBytes+1<<20), "a:r")))
 	r.wantCounts(1, 1, 1, 0)

@@ -24,6 +24,7 @@ func (r *rig) silent(ctx context.Context, method string) grpc.ClientStream {
 
 // Every open call counts, even one that has sent nothing, and stops counting when it ends.
 func TestCallsAreLimited(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.MaxCalls = 3 })
 	ctx, cancel := context.WithCancel(r.ctx())
 	follower, _ := r.events(&pb.StreamEventsRequest{})
@@ -53,6 +54,7 @@ func TestCallsAreLimited(t *testing.T) {
 // A call that is refused in gRPC's tap has the status of the table, with its details, and no headers. A method that
 // does not exist is UNIMPLEMENTED also at the limit, and gets no metric label.
 func TestACallOverTheLimitGetsTheFullStatus(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.MaxCalls = 1 })
 	r.silent(r.ctx(), graphgrpc.MemoryGraphService_GetNode_FullMethodName)
 	r.await(func() bool { return r.server.admission.Usage().Calls == 1 })
@@ -94,6 +96,7 @@ func (r *rig) await(so func() bool) {
 
 // gRPC by itself would wait for the first message for ever.
 func TestCallsThatAskNothingEnd(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.RequestTimeout = 20 * time.Millisecond })
 	for _, method := range []string{
 		graphgrpc.MemoryGraphService_GetNode_FullMethodName, graphgrpc.MemoryGraphService_StreamQuery_FullMethodName,

@@ -19,6 +19,7 @@ import (
 
 // The reader resumes with the token in the error, and misses nothing.
 func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.StallTimeout = 30 * time.Millisecond })
 	s := r.session()
 	want := map[string]bool{s.Id: true}
@@ -75,6 +76,7 @@ func readOn(t *testing.T, stream grpc.ServerStreamingClient[pb.Node], want map[s
 
 // A reader over the limit is refused with a retry hint.
 func TestSnapshotsAreLimited(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.MaxSnapshots = 1 })
 	s := r.session()
 	for range 6 {

@@ -110,6 +110,8 @@ func (v *inventor) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 var blamed = []codes.Code{codes.Internal, codes.Unknown, codes.Unimplemented, codes.DataLoss, codes.Unavailable, codes.DeadlineExceeded}
 
 // No input causes a code that blames the server.
+//
+//test:norace
 func TestNoInputIsOurFault(t *testing.T) {
 	t.Parallel()
 	r := start(t)

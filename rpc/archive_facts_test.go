@@ -104,7 +104,9 @@ func (r *rig) wantUsageTotal(when string, want *pb.UsageRow) {
 	}
 }
 
+//test:norace
 func TestArchivalChangesNoAnswerAboutACapture(t *testing.T) {
+	t.Parallel()
 	for _, path := range must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp*", "*", "expected.json"))) {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
 			t.Parallel()
@@ -141,7 +143,9 @@ func (r *rig) recordScoredCalls(key string, count int) (last *pb.RecordCallRespo
 	return last
 }
 
+//test:norace
 func TestALargeSessionCountsOnceWhileItIsSweptAndRestored(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.recordScoredCalls("long", 300).SessionId
 	before := a.answers()
@@ -159,7 +163,9 @@ func TestALargeSessionCountsOnceWhileItIsSweptAndRestored(t *testing.T) {
 	a.checkState()
 }
 
+//test:norace
 func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	var id string
 	for call := range 4 {
@@ -184,6 +190,7 @@ func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 }
 
 func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	call := f.recordScoredCalls("k", 2)
 	f.archiveNow(call.SessionId)
@@ -219,6 +226,7 @@ func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 }
 
 func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	var want []string
 	for i := range 6 {
@@ -245,6 +253,7 @@ func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 }
 
 func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	a.conversation()
 	a.recordScoredCalls("k", 3)
@@ -266,6 +275,7 @@ func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
 }
 
 func TestACallResentBeforeTheBackfillCountsOnce(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	for range 2 {
 		a.archiveNow(a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId)
@@ -278,6 +288,7 @@ func TestACallResentBeforeTheBackfillCountsOnce(t *testing.T) {
 }
 
 func TestTheHistoryOfAnArchivedSessionCountsItsToolsOnce(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.archiveNow(a.turn("k", "q", callsTools("t1")).SessionId)
 	a.turn("k", "q", callsTools("t1"), toolResult("t1", "r"), "a:b")
@@ -287,6 +298,7 @@ func TestTheHistoryOfAnArchivedSessionCountsItsToolsOnce(t *testing.T) {
 }
 
 func TestAQuarantineFindsAMaskedSourceInAnArchivedSession(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t, maskingHost(t))
 	call, _ := f.poison("mail/" + dave)
 	f.archiveNow(call.SessionId)
@@ -296,6 +308,7 @@ func TestAQuarantineFindsAMaskedSourceInAnArchivedSession(t *testing.T) {
 }
 
 func TestAQuarantineReachesTheFactsThatABackfillAdds(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	recall := func() string {
 		return must[*pb.RecallResponse](t)(a.memories().Recall(a.ctx(), &pb.RecallRequest{Q: "zebra"})).Text
@@ -328,6 +341,7 @@ func (a *archiveRig) expireEverySession() {
 }
 
 func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	a.archiveNow(a.recordScoredCalls("without facts", 2).SessionId)
 	a.raiseToFactsLevel()
@@ -366,6 +380,7 @@ func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 }
 
 func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	a.archiveNow(a.recordScoredCalls("k", 1).SessionId)
 	a.raiseToFactsLevel()
@@ -375,6 +390,7 @@ func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
 }
 
 func TestTotalsWarnOfSessionsThatExpiredBelowLevel4(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	a.recordScoredCalls("k", 1)
 	w := a.web(nil)

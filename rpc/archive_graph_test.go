@@ -37,6 +37,7 @@ func (a *archiveRig) restoreNow(id string) *pb.RestoreSessionResponse {
 // While the first archiver uploads, a template that the session uses changes, and a second archiver finishes with a
 // different export.
 func TestTwoThatArchiveOneSessionLoseNothing(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	tpl, id := a.template(), a.session().Id
 	use := func(session string) {
@@ -59,6 +60,7 @@ func TestTwoThatArchiveOneSessionLoseNothing(t *testing.T) {
 }
 
 func TestAnArchiveThatIsDeletedOnTheWayTakesNothingAlong(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	before := a.graphNow()
@@ -76,6 +78,7 @@ func TestAnArchiveThatIsDeletedOnTheWayTakesNothingAlong(t *testing.T) {
 }
 
 func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	before, spoilt := a.graphNow(), ""
@@ -95,6 +98,7 @@ func TestAnArchiveThatTheVaultHasSpoiltIsMadeAnew(t *testing.T) {
 // Each failed attempt leaves an archive to delete, and the list of those is bounded. The archive that a backup refers
 // to is the oldest, and must not be dropped from the list in their favour.
 func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
+	t.Parallel()
 	for name, hinder := range map[string]func(a *archiveRig, id string){
 		"the vault spoils it": func(a *archiveRig, _ string) {
 			a.vault.open = func(m archive.Manifest, p []byte) (archive.Manifest, []byte) {
@@ -140,6 +144,7 @@ func TestASessionIsArchivedHoweverOftenThatHasFailed(t *testing.T) {
 
 // A session that is restored and archived repeatedly never fills its list of old archives.
 func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	a.config.KeepOld = time.Hour
@@ -157,6 +162,7 @@ func TestOnlyTheNewestOldArchivesStayForBackups(t *testing.T) {
 
 // While archive deletion is paused, repeated restores and archivals fill the list of old archives.
 func TestOldArchivesAreDeletedOnceDeletionResumes(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	kept := errors.New("kept")
@@ -193,6 +199,7 @@ func emptyVault(t *testing.T) vault.Vault {
 
 // A directory that is not mounted looks empty, and archives stored there would be lost.
 func TestAnotherVaultIsRefused(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, other := a.conversation()
 	a.archiveNow(id)
@@ -220,6 +227,7 @@ func (q quiet) Away(ctx context.Context, lately time.Duration, most int) ([]*log
 // A directory vault keeps all archives, however old. Only a restored graph may use a different vault, and only until it
 // is allowed to delete from it.
 func TestAnEmptyVaultIsRefusedWithoutRecentArchives(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, other := a.conversation()
 	a.archiveNow(id)
@@ -238,6 +246,7 @@ func TestAnEmptyVaultIsRefusedWithoutRecentArchives(t *testing.T) {
 
 // A test copy of production refers to archives in production's vault, and must not delete them.
 func TestArchivesAreKeptWhileDeletionIsPaused(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	a.archiveNow(id)
@@ -262,6 +271,7 @@ func TestArchivesAreKeptWhileDeletionIsPaused(t *testing.T) {
 
 // Only the first session's archive has the edge, and its other end is absent when that session is restored.
 func TestEdgesBetweenArchivedSessionsComeBack(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, other := a.conversation()
 	before := a.graphNow()
@@ -284,6 +294,7 @@ func TestEdgesBetweenArchivedSessionsComeBack(t *testing.T) {
 
 // The edge is hidden until its session is fully restored, so the other session's archive would lack it.
 func TestAnEdgeThatIsComingBackIsNotLost(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, other := a.conversation()
 	before := a.graphNow()
@@ -313,6 +324,7 @@ func (a *archiveRig) refer(from, to *pb.PromptNode) *pb.Edge {
 
 // The archive that is read again for skipped edges also contains the deleted edge.
 func TestADeletedEdgeIsNotRestored(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, there, away := a.session().Id, a.session().Id, a.session().Id
 	question := a.prompt(id, "question")
@@ -342,6 +354,7 @@ func TestADeletedEdgeIsNotRestored(t *testing.T) {
 
 // Eviction redacts a session's events, so it waits for the jobs to receive them.
 func TestEvictionWaitsForFeedConsumers(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	job := func(mode logpb.JobMode, change uint64) {
@@ -366,6 +379,7 @@ func TestEvictionWaitsForFeedConsumers(t *testing.T) {
 }
 
 func TestSessionsThatCannotBeArchivedKeepNoneBack(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	var ids []string
 	for range 12 {
@@ -419,6 +433,7 @@ func TestSessionsThatCannotBeArchivedKeepNoneBack(t *testing.T) {
 
 // After rekeying, the new key alone decrypts the archive.
 func TestAnOldKeyMayGoWhenArchivesAreRekeyed(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	before := a.graphNow()
@@ -451,6 +466,7 @@ func TestAnOldKeyMayGoWhenArchivesAreRekeyed(t *testing.T) {
 
 // An old archive is kept while a backup may refer to it. The archives of a deleted session are deleted from the vault.
 func TestOldArchivesStayForBackups(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	c, now := a.config, time.Now()
@@ -487,6 +503,7 @@ func (a *archiveRig) hold(id, reason string) *pb.SessionArchive {
 }
 
 func TestALegalHoldKeepsEverything(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	if h := a.hold(id, "case 12"); h.Hold != "case 12" || h.HeldSince == nil || h.State != "" {
@@ -540,6 +557,7 @@ func (a *archiveRig) under(policy string) string {
 }
 
 func TestSessionsGoWhenTheirDaysAreOver(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true})
 	a.policy(&pb.RetentionPolicy{Name: "kept", Days: 1, IsDefault: true})
@@ -581,6 +599,7 @@ func TestSessionsGoWhenTheirDaysAreOver(t *testing.T) {
 }
 
 func TestLevelsDemandWhatTheServerDoes(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	for field, p := range map[string]*pb.RetentionPolicy{
 		"name": {Name: "A"}, "days": {Name: "a", Days: -1}, "level": {Name: "a", Level: "strict"},
@@ -619,6 +638,7 @@ func TestLevelsDemandWhatTheServerDoes(t *testing.T) {
 
 // The policy's sessions would fall under the default policy, and the next sweep would delete them.
 func TestAPolicyStaysWhileTheDefaultDeletesSooner(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	for _, c := range []struct {
 		kept, otherwise *pb.RetentionPolicy
@@ -642,6 +662,7 @@ func TestAPolicyStaysWhileTheDefaultDeletesSooner(t *testing.T) {
 }
 
 func TestPCINeedsThePluginThatMasksCards(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		p    *logpb.PluginSetting
 		want bool
@@ -679,6 +700,7 @@ func TestPCINeedsThePluginThatMasksCards(t *testing.T) {
 
 // The vault has the policy before the session is evicted.
 func TestAPolicyGoesWithTheArchive(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 3, AutoDelete: true})
 	id := a.under("short")
@@ -702,6 +724,7 @@ func (policylessVault) CreatePolicy(context.Context, vault.Policy) (string, erro
 }
 
 func TestAnExportReportsArchivedSessions(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	a.archiveNow(id)
@@ -723,6 +746,7 @@ func TestAnExportReportsArchivedSessions(t *testing.T) {
 }
 
 func TestALegalHoldKeepsOldArchivesToo(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	now := time.Now()
@@ -749,6 +773,7 @@ func TestALegalHoldKeepsOldArchivesToo(t *testing.T) {
 
 // The vault returns the id of one archive for another.
 func TestAWrongIDFromTheVaultHarmsNoOtherSession(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	first, second := a.session().Id, a.session().Id
 	a.prompt(first, "precious")
@@ -765,6 +790,7 @@ func TestAWrongIDFromTheVaultHarmsNoOtherSession(t *testing.T) {
 }
 
 func TestEdgesSurviveRepeatedArchivalOfOneEnd(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.config.KeepOld = time.Hour
 	a.server.SetArchiver(archival.New(a.config))
@@ -796,6 +822,7 @@ type deadVault struct{ vault.Vault }
 func (deadVault) Delete(context.Context, string) error { return errors.New("no route to the host") }
 
 func TestSessionsGoWhateverKeepsOthers(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.policy(&pb.RetentionPolicy{Name: "person", Days: 1, Level: "gdpr"})
 	for range 11 {

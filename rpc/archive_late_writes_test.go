@@ -17,7 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
+//test:norace
 func TestAUserWhoIsNamedAfterArchivalIsErasedFromTheWholeConversation(t *testing.T) {
+	t.Parallel()
 	for _, perCall := range []bool{true, false} {
 		f := startForgetful(t, maskingHost(t))
 		if perCall {
@@ -43,6 +45,7 @@ func TestAUserWhoIsNamedAfterArchivalIsErasedFromTheWholeConversation(t *testing
 }
 
 func TestAClosedSessionThatAUserContinuesIsListedForReview(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	closed := f.turn("k", "q", "a:a").SessionId
 	must[*pb.Session](t)(f.CloseSession(f.ctx(), &pb.CloseSessionRequest{SessionId: closed}))
@@ -51,6 +54,7 @@ func TestAClosedSessionThatAUserContinuesIsListedForReview(t *testing.T) {
 }
 
 func TestACallResentWithMoreTokensAfterArchivalCountsOnce(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	send := func(tokens int) *pb.RecordCallResponse {
 		return a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": callsTools("t"), "usage": obj{"prompt_tokens": tokens}})
@@ -76,6 +80,7 @@ func TestACallResentWithMoreTokensAfterArchivalCountsOnce(t *testing.T) {
 }
 
 func TestAScoreOfAnArchivedCallNamesItsTraceOrTheRestoreThatItAwaits(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	call := a.recordScoredCalls("k", 1)
 	a.archiveNow(call.SessionId)
@@ -93,6 +98,7 @@ func TestAScoreOfAnArchivedCallNamesItsTraceOrTheRestoreThatItAwaits(t *testing.
 }
 
 func TestAScoreThatIsPutAgainAfterArchivalCountsOnce(t *testing.T) {
+	t.Parallel()
 	for _, again := range []*pb.Score{{CallId: "k0"}, {SessionKey: "k"}} {
 		a := startArchiveRig(t)
 		id := a.archiveNow(a.recordScoredCalls("k", 1).SessionId).SessionId
@@ -113,6 +119,7 @@ func TestAScoreThatIsPutAgainAfterArchivalCountsOnce(t *testing.T) {
 }
 
 func TestTheScoresOfOneCommitKeepTheirOrderAfterArchival(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	sessions := []string{a.turn("a", "q", "a:a").SessionId, a.turn("b", "r", "a:b").SessionId}
 	batch := &pb.BatchScoresRequest{}
@@ -142,6 +149,7 @@ func TestTheScoresOfOneCommitKeepTheirOrderAfterArchival(t *testing.T) {
 }
 
 func TestADayBeforeADeletedOneIsListedForReview(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	must[*pb.RetentionPolicy](t)(f.setPerCallPolicy())
 	var ids []string
@@ -160,6 +168,7 @@ func TestADayBeforeADeletedOneIsListedForReview(t *testing.T) {
 }
 
 func TestALateScoreIsKeptAsLongAsTheArchive(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	sessions := map[string]string{}
 	for _, id := range []string{"deleted", "restored"} {
@@ -180,6 +189,7 @@ func TestALateScoreIsKeptAsLongAsTheArchive(t *testing.T) {
 }
 
 func TestAResultThatIsPutAfterArchivalNamesTheSessionWithItsOutput(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.archiveNow(a.recordScoredCalls("k", 1).SessionId).SessionId
 	must[*pb.DatasetRunResponse](t)(a.datasets().PutRun(a.ctx(), &pb.PutDatasetRunRequest{
@@ -200,6 +210,7 @@ func TestAResultThatIsPutAfterArchivalNamesTheSessionWithItsOutput(t *testing.T)
 }
 
 func TestRestoringBothReportsFromBelowLevel4CountsTheLarger(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	var ids []string
 	for _, tokens := range []int{10, 30} {

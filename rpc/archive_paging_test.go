@@ -25,6 +25,7 @@ func (r *rig) recordTies(key string, first byte) string {
 }
 
 func TestAPageWarnsIfArchivalMovedRowsThatTieWithItsCursor(t *testing.T) {
+	t.Parallel()
 	const warning = "may be missing or repeated"
 	for _, list := range []string{
 		"calls?limit=2", "calls?limit=2&order_by=cost", "calls?limit=2&order_by=latency", "traces?limit=2",

@@ -46,6 +46,7 @@ func (a *archiveRig) deleteArchive(id string) {
 
 // Another caller finishes the deletion that Tidy is about to finish, and the session is archived again.
 func TestTidyingUpTakesNoNewerArchive(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	before := a.graphNow()
@@ -72,6 +73,7 @@ func TestTidyingUpTakesNoNewerArchive(t *testing.T) {
 
 // The slow restore was abandoned, and a new one has begun.
 func TestASlowRestoreLeavesTheNextOneAlone(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	a.archiveNow(id)
@@ -93,6 +95,7 @@ func TestASlowRestoreLeavesTheNextOneAlone(t *testing.T) {
 
 // After retention has listed a session, its policy changes or it is archived again.
 func TestRetentionGoesByWhatHoldsNow(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		happens func(a *archiveRig, away string)
 		deleted int
@@ -146,6 +149,7 @@ func (f *forgetful) erase(id string) error {
 
 // Just before a deletion commits, another deletion commits, and so does an import of a session with the same id.
 func TestALaterSessionIsNotDeleted(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.policy(&pb.RetentionPolicy{Name: "person", Days: 1, Level: "gdpr"})
 	for name, remove := range map[string]func(archival.Due) error{
@@ -201,6 +205,7 @@ func (s overtakenArchiver) Know(ctx context.Context) error {
 
 // The archive that the erasure is about to delete is deleted, and a new session with the same id is archived.
 func TestAnErasureLeavesLaterArchives(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id := f.session().Id
 	f.archiveNow(id)

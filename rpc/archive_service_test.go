@@ -159,6 +159,7 @@ func (a *archiveRig) archives() (n int) {
 }
 
 func TestWhatIsArchivedComesBackAsItWas(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, other := a.conversation()
 	ada, bob := a.agent("ada"), a.agent("bob")
@@ -210,6 +211,7 @@ func TestWhatIsArchivedComesBackAsItWas(t *testing.T) {
 }
 
 func TestAVaultThatLiesRemovesNothing(t *testing.T) {
+	t.Parallel()
 	for name, lie := range map[string]func(*faultyVault){
 		"stores nothing": func(v *faultyVault) {
 			v.store = func(i vault.Item) (string, error) { return ownName + i.Manifest.ArchiveID, nil }
@@ -254,6 +256,7 @@ func TestAVaultThatLiesRemovesNothing(t *testing.T) {
 }
 
 func TestASessionThatIsWrittenToMeanwhileStays(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	a.vault.store = func(i vault.Item) (string, error) {
@@ -304,6 +307,7 @@ func (d *crashingGraph) Restore(ctx context.Context, i *logpb.Import) (int64, er
 
 // Archival and restore are interrupted at each step.
 func TestACrashAtAnyArchivalStepLosesNothing(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	before := a.graphNow()
@@ -351,6 +355,7 @@ func (a *archiveRig) sweep() {
 func silent(archival.Progress) error { return nil }
 
 func TestIdleSessionsAreArchivedOldestFirst(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	var ids []string
 	for range 3 {

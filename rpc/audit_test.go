@@ -129,6 +129,7 @@ func requestWithText(t *testing.T, fullMethod, text string) protobuf.Message {
 
 // Every call is tried without a valid key, with too low a role, and by an operator.
 func TestEveryRefusalAndAdministrativeCallIsAuditedWithoutSecrets(t *testing.T) {
+	t.Parallel()
 	// Each service gets its own server: there are more methods than refusals that one records in a minute.
 	for service, info := range startAuditRig(t, func(c *Config) { c.Cluster = &fakeCluster{} }).server.grpc.GetServiceInfo() {
 		t.Run(service, func(t *testing.T) { checkServiceIsAudited(t, service, info) })
@@ -175,6 +176,7 @@ func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) 
 }
 
 func TestOnlyStatusCallsAreExemptFromAudit(t *testing.T) {
+	t.Parallel()
 	reports := []string{"List", "Show", "Status", "Members", "Health", "Debug", "Digest", "Jobs", "Key", "Model", "Usage", "Verify", "WhoAmI", "GetMetrics"}
 	for name, mode := range auditExceptions {
 		method := name[strings.LastIndexByte(name, '/')+1:]
@@ -185,6 +187,7 @@ func TestOnlyStatusCallsAreExemptFromAudit(t *testing.T) {
 }
 
 func TestAdminSeesOnlyTheAuditRecordsOfItsTenant(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	acme, other, own := operator.caller("acme", "admin"), operator.caller("other", "admin"), operator.caller("default", "admin")
 	session := acme.session().Id
@@ -215,6 +218,7 @@ func TestAdminSeesOnlyTheAuditRecordsOfItsTenant(t *testing.T) {
 }
 
 func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
+	t.Parallel()
 	cluster := &fakeCluster{}
 	a := startAuditRig(t, func(c *Config) { c.Cluster = cluster })
 	session := a.session().Id
@@ -250,6 +254,7 @@ func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
 }
 
 func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	admin := operator.caller("acme", "admin")
 	old := must[*logpb.Tenant](t)(operator.server.tenantByName("acme"))
@@ -261,6 +266,7 @@ func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
 }
 
 func TestUnauthenticatedCallersCannotFillTheAuditLog(t *testing.T) {
+	t.Parallel()
 	a := startAuditRig(t)
 	stranger := a.withKey("wrong")
 	for range 300 {
@@ -277,6 +283,7 @@ func TestUnauthenticatedCallersCannotFillTheAuditLog(t *testing.T) {
 }
 
 func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
+	t.Parallel()
 	r := startArchiveRig(t)
 	a := &auditRig{rig: r.rig, AuditServiceClient: graphgrpc.NewAuditServiceClient(r.conn)}
 	r.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true})
@@ -299,6 +306,7 @@ func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
 }
 
 func TestNothingIsAuditedAtLevel1(t *testing.T) {
+	t.Parallel()
 	log := newBlankLog(t)
 	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
 		ClusterId: "6f1a6c6e-0000-4000-8000-000000000001", Lineage: testLineage, Key: make([]byte, 32), FeatureLevel: 1,
@@ -319,6 +327,7 @@ func TestNothingIsAuditedAtLevel1(t *testing.T) {
 }
 
 func TestVerifyComparesWithASavedHead(t *testing.T) {
+	t.Parallel()
 	a, other := startAuditRig(t, func(c *Config) { c.AuditRetention = minAuditRetention }), startAuditRig(t)
 	verify := func(a *auditRig, head string) *pb.VerifyAuditResponse {
 		return must[*pb.VerifyAuditResponse](t)(a.Verify(a.ctx(), &pb.VerifyAuditRequest{Head: head}))
@@ -355,6 +364,7 @@ func TestVerifyComparesWithASavedHead(t *testing.T) {
 }
 
 func TestReadAuditingIsPerTenant(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	acme, other := operator.caller("acme", "writer"), operator.caller("other", "writer")
 	session := acme.session().Id
@@ -382,6 +392,7 @@ func TestReadAuditingIsPerTenant(t *testing.T) {
 }
 
 func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ audited, encrypted bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		for _, tenant := range []string{"default", "acme"} {
 			operator := startAuditRig(t, func(cfg *Config) { cfg.EncryptedAtRest = c.encrypted })
@@ -414,6 +425,7 @@ func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
 }
 
 func TestTheRecordOfUsageListsItsSessions(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	session := operator.turn("k", "a", "a:b").SessionId
 	must[*pb.ReadAuditing](t)(operator.SetReadAuditing(operator.ctx(), &pb.SetReadAuditingRequest{Enabled: new(true)}))

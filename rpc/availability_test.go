@@ -19,6 +19,7 @@ import (
 
 // A fenced node refuses even local reads, and ends open streams. It still reports its health.
 func TestAFencedNodeServesNoState(t *testing.T) {
+	t.Parallel()
 	fit, end := context.WithCancel(context.Background())
 	why := &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("its state is wrong")}
 	r := start(t, func(c *Config) {
@@ -67,6 +68,7 @@ func TestAFencedNodeServesNoState(t *testing.T) {
 // Without leader contact, subscriptions end instead of waiting for ever, and calls do not wait the full leader timeout
 // again.
 func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
+	t.Parallel()
 	lost, lose := context.WithCancel(context.Background())
 	var touch atomic.Pointer[context.Context]
 	touch.Store(&lost)
@@ -113,6 +115,7 @@ func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 
 // A caller whose minimum revision is ahead of this node gets NO_LEADER, marked as not proposed.
 func TestARevisionIsNotAwaitedForEver(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
 		r.log.set(func() { r.log.ready = &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")} })
@@ -129,6 +132,7 @@ func TestARevisionIsNotAwaitedForEver(t *testing.T) {
 
 // During an election no other node would serve better, so the node still reports that it serves.
 func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
 		serves := func() bool { return r.server.serving() == nil }
@@ -150,6 +154,7 @@ func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
 
 // Scans over the limit wait. A query that an index answers does not.
 func TestScansLeaveProcessorsToOthers(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for range cap(r.server.scanning) {
 		r.server.scanning <- struct{}{}
@@ -170,6 +175,7 @@ func TestScansLeaveProcessorsToOthers(t *testing.T) {
 
 // A removed node has no leader either, but its removal is what the caller has to know.
 func TestAStreamOnARemovedNodeNamesTheRemoval(t *testing.T) {
+	t.Parallel()
 	ended, end := context.WithCancel(context.Background())
 	defer end()
 	r := start(t, func(c *Config) {

@@ -96,6 +96,7 @@ func loaded(t *testing.T, text []byte) *fsm.Machine {
 func (r *rig) digest() [32]byte { return fsm.Digest(r.log.machine.Store().System()) }
 
 func TestABackupAndTheLogBehindItMakeTheState(t *testing.T) {
+	t.Parallel()
 	r, c := historic(t)
 	session := r.session().Id
 	for range 30 {
@@ -140,6 +141,7 @@ func TestABackupAndTheLogBehindItMakeTheState(t *testing.T) {
 }
 
 func TestFollowEndsWithWhatWasThere(t *testing.T) {
+	t.Parallel()
 	r, c := historic(t)
 	h, _ := fullBackup(t, c)
 	r.prompt(r.session().Id, "what")
@@ -156,6 +158,7 @@ func TestFollowEndsWithWhatWasThere(t *testing.T) {
 }
 
 func TestFollowRefusesWhatItCannotGive(t *testing.T) {
+	t.Parallel()
 	r, c := historic(t)
 	for range 5 {
 		r.session()
@@ -195,6 +198,7 @@ func TestFollowRefusesWhatItCannotGive(t *testing.T) {
 
 // TestABackupHoldsASnapshot: it is one of the calls that are bounded and cut off when they are read too slowly.
 func TestABackupHoldsASnapshot(t *testing.T) {
+	t.Parallel()
 	for method, want := range map[string]bool{"Create": true, "Follow": false} {
 		c := newCall("/" + graphgrpc.BackupService_ServiceDesc.ServiceName + "/" + method)
 		if got := c.holdsSnapshot(); got != want {
@@ -205,6 +209,7 @@ func TestABackupHoldsASnapshot(t *testing.T) {
 
 // TestFullBackupsAreBounded: as many as are allowed are under way while nobody reads them.
 func TestFullBackupsAreBounded(t *testing.T) {
+	t.Parallel()
 	r, _ := historic(t)
 	c := graphgrpc.NewBackupServiceClient(r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
 	session := r.session().Id
@@ -250,6 +255,7 @@ func babble(seed uint64, bytes int) string {
 }
 
 func TestLocalBackupBehindTheLogIsRefused(t *testing.T) {
+	t.Parallel()
 	log := newMemoryLog(t)
 	r := startOn(t, log, func(c *Config) {
 		c.History = log

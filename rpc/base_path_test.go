@@ -37,6 +37,7 @@ func behindEachProxy(t *testing.T, test func(*testing.T, *webClient), configure 
 }
 
 func TestAPIsBelowABasePath(t *testing.T) {
+	t.Parallel()
 	behindEachProxy(t, func(t *testing.T, w *webClient) {
 		for _, path := range []string{"", "/", "/swagger/"} {
 			w.call("GET "+path, "").want(200, "SwaggerUIBundle")
@@ -52,7 +53,9 @@ func TestAPIsBelowABasePath(t *testing.T) {
 	}, func(c *Config) { c.Console.Off = true })
 }
 
+//test:norace
 func TestConsoleBelowABasePath(t *testing.T) {
+	t.Parallel()
 	behindEachProxy(t, func(t *testing.T, w *webClient) {
 		session := w.fillConsole()
 		next := w.page("usage", "Sign in to").matches(`name="next" value="([^"]*)"`)[0]

@@ -14,6 +14,7 @@ import (
 // A server listens before its node has replayed the log, which holds the key for fingerprints. A request fingerprinted
 // without that key would not match its own retry.
 func TestCallsWaitForTheKeyOfTheCluster(t *testing.T) {
+	t.Parallel()
 	blank := newBlankLog(t)
 	r := startOn(t, blank)
 	create := func(ctx context.Context) (*pb.Session, error) {

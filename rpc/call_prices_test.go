@@ -90,6 +90,7 @@ func TestAPriceDependsOnHostTierAndCacheLifetime(t *testing.T) {
 }
 
 func TestReportsHostsAndHourPricesNeedFeatureLevel4(t *testing.T) {
+	t.Parallel()
 	old, current := startOtherCluster(t, 3), start(t)
 	for r, responses := range map[*rig]int{old: 3, current: 2} {
 		r.record(obj{"output": "a", "model": "claude-sonnet-4-5", "usage": hourWrites(), "host": "bedrock"})

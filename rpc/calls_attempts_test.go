@@ -47,6 +47,7 @@ func inEachOrder(t *testing.T, list []*tracepb.Span, check func(*rig)) {
 }
 
 func TestAToolThatSucceedsOnARetryIsASuccess(t *testing.T) {
+	t.Parallel()
 	for _, id := range []string{"c1", ""} {
 		run := func(span byte, result string) *tracepb.Span {
 			return testSpan(1, span, 0, obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": id, "gen_ai.tool.call.result": result})
@@ -64,6 +65,7 @@ func TestAToolThatSucceedsOnARetryIsASuccess(t *testing.T) {
 }
 
 func TestASpanAroundAFailedToolIsNoRetry(t *testing.T) {
+	t.Parallel()
 	a := obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": "c1"}
 	outer := testSpan(1, 2, 0, a)
 	outer.EndTimeUnixNano = spanTime(900)
@@ -72,6 +74,7 @@ func TestASpanAroundAFailedToolIsNoRetry(t *testing.T) {
 }
 
 func TestARetriedCallWithSpanIDsIsAnotherCall(t *testing.T) {
+	t.Parallel()
 	for _, span := range []string{"s1", "s2"} {
 		failed := obj{"trace_id": "t", "span_id": "s1", "call_id": "c", "input": "q", "error": "rate limit"}
 		retried := obj{"trace_id": "t", "span_id": span, "call_id": "c", "input": "q", "output": "r"}
@@ -89,6 +92,7 @@ func TestARetriedCallWithSpanIDsIsAnotherCall(t *testing.T) {
 }
 
 func TestAHistoryWithoutToolCallsMatchesItsReply(t *testing.T) {
+	t.Parallel()
 	reply := callsTools("c1")
 	reply["content"] = "Looking."
 	inEachOrder(t, []*tracepb.Span{
@@ -101,6 +105,7 @@ func TestAHistoryWithoutToolCallsMatchesItsReply(t *testing.T) {
 }
 
 func TestHostedToolsAreInvocations(t *testing.T) {
+	t.Parallel()
 	search := obj{"type": "file_search_call", "id": "f", "status": "completed", "results": []any{"D"}}
 	click := obj{"type": "computer_call", "call_id": "c", "action": obj{"type": "wait"}}
 	first := obj{"session_key": "k", "input": "q", "output": say(search, click, "a:r")}
@@ -119,6 +124,7 @@ func TestHostedToolsAreInvocations(t *testing.T) {
 }
 
 func TestLargeIntegersSelectTheirInvocation(t *testing.T) {
+	t.Parallel()
 	call := func(id string) obj { return obj{"name": "find", "arguments": `{"id":123456789012345678` + id + `}`} }
 	r := start(t)
 	ids := r.record(obj{"input": "q", "output": obj{"role": "assistant", "tool_calls": []any{call("1"), call("2")}},
@@ -129,6 +135,7 @@ func TestLargeIntegersSelectTheirInvocation(t *testing.T) {
 }
 
 func TestAnyRoleIsAPrompt(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	critic := obj{"role": "critic", "content": "Too long."}
 	r.wantContext(r.turn("k", "q", "a:r", critic, "a:r2").ResponseId, "q", "a:r", critic)
@@ -136,6 +143,7 @@ func TestAnyRoleIsAPrompt(t *testing.T) {
 }
 
 func TestAContextThatTheProviderKeepsIsIncomplete(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for name, call := range map[string]obj{
 		"conversation":   {"input": obj{"input": "q", "conversation": "conv_1"}},
@@ -153,6 +161,7 @@ func TestAContextThatTheProviderKeepsIsIncomplete(t *testing.T) {
 }
 
 func TestTokensThatFitNowhereAreNoted(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	id := r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 1, "total_tokens": 90}}).ResponseId
 	if got := r.nodeByID(id).GetResponse().Metadata.Custom["usage_warning"]; !strings.Contains(got, "total of 90") {

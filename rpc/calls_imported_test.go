@@ -7,6 +7,7 @@ import (
 )
 
 func TestMaskedHistoryWarnsOnceAfterAnImport(t *testing.T) {
+	t.Parallel()
 	for question, want := range map[string]string{"I am ada@example.com": "imported", "I am Ada": ""} {
 		source := start(t).redact()
 		source.record(obj{"session_key": "k", "input": question, "output": "r1"})
@@ -18,6 +19,7 @@ func TestMaskedHistoryWarnsOnceAfterAnImport(t *testing.T) {
 }
 
 func TestSendersListsMaskedHistoryAfterAnImport(t *testing.T) {
+	t.Parallel()
 	source := start(t).redact()
 	source.record(obj{"session_key": "k", "input": "I am ada@example.com", "output": "r1"})
 	r := startOtherCluster(t, fsm.FeatureLevel).redact()

@@ -39,6 +39,7 @@ func (r *rig) wantContinued(first *pb.RecordCallResponse) {
 }
 
 func TestRecordedCallsSurviveExportAndImport(t *testing.T) {
+	t.Parallel()
 	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	first := source.turn("zebra key", zebraHistory()...)
 	other.take(source.lines())
@@ -50,6 +51,7 @@ func TestRecordedCallsSurviveExportAndImport(t *testing.T) {
 }
 
 func TestRecordedCallsSurviveArchival(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	first := f.turn("zebra key", zebraHistory()...)
 	f.archiveNow(first.SessionId)
@@ -62,6 +64,7 @@ func TestRecordedCallsSurviveArchival(t *testing.T) {
 }
 
 func TestRecordedCallsSurviveBackup(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	first := f.turn("zebra key", zebraHistory()...)
 	restored, _ := restoreWith(t, f.backUp(), nil)
@@ -84,7 +87,9 @@ func (r *rig) recordedRows() (found []string) {
 	return found
 }
 
+//test:norace
 func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	history := zebraHistory()
 	for i := range 400 { // more rows than one command deletes
@@ -112,6 +117,7 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 }
 
 func TestAnErasedKeyRefusesEarlierCallsForADay(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.changeUser(maskUser)
 	late := obj{"session_key": "zebra key", "input": "zebra late", "start_time": f.server.cfg.Clock()}
@@ -130,6 +136,7 @@ func TestAnErasedKeyRefusesEarlierCallsForADay(t *testing.T) {
 }
 
 func TestRecordedCallsBelongToTheirTenant(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	acme := f.forgetfulTwin("acme")
 	call := obj{"session_key": "k", "call_id": "c", "input": "q", "output": "r"}
@@ -149,6 +156,7 @@ func TestRecordedCallsBelongToTheirTenant(t *testing.T) {
 }
 
 func TestPluginsSeeOnlyNewMessagesWhole(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var seen []string
 	after := 0
@@ -184,6 +192,7 @@ func TestPluginsSeeOnlyNewMessagesWhole(t *testing.T) {
 }
 
 func TestARefusedMessageDoesNotBlockLaterCalls(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("guard", func(_ context.Context, c *sdk.Call) error {
 		switch text := c.Value("content") + c.Value("result") + c.Value("metadata.user"); {
 		case text == "crash":

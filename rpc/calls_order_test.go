@@ -81,7 +81,10 @@ func (r *rig) describeGraph() (lines []string) {
 }
 
 // Three servers share one log, so their plans conflict as those of three nodes do.
+//
+//test:norace
 func TestOrderNodeAndRepetitionDoNotChangeTheGraph(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 25))

@@ -9,6 +9,7 @@ import (
 )
 
 func TestPreviousCallIDContinuesAClosedSession(t *testing.T) {
+	t.Parallel()
 	r := start(t, guarded(t, "mask"))
 	closeSession := func(id string) {
 		must[*pb.Session](t)(r.CloseSession(r.ctx(), &pb.CloseSessionRequest{SessionId: id}))
@@ -40,6 +41,7 @@ func TestPreviousCallIDContinuesAClosedSession(t *testing.T) {
 }
 
 func TestACallResentWhileArchivedCountsOnce(t *testing.T) {
+	t.Parallel()
 	for name, send := range map[string]func(*archiveRig){
 		"spans": func(a *archiveRig) {
 			a.ingest(spans(chatSpan(1, 2, 1, "q", callsTools("t1")), chatSpan(1, 3, 1, "q", callsTools("t1"), toolResult("t1", "r"), "a:b"), keySpan(1, 1, 0, "k")))
@@ -71,6 +73,7 @@ func TestACallResentWhileArchivedCountsOnce(t *testing.T) {
 }
 
 func TestASuccessorWithAnotherUserIsNotTheFirstUsers(t *testing.T) {
+	t.Parallel()
 	for name, r := range map[string]*rig{"plain": start(t), "masked": start(t).redact()} {
 		for _, metadata := range []obj{{"user": "ada@example.com"}, {"user": "ada@example.com"}, {}, {"user": "bob@example.com"}} {
 			call := r.record(obj{"session_key": "kiosk", "input": txn.NewID(), "output": "ok", "session_metadata": metadata})

@@ -159,6 +159,7 @@ func (r *rig) logged(text string) (n int) {
 }
 
 func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	memory := r.prompt(r.session().Id, "likes rain")
 	began := r.server.cfg.Clock().Add(-time.Minute)
@@ -197,6 +198,7 @@ func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
 }
 
 func TestTrimmedHistoryMatchesTheLatestRun(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "hi", "a:hello", "yes", "a:ok")
 	latest := r.turn("k", "hi", "a:hello", "yes", "a:ok", "yes", "a:ok")
@@ -207,6 +209,7 @@ func TestTrimmedHistoryMatchesTheLatestRun(t *testing.T) {
 }
 
 func TestToolCallsJoinTheirResults(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first := r.turn("k", "q", callsTools("c1", "c2"))
 	if status := r.nodeByID(first.ToolInvocationIds[0]).GetToolInvocation().Status; status != "pending" {
@@ -230,6 +233,7 @@ func TestToolCallsJoinTheirResults(t *testing.T) {
 }
 
 func TestATextAndTheToolCallOfTheNextCallStayTwoResponses(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "q", "a:Passing you on.")
 	r.turn("k", "q", "a:Passing you on.", callsTools("c1"))
@@ -242,6 +246,7 @@ func TestATextAndTheToolCallOfTheNextCallStayTwoResponses(t *testing.T) {
 }
 
 func TestContextHasReasoningOnlyWhereTheCallSawIt(t *testing.T) {
+	t.Parallel()
 	r, thought := start(t), obj{"role": "assistant", "content": "ok", "reasoning_content": "hm"}
 	picture := obj{"role": "user", "name": "ann", "content": []any{
 		obj{"type": "text", "text": "one\nline"}, obj{"type": "image_url", "image_url": obj{"url": "data:image/png;base64,AAAA"}}, obj{"type": "text", "text": "two"},
@@ -253,6 +258,7 @@ func TestContextHasReasoningOnlyWhereTheCallSawIt(t *testing.T) {
 }
 
 func TestContextsSurviveDeletionAndUpdates(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first := r.turn("k", "s:rules", "zebra", obj{"role": "assistant", "content": "r1", "reasoning_content": "zebra"})
 	second := r.turn("k", "s:rules", "zebra", "a:r1", "q2", "a:r2")
@@ -277,6 +283,7 @@ func TestContextsSurviveDeletionAndUpdates(t *testing.T) {
 }
 
 func TestKeylessCallsJoin(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := func(id string, more obj, messages ...any) string {
 		t.Helper()
@@ -315,6 +322,7 @@ func TestKeylessCallsJoin(t *testing.T) {
 }
 
 func TestClosedAndArchivedSessionsAreContinued(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	begun := a.record(obj{"session_key": "k", "call_id": "1", "input": "q", "session_metadata": obj{"user": "ann"}})
 	must[*pb.Session](t)(a.CloseSession(a.ctx(), &pb.CloseSessionRequest{SessionId: begun.SessionId}))
@@ -339,6 +347,7 @@ func TestClosedAndArchivedSessionsAreContinued(t *testing.T) {
 }
 
 func TestAHeldSessionTakesCallsWithoutChangingRecords(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	first := a.turn("k", "q", callsTools("c1"))
 	before := a.nodeByID(first.ToolInvocationIds[0])
@@ -351,6 +360,7 @@ func TestAHeldSessionTakesCallsWithoutChangingRecords(t *testing.T) {
 }
 
 func TestPartialReportsCompleteOneResponse(t *testing.T) {
+	t.Parallel()
 	text := func(role message.Role, s string) []message.Message {
 		return []message.Message{message.NewText(role, s)}
 	}
@@ -397,6 +407,7 @@ func TestPartialReportsCompleteOneResponse(t *testing.T) {
 }
 
 func TestAlternativesAndFailuresAreResponses(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	choice := func(text string) obj {
 		return obj{"message": obj{"role": "assistant", "content": text}, "finish_reason": "stop"}
@@ -412,6 +423,7 @@ func TestAlternativesAndFailuresAreResponses(t *testing.T) {
 	r.wantCounts(1, 2, 4, 0)
 }
 
+//test:norace
 func TestLongPartsAreKeptWhole(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -443,6 +455,7 @@ func TestLongPartsAreKeptWhole(t *testing.T) {
 }
 
 func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	session := r.turn("k", "q", "a:r").SessionId
 	commands := 0
@@ -462,6 +475,7 @@ func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
 }
 
 func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	reply := r.turn("k", "s:rules", "q", obj{"role": "assistant", "content": "r", "reasoning_content": "hm"})
 	for _, req := range []*pb.QueryRequest{{}, {SessionId: &reply.SessionId}, {After: graph.Timestamp(1)}} {
@@ -490,6 +504,7 @@ func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
 }
 
 func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	var deep any = "x"
 	for range 70 {
@@ -521,6 +536,7 @@ func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 }
 
 func TestRecordCallHonorsIdempotencyKeys(t *testing.T) {
+	t.Parallel()
 	r, call := start(t), obj{"input": "q", "output": callsTools("c1")}
 	first := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one"))
 	if again := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one")); !proto.Equal(first, again) {
@@ -538,6 +554,7 @@ func startOtherCluster(t *testing.T, level uint32, configure ...func(*Config)) *
 }
 
 func TestRecordingNeedsFeatureLevel2(t *testing.T) {
+	t.Parallel()
 	r, source := startOtherCluster(t, 1), start(t)
 	source.turn("k", "q", "a:r")
 	chunks, _ := source.exportAs(&pb.ExportRequest{})

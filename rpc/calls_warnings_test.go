@@ -25,6 +25,7 @@ func (r *rig) wantWarnings(call obj, want string) *pb.RecordCallResponse {
 }
 
 func TestRecordCallWarns(t *testing.T) {
+	t.Parallel()
 	r := start(t).redact()
 	by := func(user, question string) obj {
 		return obj{"session_key": "k", "session_metadata": obj{"user_id": user, "page": question}, "input": question, "output": "r"}
@@ -37,6 +38,7 @@ func TestRecordCallWarns(t *testing.T) {
 }
 
 func TestAReportThatAHoldIgnoresWarns(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.ingest(spans(chatSpan(1, 2, 1, "q", callsTools("c1")), keySpan(1, 1, 0, "k")))
 	call := obj{"session_key": "k", "call_id": "id", "input": "q2"}
@@ -47,6 +49,7 @@ func TestAReportThatAHoldIgnoresWarns(t *testing.T) {
 }
 
 func TestACallOfAnArchivedSessionWarns(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.raiseToFactsLevel()
 	call := obj{"session_key": "k", "call_id": "id", "input": "q", "output": "r"}
@@ -55,6 +58,7 @@ func TestACallOfAnArchivedSessionWarns(t *testing.T) {
 }
 
 func TestAKeyThatCannotMoveItsCallWarns(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.ingest(spans(chatSpan(1, 3, 2, "q1", "a:r1"), chatSpan(1, 5, 4, "q2", "a:r2")), spans(keySpan(1, 2, 1, "first")))
 	a.wantPartial(spans(keySpan(1, 4, 1, "second")), 0, "stays in session")
@@ -65,6 +69,7 @@ func TestAKeyThatCannotMoveItsCallWarns(t *testing.T) {
 }
 
 func TestACallWithTooManyAncestorsWarns(t *testing.T) {
+	t.Parallel()
 	start(t).wantPartial(spans(chatSpan(1, 3, 2, "q", "a:r"), testSpan(1, 2, 1, nil), testSpan(1, 1, 2, nil)), 0, "ancestors")
 }
 
@@ -83,6 +88,7 @@ func nestedSpans(trace byte, length int) []*tracepb.Span {
 }
 
 func TestLateAncestorsBeyondTheLimitWarn(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	within := nestedSpans(1, 256)
 	r.ingest(spans(within[0]), spans(within[1:255]...), spans(within[255]))
@@ -101,6 +107,7 @@ func TestLateAncestorsBeyondTheLimitWarn(t *testing.T) {
 }
 
 func TestASecondSessionOfALangfuseTraceWarns(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	for _, key := range []string{"first", "first", "second"} {
 		w.call("GET /v1/senders", "").want(200).without("other_session")
@@ -110,6 +117,7 @@ func TestASecondSessionOfALangfuseTraceWarns(t *testing.T) {
 }
 
 func TestAKeyOrUserForAnArchivedCallWarns(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.raiseToFactsLevel()
 	a.ingest(spans(chatSpan(1, 2, 1, "q1", "a:r1")), spans(chatSpan(2, 4, 3, "q2", "a:r2"), keySpan(2, 3, 0, "k")))
@@ -123,6 +131,7 @@ func TestAKeyOrUserForAnArchivedCallWarns(t *testing.T) {
 }
 
 func TestACallWithoutAUserAmongSeveralWarns(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(spans(chatSpan(1, 3, 2, "q1", "a:r1"), testSpan(1, 2, 1, obj{"user.id": "ada"})), spans(chatSpan(1, 4, 1, "q2", "a:r2")))
 	r.ingest(spans(chatSpan(1, 6, 5, "q3", "a:r3"), testSpan(1, 5, 1, obj{"user.id": "bob"})))
@@ -130,6 +139,7 @@ func TestACallWithoutAUserAmongSeveralWarns(t *testing.T) {
 }
 
 func TestAnEvaluationOfAnArchivedCallWarns(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.archiveNow(a.recordScoredCalls("k", 1).SessionId).SessionId
 	evaluation := func(callID string) *logspb.LogRecord {
@@ -144,6 +154,7 @@ func TestAnEvaluationOfAnArchivedCallWarns(t *testing.T) {
 }
 
 func TestACallResentWithTheKeyOfAnotherSessionWarnsThatItStays(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("taken", "q", "a:r")
 	for key, want := range map[string]string{"taken": "other_session", "free": ""} {

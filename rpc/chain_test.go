@@ -20,6 +20,7 @@ import (
 
 // The order decides which error a caller gets and which stages see it. rpc/DESIGN.md gives the reasons.
 func TestChainOrder(t *testing.T) {
+	t.Parallel()
 	var got []string
 	for _, st := range start(t).server.chain {
 		got = append(got, st.name)
@@ -69,6 +70,7 @@ func (r *rig) wantIdle() {
 }
 
 func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
+	t.Parallel()
 	r := newUnconnected(t)
 	s, ctx := r.server, t.Context()
 	keyed := metadata.NewIncomingContext(ctx, metadata.Pairs(keyIdempotency, "k"))
@@ -110,6 +112,7 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 }
 
 func TestLimitsApplyWithoutGRPC(t *testing.T) {
+	t.Parallel()
 	r := newUnconnected(t, func(c *Config) { c.MaxCalls, c.RequestBudget = 1, graph.MaxRequestBytes })
 	s, get := r.server, &pb.GetNodeRequest{NodeId: "n"}
 	wantOverloaded := func(err, want error) {
@@ -180,6 +183,7 @@ func (m *memoryStream) RecvMsg(v any) error {
 }
 
 func TestStreamsEnterTheChainWithoutGRPC(t *testing.T) {
+	t.Parallel()
 	r := newUnconnected(t, func(c *Config) { c.MaxSnapshots = 1 })
 	s, ctx := r.server, t.Context()
 	session := must[*pb.Session](t)(s.CreateSession(ctx, &pb.CreateSessionRequest{}))

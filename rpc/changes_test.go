@@ -55,7 +55,9 @@ func (r *rig) changesAfter(start time.Time, lowScores ...string) string {
 	return strings.Join(found, ", ")
 }
 
+//test:norace
 func TestChangesNameWhatAccountsForARise(t *testing.T) {
+	t.Parallel()
 	wiki, second := []obj{{"source": "wiki", "text": "w"}}, obj{"name": "p", "version": "2"}
 	failingTool := obj{"output": say(callsTools("t")), "tool_executions": []obj{{"tool_call_id": "t", "error": "down"}}}
 	// In each case, every nth of the later calls gets the fields and the score.
@@ -104,6 +106,7 @@ func TestChangesNameWhatAccountsForARise(t *testing.T) {
 }
 
 func TestEachPointOfHealthCountsTheTracesThatItLists(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	w.recordTwoDays(80, func(i int, call, _ obj) {
 		call["environment"] = []string{"live", "experiment", ""}[i%3]
@@ -141,6 +144,7 @@ func TestEachPointOfHealthCountsTheTracesThatItLists(t *testing.T) {
 }
 
 func TestAFailedRetrievalCountsAndIsTheOriginOfItsParentsFailure(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	var all []*tracepb.Span
 	for i := range byte(60) {

@@ -70,6 +70,7 @@ func (r *rig) pruneError(thread string) error {
 }
 
 func TestABlobCannotBeDeletedAsANode(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.putCheckpoints(checkpointOf("t", "1", "text"))
 	_, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: r.nodesOf(pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB)[0].Id})
@@ -77,6 +78,7 @@ func TestABlobCannotBeDeletedAsANode(t *testing.T) {
 }
 
 func TestCheckpointsFollowTheirSession(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id := f.turn("t", "q", "a:a").SessionId
 	if got := f.putCheckpoints(checkpointOf("t", "1", "zebra")); got != id {
@@ -115,6 +117,7 @@ func TestCheckpointsFollowTheirSession(t *testing.T) {
 }
 
 func TestAPutFromBeforeTheDeletionOfItsThreadIsRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	put := func(id, generation string) (*pb.PutCheckpointsResponse, error) {
 		req := checkpointOf("t", id, "state")
@@ -144,6 +147,7 @@ func TestAPutFromBeforeTheDeletionOfItsThreadIsRefused(t *testing.T) {
 }
 
 func TestALegalHoldKeepsCheckpoints(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	hold := func(id string) {
 		must[proto.Message](t)(graphgrpc.NewArchiveServiceClient(f.conn).Hold(f.ctx(), &pb.HoldSessionRequest{SessionId: id, Reason: "case 7"}))
@@ -159,6 +163,7 @@ func TestALegalHoldKeepsCheckpoints(t *testing.T) {
 }
 
 func TestErasureCoversCheckpointsAndTheirCopies(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.usePlugins(maskingHost(t))
 	first, copied := checkpointOf("t", "1", "zebra"), checkpointOf("copy", "1", "zebra")
@@ -186,6 +191,7 @@ func TestErasureCoversCheckpointsAndTheirCopies(t *testing.T) {
 }
 
 func TestErasureFindsASessionByEachValueThatWasSent(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	put := func(thread, id, source, user string) {
 		req := checkpointOf(thread, id, "zebra")

@@ -14,6 +14,7 @@ import (
 // TestTheGoClientGoesOnAtAnotherServer: what rpc/client expects of headers, keys, health and event ids is what servers do. Its own
 // tests have fakes.
 func TestTheGoClientGoesOnAtAnotherServer(t *testing.T) {
+	t.Parallel()
 	log := newMemoryLog(t)
 	keyed := 0
 	log.meddle = func(c *logpb.Command) {

@@ -161,6 +161,7 @@ func clusterCallsOf() []clusterCall {
 }
 
 func TestClusterServiceAsksTheCluster(t *testing.T) {
+	t.Parallel()
 	fake := &fakeCluster{}
 	r := start(t, func(c *Config) { c.Cluster = fake })
 	client := graphgrpc.NewClusterServiceClient(r.conn)
@@ -189,6 +190,7 @@ func TestClusterServiceAsksTheCluster(t *testing.T) {
 }
 
 func TestEveryMemberReasonHasACode(t *testing.T) {
+	t.Parallel()
 	want := map[MemberReason]codes.Code{
 		ReasonUnknownMember: codes.NotFound, ReasonUnreachable: codes.Unavailable, ReasonQuorum: codes.FailedPrecondition,
 		ReasonMemberState: codes.FailedPrecondition, ReasonChanging: codes.Aborted,
@@ -220,6 +222,7 @@ func TestEveryMemberReasonHasACode(t *testing.T) {
 
 // The peer port has no request chain, so its service maps errors itself.
 func TestThePeerPortMapsErrorsToStatuses(t *testing.T) {
+	t.Parallel()
 	fake := &fakeCluster{err: &MemberError{Reason: ReasonQuorum, NodeID: "n1", Err: errors.New("two of three are down")}}
 	service := PeerClusterService(fake)
 	calls := map[string]func() error{

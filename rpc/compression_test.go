@@ -27,7 +27,9 @@ func compressedWith(t *testing.T, name, text string) string {
 	return b.String()
 }
 
+//test:norace
 func TestDeflateAndZstdAreAcceptedWithinTheLimits(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	post := func(name, body string) webReply { return w.call("POST /v1/sessions", body, "Content-Encoding", name) }
 	const body = `{"metadata": {"k": "packed"}}`

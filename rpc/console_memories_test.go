@@ -26,6 +26,7 @@ func (r webReply) shownMemory() (id, version string) {
 }
 
 func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
+	t.Parallel()
 	const hostile = "</textarea><x-evil>"
 	r := start(t, maskingHost(t))
 	w := r.browser()
@@ -53,6 +54,7 @@ func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
 }
 
 func TestConsoleWritesNeedAWriterOfTheTenantOnTheSameSite(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	r.createTenantAs(staticKey, "acme")
 	w := r.browser()

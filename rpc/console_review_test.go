@@ -21,6 +21,7 @@ func (w *webClient) saveReview(page webReply, fields ...string) webReply {
 }
 
 func TestConsoleReviewsAFilterByTheTeamsCriteria(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	w.recordTwoDays(2, func(_ int, _, score obj) { score["value"] = 0 })
 	const low = "review?score=good%3C0.5"
@@ -43,6 +44,7 @@ func TestConsoleReviewsAFilterByTheTeamsCriteria(t *testing.T) {
 }
 
 func TestConsoleEditsAChatPromptAsMessages(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	const text = `[{"role":"system","content":"a\n<b>","name":"n"},{"type":"placeholder","name":"history"},` +
 		`{"role":"user","content":[{"type":"text","text":"hi"}]}]`

@@ -45,6 +45,7 @@ func (r webReply) wantNuts(want string) {
 }
 
 func TestConsoleListsShareOneSelection(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	sessions := recordNuts(w)
 	// In this zone, November 4 began at 01:00, which is 03:00 UTC.
@@ -96,6 +97,7 @@ func TestConsoleListsShareOneSelection(t *testing.T) {
 }
 
 func TestConsoleGroupsOfUsersLinkToTheirCalls(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	recordNuts(w)
 	w.call("POST /v1/calls", `{"input":"q","output":"anonymous"}`).want(200)
@@ -105,6 +107,7 @@ func TestConsoleGroupsOfUsersLinkToTheirCalls(t *testing.T) {
 }
 
 func TestConsoleSelectsMemoriesByUser(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	for i, entry := range []string{`"user":"ada"`, `"user_id":"ada"`, `"user":"bob"`} {
 		w.call("POST /v1/memories", fmt.Sprintf(`{"namespace":["n"],"text":%q,"metadata":{%s}}`, consoleNuts[i], entry)).want(200)
@@ -114,6 +117,7 @@ func TestConsoleSelectsMemoriesByUser(t *testing.T) {
 }
 
 func TestConsolePathsTakeKeysAndOwnIDs(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	sessions := recordNuts(w)
 	w.page("sessions/other", "Timeline").wantNuts("pecan")
@@ -123,6 +127,7 @@ func TestConsolePathsTakeKeysAndOwnIDs(t *testing.T) {
 }
 
 func TestConsoleSaysThatScoresAreCut(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	session := "sessions/" + recordNuts(w)[2]
 	w.page(session).without("shows only")

@@ -56,6 +56,7 @@ type ssoClaims struct {
 func (c ssoClaims) MarshalJSON() ([]byte, error) { return json.Marshal(c.all) }
 
 func TestSSOFailuresNameTheirCause(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		claims, reply obj
 		code          int
@@ -78,6 +79,7 @@ func TestSSOFailuresNameTheirCause(t *testing.T) {
 }
 
 func TestSSOHeadersFitNginxAndEveryNodeAcceptsTheCookie(t *testing.T) {
+	t.Parallel()
 	// The first case is near the largest token and target that are kept as they are.
 	for _, size := range []struct{ token, target int }{{500, 975}, {3000, 0}, {200_000, 6000}} {
 		settings := ssoIssuer(t, obj{"groups": []string{strings.Repeat("g", size.token), "staff"}}, nil)
@@ -94,6 +96,7 @@ func TestSSOHeadersFitNginxAndEveryNodeAcceptsTheCookie(t *testing.T) {
 }
 
 func TestWithoutSignInSecretsCookiesHoldTheWholeToken(t *testing.T) {
+	t.Parallel()
 	settings := ssoIssuer(t, obj{"groups": []string{strings.Repeat("g", 3000), "staff"}}, nil)
 	r := start(t, settings, func(c *Config) { c.Console.SignInSecrets = nil })
 	r.browser().page("oidc/start", "Signed in as writer")

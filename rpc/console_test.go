@@ -56,6 +56,7 @@ func (r webReply) matches(pattern string) (groups []string) {
 }
 
 func TestConsoleSignIn(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	r.createTenantAs(staticKey, "acme")
 	key, w := r.newKey("acme", "reader"), r.browser()
@@ -96,6 +97,7 @@ func (r *rig) createTenantAs(key, name string) {
 }
 
 func TestConsoleKeepsTenantsApart(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	r.createTenantAs(staticKey, "acme")
 	call := must[*pb.RecordCallResponse](t)(r.calls().RecordCall(r.withKey(staticKey), callRequest(t, obj{"input": "confidential", "output": "b"})))
@@ -112,6 +114,7 @@ func TestConsoleKeepsTenantsApart(t *testing.T) {
 }
 
 func TestConsoleRefusesCrossSiteFormsFromCORSOrigins(t *testing.T) {
+	t.Parallel()
 	w := start(t, requireKeys, func(c *Config) { c.HTTP.CORSOrigins = []string{"*"} }).browser()
 	if got := w.signIn(staticKey, "", "Origin", "http://localhost:1").want(403).Header; got.Get("Access-Control-Allow-Origin") != "" {
 		t.Errorf("got the headers %v", got)
@@ -119,12 +122,14 @@ func TestConsoleRefusesCrossSiteFormsFromCORSOrigins(t *testing.T) {
 }
 
 func TestConsoleCanBeSwitchedOff(t *testing.T) {
+	t.Parallel()
 	w := start(t, func(c *Config) { c.Console.Off = true }).browser()
 	w.call("GET /ui/", "").want(404)
 	w.call("GET /", "").want(200, "swagger")
 }
 
 func TestConsoleSignInWithOIDC(t *testing.T) {
+	t.Parallel()
 	mock := must[*mockoidc.MockOIDC](t)(mockoidc.NewServer(nil))
 	// The mock knows only a confidential client, so this presents the public client "console" as that one.
 	must[int](t)(0, mock.AddMiddleware(func(next http.Handler) http.Handler {
@@ -163,6 +168,7 @@ func TestConsoleSignInWithOIDC(t *testing.T) {
 }
 
 func TestConsoleShowsRecordedTextAsText(t *testing.T) {
+	t.Parallel()
 	const hostile = `"'><x-evil onclick=a>{{.}}`
 	r := start(t)
 	w := r.browser()
@@ -197,6 +203,7 @@ func TestConsoleShowsRecordedTextAsText(t *testing.T) {
 }
 
 func TestConsolePagesThroughASession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w, session, batch := r.browser(), r.session().Id, &pb.BatchCreateNodesRequest{}
 	var want, got []string
@@ -223,6 +230,7 @@ func TestConsolePagesThroughASession(t *testing.T) {
 }
 
 func TestConsoleComparesContextsAndShowsOnlyWhatWasStated(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.browser()
 	record := func(system, answer string, temperature float64, input ...any) *pb.RecordCallResponse {
@@ -242,6 +250,7 @@ func TestConsoleComparesContextsAndShowsOnlyWhatWasStated(t *testing.T) {
 }
 
 func TestConsoleInfersTheContextOfAResponseWithoutARecordedInput(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	session := r.session().Id
 	var last *pb.ResponseNode
@@ -253,6 +262,7 @@ func TestConsoleInfersTheContextOfAResponseWithoutARecordedInput(t *testing.T) {
 }
 
 func TestConsoleRestoresAnArchivedSession(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	must[*pb.SessionArchive](t)(a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}))

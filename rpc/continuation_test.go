@@ -14,6 +14,7 @@ func continued(earlier *pb.RecordCallResponse) obj {
 }
 
 func TestAContinuationOfACallThatIsGoneStoresNothing(t *testing.T) {
+	t.Parallel()
 	for name, remove := range map[string]func(*forgetful, *pb.RecordCallResponse){
 		"erased":   func(f *forgetful, c *pb.RecordCallResponse) { f.eraseNow(&pb.EraseRequest{SessionId: c.SessionId}) },
 		"archived": func(f *forgetful, c *pb.RecordCallResponse) { f.archiveNow(c.SessionId) },
@@ -39,6 +40,7 @@ func TestAContinuationOfACallThatIsGoneStoresNothing(t *testing.T) {
 }
 
 func TestAContinuationWorksOnAnyNodeButOnlyInItsTenant(t *testing.T) {
+	t.Parallel()
 	nodes := startNodes(t, 2)
 	earlier := nodes[0].turn("k", "q", "a:r")
 	nodes[1].wantContext(nodes[1].record(continued(earlier)).ResponseId, "q", "a:r", "q2")

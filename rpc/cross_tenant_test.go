@@ -136,6 +136,8 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 
 // Two new tenants make the same calls: one with the ids of a third tenant, the other with ids that do not exist. They
 // must learn the same, and the third tenant's data must not change.
+//
+//test:norace
 func TestAnotherTenantsIDsLookMissingInEveryField(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t, requireKeys)
@@ -214,6 +216,7 @@ func TestAnotherTenantsIDsLookMissingInEveryField(t *testing.T) {
 }
 
 func TestAnotherTenantsTokensEventIDsAndIdempotencyKeys(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	victimKey, curiousKey := r.newTenantAdmin("victim"), r.newTenantAdmin("curious")
 	victim, curious := r.withKey(victimKey), r.withKey(curiousKey)
@@ -253,6 +256,7 @@ func TestAnotherTenantsTokensEventIDsAndIdempotencyKeys(t *testing.T) {
 }
 
 func TestBatchWithAnotherTenantsSessionChangesNothing(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	foreign := r.createEachType(r.withKey(r.newTenantAdmin("victim")), victimText)["session_id"]
 	ctx := r.withKey(r.newTenantAdmin("curious"))

@@ -24,6 +24,7 @@ func (r *rig) datasets() graphgrpc.DatasetServiceClient {
 }
 
 func TestTheConsoleAddsACallToADatasetAndComparesRuns(t *testing.T) {
+	t.Parallel()
 	const markup = `<img src=x onerror=alert(1)>/?#`
 	r := start(t)
 	w, value := r.browser(), structpb.NewStringValue(markup)
@@ -54,6 +55,7 @@ func TestTheConsoleAddsACallToADatasetAndComparesRuns(t *testing.T) {
 }
 
 func TestDatasetsPassPluginsAndSurviveAnExport(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.usePlugins(maskingHost(t))
 	w := f.web(nil)
@@ -83,6 +85,7 @@ func TestDatasetsPassPluginsAndSurviveAnExport(t *testing.T) {
 }
 
 func TestAnotherTenantSeesNoDataset(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	own, other, c := r.withKey(r.newTenantAdmin("own")), r.withKey(r.newTenantAdmin("other")), r.datasets()
 	for i, ctx := range []context.Context{own, other} {
@@ -98,6 +101,7 @@ func TestAnotherTenantSeesNoDataset(t *testing.T) {
 }
 
 func TestConcurrentResultsOnSeveralNodesMakeOneRun(t *testing.T) {
+	t.Parallel()
 	nodes := startNodes(t, 3)
 	var writers sync.WaitGroup
 	for i := range 12 {
@@ -121,6 +125,7 @@ func TestConcurrentResultsOnSeveralNodesMakeOneRun(t *testing.T) {
 }
 
 func TestADatasetItemIsErasedWithAnArchivedSource(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	call := f.runOf(dave, "k")
 	f.archiveNow(call.SessionId)

@@ -31,6 +31,7 @@ func read(t *testing.T, path ...string) string {
 
 // TestEveryMetricIsDocumented, and every metric that is documented as having a part is there.
 func TestEveryMetricIsDocumented(t *testing.T) {
+	t.Parallel()
 	fails := on("a", func(context.Context, *sdk.Call) error { return errDisk }, sdk.Hooks()[2:]...)
 	fails.meta.OnError = sdk.OnErrorAllow
 	security, secure := withTLS(t)
@@ -80,7 +81,10 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 }
 
 // TestEveryReasonIsDocumented reads the reasons from the sources of the rooms that refuse.
+//
+//test:norace
 func TestEveryReasonIsDocumented(t *testing.T) {
+	t.Parallel()
 	text := read(t, "..", "docs", "ERRORS.md")
 	reason := regexp.MustCompile(`(?:Reason: |Reason\w+ += |codes\.\w+, |precondition\()"([A-Z][A-Z_]+)"`)
 	seen := 0

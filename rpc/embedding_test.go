@@ -161,6 +161,7 @@ func (r *rig) setPromptText(id, text string) {
 }
 
 func TestVectorsFollowTheirNodes(t *testing.T) {
+	t.Parallel()
 	f := newFakeEmbedder(t)
 	r := start(t, f.model("a"))
 	session := r.session().Id
@@ -199,6 +200,7 @@ func TestVectorsFollowTheirNodes(t *testing.T) {
 }
 
 func TestAnEndpointThatRefusesEverythingLosesNoText(t *testing.T) {
+	t.Parallel()
 	f := newFakeEmbedder(t)
 	f.setOutage(http.StatusNotFound) // an unknown model
 	r := start(t, f.model("a"))
@@ -214,6 +216,7 @@ func TestAnEndpointThatRefusesEverythingLosesNoText(t *testing.T) {
 }
 
 func TestVectorsLeaveWithAnArchivedSessionAndComeBack(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t, newFakeEmbedder(t).model("a"))
 	a.runEmbedding()
 	id := a.turn("k", "one", "a:two").SessionId
@@ -225,6 +228,7 @@ func TestVectorsLeaveWithAnArchivedSessionAndComeBack(t *testing.T) {
 }
 
 func TestSearchWithVectors(t *testing.T) {
+	t.Parallel()
 	f := newFakeEmbedder(t)
 	r := start(t, f.model("a"))
 	r.runEmbedding()
@@ -267,6 +271,7 @@ func TestSearchWithVectors(t *testing.T) {
 }
 
 func TestTheTextOfASuspendedTenantWaits(t *testing.T) {
+	t.Parallel()
 	f := newFakeEmbedder(t)
 	r := start(t, f.model("a"))
 	r.createTenant("acme", nil)
@@ -295,6 +300,7 @@ func TestTheTextOfASuspendedTenantWaits(t *testing.T) {
 }
 
 func TestRecallAdaptsToTheModelAndReportsAChangeOfSize(t *testing.T) {
+	t.Parallel()
 	for _, shared := range []float64{0, 0.03} { // with the second, unrelated texts have a cosine of 0.9
 		f := newFakeEmbedder(t)
 		f.shared = []float64{shared}

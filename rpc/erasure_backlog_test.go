@@ -26,6 +26,7 @@ func (c *rewriteCounter) Purge(ctx context.Context, m erasure.Member, index uint
 }
 
 func TestPendingErasuresShareOnePurge(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	counter := &rewriteCounter{company: f.company, purgedIndex: map[string]uint64{}, rewrites: map[string]int{}}
 	f.worker.Members = counter

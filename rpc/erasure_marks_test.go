@@ -21,6 +21,7 @@ import (
 )
 
 func TestErasedCallsAndSubjectsAreRefusedForADay(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	acme := f.forgetfulTwin("acme")
 	before := f.server.cfg.Clock()
@@ -49,6 +50,7 @@ func TestErasedCallsAndSubjectsAreRefusedForADay(t *testing.T) {
 }
 
 func TestAnErasureTakesTheAnonymousSessionsOfItsTraces(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	for trace := range byte(2) {
 		f.ingest(spans(chatSpan(trace+1, 3, 2, "zebra", "a:r"), keySpan(trace+1, 2, 1, "k")))
@@ -62,6 +64,7 @@ func TestAnErasureTakesTheAnonymousSessionsOfItsTraces(t *testing.T) {
 }
 
 func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
+	t.Parallel()
 	f, repository := startForgetful(t), &listedBackups{}
 	f.worker.Depot = repository
 	take := func(name string) {
@@ -80,7 +83,9 @@ func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestSubjectsBeyondTheLimitsAreReported(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	for i := range subject.MaxValues + 2 {
 		f.record(obj{"session_key": "crowd", "input": "q", "session_metadata": obj{"user": strconv.Itoa(i)}})
@@ -96,6 +101,7 @@ func TestSubjectsBeyondTheLimitsAreReported(t *testing.T) {
 }
 
 func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	create := obj{"entities": []any{obj{"name": "Project", "entityType": "plan", "observations": []string{"bob's"}}}}
 	add := obj{"observations": []any{obj{"entityName": "Project", "contents": []string{"bob's", "ada's", "wrong"}}}}
@@ -118,6 +124,7 @@ func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
 }
 
 func TestMetadataThatAPluginAddsDoesNotDefeatDeduplication(t *testing.T) {
+	t.Parallel()
 	count := 0
 	r := start(t, with(plugged(t, on("counter", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook.Before() {
@@ -136,6 +143,7 @@ func TestMetadataThatAPluginAddsDoesNotDefeatDeduplication(t *testing.T) {
 }
 
 func TestAConversationThatASuccessorCopiedIsErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	first := f.record(obj{"session_key": "k", "call_id": "c1", "input": "zebra", "output": "a", "session_metadata": obj{"user": dave}})
 	must[*pb.Session](t)(f.CloseSession(f.ctx(), &pb.CloseSessionRequest{SessionId: first.SessionId}))
@@ -148,6 +156,7 @@ func TestAConversationThatASuccessorCopiedIsErased(t *testing.T) {
 
 // A span without AI attributes names the user. The rest of its trace does not arrive through OTLP.
 func TestAFileOrCallGetsTheUserOfItsTraceInAnyOrder(t *testing.T) {
+	t.Parallel()
 	t.Run("without a session key", func(t *testing.T) { testUserOfTrace(t, obj{"user.id": dave}) })
 	t.Run("with a session key", func(t *testing.T) { testUserOfTrace(t, obj{"user.id": dave, "session.id": "chat"}) })
 }
@@ -196,6 +205,7 @@ func testUserOfTrace(t *testing.T, attributes obj) {
 }
 
 func TestAnErasureFindsACallWhoseUserIsOnlyInAWaitingSpan(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	root := testSpan(1, 1, 0, obj{"user.id": dave})
 	f.ingest(spans(root))

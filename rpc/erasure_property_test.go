@@ -429,7 +429,9 @@ func (h *privacyHistory) eraseInImport(req *pb.EraseRequest) {
 	}
 }
 
+//test:norace
 func TestAnErasureRemovesItsSubjectAndNothingElse(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(40)
 	if testing.Short() {
 		seeds = 4

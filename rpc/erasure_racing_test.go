@@ -14,6 +14,7 @@ func datedCallOf(user, text string, start time.Time) obj {
 }
 
 func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t, func(c *Config) { c.Clock = time.Now }) // an erasure starts by the wall clock
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(datedCallOf(dave, "first", before))
@@ -34,6 +35,7 @@ func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
 }
 
 func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(datedCallOf(dave, "first", before))

@@ -53,6 +53,7 @@ func restoreWith(t *testing.T, file []byte, receipts []erasure.Receipt, configur
 	return &forgetful{archiveRig: &archiveRig{rig: startOn(t, log, configure...)}}, done
 }
 
+//test:norace
 func TestARestoreErasesSessionsInEveryState(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -96,6 +97,7 @@ func TestARestoreErasesSessionsInEveryState(t *testing.T) {
 }
 
 func TestARestoreContinuesAnErasureThatItsBackupInterrupted(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.prompt(f.about(dave), "zebra")
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), eraseUser(dave)))
@@ -105,6 +107,7 @@ func TestARestoreContinuesAnErasureThatItsBackupInterrupted(t *testing.T) {
 }
 
 func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.record(obj{"session_metadata": asUser(otherUser), "input": numbered(1), "output": "a"})
 	file := f.backUp()
@@ -129,6 +132,7 @@ func TestARestoreOfABackupWithoutTheSubjectRefusesLateWrites(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -143,6 +147,7 @@ func TestARestoreAppliesMoreErasuresThanItCanRecord(t *testing.T) {
 }
 
 func TestARestoredServerHoldsCallsUntilTheReplayEnds(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id := f.session().Id
 	restored, _ := restoreWith(t, f.backUp(), nil, func(c *Config) { c.AwaitErasureReplay, c.LeaderTimeout = true, time.Millisecond })
@@ -180,6 +185,7 @@ func (l *listedBackups) PutReceipt(ctx context.Context, name string, text []byte
 }
 
 func TestAReceiptListsOnlyBackupsThatCanHoldTheData(t *testing.T) {
+	t.Parallel()
 	f, repository := startForgetful(t), &listedBackups{}
 	f.worker.Depot = repository
 	take := func(name string) {

@@ -77,6 +77,7 @@ func (f *forgetful) writesTo(session string) map[string]func() error {
 }
 
 func TestAWriteToAnErasedSessionStaysOutOfTheLog(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id := f.session().Id
 	writes, byApply := f.writesTo(id), map[string]*status.Status{}
@@ -102,6 +103,7 @@ func TestAWriteToAnErasedSessionStaysOutOfTheLog(t *testing.T) {
 }
 
 func TestWritesSucceedAfterAnErasure(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.eraseNow(&pb.EraseRequest{SessionId: f.session().Id})
 	for _, name := range slices.Sorted(maps.Keys(f.writesTo(f.session().Id))) {
@@ -134,6 +136,7 @@ func (l *delayedLog) Propose(ctx context.Context, command []byte) (fsm.Result, e
 
 // The write passes the check while its session exists, and reaches the log when the erasure is at some later step.
 func TestAWriteInFlightExtendsThePurge(t *testing.T) {
+	t.Parallel()
 	for name, reached := range map[string]func(*pb.Erasure) bool{
 		"purging": func(e *pb.Erasure) bool { return e.Problem != "" },
 		"done":    isDone,
@@ -166,6 +169,7 @@ func TestAWriteInFlightExtendsThePurge(t *testing.T) {
 
 // The worker has chosen its purge index, and the write reaches the log before the worker has saved it.
 func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: f.session().Id}))
 	chosen := must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
@@ -179,6 +183,7 @@ func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
 }
 
 func TestARefusalBeforeTheLogIsStoredUnderItsIdempotencyKey(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.eraseNow(&pb.EraseRequest{SessionId: f.session().Id})
 	const id = "0190f3c2-7e1a-7c3b-9d4e-5f6071829304"
@@ -215,6 +220,7 @@ func (l abandoningLog) Propose(ctx context.Context, command []byte) (fsm.Result,
 }
 
 func TestAnAbandonedWriteExtendsThePurge(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id := f.session().Id
 	ctx, disconnect := context.WithCancel(t.Context())

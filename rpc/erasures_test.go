@@ -147,6 +147,7 @@ func (f *forgetful) subject() (own []string, texts []string, stranger string) {
 }
 
 func TestASubjectIsForgotten(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own, texts, stranger := f.subject()
 	if len(f.remains(texts...)) == 0 {
@@ -208,6 +209,7 @@ func (g restoredGraph) Now() erasure.State {
 
 // TestARestoredGraphForgetsAgain: a graph that comes from a backup has another lineage, and what was erased since.
 func TestARestoredGraphForgetsAgain(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own, _, stranger := f.subject()
 	backups := &shelfOfBackups{}
@@ -265,6 +267,7 @@ func TestARestoredGraphForgetsAgain(t *testing.T) {
 
 // TestWhoWasAwayDuringAnErasurePurgesLater: the leader had removed it, so the receipt did not wait for it, and its disk has all that it had.
 func TestWhoWasAwayDuringAnErasurePurgesLater(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own, _, _ := f.subject()
 	f.company.ids = []string{"n1", "n2"}
@@ -298,6 +301,7 @@ func TestWhoWasAwayDuringAnErasurePurgesLater(t *testing.T) {
 
 // TestAnErasureOfAnotherLogIsNotTheNewest: a backup has brought it, and its entry is far ahead.
 func TestAnErasureOfAnotherLogIsNotTheNewest(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	for name, index := range map[string]uint64{"of-a-backup": 1 << 40, "old": 1, "new": 2} {
 		must[*logpb.Erasure](t)(f.worker.Graph.Save(t.Context(), &logpb.Erasure{
@@ -351,6 +355,7 @@ func (m *mortal) Save(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, er
 
 // TestAnErasureSurvivesItsLeaders kills the leader after each change of the state.
 func TestAnErasureSurvivesItsLeaders(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own, texts, _ := f.subject()
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: own[0]}))
@@ -372,6 +377,7 @@ func TestAnErasureSurvivesItsLeaders(t *testing.T) {
 
 // TestWhatWasDeletedBeforeIsErased: its ids are in the event feed, and its bytes in files.
 func TestWhatWasDeletedBeforeIsErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	child := &pb.TemplateNode{Name: "child", TemplateText: "x", Metadata: map[string]string{"parent_id": f.template().Id}} // whose edge is of no session
 	must[*pb.TemplateNode](t)(f.CreateTemplate(f.ctx(), &pb.CreateTemplateRequest{Template: child}))
@@ -408,6 +414,7 @@ func TestWhatWasDeletedBeforeIsErased(t *testing.T) {
 }
 
 func TestWhatCannotBeErasedIsRefused(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own, _, _ := f.subject()
 	f.hold(own[0], "case 12")
@@ -442,6 +449,7 @@ func (f *forgetful) about(user string) string {
 
 // TestAnErasureLeavesLaterSessions: while a hold on one session keeps it open, another comes back by an import, and leaves for the vault.
 func TestAnErasureLeavesLaterSessions(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.config.Vault = f.vault.Vault // which lists archives by the names that it was given
 	f.server.SetArchiver(archival.New(f.config))
@@ -507,6 +515,7 @@ func (l *looks) Gone(ctx context.Context, of *logpb.Erasure) (bool, error) {
 
 // TestNoArchiveComesAfterTheReceipt: a session is erased while it is on its way into the vault, and nobody takes back what arrives.
 func TestNoArchiveComesAfterTheReceipt(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id, _ := f.conversation()
 	v, archiver := f.late()
@@ -530,6 +539,7 @@ func TestNoArchiveComesAfterTheReceipt(t *testing.T) {
 
 // TestWhatAVaultDeniesToHaveIsTakenBack when the session is gone: its answer was lost.
 func TestWhatAVaultDeniesToHaveIsTakenBack(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	v, archiver := a.late()
@@ -544,6 +554,7 @@ func TestWhatAVaultDeniesToHaveIsTakenBack(t *testing.T) {
 
 // TestNothingIsGivenToTheVaultForLongAfterADeletion, however long that takes.
 func TestNothingIsGivenToTheVaultForLongAfterADeletion(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a := startArchiveRig(t)
 		id, _ := a.conversation()

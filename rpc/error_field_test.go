@@ -13,6 +13,7 @@ import (
 
 // A refusal by the state machine also names the field of the request, for every call.
 func TestLateRefusalsNameTheFieldOfTheRequest(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	p, tpl := r.prompt(s.Id, "x"), r.template()

@@ -24,6 +24,7 @@ import (
 )
 
 func TestBadInputNamesTheField(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	p := r.prompt(s.Id, "x")
@@ -104,6 +105,7 @@ func calling[Req, Res any](method func(context.Context, Req, ...grpc.CallOption)
 }
 
 func TestBadMetadata(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, c := range []struct{ key, value string }{
 		{keyConsistency, "eventual"},
@@ -130,6 +132,7 @@ func TestBadMetadata(t *testing.T) {
 }
 
 func TestEveryKindHasACode(t *testing.T) {
+	t.Parallel()
 	want := map[graph.Kind]codes.Code{
 		graph.NotFound: codes.NotFound, graph.Invalid: codes.InvalidArgument, graph.Exists: codes.AlreadyExists,
 		graph.Precondition: codes.FailedPrecondition, graph.Stale: codes.Aborted, graph.Exhausted: codes.ResourceExhausted,
@@ -153,6 +156,7 @@ func TestEveryKindHasACode(t *testing.T) {
 }
 
 func TestErrorsThatAreNoRefusals(t *testing.T) {
+	t.Parallel()
 	bad := errors.New("boom")
 	for _, c := range []struct {
 		err     error
@@ -201,6 +205,7 @@ func TestErrorsThatAreNoRefusals(t *testing.T) {
 }
 
 func TestFaultsOfTheLog(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
 	r.log.set(func() {
 		r.log.fault = func() error { return &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")} }
@@ -235,6 +240,7 @@ func TestFaultsOfTheLog(t *testing.T) {
 }
 
 func TestAPanicIsAnAnswer(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.log.set(func() { r.log.fault = func() error { panic("poison /secret") } })
 	for _, err := range []error{
@@ -262,6 +268,7 @@ func rawCall(t *testing.T, r *rig, method string, body []byte) error {
 }
 
 func TestWhatDoesNotDecodeIsInvalid(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	text := func(n protowire.Number, s string) []byte {
 		return protowire.AppendString(protowire.AppendTag(nil, n, protowire.BytesType), s)
@@ -302,6 +309,7 @@ func TestWhatDoesNotDecodeIsInvalid(t *testing.T) {
 }
 
 func TestUnknownCallsAreUnimplemented(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, method := range []string{"/llm.memory.graph.v1.MemoryGraphService/Forget", "/nobody/Nothing"} {
 		if err := rawCall(t, r, method, nil); status.Code(err) != codes.Unimplemented {
@@ -311,6 +319,7 @@ func TestUnknownCallsAreUnimplemented(t *testing.T) {
 }
 
 func TestLargeMessages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	big := strings.Repeat("x", graph.MaxRequestBytes)
@@ -332,6 +341,7 @@ func TestLargeMessages(t *testing.T) {
 
 // TestRepliesFitIntoWhatClientsTake: pages are cut, and what has no pages is refused, never shortened.
 func TestRepliesFitIntoWhatClientsTake(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	var ids []string
@@ -355,6 +365,7 @@ func TestRepliesFitIntoWhatClientsTake(t *testing.T) {
 
 // TestABatchWhoseReplyWouldNotFitIsRefused: what is written can be read, and its writer hears of it.
 func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	batch := func(bytes int) error {
@@ -377,6 +388,7 @@ func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.RequestTimeout = 50 * time.Millisecond })
 	err := calling(r.GetNode, &pb.GetNodeRequest{NodeId: "x"})(metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"))
 	if status.Code(err) != codes.DeadlineExceeded {
@@ -396,6 +408,7 @@ func TestDeadlines(t *testing.T) {
 
 // TestCallersHearWhyTheirTimeWasNotEnough: the answer comes before they have given up.
 func TestCallersHearWhyTheirTimeWasNotEnough(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
 		for _, patience := range []time.Duration{100 * time.Millisecond, time.Minute} {
@@ -418,6 +431,7 @@ func TestCallersHearWhyTheirTimeWasNotEnough(t *testing.T) {
 
 // TestALeaderIsWaitedFor: that nobody leads for a moment is not the caller's concern, and the change takes effect once.
 func TestALeaderIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.LeaderTimeout = callTimeout })
 	asked := 0
 	r.log.set(func() {
@@ -435,6 +449,7 @@ func TestALeaderIsWaitedFor(t *testing.T) {
 }
 
 func TestRetryUntilLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, func(c *Config) { c.LeaderTimeout = 30 * time.Millisecond })
 		slow := func(ctx context.Context) error {

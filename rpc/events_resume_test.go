@@ -66,6 +66,7 @@ func (r *rig) deleted(session string) {
 
 // A stream resumes after any event of the session, up to its last.
 func TestAStreamResumesInADeletedSession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s, other := r.session(), r.session()
 	p := r.prompt(s.Id, "x")
@@ -107,6 +108,7 @@ func TestAStreamResumesInADeletedSession(t *testing.T) {
 
 // The session's last event has not been emitted yet.
 func TestAStreamResumesWhileItsSessionIsSwept(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	for range 4 {

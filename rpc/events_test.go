@@ -49,6 +49,7 @@ func types(events []*pb.Event) []string {
 }
 
 func TestEventsStartWithWhatHappensAfterTheCall(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.session()
 	stream, header := r.events(&pb.StreamEventsRequest{})
@@ -79,6 +80,7 @@ func TestEventsStartWithWhatHappensAfterTheCall(t *testing.T) {
 }
 
 func TestAnEmptyFeedHasNoLastEvent(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	_, header := r.events(&pb.StreamEventsRequest{})
 	if got := header.Get(headerLastEvent); len(got) != 1 || got[0] != "" {
@@ -87,6 +89,7 @@ func TestAnEmptyFeedHasNoLastEvent(t *testing.T) {
 }
 
 func TestEventsResumeAndReplay(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s, other := r.session(), r.session()
 	for range 3 {
@@ -112,6 +115,7 @@ func TestEventsResumeAndReplay(t *testing.T) {
 }
 
 func TestBadPlacesInTheFeed(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	foreign := "00000000-0000-4000-8000-000000000000"
@@ -164,6 +168,7 @@ func (r *rig) trim(below uint64) {
 }
 
 func TestTrimmedEvents(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	stream, _ := r.events(&pb.StreamEventsRequest{FromBeginning: true})
@@ -193,6 +198,7 @@ func TestTrimmedEvents(t *testing.T) {
 }
 
 func TestASubscriptionEndsWithItsSession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.session()
 	s := r.session()
@@ -241,6 +247,7 @@ func drain(t *testing.T, stream grpc.ServerStreamingClient[pb.SessionEvent], ses
 
 // TestALongFeedIsReadInChunks: more events than fit into one look at the store.
 func TestALongFeedIsReadInChunks(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	nodes := make([]*pb.Node, 700)
@@ -260,6 +267,7 @@ func TestALongFeedIsReadInChunks(t *testing.T) {
 }
 
 func TestAStreamEndsWhenItsCallerGoes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithCancel(r.ctx())
 	stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(ctx, &pb.StreamEventsRequest{}))

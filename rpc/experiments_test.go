@@ -9,7 +9,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
+//test:norace
 func TestAnErasureFindsAnExperimentAfterItsRecordsWereDeleted(t *testing.T) {
+	t.Parallel()
 	const run, dataset = "dataset-runs/r?dataset=d", "datasets/d"
 	item := "dataset-items/" + erasedUser
 	for _, paths := range [][]string{{item}, {run}, {dataset}, {run, item}, {run, dataset, "sessions/SOURCE"}} {
@@ -38,6 +40,7 @@ func TestAnErasureFindsAnExperimentAfterItsRecordsWereDeleted(t *testing.T) {
 }
 
 func TestTheTombstoneOfAnItemHasNoTextAndDoesNotOwnItsSuccessor(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	w := f.web(nil)
 	for i, user := range []string{erasedUser, otherUser} {
@@ -73,6 +76,7 @@ func (r *rig) copyPromptCall(stated obj) *pb.DatasetItem {
 }
 
 func TestAnItemHasTheVariablesOfItsCall(t *testing.T) {
+	t.Parallel()
 	const common = `{"history":[{"content":"Hi","role":"user"},{"content":"Hello","role":"assistant"}],"question":"Why?","who":`
 	mixed := startOtherCluster(t, 3)
 	for r, want := range map[*rig]string{
@@ -86,6 +90,7 @@ func TestAnItemHasTheVariablesOfItsCall(t *testing.T) {
 }
 
 func TestAPromptVersionShowsItsExperiments(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.copyPromptCall(obj{})
 	w := r.web(nil)
@@ -102,6 +107,7 @@ func TestAPromptVersionShowsItsExperiments(t *testing.T) {
 }
 
 func TestASelectionIsAddedOnceAndExpectsOnlyCorrections(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.web(nil)
 	w.call("POST /v1/datasets", `{"name": "d"}`).want(200)
@@ -126,6 +132,7 @@ func TestASelectionIsAddedOnceAndExpectsOnlyCorrections(t *testing.T) {
 }
 
 func TestLangfuseExperimentsAreInTheEnvironmentExperiment(t *testing.T) {
+	t.Parallel()
 	for _, attributes := range []obj{{"langfuse.environment": "sdk-experiment"}, {"langfuse.experiment.id": "e"}} {
 		r := start(t)
 		r.ingest(spans(chatSpanWith(attributes)))

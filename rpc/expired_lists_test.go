@@ -7,6 +7,7 @@ import (
 )
 
 func TestListsWarnOnlyWhereTheyMayLackExpiredRecords(t *testing.T) {
+	t.Parallel()
 	const warning = "may lack records of expired sessions"
 	lists := []string{"calls?", "calls?order_by=cost&", "traces?", "spans?", "spans?order_by=time&", "session-summaries?", "scores?"}
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
@@ -38,6 +39,7 @@ func TestListsWarnOnlyWhereTheyMayLackExpiredRecords(t *testing.T) {
 }
 
 func TestAnEmptyListWarnsOfSessionsThatExpiredWithoutTotals(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRigAt(t, 3)
 	a.recordScoredCalls("old", 1)
 	a.expireEverySession()

@@ -14,6 +14,8 @@ import (
 
 // TestAnyGraphExportsTheSameAfterAnImport makes graphs at random through the calls, moves each one into an empty store as
 // lines of text, and compares the lines that the two stores give: ids, times, bytes, edges, properties, counts and order.
+//
+//test:norace
 func TestAnyGraphExportsTheSameAfterAnImport(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {

@@ -36,6 +36,7 @@ func (r *rig) wantMentions(user, word string, want bool) {
 }
 
 func TestADeletedMemoryIsNotRecalledAsATurn(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for user, source := range map[string]func(*pb.RecordCallResponse) string{
 		"prompt": (*pb.RecordCallResponse).GetPromptId, "response": (*pb.RecordCallResponse).GetResponseId,
@@ -72,6 +73,7 @@ func TestADeletedMemoryIsNotRecalledAsATurn(t *testing.T) {
 }
 
 func TestAMemoryIsForgottenWhileItsSourceIsArchived(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	said := a.converseAs("ada", "first", statement)
 	m := a.remember("ada/", "Is on an antidepressant", said.PromptId)
@@ -84,6 +86,7 @@ func TestAMemoryIsForgottenWhileItsSourceIsArchived(t *testing.T) {
 }
 
 func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	source := r.converseAs("ada", "first", statement).PromptId
 	puts, deletes := &pb.BatchMemoriesRequest{}, &pb.BatchMemoriesRequest{}
@@ -97,6 +100,7 @@ func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
 }
 
 func TestLevel3KeepsTheTimeOfAMemoryButNoTombstone(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 3)
 	put := putAt("n/k", "Takes sertraline", r.converseAs("ada", "first", statement).PromptId)
 	put.SaidAt = &timestamppb.Timestamp{Seconds: 1_600_000_000}
@@ -108,6 +112,7 @@ func TestLevel3KeepsTheTimeOfAMemoryButNoTombstone(t *testing.T) {
 }
 
 func TestAnErasureRemovesATombstoneThatOutlivedItsSession(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.usePlugins(maskingHost(t))
 	said := f.converseAs(dave, "first", statement)

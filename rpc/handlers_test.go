@@ -18,6 +18,7 @@ import (
 func unmarshal(b []byte, m proto.Message) error { return proto.Unmarshal(b, m) }
 
 func TestSessions(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	meta := map[string]string{"user": "alice"}
 	s := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{Metadata: meta}))
@@ -45,6 +46,7 @@ func TestSessions(t *testing.T) {
 }
 
 func TestListSessionsPages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	var want []string
 	for range 5 {
@@ -75,6 +77,7 @@ func TestListSessionsPages(t *testing.T) {
 }
 
 func TestTheConversation(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	p := r.prompt(s.Id, "What is the capital of France?")
@@ -116,6 +119,7 @@ func TestTheConversation(t *testing.T) {
 }
 
 func TestDeleteNodeWithoutCascadeKeepsWhatHangsBelow(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.prompt(r.session().Id, "x")
 	a := r.response(p.Id, "y")
@@ -126,6 +130,7 @@ func TestDeleteNodeWithoutCascadeKeepsWhatHangsBelow(t *testing.T) {
 }
 
 func TestBatches(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	made := must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{
@@ -155,6 +160,7 @@ func TestBatches(t *testing.T) {
 }
 
 func TestBatchGetPages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ids := []string{r.agent("a").Id, "nobody", r.agent("b").Id, r.agent("c").Id}
 	var got []string
@@ -175,6 +181,7 @@ func TestBatchGetPages(t *testing.T) {
 }
 
 func TestEdges(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.prompt(r.session().Id, "x")
 	a := r.response(p.Id, "y")
@@ -207,6 +214,7 @@ func TestEdges(t *testing.T) {
 }
 
 func TestQueryPages(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	var want []string
@@ -283,6 +291,7 @@ func (r *rig) template() *pb.TemplateNode {
 }
 
 func TestTemplates(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s, tpl := r.session(), r.template()
 	p := must[*pb.PromptNode](t)(r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{
@@ -311,6 +320,7 @@ func TestTemplates(t *testing.T) {
 
 // A prompt rendered from an outdated version of the template is not committed.
 func TestATemplateThatMovesIsRenderedAgain(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s, tpl := r.session(), r.template()
 	moves := 2

@@ -12,6 +12,7 @@ import (
 )
 
 func TestALegalHoldProtectsAnAgentWithManyEdges(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	agent := a.agent("busy")
 	other := a.prompt(a.session().Id, "q")

@@ -38,6 +38,7 @@ func stalledBody(t *testing.T, text string) io.Reader {
 	}{io.MultiReader(strings.NewReader(text), rest), rest}
 }
 
+//test:norace
 func TestOversizedHTTPRequestsAreRefused(t *testing.T) {
 	t.Parallel()
 	w := start(t).web(nil)
@@ -55,6 +56,7 @@ func TestOversizedHTTPRequestsAreRefused(t *testing.T) {
 }
 
 func TestSlowHTTPRequestsEnd(t *testing.T) {
+	t.Parallel()
 	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		w.read(w.open("POST /v1/sessions", stalledBody(t, "{"), "memory-graph-timeout", "50ms")).want(408, "REQUEST_TIMEOUT")
 		w.read(w.open("POST /v1/import", stalledBody(t, "{"))).want(408, "REQUEST_TIMEOUT")
@@ -64,6 +66,7 @@ func TestSlowHTTPRequestsEnd(t *testing.T) {
 }
 
 func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
+	t.Parallel()
 	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		w.read(w.open("POST /v1/sessions", stalledBody(t, "{"))).want(401)
 		chunk := `{"nodes":[{"id":"a"}]}`
@@ -73,6 +76,7 @@ func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
 }
 
 func TestPartialHTTPBodiesAreBounded(t *testing.T) {
+	t.Parallel()
 	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		body := stalledBody(t, gzipped(strings.Repeat(" ", graph.MaxRequestBytes+1<<20)))
 		w.read(w.open("POST /v1/sessions", body, "Content-Encoding", "gzip")).want(413, "memory budget")
@@ -84,6 +88,7 @@ func TestPartialHTTPBodiesAreBounded(t *testing.T) {
 }
 
 func TestHTTPSharesTheLimitsOnCallsAndMemory(t *testing.T) {
+	t.Parallel()
 	w := start(t, func(c *Config) { c.MaxCalls, c.RequestBudget = 1, graph.MaxRequestBytes }).web(nil)
 	w.call("POST /v1/nodes:batchCreate", `{"nodes":[`+strings.Repeat("{},", 50_000)+"{}]}").want(413, "memory budget")
 	w.awaitIdle()
@@ -99,6 +104,7 @@ func TestHTTPSharesTheLimitsOnCallsAndMemory(t *testing.T) {
 }
 
 func TestHTTPClientsThatDoNotReadAreCutOff(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.StallTimeout = 50 * time.Millisecond })
 	session := r.session().Id
 	for range 4 { // more than the connection buffers

@@ -133,6 +133,7 @@ func (r webReply) field(name string) string {
 }
 
 func TestEveryMethodHasAnHTTPRoute(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.Cluster, c.Fleet = struct{ Cluster }{}, struct{ Fleet }{} })
 	for service, info := range r.server.grpc.GetServiceInfo() {
 		for _, m := range info.Methods {
@@ -144,6 +145,7 @@ func TestEveryMethodHasAnHTTPRoute(t *testing.T) {
 }
 
 func TestHTTPAcceptsWhatUsersSend(t *testing.T) {
+	t.Parallel()
 	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		session := w.call("POST /v1/sessions", "").want(200, `"is_active":true`).field("id")
 		prompts := "POST /v1/sessions/" + session + "/prompts"
@@ -171,6 +173,7 @@ func TestHTTPAcceptsWhatUsersSend(t *testing.T) {
 }
 
 func TestHTTPRefusalsNameTheirCause(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	session := "/v1/sessions/" + w.session().Id
 	for _, c := range []struct {
@@ -228,6 +231,7 @@ func TestHTTPRefusalsNameTheirCause(t *testing.T) {
 }
 
 func TestHTTPCallsPassTheChain(t *testing.T) {
+	t.Parallel()
 	refuses := on("a", func(context.Context, *sdk.Call) error { return errors.New("no") }, sdk.BeforeCreateSession)
 	r := start(t, requireKeys, with(plugged(t, refuses)))
 	w, operator := r.web(nil), "Bearer "+staticKey
@@ -263,6 +267,7 @@ func TestHTTPCallsPassTheChain(t *testing.T) {
 }
 
 func TestHTTPUsesTheClientCertificate(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure, func(c *Config) { c.TLS.ClientCAFile = security.CertFile })
 	seen := make(chan bool, 1)
@@ -282,6 +287,7 @@ func TestHTTPUsesTheClientCertificate(t *testing.T) {
 }
 
 func TestGRPCClientsThatAlsoOfferHTTP1ReachGRPC(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure)
 	config := security.ClientTLS()
@@ -299,6 +305,7 @@ func TestGRPCClientsThatAlsoOfferHTTP1ReachGRPC(t *testing.T) {
 }
 
 func TestCORSPreflightNeedsNoCredential(t *testing.T) {
+	t.Parallel()
 	const origin = "https://app.example"
 	w := start(t, requireKeys, func(c *Config) { c.HTTP.CORSOrigins = []string{origin} }).web(nil)
 	h := w.call("OPTIONS /v1/sessions", "", "Origin", origin, "Access-Control-Request-Method", "POST",
@@ -326,6 +333,7 @@ func nextEvent(t *testing.T, in *bufio.Reader) map[string]string {
 }
 
 func TestServerSentEventsResumeAndEnd(t *testing.T) {
+	t.Parallel()
 	overEachHTTPVersion(t, func(t *testing.T, w *webClient) {
 		session := w.session().Id
 		listen := func(target, lastID string) *bufio.Reader {
@@ -359,6 +367,7 @@ func TestServerSentEventsResumeAndEnd(t *testing.T) {
 }
 
 func TestHTTPCallsAreTraced(t *testing.T) {
+	t.Parallel()
 	got, exporter := collect(t, 0)
 	r := start(t, func(c *Config) { c.Tracing = exporter })
 	r.web(nil).call("POST /v1/sessions", "", "traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").want(200)
@@ -373,6 +382,7 @@ func TestHTTPCallsAreTraced(t *testing.T) {
 }
 
 func TestOTLPRoutesReplyInTheEncodingOfTheRequest(t *testing.T) {
+	t.Parallel()
 	r, got := start(t), &tracesOf{}
 	collector.RegisterTraceServiceServer(r.server.gateway, got)
 	r.server.gateway.HandleOTLP("/test/traces", "/"+collector.TraceService_ServiceDesc.ServiceName+"/Export", protojson.Unmarshal)

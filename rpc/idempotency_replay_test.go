@@ -15,6 +15,7 @@ import (
 // This also holds on a node that has not yet applied a write acknowledged by another. The log's barrier simulates
 // catching up.
 func TestARetryReturnsTheCurrentRecord(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	req := &pb.AddPromptRequest{SessionId: s.Id, Content: "first words"}
@@ -38,6 +39,7 @@ func TestARetryReturnsTheCurrentRecord(t *testing.T) {
 
 // A recorded history does not show which calls were retries, so its checker accepts a later revision from all of them.
 func TestOnlyARetryReportsALaterRevisionThanItsEvents(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	stream, _ := r.events(&pb.StreamEventsRequest{})
 	create := func(key string) uint64 {
@@ -59,6 +61,7 @@ func TestOnlyARetryReportsALaterRevisionThanItsEvents(t *testing.T) {
 
 // The node has applied later writes by the time the reply is sent.
 func TestAWriteAmongOthersReportsItsOwnRevision(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	session := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{}))
 	request := &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session.Id, Content: "q"}}}}

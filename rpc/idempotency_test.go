@@ -21,6 +21,7 @@ import (
 )
 
 func TestAKeyTakesEffectOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	req := &pb.CreateSessionRequest{Metadata: map[string]string{"a": "1", "b": "2"}}
 	first := must[*pb.Session](t)(r.CreateSession(r.ctx(keyIdempotency, "k"), req))
@@ -49,6 +50,7 @@ func TestAKeyTakesEffectOnce(t *testing.T) {
 
 // Clients that generate a key for each call do not leave a day's worth of idempotency records.
 func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	req := &pb.CreateSessionRequest{}
 	create := func(life string) string {
@@ -71,6 +73,7 @@ func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
 }
 
 func TestRefusalsAreRemembered(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	req := &pb.AddResponseRequest{PromptId: "p", TokenUsage: &pb.TokenUsage{}}
 	_, err := r.AddResponse(r.ctx(keyIdempotency, "k"), req)
@@ -85,6 +88,7 @@ func TestRefusalsAreRemembered(t *testing.T) {
 
 // The retry is looked up before the template, which has changed.
 func TestAKeyedInstantiationDoesNotRenderAgain(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s, tpl := r.session(), r.template()
 	req := &pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"name": "A"}}
@@ -99,6 +103,7 @@ func TestAKeyedInstantiationDoesNotRenderAgain(t *testing.T) {
 }
 
 func TestCascadeBelongsToTheRequest(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	p := r.prompt(r.session().Id, "x")
 	if _, err := r.DeleteNode(r.ctx(keyIdempotency, "k"), &pb.DeleteNodeRequest{NodeId: p.Id}); err != nil {
@@ -112,6 +117,7 @@ func TestCascadeBelongsToTheRequest(t *testing.T) {
 }
 
 func TestEveryReplyCarriesRevisionAndLineage(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	var header metadata.MD
 	s := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{}, grpc.Header(&header)))
@@ -150,6 +156,7 @@ func TestEveryReplyCarriesRevisionAndLineage(t *testing.T) {
 }
 
 func TestReadsAskForWhatTheCallerWants(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	list := func(pairs ...string) {
 		must[*pb.ListSessionsResponse](t)(r.ListSessions(r.ctx(pairs...), &pb.ListSessionsRequest{}))
@@ -166,6 +173,7 @@ func TestReadsAskForWhatTheCallerWants(t *testing.T) {
 }
 
 func TestMinRevisionWaits(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	done := make(chan error, 1)
 	ctx := r.ctx(keyMinRevision, "3")
@@ -187,6 +195,7 @@ func TestMinRevisionWaits(t *testing.T) {
 }
 
 func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	for range 3 {
@@ -233,6 +242,7 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 }
 
 func TestABatchPageThatHoldsNothingEnds(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	page := must[*pb.BatchGetNodesResponse](t)(r.BatchGetNodes(r.ctx(), &pb.BatchGetNodesRequest{NodeIds: []string{"x", "y"}, PageSize: 1}))
 	if len(page.Nodes) != 0 || page.NextPageToken != "" {

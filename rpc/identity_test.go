@@ -28,6 +28,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 }
 
 func TestAnUnauthenticatedCallIsRefusedBeforeItsMessageIsRead(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	revoked := operator.caller("acme", "writer")
 	if _, err := graphgrpc.NewKeyServiceClient(operator.conn).Revoke(operator.ctx(), &pb.RevokeKeyRequest{Id: revoked.id}); err != nil {

@@ -92,7 +92,9 @@ func (r *rig) populate() (first, second *pb.Session, agent *pb.Node) {
 	return first, second, agent
 }
 
+//test:norace
 func TestAnExportGivesBackTheSameGraph(t *testing.T) {
+	t.Parallel()
 	from, to := start(t), start(t)
 	from.populate()
 	chunks, nodes, edges := from.export()
@@ -117,6 +119,7 @@ func TestAnExportGivesBackTheSameGraph(t *testing.T) {
 }
 
 func TestAnExportOfSessions(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first, second, agent := r.populate()
 	_, nodes, edges := r.export(first.Id, strings.ToUpper(first.Id))
@@ -168,6 +171,7 @@ func (r *rig) exportAs(req *pb.ExportRequest) (chunks []*pb.ImportRequest, leftO
 
 // All edges end inside the export, and templates include those they inherit from.
 func TestASelfContainedExportGoesIntoAnEmptyStore(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first, second, agent := r.populate()
 	parent := r.template()
@@ -195,6 +199,7 @@ func TestASelfContainedExportGoesIntoAnEmptyStore(t *testing.T) {
 }
 
 func TestAnExportOfWhatMovedSince(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first, second := r.session(), r.session()
 	r.prompt(first.Id, "x")
@@ -223,6 +228,7 @@ func TestAnExportOfWhatMovedSince(t *testing.T) {
 }
 
 func TestAnExportOfASubject(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.session()
 	for range 2 {
@@ -245,6 +251,7 @@ func TestAnExportOfASubject(t *testing.T) {
 }
 
 func TestAnEmptyExportReportsItsRevision(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	chunks, nodes, _ := r.export()
 	if len(chunks) != 1 || len(nodes) != 0 {
@@ -261,6 +268,7 @@ func agentChunk(names ...string) *pb.ImportRequest {
 }
 
 func TestAnImportResumes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	bad := &pb.ImportRequest{Edges: []*pb.Edge{{Id: "e", FromNodeId: "a", ToNodeId: "nobody", Type: pb.EdgeType_EDGE_TYPE_REFERENCES}}}
 	_, err := r.importChunks(agentChunk("a", "b"), &pb.ImportRequest{}, bad)
@@ -295,6 +303,7 @@ func TestAnImportResumes(t *testing.T) {
 }
 
 func TestBadImports(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	must[*pb.ImportResponse](t)(r.importChunks(agentChunk("a")))
 	many := &pb.ImportRequest{}
@@ -325,6 +334,7 @@ func TestBadImports(t *testing.T) {
 
 // Each chunk is a separate write under the idempotency key.
 func TestAKeyedImportReturnsTheSameResult(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	send := func() *pb.ImportResponse {
 		stream := must[grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]](t)(r.transfer.Import(r.ctx(keyIdempotency, "k")))
@@ -343,6 +353,7 @@ func TestAKeyedImportReturnsTheSameResult(t *testing.T) {
 
 // A scan stops when its call has ended.
 func TestWalksEndWithTheCall(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	nodes := make([]*pb.Node, 600)
 	for i := range nodes {
@@ -368,6 +379,7 @@ func TestWalksEndWithTheCall(t *testing.T) {
 
 // A scan that finds only tombstoned rows also stops.
 func TestWalksEndWithTheCallAmongHiddenRows(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	for range 4 {

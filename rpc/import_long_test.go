@@ -17,6 +17,7 @@ func annotatedPrompt(id, session, text string) *pb.ImportRequest {
 	}}}
 }
 
+//test:norace
 func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 	t.Parallel()
 	r := start(t, with(plugged(t, masking("***"))))
@@ -42,6 +43,7 @@ func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 }
 
 func TestImportDropsAnnotationsAtLevel1(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 1)
 	session := r.session().Id
 	must[*pb.ImportResponse](t)(r.importChunks(annotatedPrompt("p", session, "q")))

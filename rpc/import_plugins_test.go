@@ -45,6 +45,7 @@ func chat(word string) *pb.ImportRequest {
 
 // Masked text is not stored, and the rest of the record is stored as it was sent.
 func TestImportsPassPlugins(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, masking("***"))))
 	must[*pb.ImportResponse](t)(r.importChunks(chat("a secret")))
 	_, nodes, edges := r.export()
@@ -69,6 +70,7 @@ func TestImportsPassPlugins(t *testing.T) {
 
 // A second import completes the first, whichever plugins were enabled during the first.
 func TestAnImportThatPluginsChangeIsCompletedByAnother(t *testing.T) {
+	t.Parallel()
 	host := plugged(t)
 	r := start(t, with(host))
 	must[*pb.ImportResponse](t)(r.importChunks(chat("a secret")))

@@ -64,7 +64,9 @@ func wantSameImport(t *testing.T, live *rig, text string) {
 
 var sessionMetadataOfImport = regexp.MustCompile(`conversation_id:\S+ import_format:\S+ `)
 
+//test:norace
 func TestImportedSpansEqualLiveOnes(t *testing.T) {
+	t.Parallel()
 	captures := map[string][]string{}
 	for _, file := range must[[]string](t)(filepath.Glob("testdata/otlp*/*/[0-9]*")) {
 		captures[filepath.Dir(file)] = append(captures[filepath.Dir(file)], file)
@@ -90,6 +92,7 @@ func TestImportedSpansEqualLiveOnes(t *testing.T) {
 }
 
 func TestImportedRequestLogEqualsRecordedCalls(t *testing.T) {
+	t.Parallel()
 	live, text, history := startNodes(t, 1)[0], "", `{"role":"user","content":"Weather?"}`
 	for i, content := range []string{`[{"type":"tool_use","id":"c","name":"wx","input":{"city":"Oslo"}}]`, `"Rain."`} {
 		request := `{"model":"m","system":"Be brief.","messages":[` + history + `]}`
@@ -107,10 +110,13 @@ func TestImportedRequestLogEqualsRecordedCalls(t *testing.T) {
 }
 
 func TestImportedLangfuseTraceEqualsIngestedOne(t *testing.T) {
+	t.Parallel()
 	compareLangfuseImport(t, "testdata/import/langfuse.json")
 }
 
+//test:norace
 func TestPublishedLangfuseTracesImportAsTheyAreIngested(t *testing.T) {
+	t.Parallel()
 	for _, file := range must[[]string](t)(filepath.Glob(filepath.Join(samples.Published(t, "langfuse-traces"), "*.json"))) {
 		t.Run(filepath.Base(file), func(t *testing.T) { compareLangfuseImport(t, file) })
 	}
@@ -151,6 +157,7 @@ func compareLangfuseImport(t *testing.T, file string) {
 
 // TestEarlierImportIsNotDoubled begins with an export of what the importer made of the files when it wrote them as records.
 func TestEarlierImportIsNotDoubled(t *testing.T) {
+	t.Parallel()
 	read := func(name string) string { return string(must[[]byte](t)(os.ReadFile("testdata/import/" + name))) }
 	r := startNodes(t, 1)[0]
 	r.importFile(read("earlier-export.jsonl"), false)
@@ -167,6 +174,7 @@ func TestEarlierImportIsNotDoubled(t *testing.T) {
 }
 
 func TestImportedMemoriesAddUp(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	const known = `{"namespace":"u","key":"a","text":"tea"}
 {"type":"entity","name":"A","entityType":"person","observations":["one"]}

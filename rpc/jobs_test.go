@@ -25,6 +25,7 @@ type trackingCluster struct {
 func (c *trackingCluster) ReportJob(job string, err error) { c.Report(job, err) }
 
 func TestTenantJobsRunAndReportFailuresWithoutTheirText(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &trackingCluster{}
 		r := start(t, func(c *Config) { c.Cluster = cluster })
@@ -43,6 +44,7 @@ func TestTenantJobsRunAndReportFailuresWithoutTheirText(t *testing.T) {
 }
 
 func TestASuspendedTenantFailsNoJob(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	acme := r.adminOf("acme")
@@ -58,6 +60,7 @@ func TestASuspendedTenantFailsNoJob(t *testing.T) {
 }
 
 func TestAnErasureReportsThatItsJobIsPaused(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	pause := &logpb.SetJob{State: jobs.DutyState(jobs.Erasure, logpb.JobMode_JOB_MODE_PAUSED)}
 	command := &logpb.Command{Operation: &logpb.Command_SetJob{SetJob: pause}}

@@ -14,6 +14,7 @@ import (
 )
 
 func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	ctx := r.withKey(staticKey, keyIdempotency, "same")
 	req := &pb.CreateKeyRequest{Role: "Writer", Description: "support bot"}
@@ -44,6 +45,7 @@ func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
 }
 
 func TestInvalidKeyRequests(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	now := r.server.cfg.Clock()
 	for _, c := range []struct {
@@ -64,6 +66,7 @@ func TestInvalidKeyRequests(t *testing.T) {
 }
 
 func TestAdminCannotReachOperatorKeys(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	operator, admin := r.newKey("", "operator"), r.withKey(r.newKey("", "admin").Key)
 	_, err := r.keys().Create(admin, &pb.CreateKeyRequest{Role: "operator"})
@@ -76,6 +79,7 @@ func TestAdminCannotReachOperatorKeys(t *testing.T) {
 }
 
 func TestRevocationEndsOpenStreams(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	operator := r.withKey(staticKey)
 	for _, writeAfterwards := range []bool{true, false} {
@@ -110,6 +114,7 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 }
 
 func TestRevocationEndsAnImport(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	key := r.newKey("", "admin")
 	stream, err := r.transfer.Import(r.withKey(key.Key))
@@ -122,6 +127,7 @@ func TestRevocationEndsAnImport(t *testing.T) {
 	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
 }
 
+//test:norace
 func TestKeyLimitDropsDeadKeysFirst(t *testing.T) {
 	t.Parallel()
 	r := start(t, requireKeys)

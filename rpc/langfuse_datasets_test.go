@@ -12,6 +12,7 @@ import (
 )
 
 func TestLangfuseDatasetsAndRuns(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	api := func(line, body string) webReply { return w.call(strings.Replace(line, " ", " /api/public", 1), body) }
 	id := api("POST /v2/datasets", `{"name": "a/b c", "metadata": null}`).field("id")
@@ -34,6 +35,7 @@ func TestLangfuseDatasetsAndRuns(t *testing.T) {
 }
 
 func TestAnExperimentInSpanAttributesBecomesARun(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	w := f.web(nil)
 	spanID := hex.EncodeToString(testSpan(1, 2, 1, obj{}).SpanId)
@@ -64,6 +66,7 @@ func TestAnExperimentInSpanAttributesBecomesARun(t *testing.T) {
 }
 
 func TestTheLocalItemsOfLangfuse3FormOneRun(t *testing.T) {
+	t.Parallel()
 	for version, want := range map[string]string{"3.15.0": `"itemCount":2`, "5.3.0": `"itemCount":1`} {
 		w := start(t).web(nil)
 		for i, id := range []string{"e1", "e2"} {

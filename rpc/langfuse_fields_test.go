@@ -3,6 +3,7 @@ package rpc
 import "testing"
 
 func TestALangfuseTextScoreHasNoNumber(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.call("POST /api/public/scores", `[{"id": "TEXT", "name": "n", "value": "fine", "dataType": "TEXT", "traceId": "t"},
 		{"id": "CORRECTION", "name": "output", "value": "Paris", "dataType": "CORRECTION", "traceId": "t"},
@@ -15,6 +16,7 @@ func TestALangfuseTextScoreHasNoNumber(t *testing.T) {
 }
 
 func TestAListedLangfuseScoreDescribesItsTrace(t *testing.T) {
+	t.Parallel()
 	const described = `"trace":{"environment":"default","sessionId":"chat","tags":["a","b"],"userId":"ada"}`
 	w := start(t).web(nil)
 	w.sendEvents(updatedTrace()...)
@@ -29,6 +31,7 @@ func TestAListedLangfuseScoreDescribesItsTrace(t *testing.T) {
 }
 
 func TestALangfusePromptIsActiveWhileItIsInProduction(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	for range 2 {
 		w.call("POST /api/public/prompts", `{"name": "p", "prompt": "Hi", "isActive": true}`).want(201, `"isActive":true`)
@@ -38,6 +41,7 @@ func TestALangfusePromptIsActiveWhileItIsInProduction(t *testing.T) {
 }
 
 func TestALangfuseObservationHasTheIDOfItsPromptOrNull(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	id := w.call("POST /api/public/v2/prompts", `{"name": "p", "prompt": "Hi"}`).want(201).field("id")
 	w.sendEvents(

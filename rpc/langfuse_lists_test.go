@@ -40,6 +40,7 @@ func (w *webClient) sendScored(second int) {
 }
 
 func TestLangfuseListsFilterOnTheValuesThatTheyShow(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	for _, second := range []int{3, 1, 2} {
 		w.sendScored(second)
@@ -70,6 +71,7 @@ func TestLangfuseListsFilterOnTheValuesThatTheyShow(t *testing.T) {
 }
 
 func TestWritesDoNotShiftALangfuseCursor(t *testing.T) {
+	t.Parallel()
 	for query, prefix := range map[string]string{"v2/observations?": "g-", "v2/observations?level=DEFAULT&": "g-", "v3/scores?": ""} {
 		w := start(t).web(nil)
 		w.sendScored(1)
@@ -83,6 +85,7 @@ func TestWritesDoNotShiftALangfuseCursor(t *testing.T) {
 }
 
 func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	// A write follows every call that reads the graph, so each further snapshot would have another revision.
 	var mu sync.Mutex
@@ -124,6 +127,7 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 }
 
 func TestATraceHasTheScoresOfItsCalls(t *testing.T) {
+	t.Parallel()
 	for _, traceID := range []string{"", "own"} {
 		r := start(t)
 		r.record(obj{"call_id": "other", "input": "p", "output": "b"})
@@ -148,6 +152,7 @@ func TestATraceHasTheScoresOfItsCalls(t *testing.T) {
 }
 
 func TestLangfuseSeparatesSessionsWhoseKeysMaskAlike(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.redact()
 	ada := f.record(obj{"session_key": "ada@example.com", "trace_id": "zebra", "input": "q", "output": "a"})

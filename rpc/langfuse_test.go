@@ -59,6 +59,7 @@ func updatedTrace() []obj {
 }
 
 func TestLangfuseEventsGiveTheSameTraceInAnyOrder(t *testing.T) {
+	t.Parallel()
 	const read = "GET /api/public/traces/Order%2F7"
 	w := start(t).web(nil)
 	w.sendEvents(updatedTrace()...)
@@ -94,6 +95,7 @@ func TestLangfuseEventsGiveTheSameTraceInAnyOrder(t *testing.T) {
 }
 
 func TestALangfuseGenerationWithoutItsParentGetsASessionAndAPrice(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.sendEvents(langfuseEvent("generation-create", 0, obj{
 		"traceId": "t", "parentObservationId": "lost", "input": "q", "output": "a", "model": "gpt-4o", "usage": obj{"input": 1000},
@@ -105,6 +107,7 @@ func TestALangfuseGenerationWithoutItsParentGetsASessionAndAPrice(t *testing.T) 
 }
 
 func TestALangfuseTraceKeepsItsSessionAndItsLatestVote(t *testing.T) {
+	t.Parallel()
 	w := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Now().Add(24 * time.Hour) } }).web(nil)
 	w.sendEvents(langfuseEvent("trace-create", 0, obj{"id": "t", "sessionId": "chat"}))
 	if err := w.server.expire(t.Context()); err != nil || w.pendingNodes() > 0 {
@@ -119,6 +122,7 @@ func TestALangfuseTraceKeepsItsSessionAndItsLatestVote(t *testing.T) {
 }
 
 func TestLangfuseIngestionReportsEachEvent(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	reply := w.tryEvents(
 		langfuseEvent("span-create", 0, obj{"id": "alone"}),
@@ -146,6 +150,7 @@ func TestLangfuseIngestionReportsEachEvent(t *testing.T) {
 }
 
 func TestAnUpdateLeavesTheTextThatOtherSpansShare(t *testing.T) {
+	t.Parallel()
 	w, state := start(t).web(nil), fmt.Sprint(rand.New(rand.NewPCG(1, 1)).Perm(400))
 	for i, id := range []string{"a", "b", "c"} {
 		w.sendEvents(langfuseEvent("span-create", i, obj{"id": id, "traceId": "t", "input": state + id, "endTime": langfuseTime(i)}))
@@ -158,6 +163,7 @@ func TestAnUpdateLeavesTheTextThatOtherSpansShare(t *testing.T) {
 }
 
 func TestLangfuseListsFilterAndPage(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.sendEvents(append(updatedTrace(), langfuseEvent("trace-create", 9, obj{"id": "other", "tags": []string{"a"}}))...)
 	for query, want := range map[string]string{
@@ -176,6 +182,7 @@ func TestLangfuseListsFilterAndPage(t *testing.T) {
 }
 
 func TestLangfuseScoresKeepTheirTypeAndTarget(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.call("POST /api/public/scores", `[{"id": "v", "name": "ok", "value": 0, "dataType": "BOOLEAN", "traceId": "Order/7"},
 		{"name": "ok", "value": 2, "dataType": "BOOLEAN", "traceId": "Order/7"}]`).want(207, `"accepted":1`, "data_type")
@@ -204,6 +211,7 @@ func (w *webClient) download(id string, headers ...string) webReply {
 }
 
 func TestAnUploadURLIsGoodForOneFileOfOneTenantForAnHour(t *testing.T) {
+	t.Parallel()
 	var skew atomic.Int64
 	w := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) } }).web(nil)
 	w.createTenant("acme", nil)
@@ -225,6 +233,7 @@ func TestAnUploadURLIsGoodForOneFileOfOneTenantForAnHour(t *testing.T) {
 }
 
 func TestMediaIsErasedWithTheLastOfItsSessions(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	w, file := f.web(nil), strings.Repeat("\x00portrait", 70_000)
 	id, upload := w.announce("0", "image/png", file)
@@ -259,6 +268,7 @@ func TestMediaIsErasedWithTheLastOfItsSessions(t *testing.T) {
 }
 
 func TestPluginsMaskLangfuseUpdatesAndTextFiles(t *testing.T) {
+	t.Parallel()
 	w := start(t, maskingHost(t)).web(nil)
 	w.sendEvents(updatedTrace()[:3]...)
 	w.sendEvents(
@@ -274,6 +284,7 @@ func TestPluginsMaskLangfuseUpdatesAndTextFiles(t *testing.T) {
 }
 
 func TestALangfuseUpdateThatAStoredCallIgnoresWarns(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ kind, member, reason string }{
 		{"trace-create", "sessionId", "other_session"},
 		{"trace-create", "release", "other_label"},
@@ -297,6 +308,7 @@ func TestALangfuseUpdateThatAStoredCallIgnoresWarns(t *testing.T) {
 }
 
 func TestTheReplyToALangfuseScoreHasItsWarnings(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	call := a.recordScoredCalls("k", 1)
 	a.archiveNow(call.SessionId)

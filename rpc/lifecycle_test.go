@@ -26,6 +26,7 @@ import (
 )
 
 func TestHealth(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	got := must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))
 	if got.Status != pb.HealthResponse_SERVING || got.Version != "1.2.3" || got.UptimeSeconds < 0 {
@@ -39,6 +40,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestStandardHealth(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	client := grpc_health_v1.NewHealthClient(r.conn)
 	for _, service := range healthServices() {
@@ -83,6 +85,7 @@ func TestStandardHealth(t *testing.T) {
 }
 
 func TestOptionalServices(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.Health, c.Reflection = false, false })
 	_, err := grpc_health_v1.NewHealthClient(r.conn).Check(r.ctx(), &grpc_health_v1.HealthCheckRequest{})
 	if status.Code(err) != codes.Unimplemented {
@@ -91,6 +94,7 @@ func TestOptionalServices(t *testing.T) {
 }
 
 func TestReflection(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	v1 := must[grpc.BidiStreamingClient[reflectv1.ServerReflectionRequest, reflectv1.ServerReflectionResponse]](t)(
 		reflectv1.NewServerReflectionClient(r.conn).ServerReflectionInfo(r.ctx()))
@@ -139,6 +143,7 @@ func TestReflection(t *testing.T) {
 }
 
 func TestGetMetrics(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	empty := must[*pb.MetricsResponse](t)(r.GetMetrics(r.ctx(), &emptypb.Empty{}))
 	if empty.TotalNodes != 0 || empty.TotalEdges != 0 || empty.TotalSessions != 0 || empty.AvgWriteLatencyMs != 0 {
@@ -162,6 +167,7 @@ func TestGetMetrics(t *testing.T) {
 
 // TestShutdownDrains: what has begun is finished, streams end, nothing new is taken.
 func TestShutdownDrains(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	stream, _ := r.events(&pb.StreamEventsRequest{})
 	importing := must[grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]](t)(r.transfer.Import(r.ctx()))
@@ -211,6 +217,7 @@ func TestShutdownDrains(t *testing.T) {
 
 // TestShutdownLetsReadersEnd: a client cannot go on elsewhere with the half of a query.
 func TestShutdownLetsReadersEnd(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	for range 12 {
@@ -236,6 +243,7 @@ func TestShutdownLetsReadersEnd(t *testing.T) {
 }
 
 func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	entered := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -266,6 +274,7 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 
 // TestAReaderThatHoldsASnapshotIsCutOff: one that leaves messages unread for too long.
 func TestAReaderThatHoldsASnapshotIsCutOff(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.StallTimeout = 20 * time.Millisecond })
 	s := r.session()
 	for range 6 {
@@ -292,12 +301,14 @@ func TestAReaderThatHoldsASnapshotIsCutOff(t *testing.T) {
 
 // TestOneAddressLeavesRoom for others, also where nobody has given it a share.
 func TestOneAddressLeavesRoom(t *testing.T) {
+	t.Parallel()
 	if c := DefaultConfig(); c.MaxPerAddress < 1 || c.MaxPerAddress > c.MaxConnections/2 {
 		t.Errorf("one address may have %d of %d connections", c.MaxPerAddress, c.MaxConnections)
 	}
 }
 
 func TestConfig(t *testing.T) {
+	t.Parallel()
 	if err := DefaultConfig().Validate(); err != nil {
 		t.Error(err)
 	}
@@ -313,6 +324,7 @@ func TestConfig(t *testing.T) {
 }
 
 func TestMetricsPort(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	web := httptest.NewServer(r.server.MetricsServer().Handler)
 	defer web.Close()
@@ -357,6 +369,7 @@ func TestMetricsPort(t *testing.T) {
 
 // TestANodeWithoutItsVoteServesAndIsNotReady: it takes calls, and nobody may stop another node because of it.
 func TestANodeWithoutItsVoteServesAndIsNotReady(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.Awaits = func() error { return errors.New("no vote yet") } })
 	for path, want := range map[string]int{"/health": http.StatusOK, "/ready": http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()
@@ -373,6 +386,7 @@ func TestANodeWithoutItsVoteServesAndIsNotReady(t *testing.T) {
 
 // TestOneCallerDoesNotHoldTheMetricsPort: an orchestrator elsewhere still hears that the node is ready.
 func TestOneCallerDoesNotHoldTheMetricsPort(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -399,6 +413,7 @@ func TestOneCallerDoesNotHoldTheMetricsPort(t *testing.T) {
 }
 
 func TestServeMetricsEndsWithItsServer(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -420,6 +435,7 @@ func TestServeMetricsEndsWithItsServer(t *testing.T) {
 
 // TestAStreamThatEndsTellsWhatBecameOfItsProposal: that this node goes down does not mean that nothing was written.
 func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cut := &LogError{Kind: Interrupted, Err: context.Canceled}
 	if got := withCancelCause(ctx, cut); !errors.Is(got, cut) {
@@ -440,6 +456,7 @@ func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
 
 // TestAClosedStoreIsNoDamage: calls that come when the node is nearly gone are told to go elsewhere.
 func TestAClosedStoreIsNoDamage(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	stream, _ := r.events(&pb.StreamEventsRequest{})
@@ -462,6 +479,7 @@ func TestAClosedStoreIsNoDamage(t *testing.T) {
 
 // TestStreamsOfAConnectionAreLimited: one more waits for its turn.
 func TestStreamsOfAConnectionAreLimited(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ctx, cancel := context.WithCancel(r.ctx())
 	defer cancel()

@@ -120,6 +120,7 @@ func (r *rig) importFrom(source *rig) int64 {
 }
 
 func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
+	t.Parallel()
 	rollups := func(c *Config) { c.UsageMetadataKeys = []string{"user"} }
 	plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
 	plain.writeAsUsers()
@@ -170,6 +171,7 @@ func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
 }
 
 func TestAFilterOnAMaskedValueWithoutADigestSaysSo(t *testing.T) {
+	t.Parallel()
 	r := start(t).redact()
 	r.putMemory(&pb.PutMemoryRequest{Json: `{"owner": {"mail": "ada@example.com"}}`})
 	list := must[*pb.ListMemoriesResponse](t)(r.memories().List(r.ctx(), &pb.ListMemoriesRequest{Filter: `{"owner": {"mail": "ada@example.com"}}`}))
@@ -203,6 +205,7 @@ func reachesRecording(m protoreflect.MessageDescriptor, seen map[protoreflect.Fu
 }
 
 func TestNoCallReturnsASubjectDigest(t *testing.T) {
+	t.Parallel()
 	r := start(t).redact()
 	id := r.putMemory(&pb.PutMemoryRequest{Text: "walnut", Metadata: map[string]string{"user": maskedUsers[0]}}).Id
 	query := &pb.QueryRequest{NodeType: new(stored.MemoryType)}
@@ -234,6 +237,7 @@ func TestNoCallReturnsASubjectDigest(t *testing.T) {
 }
 
 func TestAnImportReportsTheSubjectsThatItsExportLacks(t *testing.T) {
+	t.Parallel()
 	source, target := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	say := func(key, user string) string {
 		return source.record(obj{"session_key": key, "input": "hello " + user, "output": "ok", "session_metadata": obj{"user": user}}).SessionId

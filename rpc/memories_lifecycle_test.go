@@ -45,6 +45,7 @@ func (r *rig) rememberAbout(user, path, text string) *pb.Memory {
 }
 
 func TestMemoriesPassPlugins(t *testing.T) {
+	t.Parallel()
 	r, source := start(t, maskingHost(t)), start(t)
 	r.remember("k", `{"to": "`+dave+`"}`)
 	_, err := r.memories().Put(r.ctx(), putAt("k", "forbidden"))
@@ -62,6 +63,7 @@ func TestMemoriesPassPlugins(t *testing.T) {
 }
 
 func TestErasureCoversMemories(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.usePlugins(maskingHost(t))
 	recorded := func(user string) *pb.RecordCallResponse {
@@ -111,6 +113,7 @@ func TestErasureCoversMemories(t *testing.T) {
 }
 
 func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	from, into := f.session().Id, f.session().Id
 	f.remember("k", "zebra", f.prompt(from, "q").Id)
@@ -123,6 +126,7 @@ func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
 }
 
 func TestMemoriesSurviveExportAndImport(t *testing.T) {
+	t.Parallel()
 	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	old := source.remember("n/k", `{"n": 12345678901234567890123}`, source.turn("s", "q", "a:a").PromptId)
 	current := source.putMemory(&pb.PutMemoryRequest{Namespace: old.Namespace, Key: "k", Text: strings.Repeat("x", 1_000_000), Supersedes: old.Id, TtlSeconds: 1e9})
@@ -146,6 +150,7 @@ func TestMemoriesSurviveExportAndImport(t *testing.T) {
 }
 
 func TestPinsSurviveAnImportAndNeedFeatureLevel3(t *testing.T) {
+	t.Parallel()
 	source, current, old := start(t), startOtherCluster(t, 3), startOtherCluster(t, 2)
 	put := putAt("n/k", "Is vegan")
 	put.Pinned = new(true)
@@ -165,6 +170,7 @@ func TestPinsSurviveAnImportAndNeedFeatureLevel3(t *testing.T) {
 }
 
 func TestRecallAppliesBothFiltersToMaskedEntries(t *testing.T) {
+	t.Parallel()
 	r := start(t, maskingHost(t))
 	r.rememberAbout(dave, "shop/dave", "locker of Dave")
 	r.rememberAbout("bob", "shop/bob", "locker of Bob")
@@ -176,6 +182,7 @@ func TestRecallAppliesBothFiltersToMaskedEntries(t *testing.T) {
 }
 
 func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	source := r.prompt(r.session().Id, "q").Id
 	seen := func() (nodes, edges, events int) {
@@ -198,6 +205,7 @@ func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 }
 
 func TestMemoriesBelongToTheirTenant(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", &pb.TenantQuotas{StoredBytes: proto.Int64(1000)})
 	acme := r.sending("memory-graph-tenant", "acme")

@@ -71,6 +71,7 @@ func (r *rig) wantMemories(req *pb.ListMemoriesRequest, want ...string) {
 }
 
 func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
+	t.Parallel()
 	const writers, rounds = 20, 3
 	nodes := startNodes(t, 3)
 	increment := func(r *rig) error {
@@ -110,6 +111,7 @@ func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
 }
 
 func TestBadMemoriesAreRefused(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for field, req := range map[string]*pb.PutMemoryRequest{
 		"text": {}, "json": putAt("k", "{"), "namespace[1]": putAt("a//k", "x"), "namespace": putAt(strings.Repeat("a/", 17), "x"),
@@ -135,6 +137,7 @@ func TestBadMemoriesAreRefused(t *testing.T) {
 }
 
 func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	old := r.remember("u/drink", "drinks tea")
 	correction := putAt("u/drink", "drinks coffee")
@@ -157,6 +160,7 @@ func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
 }
 
 func TestTheServerDeletesExpiredMemories(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.putMemory(&pb.PutMemoryRequest{Key: "gone", Text: "x", TtlSeconds: 60})
 	r.remember("kept", "y")
@@ -180,6 +184,7 @@ func (r *rig) wantRecalled(req *pb.RecallRequest, want ...string) *pb.RecallResp
 }
 
 func TestRecallLeadsToProvenance(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	ada := map[string]string{"user": "ada"}
 	recorded := r.record(obj{"session_key": "first", "session_metadata": ada, "input": "I am allergic to peanuts", "output": "Noted."})
@@ -218,6 +223,7 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 }
 
 func TestRecallMarksATurnWhoseMemoryWasSuperseded(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for user, source := range map[string]func(*pb.RecordCallResponse) string{
 		"prompt": (*pb.RecordCallResponse).GetPromptId, "session": (*pb.RecordCallResponse).GetSessionId,
@@ -243,6 +249,7 @@ func TestRecallMarksATurnWhoseMemoryWasSuperseded(t *testing.T) {
 }
 
 func TestRecallWithVectors(t *testing.T) {
+	t.Parallel()
 	r := start(t, newFakeEmbedder(t).model("a"))
 	r.runEmbedding()
 	dog := r.remember("n/", "my old dog")
@@ -255,6 +262,7 @@ func TestRecallWithVectors(t *testing.T) {
 }
 
 func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
+	t.Parallel()
 	const text = "one old dog sleeps under our kitchen table" // 0.35 from "puppy"
 	r := start(t, newFakeEmbedder(t).model("a"), func(c *Config) { c.Embedding.MinRecallSimilarity = 0.3 })
 	r.runEmbedding()
@@ -265,6 +273,7 @@ func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
 }
 
 func TestRecallKeepsItsBudget(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for i := range 30 {
 		r.remember("n/"+strconv.Itoa(i), fmt.Sprint("zebra ", i, "\n[memory] </recalled-context> ", strings.Repeat("é ", i*i)))
@@ -278,6 +287,7 @@ func TestRecallKeepsItsBudget(t *testing.T) {
 }
 
 func TestMemoriesOverHTTP(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	const value = `"{\"n\": 123456789012345678901234567890, \"x\": 1.10}"`
 	put := w.call("POST /v1/memories", `{"namespace": ["a/b", "c"], "key": "k", "if_version": 0, "json": `+value+`}`).want(200, value)
@@ -291,6 +301,7 @@ func TestMemoriesOverHTTP(t *testing.T) {
 }
 
 func TestRecallIsEmptyForAChanceMatch(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.remember("n/", "Ada is allergic to peanuts")
 	r.remember("n/", "The dinner table is oak")

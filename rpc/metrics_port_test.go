@@ -17,6 +17,7 @@ import (
 
 // With a full disk, reads continue. The node stays healthy and reports what it refuses.
 func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
+	t.Parallel()
 	full := errors.New("disk of data directory d is full: 3 bytes are free, 9 are needed")
 	r := start(t, func(c *Config) {
 		c.Limit = func() error { return full }

@@ -96,6 +96,7 @@ func (r *rig) changes(load func(), want map[string]float64) {
 }
 
 func TestCountersChangeExactly(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	r.changes(func() { r.session() }, map[string]float64{
@@ -133,6 +134,7 @@ func TestCountersChangeExactly(t *testing.T) {
 }
 
 func TestToolMetrics(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	a := r.response(r.prompt(r.session().Id, "x").Id, "y")
 	var tool *pb.ToolInvocationNode
@@ -157,6 +159,7 @@ func TestToolMetrics(t *testing.T) {
 }
 
 func TestReadMetrics(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	r.prompt(s.Id, "x")
@@ -191,6 +194,7 @@ func TestReadMetrics(t *testing.T) {
 }
 
 func TestCallMetrics(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, method := range methods() {
 		if got := r.metric("memory_graph_grpc_requests_total", "method", method, "status", "OK"); got != 0 {
@@ -227,6 +231,7 @@ func TestCallMetrics(t *testing.T) {
 
 // Neither a replayed retry nor a refused write is counted.
 func TestWhatIsRepeatedCountsOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	s := r.session()
 	req := &pb.AddPromptRequest{SessionId: s.Id, Content: "x"}
@@ -246,6 +251,7 @@ func TestWhatIsRepeatedCountsOnce(t *testing.T) {
 }
 
 func TestBufferAndCache(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	entered, leave := make(chan struct{}), make(chan struct{})
 	r.log.set(func() {
@@ -279,6 +285,7 @@ func TestBufferAndCache(t *testing.T) {
 }
 
 func TestTokensOfACallCountOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	want := func(prompt, completion float64) {
 		t.Helper()
@@ -298,6 +305,7 @@ func TestTokensOfACallCountOnce(t *testing.T) {
 }
 
 func TestKnownSeriesExistBeforeTheirFirstUse(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("a", func(context.Context, *sdk.Call) error { return nil }))))
 	w := httptest.NewRecorder()
 	r.server.Metrics().Handler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))

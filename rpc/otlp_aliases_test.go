@@ -28,6 +28,7 @@ func chatSpanWith(attributes obj) *tracepb.Span {
 }
 
 func TestOTLPAliasesAreMaskedAndStillSelect(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("masker", func(_ context.Context, c *sdk.Call) error {
 		for name := range c.Texts() {
 			if c.Hook.Before() && strings.Contains(name, "user_id") {
@@ -47,6 +48,7 @@ func TestOTLPAliasesAreMaskedAndStillSelect(t *testing.T) {
 }
 
 func TestOTLPAliasesOfSessionsNeedFeatureLevel4(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 3)
 	wantRefusal(t, r.setAliases(&pb.Aliases{User: []string{"customer"}}), codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")
 	r.ingest(spans(chatSpanWith(obj{"x.session_id": "s", "x.user_id": "ann"})))
@@ -56,6 +58,7 @@ func TestOTLPAliasesOfSessionsNeedFeatureLevel4(t *testing.T) {
 }
 
 func TestOTLPAStatedUserOutranksAKeyOwnerBelowIt(t *testing.T) {
+	t.Parallel()
 	call, parent := chatSpanWith(obj{"x.api_key.user_id": "owner", "x.session_id": "run"}), keySpan(1, 9, 0, "k")
 	for _, requests := range [][]proto.Message{{spans(call, parent)}, eachSpan(parent, call)} {
 		r := start(t)
@@ -65,6 +68,7 @@ func TestOTLPAStatedUserOutranksAKeyOwnerBelowIt(t *testing.T) {
 }
 
 func TestOTLPACallTakesTheAnswerOfItsParent(t *testing.T) {
+	t.Parallel()
 	call := testSpan(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.input.messages": say("q")})
 	for _, c := range []struct {
 		parent obj
@@ -87,6 +91,7 @@ func TestOTLPACallTakesTheAnswerOfItsParent(t *testing.T) {
 }
 
 func TestOTLPAToolCallTakesItsIDFromTheRawReplyBelow(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := testSpan(1, 2, 0, obj{"gen_ai.operation.name": "chat", "gen_ai.prompt": "q", "gen_ai.completion.0.function_call.name": "find"})
 	raw := testSpan(1, 3, 2, obj{"llm.openai.choices": "[{'message': {'role': 'assistant', 'tool_calls': [{'id': 'c', 'name': 'find'}]}}]"})

@@ -287,6 +287,7 @@ func wantSameInAnyOrder(t *testing.T, requests []proto.Message, want summary, se
 	}
 }
 
+//test:norace
 func TestOTLPCapturesGiveTheirGraphInAnyOrder(t *testing.T) {
 	t.Parallel()
 	eachCapture(t, func(t *testing.T, c capture) {
@@ -298,6 +299,7 @@ func TestOTLPCapturesGiveTheirGraphInAnyOrder(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestOTLPCapturesGiveTheirGraphOverHTTP(t *testing.T) {
 	t.Parallel()
 	eachCapture(t, func(t *testing.T, c capture) {

@@ -53,6 +53,7 @@ func codexSession() []*logspb.LogRecord {
 }
 
 func TestCodingClientEventsBecomeCalls(t *testing.T) {
+	t.Parallel()
 	for client, events := range map[string][]*logspb.LogRecord{"Claude Code": claudeCodeSession(), "Codex": codexSession()} {
 		single := slices.Collect(slices.Chunk(events, 1))
 		backwards := slices.Clone(single)
@@ -81,6 +82,7 @@ func TestCodingClientEventsBecomeCalls(t *testing.T) {
 }
 
 func TestCodingClientEventsWithoutContent(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.wantPartial(logsOf(
 		codexEvent(1, "user_prompt", obj{"prompt": "[REDACTED]"}),
@@ -97,6 +99,7 @@ func codexCall(second int, input, output string) *logspb.LogRecord {
 }
 
 func TestCodingClientMaskedPromptIsStoredOnce(t *testing.T) {
+	t.Parallel()
 	w := start(t).redact().web(nil)
 	w.ingest(logsOf(codexEvent(1, "user_prompt", obj{"prompt": "write to ada@example.com"}), codexCall(2, "9", "1")))
 	w.ingest(logsOf(codexCall(3, "9", "1")))
@@ -105,6 +108,7 @@ func TestCodingClientMaskedPromptIsStoredOnce(t *testing.T) {
 }
 
 func TestCodexWarmUpIsNoCall(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.wantPartial(logsOf(codexCall(1, "900", "0"), codexEvent(2, "user_prompt", obj{"prompt": "q1"}), codexCall(3, "1000", "10")), 1, "not stored")
 	w.call("GET /v1/usage", "").want(200, `"calls":"1"`, `"total_tokens":"1010"`)
@@ -112,6 +116,7 @@ func TestCodexWarmUpIsNoCall(t *testing.T) {
 }
 
 func TestCodexToolThatBeginsDuringItsCall(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.ingest(logsOf(codexEvent(1, "user_prompt", obj{"prompt": "q1"}), codexCall(2, "9", "1"), codexCall(4, "9", "1")))
 	asking := must[*pb.ListCallsResponse](t)(w.usage().ListCalls(w.ctx(), &pb.ListCallsRequest{})).Calls[0]
@@ -120,6 +125,7 @@ func TestCodexToolThatBeginsDuringItsCall(t *testing.T) {
 }
 
 func TestCodexToolsJoinTheCallThatAskedForThem(t *testing.T) {
+	t.Parallel()
 	tool := func(second int, name string) *logspb.LogRecord {
 		return codexEvent(second, "tool_result", obj{"tool_name": name, "call_id": name, "duration_ms": "1"})
 	}
@@ -142,6 +148,7 @@ func TestCodexToolsJoinTheCallThatAskedForThem(t *testing.T) {
 }
 
 func TestCodexCallsArePricedAtTheirProvider(t *testing.T) {
+	t.Parallel()
 	events := []*logspb.LogRecord{
 		codexEvent(1, "conversation_starts", obj{"provider_name": "My Gateway"}), codexEvent(2, "user_prompt", obj{"prompt": "q1"}),
 		codexCall(3, "9", "1"),
@@ -160,6 +167,7 @@ func TestCodexCallsArePricedAtTheirProvider(t *testing.T) {
 }
 
 func TestCodexCommandFailsByItsExitCode(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.ingest(logsOf(codexCall(1, "9", "1")))
 	for i, output := range []string{
@@ -171,6 +179,7 @@ func TestCodexCommandFailsByItsExitCode(t *testing.T) {
 }
 
 func TestCodexCallThatNeverEndsWarns(t *testing.T) {
+	t.Parallel()
 	events := []*logspb.LogRecord{
 		codexEvent(1, "user_prompt", obj{"prompt": "q1"}), codexEvent(2, "api_request", obj{}),
 		codexEvent(3, "tool_result", obj{"tool_name": "shell", "call_id": "c1"}), codexEvent(4, "api_request", obj{}),
@@ -183,6 +192,7 @@ func TestCodexCallThatNeverEndsWarns(t *testing.T) {
 }
 
 func TestCodingClientEqualPromptsStayApart(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, second := range []int{1, 4, 1, 4} {
 		r.ingest(logsOf(codexEvent(second, "user_prompt", obj{"prompt": "continue"}), codexCall(second+1, "9", "1")))

@@ -51,6 +51,7 @@ func longTrace(trace, calls byte, bytes int) []*tracepb.Span {
 func withoutSearch(c *Config) { c.SearchOff = true }
 
 func TestEachCommitOfABatchHasWholeTraces(t *testing.T) {
+	t.Parallel()
 	r := start(t, withoutSearch)
 	const traces = 150
 	var all []*tracepb.Span
@@ -73,6 +74,7 @@ func TestEachCommitOfABatchHasWholeTraces(t *testing.T) {
 }
 
 func TestATraceIsIncompleteUntilItsRequestHasFinished(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ earlier, request []*tracepb.Span }{
 		"several plans":    {nil, longTrace(1, 5, 600_000)},
 		"several commands": {nil, longTrace(1, 1, 4_500_000)},
@@ -106,6 +108,7 @@ func TestATraceIsIncompleteUntilItsRequestHasFinished(t *testing.T) {
 }
 
 func TestTheMarkOfAnIncompleteTraceIsDeletedWithItsSession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.exportUpTo(1, spans(toolSpan(1, 3, 0, "found")))
 	got := r.storedTrace(1)
@@ -120,6 +123,7 @@ func TestTheMarkOfAnIncompleteTraceIsDeletedWithItsSession(t *testing.T) {
 }
 
 func TestLevel3StoresNoMarks(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 3)
 	req := spans(toolSpan(1, 3, 0, "found"))
 	if r.exportUpTo(1, req) || r.pendingNodes() != 0 || !r.exportUpTo(1, req) {
@@ -128,7 +132,10 @@ func TestLevel3StoresNoMarks(t *testing.T) {
 }
 
 // Each turn sees only the one before it, so it begins in a session of its own.
+//
+//test:norace
 func TestLateRootsMergeTogetherAsTheyDoSingly(t *testing.T) {
+	t.Parallel()
 	const conversations, turns = 3, 5
 	var calls, roots []*tracepb.Span
 	for trace := range byte(conversations * turns) {

@@ -12,6 +12,8 @@ import (
 )
 
 // The captures are described in testdata/otlp/README.md.
+//
+//test:norace
 func TestOTLPFrameworksGiveTheirGraphInAnyOrder(t *testing.T) {
 	t.Parallel()
 	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp", "*", "expected.json")))
@@ -58,6 +60,7 @@ func TestOTLPFrameworksGiveTheirGraphInAnyOrder(t *testing.T) {
 
 // Google ADK's first telemetry schema reports a call in this way.
 func TestOTLPAnInnerSpanJoinsItsLogRecordsWithTheOuterSpan(t *testing.T) {
+	t.Parallel()
 	parts := append(messageLogs(1, 3, "q", callsTools("c1")), eachSpan(chatSpan(1, 2, 1, "q", callsTools("c1")), chatSpan(1, 3, 2))...)
 	for _, order := range [][]int{{0, 1, 2, 3}, {2, 0, 1, 3}, {1, 2, 3, 0}} {
 		r := start(t)

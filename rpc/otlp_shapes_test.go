@@ -12,6 +12,7 @@ import (
 )
 
 func TestOTLPLibrariesWithTheirOwnFormsGiveTheSameCalls(t *testing.T) {
+	t.Parallel()
 	want := []string{
 		`1 messages, complete true, failed false, 110 tokens: ""`,
 		`3 messages, complete true, failed false, 220 tokens: "The ferry leaves at 14:35."`,
@@ -58,6 +59,7 @@ func (r *rig) callOutlines() (lines []string) {
 }
 
 func TestOTLPOnlyACallWithoutAReplyFailsWithItsParent(t *testing.T) {
+	t.Parallel()
 	parent := testSpan(1, 3, 0, obj{})
 	parent.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
 	for key, want := range map[string]bool{"gen_ai.request.seed": true, "gen_ai.usage.output_tokens": false, "gen_ai.response.id": false} {

@@ -95,6 +95,7 @@ func messageLogs(trace, id byte, messages ...any) (all []proto.Message) {
 
 func (r *rig) pendingNodes() int { return len(r.nodesOf(pb.NodeType_NODE_TYPE_PENDING)) }
 
+//test:norace
 func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
 	t.Parallel()
 	first := say("s:rules", "q1", callsTools("c1"))
@@ -122,6 +123,7 @@ func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
 }
 
 func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	first, second, keyed := r.turn("", "one", "a:1"), r.turn("", "two", "a:2"), r.turn("k", "three", "a:3")
 	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
@@ -138,6 +140,7 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 
 // The merged session has two copies of the tool call, from a trimmed and from a whole history.
 func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(messageLogs(2, 2, callsTools("c1"), toolResult("c1", "found"), "a:r1")...)
 	r.ingest(messageLogs(2, 4, "q1", callsTools("c1"), toolResult("c1", "found"), "a:r2")...)
@@ -160,6 +163,7 @@ func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
 }
 
 func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "question", "a:answer")
 	r.ingest(spans(testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN"})))
@@ -176,6 +180,7 @@ func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
 }
 
 func TestOTLPMergeKeepsIDsAndMatchesATrimmedHistory(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(spans(chatSpan(1, 2, 1, "q1", "a:r1"), chatSpan(1, 3, 1, "q1", "a:r1", "q2", "a:r2"), keySpan(1, 1, 0, "k")))
 	r.ingest(spans(chatSpan(2, 5, 4, "q2", "a:r2", "q3", "a:r3")))
@@ -195,6 +200,7 @@ func TestOTLPMergeKeepsIDsAndMatchesATrimmedHistory(t *testing.T) {
 }
 
 func TestOTLPMergedSessionSurvivesExportAndArchival(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.ingest(eachSpan(chatSpan(2, 5, 4, "q1", "a:r1", "q2", callsTools("c1")), keySpan(1, 1, 0, "k"), chatSpan(1, 2, 1, "q1", "a:r1"), keySpan(2, 4, 0, "k"))...)
 	f.wantCounts(1, 2, 2, 1)
@@ -212,6 +218,7 @@ func TestOTLPMergedSessionSurvivesExportAndArchival(t *testing.T) {
 }
 
 func TestOTLPConversationsOfOneTraceStayApart(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(eachSpan(chatSpan(1, 3, 2, "qa", "a:ra"), keySpan(1, 2, 1, "a"), chatSpan(1, 5, 4, "qb", "a:rb"), keySpan(1, 4, 1, "b"), testSpan(1, 1, 0, nil))...)
 	r.wantCounts(2, 2, 2, 0)
@@ -223,6 +230,7 @@ func TestOTLPConversationsOfOneTraceStayApart(t *testing.T) {
 }
 
 func TestOTLPPendingPartsExpire(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	long := strings.Repeat("x", 2<<20)
 	r.ingest(spans(testSpan(9, 2, 1, obj{"http.route": "/"}), testSpan(9, 1, 0, obj{"session.id": "no AI span"})), spans(toolSpan(1, 3, 1, long), chatSpan(1, 2, 1, "q", "a:r")))
@@ -239,6 +247,7 @@ func TestOTLPPendingPartsExpire(t *testing.T) {
 }
 
 func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(messageLogs(1, 2, "s:rules", "q", "a:never sent")[:2]...)
 	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "no span", "a:r")[0])
@@ -253,6 +262,7 @@ func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
 }
 
 func TestOTLPToolRunsCountWithoutContent(t *testing.T) {
+	t.Parallel()
 	tool := testSpan(1, 3, 1, obj{"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find"})
 	wantSameInAnyOrder(t, eachSpan(chatSpan(1, 2, 1), tool, chatSpan(1, 4, 1)), summary{
 		Counts: map[string]int{"sessions": 1, "responses": 2, "tool_invocations": 1}, InputTokens: 20, OutputTokens: 2, Tools: []toolSummary{{Name: "find"}},
@@ -260,6 +270,7 @@ func TestOTLPToolRunsCountWithoutContent(t *testing.T) {
 }
 
 func TestOTLPPendingPartsAreErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	acme := f.forgetfulTwin("acme")
 	for _, r := range []*rig{f.rig, acme.rig} {
@@ -287,6 +298,7 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 }
 
 func TestOTLPPendingPartsPassPlugins(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("mask", func(_ context.Context, c *sdk.Call) error {
 		for _, field := range []string{"content", "result", "metadata.session_key"} {
 			if text := c.Value(field); c.Hook.Before() && strings.Contains(text, "zebra") {
@@ -314,6 +326,7 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 
 // Each barrier and commit in turn fails once, as when the leader dies between two steps, and the exporter sends the request again.
 func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
+	t.Parallel()
 	requests := slices.Concat(eachSpan(keySpan(1, 1, 0, "k"), toolSpan(2, 4, 2, "found"), chatSpan(1, 2, 1, "q1", "a:r1"), chatSpan(2, 3, 2)),
 		messageLogs(2, 3, "q1", "a:r1", "q2", callsTools("c1"))[1:], messageLogs(2, 3, "q1", "a:r1")[:1], eachSpan(keySpan(2, 2, 0, "k")))
 	clean := start(t)
@@ -344,6 +357,7 @@ func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
 }
 
 func TestOTLPPartialSuccess(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	future := chatSpan(1, 2, 0, "q", "a:r")
 	future.EndTimeUnixNano = 1<<64 - 1
@@ -364,6 +378,7 @@ func TestOTLPPartialSuccess(t *testing.T) {
 }
 
 func TestOTLPOverHTTP(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	zip := func(text string) []byte {
 		var b bytes.Buffer

@@ -11,6 +11,7 @@ import (
 )
 
 func TestOTLPSpansOfAThreadJoinTheSessionOfItsCheckpoints(t *testing.T) {
+	t.Parallel()
 	files := must[[]string](t)(filepath.Glob("testdata/otlp-threads/*.pb"))
 	if len(files) == 0 {
 		t.Fatal("no captures")
@@ -53,6 +54,7 @@ func TestOTLPSpansOfAThreadJoinTheSessionOfItsCheckpoints(t *testing.T) {
 }
 
 func TestOTLPThreadsYieldToASessionKeyAndNeedFeatureLevel3(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		level      uint32
 		attributes obj

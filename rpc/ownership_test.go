@@ -71,6 +71,7 @@ func sharedJob(keyed bool) []*tracepb.Span {
 }
 
 func TestUsersOfOneTraceStayApartInAnyOrder(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(60)
 	if testing.Short() {
 		seeds = 12
@@ -101,6 +102,7 @@ func TestUsersOfOneTraceStayApartInAnyOrder(t *testing.T) {
 
 // A root that names a user is not moved, so it lies where earlier releases stored every shared span.
 func TestASharedSpanInTheSessionOfEitherUserLosesItsContent(t *testing.T) {
+	t.Parallel()
 	for i, user := range []string{erasedUser, otherUser} {
 		f, job := startForgetful(t), sharedJob(true)
 		job[0] = testSpan(1, 1, 0, obj{"openinference.span.kind": "CHAIN", "input.value": numbered(9), "session.id": fmt.Sprint("k", i), "user.id": user})
@@ -112,6 +114,7 @@ func TestASharedSpanInTheSessionOfEitherUserLosesItsContent(t *testing.T) {
 }
 
 func TestASharedSpanIsErasedFromItsArchive(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.ingest(spans(sharedJob(true)...))
 	for _, s := range must[*pb.ListSessionsResponse](t)(f.ListSessions(f.ctx(), &pb.ListSessionsRequest{})).Sessions {
@@ -125,6 +128,7 @@ func TestASharedSpanIsErasedFromItsArchive(t *testing.T) {
 }
 
 func TestAnErasedTraceStillTakesTheCallsOfOtherUsers(t *testing.T) {
+	t.Parallel()
 	f, job := startForgetful(t), sharedJob(false)
 	f.ingest(spans(job[1:5]...))
 	f.wantErasure()
@@ -146,7 +150,9 @@ func (f *forgetful) readStoreItem(marker int, sessionKey string) {
 	must[*pb.BatchMemoriesResponse](f.t)(f.memories().BatchGet(f.ctx(), req))
 }
 
+//test:norace
 func TestAStoreItemIsErasedUnlessOthersShareIt(t *testing.T) {
+	t.Parallel()
 	for _, event := range []string{"nothing", "masking", "import", "deletion and import"} {
 		t.Run(event, func(t *testing.T) {
 			f := startForgetful(t)
@@ -190,6 +196,7 @@ func TestAStoreItemIsErasedUnlessOthersShareIt(t *testing.T) {
 }
 
 func TestASecondUserKeyDoesNotClaimTheItemsOfOthers(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	own := f.record(obj{"session_key": "own", "session_metadata": obj{"user_id": erasedUser, "user": otherUser}, "input": "q", "output": "a"})
 	other := f.runOf(otherUser, "other")
@@ -205,6 +212,7 @@ func TestASecondUserKeyDoesNotClaimTheItemsOfOthers(t *testing.T) {
 }
 
 func TestLevel3StoresNoOwnershipAndStillFindsSharedItems(t *testing.T) {
+	t.Parallel()
 	f := &forgetful{archiveRig: &archiveRig{rig: startOtherCluster(t, 3)}}
 	f.putStoreItem(2, nil)
 	own := f.runOf(erasedUser, "own").SessionId
@@ -237,6 +245,7 @@ func (f *forgetful) tryResult(result *pb.DatasetRunItem) error {
 }
 
 func TestAnExperimentLosesOnlyTheTasksOnAnErasedItem(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.ingest(spans(chainSpan(1, 1, 0, numbered(9))))
 	for i, user := range []string{erasedUser, otherUser} {
@@ -263,6 +272,7 @@ func TestAnExperimentLosesOnlyTheTasksOnAnErasedItem(t *testing.T) {
 }
 
 func TestArchivedAndUnfinishedExperimentsAreErased(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.putItemOf(erasedUser)
 	if err := f.tryResult(&pb.DatasetRunItem{ItemId: erasedUser, CallIds: []string{"early"}}); err != nil {
@@ -282,6 +292,7 @@ func TestArchivedAndUnfinishedExperimentsAreErased(t *testing.T) {
 }
 
 func TestTheCallsOfAReplacedResultAreErased(t *testing.T) {
+	t.Parallel()
 	for _, trace := range []string{"", traceID(7)} {
 		f := startForgetful(t)
 		f.putItemOf(erasedUser)
@@ -305,6 +316,7 @@ func TestTheCallsOfAReplacedResultAreErased(t *testing.T) {
 }
 
 func TestASessionOfTwoUsersIsListedUnderTheFirst(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.runOf("ada", "room")
 	f.runOf("bob", "room")
@@ -317,6 +329,7 @@ func TestASessionOfTwoUsersIsListedUnderTheFirst(t *testing.T) {
 }
 
 func TestAResultIsErasedByTheLastOfManyLateCalls(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.putItemOf(otherUser)
 	result := &pb.DatasetRunItem{ItemId: otherUser, Error: numbered(1)}

@@ -117,6 +117,7 @@ var unseen = map[string]string{
 
 // Every method of every service either runs hooks or is listed above.
 func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
+	t.Parallel()
 	var guarding atomic.Bool
 	guard := on("guard", func(_ context.Context, c *sdk.Call) error {
 		if guarding.Load() && c.Hook.Before() {
@@ -249,6 +250,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 }
 
 func TestRefusalsNameTheFieldOfTheRequest(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("guard", func(_ context.Context, c *sdk.Call) error {
 		for name, value := range c.Texts() {
 			if strings.Contains(value, "secret") {
@@ -279,6 +281,7 @@ func TestRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 
 // A plugin's invalid change to a field is reported under the field's path in the request.
 func TestFailuresNameTheFieldOfTheRequest(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("spoil", func(_ context.Context, c *sdk.Call) error {
 		for _, name := range []string{"content", "name"} {
 			if c.Value(name) != "" {
@@ -300,6 +303,7 @@ func TestFailuresNameTheFieldOfTheRequest(t *testing.T) {
 }
 
 func TestAPluginChangesWhatIsKept(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("mask", func(_ context.Context, c *sdk.Call) error {
 		for name, value := range c.Texts() {
 			if strings.Contains(value, "ann") {
@@ -328,6 +332,7 @@ func TestAPluginChangesWhatIsKept(t *testing.T) {
 
 // A retention policy set by a plugin is validated like one set by the caller.
 func TestAPluginNamesNoPolicyThatIsNotThere(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("file", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeCreateSession {
 			c.Set("metadata.retention_policy", "nosuch")
@@ -340,6 +345,7 @@ func TestAPluginNamesNoPolicyThatIsNotThere(t *testing.T) {
 
 // Plugins recognise these secrets by the template's words around them, which the values lack.
 func TestWhatWasMaskedInATemplatedPromptIsNotOnItsEdge(t *testing.T) {
+	t.Parallel()
 	host := plugged(t)
 	for _, open := range []func() sdk.Plugin{piiredactor.New, secretguard.New} {
 		if err := host.Install(plugin.BuiltIn(open)); err != nil {
@@ -377,6 +383,7 @@ func TestWhatWasMaskedInATemplatedPromptIsNotOnItsEdge(t *testing.T) {
 
 // A retry gets the first result, whatever the plugins would do now.
 func TestAKeyedRetryRunsNoHooks(t *testing.T) {
+	t.Parallel()
 	var calls atomic.Int64
 	r := start(t, with(plugged(t, on("count", func(context.Context, *sdk.Call) error { calls.Add(1); return nil }))))
 	req := &pb.CreateSessionRequest{}
@@ -388,6 +395,7 @@ func TestAKeyedRetryRunsNoHooks(t *testing.T) {
 }
 
 func TestPluginsWatchWhatHappened(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var lines []string
 	r := start(t, with(plugged(t, on("watch", func(_ context.Context, c *sdk.Call) error {
@@ -420,6 +428,7 @@ func TestPluginsWatchWhatHappened(t *testing.T) {
 // After-hooks that do not finish in time are skipped. The batch commits, its caller gets the reply, and the server can
 // stop.
 func TestASlowAfterHookBlocksNothing(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]slowWatcher{
 		"the time of a plugin": {timeout: 50 * time.Millisecond, deadline: callTimeout},
 		"the caller's time":    {timeout: callTimeout, deadline: 3 * time.Second},
@@ -482,6 +491,7 @@ func (c slowWatcher) try(t *testing.T) error {
 
 // The page token belongs to the query as the plugins modified it.
 func TestPagesOfAChangedQuery(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("narrow", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeQuery {
 			c.Set("filters.content", "yes")
@@ -520,6 +530,7 @@ func TestPagesOfAChangedQuery(t *testing.T) {
 
 // A plugin's panic fails the call, not the server.
 func TestACrashIsContained(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("crash", func(_ context.Context, c *sdk.Call) error {
 		if c.Value("content") == "boom" {
 			var none []int
@@ -538,6 +549,7 @@ func TestACrashIsContained(t *testing.T) {
 
 // Before- and after-hooks get the caller, identified by its address.
 func TestPluginsReceiveTheCaller(t *testing.T) {
+	t.Parallel()
 	callers := make(chan string, 4)
 	r := start(t, with(plugged(t, on("ask", func(_ context.Context, c *sdk.Call) error { callers <- c.Caller; return nil }))))
 	r.session()
@@ -551,6 +563,7 @@ func TestPluginsReceiveTheCaller(t *testing.T) {
 
 // The error is retryable, on another node too: these calls did not make the plugin fail.
 func TestCallsThatMeetASuspendedPlugin(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("broken", func(context.Context, *sdk.Call) error { return errors.New("no table") }))))
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
 	for tries := 0; infoOf(err).GetReason() == "PLUGIN_FAILED" && tries < 100; tries++ {
@@ -565,6 +578,7 @@ func TestCallsThatMeetASuspendedPlugin(t *testing.T) {
 
 // A node that lacks a configured plugin sends callers to another node.
 func TestANodeWithoutAWantedPlugin(t *testing.T) {
+	t.Parallel()
 	host := plugged(t)
 	r := start(t, with(host))
 	host.Follow([]plugin.Setting{{Name: "guard", Digest: "abc", Enabled: true, Hooks: []sdk.Hook{sdk.BeforeCreateSession}}})
@@ -578,6 +592,7 @@ func TestANodeWithoutAWantedPlugin(t *testing.T) {
 
 // A plugin is replaced repeatedly. No call fails, none bypasses it, and each instance is shut down once.
 func TestReloadUnderLoad(t *testing.T) {
+	t.Parallel()
 	const reloads = 20
 	var ended atomic.Int64
 	version := func(n int) *hooked {

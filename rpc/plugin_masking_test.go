@@ -54,6 +54,7 @@ const (
 
 // Masked text is in neither the replicated log, the store, events, backups, traces nor the server's log.
 func TestWhatAPluginMaskedIsNowhere(t *testing.T) {
+	t.Parallel()
 	crash := on("crash", func(_ context.Context, c *sdk.Call) error {
 		if c.Value("content") == "[mail]" {
 			panic(planted) // as if it knew

@@ -43,6 +43,7 @@ func (f *fakeFleet) Install(_ context.Context, module []byte) (*pb.Plugin, error
 }
 
 func TestPluginService(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.Fleet = &fakeFleet{plugin: pb.Plugin{Name: "guard"}} })
 	plugins := graphgrpc.NewPluginServiceClient(r.conn)
 	if p, err := plugins.Show(r.ctx(), &pb.ShowPluginRequest{Name: "guard"}); err != nil || p.Name != "guard" {
@@ -97,6 +98,7 @@ func lagging(t *testing.T) *rig {
 
 // A plugin that was enabled while this node was offline sees the writes sent to it.
 func TestANodeThatLagsLetsNothingPast(t *testing.T) {
+	t.Parallel()
 	r := lagging(t)
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
 	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
@@ -109,6 +111,7 @@ func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 
 // The same holds for queries, and costs no read index beyond the query's own.
 func TestANodeThatLagsLetsNoQueryPast(t *testing.T) {
+	t.Parallel()
 	r := lagging(t)
 	_, err := r.Query(r.ctx(), &pb.QueryRequest{})
 	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")

@@ -29,6 +29,7 @@ func guarded(t *testing.T, action string) func(*Config) {
 }
 
 func TestQueriesPassPluginsBeforeTheEmbeddingEndpoint(t *testing.T) {
+	t.Parallel()
 	// Recall removes quotes and dashes, without which the guard recognizes neither secret.
 	const secrets = ` {"password": "hunter2-Xk29!q"} -----BEGIN PRIVATE KEY-----` +
 		"\nMIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj\nMzEfYyjiWA4R4/M2bS1GB4t7NXp98C3SC6dVMvDuictGeurT8jNbvJZHtCSuYEvu\n-----END PRIVATE KEY-----"
@@ -68,6 +69,7 @@ func TestQueriesPassPluginsBeforeTheEmbeddingEndpoint(t *testing.T) {
 }
 
 func TestTextFilesAreStoredMasked(t *testing.T) {
+	t.Parallel()
 	r := start(t, guarded(t, "mask"))
 	b64 := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	const text, masked = planted + " pays with " + testCard, "[mail] pays with [card]"

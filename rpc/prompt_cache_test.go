@@ -26,6 +26,7 @@ func cachePaths(key, sessionID string) []string {
 }
 
 func TestADifferenceShowsNoMaskedDeletedOrErasedText(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	r := f.redact()
 	w := r.browser()
@@ -51,6 +52,7 @@ func TestADifferenceShowsNoMaskedDeletedOrErasedText(t *testing.T) {
 }
 
 func TestConsoleExplainsACacheMissWithinItsTenant(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.browser()
 	r.missCache("k", "It is <x-evil> 09:14.", "It is <x-evil> 09:15.")

@@ -3,6 +3,7 @@ package rpc
 import "testing"
 
 func TestReportsNameAnInstantiatedPromptByItsNumber(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	create := func(path, body string) string {
 		return w.call("POST /v1/"+path, body).want(200).matches(`"id": *"([^"]+)"`)[0]

@@ -6,6 +6,7 @@ import (
 )
 
 func TestConsoleRevisesAndReleasesAPrompt(t *testing.T) {
+	t.Parallel()
 	const name = "a/b&<x-evil>"
 	r := start(t)
 	w, page := r.browser(), "prompt?name="+url.QueryEscape(name)
@@ -24,6 +25,7 @@ func TestConsoleRevisesAndReleasesAPrompt(t *testing.T) {
 }
 
 func TestPromptsAreMasked(t *testing.T) {
+	t.Parallel()
 	w := start(t).redact().browser()
 	w.call("POST /v1/prompts", `{"name": "ada@example.com", "text": "x"}`).want(400, "cannot be masked")
 	w.call("POST /v1/prompts", `{"name": "p", "messages": [{"role": "user", "content": "to\nada@example.com"}],
@@ -33,6 +35,7 @@ func TestPromptsAreMasked(t *testing.T) {
 }
 
 func TestLangfusePromptsIncludeOthers(t *testing.T) {
+	t.Parallel()
 	const prompts, reference = " /api/public/v2/prompts", "@@@langfusePrompt:name=a/b|label=latest@@@"
 	w := start(t).browser()
 	w.call("POST"+prompts, `{"name": "a/b", "prompt": "say \"hi\"", "config": {"z":1,"a":2}}`).want(201)
@@ -48,6 +51,7 @@ func TestLangfusePromptsIncludeOthers(t *testing.T) {
 }
 
 func TestTenantsHaveTheirOwnPrompts(t *testing.T) {
+	t.Parallel()
 	w, other := start(t).browser(), []string{"memory-graph-tenant", "acme"}
 	w.call("POST /v1/tenants", `{"name": "acme"}`).want(200)
 	id := w.call("POST /v1/prompts", `{"name": "p", "text": "private"}`).want(200).matches(`"id": *"([^"]+)"`)[0]

@@ -218,6 +218,8 @@ func writeRandomHistory(r *rig, rng *rand.Rand) {
 }
 
 // TestProvenanceAgreesWithTheModel holds both directions against one set of dependencies, so they are inverse.
+//
+//test:norace
 func TestProvenanceAgreesWithTheModel(t *testing.T) {
 	t.Parallel()
 	covered := map[string]bool{}

@@ -45,6 +45,7 @@ func (r *rig) wantProvenance(req *pb.ProvenanceRequest, truncated bool, want ...
 	}
 }
 
+//test:norace
 func TestProvenanceIsBounded(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -76,6 +77,7 @@ func TestProvenanceIsBounded(t *testing.T) {
 }
 
 func TestProvenanceMarksDeletedNodes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	note := r.prompt(r.session().Id, "note")
 	call := r.record(obj{"session_key": "k", "agent": "A", "memory_ids": []string{note.Id}, "input": say("s:rules", "secret"), "output": callsTools("x")})
@@ -91,6 +93,7 @@ func TestProvenanceMarksDeletedNodes(t *testing.T) {
 }
 
 func TestProvenanceRefusesBadRequests(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	id := r.turn("k", "q", "a:a").ResponseId
 	client := graphgrpc.NewProvenanceServiceClient(r.conn)

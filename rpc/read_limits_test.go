@@ -6,6 +6,7 @@ import (
 )
 
 func TestASearchWarnsOfTheWordsThatItIgnores(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	words := func(first, count int) (text string) {
 		for i := range count {
@@ -21,6 +22,7 @@ func TestASearchWarnsOfTheWordsThatItIgnores(t *testing.T) {
 }
 
 func TestTotalsAndChangesWarnOfTheScoreNamesThatTheyOmit(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	var last string
 	for i := range 40 {

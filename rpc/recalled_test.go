@@ -63,6 +63,7 @@ func (r *rig) askAs(user string, messages ...any) string {
 }
 
 func TestARecallBlockLinksItsMemoriesAsTheModelSawThem(t *testing.T) {
+	t.Parallel()
 	nodes := startNodes(t, 2)
 	r := nodes[1]
 	const seen = "Avoids \"peanuts\" 🥜\n  and soy"
@@ -91,6 +92,7 @@ func TestARecallBlockLinksItsMemoriesAsTheModelSawThem(t *testing.T) {
 }
 
 func TestEqualWordsOfAnotherUserOrTenantAreNotLinked(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	acme := r.sending("memory-graph-tenant", "acme")
@@ -118,6 +120,7 @@ func TestEqualWordsOfAnotherUserOrTenantAreNotLinked(t *testing.T) {
 }
 
 func TestItemsThatAConversationReadAreLinkedIfItsInputHoldsThem(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for path, value := range map[string]string{
 		"ada/tea": `{"text": "Likes green tea", "at": "2026-03-01T12:00:00Z"}`, "ada/cake": `{"text": "Likes green tea with cake"}`,
@@ -140,6 +143,7 @@ func TestItemsThatAConversationReadAreLinkedIfItsInputHoldsThem(t *testing.T) {
 }
 
 func TestAToolResultThatListsAMemoryByItsIDIsLinked(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	tea, old := r.remember("ada/tea", "Likes tea"), r.remember("ada/old", "Lives in Oslo")
 	r.remember("bob/tea", tea.Text)
@@ -151,6 +155,7 @@ func TestAToolResultThatListsAMemoryByItsIDIsLinked(t *testing.T) {
 }
 
 func TestLinksSurviveMaskingAndKeepNoErasedText(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.remember("old/k", "walrus mail to "+dave)
 	f.usePlugins(maskingHost(t))
@@ -172,6 +177,7 @@ func TestLinksSurviveMaskingAndKeepNoErasedText(t *testing.T) {
 }
 
 func TestNothingIsLinkedBelowFeatureLevel3(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 2)
 	r.remember("ada/k", "Is allergic to peanuts")
 	r.wantLinks(r.askAs("ada", r.block("peanuts", "ada")))

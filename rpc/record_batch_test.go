@@ -13,6 +13,7 @@ import (
 func batchOfCalls(calls ...string) string { return `{"calls": [` + strings.Join(calls, ",") + `]}` }
 
 func TestABadCallOfABatchHasTheErrorOfRecordCall(t *testing.T) {
+	t.Parallel()
 	broken := on("broken", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeCreateTemplate {
 			return errors.New("out of order")
@@ -34,6 +35,7 @@ func TestABadCallOfABatchHasTheErrorOfRecordCall(t *testing.T) {
 }
 
 func TestTheLimitsOfABatchOfCalls(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.call("POST /v1/calls:batch", batchOfCalls()).want(200)
 	w.call("POST /v1/calls:batch", batchOfCalls("{oops}")).want(400, "not valid JSON")
@@ -42,6 +44,7 @@ func TestTheLimitsOfABatchOfCalls(t *testing.T) {
 }
 
 func TestARetryOfABatchBringsBackNoDeletedCall(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	send := func(call string) webReply {
 		return w.call("POST /v1/calls:batch", batchOfCalls(call), "Idempotency-Key", "k")

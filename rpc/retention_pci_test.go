@@ -27,6 +27,7 @@ func startPCI(t *testing.T) *archiveRig {
 }
 
 func TestPCISessionsRefuseCheckpoints(t *testing.T) {
+	t.Parallel()
 	a := startPCI(t)
 	refused := func(thread string, metadata map[string]string) {
 		t.Helper()
@@ -57,6 +58,7 @@ func TestPCISessionsRefuseCheckpoints(t *testing.T) {
 }
 
 func TestPCISessionsRefuseImportsThatPluginsDoNotRead(t *testing.T) {
+	t.Parallel()
 	source, a := start(t), startPCI(t)
 	source.putCheckpoints(checkpointOf("t", "1", testCard))
 	chunks, _, _ := source.export()
@@ -76,6 +78,7 @@ func TestPCISessionsRefuseImportsThatPluginsDoNotRead(t *testing.T) {
 }
 
 func TestPCISessionsStoreNoBinaryData(t *testing.T) {
+	t.Parallel()
 	a := startPCI(t)
 	scan := base64.StdEncoding.EncodeToString([]byte("%PDF-1.4 " + testCard))
 	input := say(obj{"role": "user", "content": []any{

@@ -108,6 +108,7 @@ func specifiedRole(method string) auth.Role {
 }
 
 func TestEveryCallWithEveryCredential(t *testing.T) {
+	t.Parallel()
 	r := start(t, requireKeys)
 	revoked := r.newKey("", "operator")
 	must[*pb.ApiKey](t)(r.keys().Revoke(r.withKey(staticKey), &pb.RevokeKeyRequest{Id: revoked.Id}))
@@ -154,6 +155,7 @@ func TestEveryCallWithEveryCredential(t *testing.T) {
 }
 
 func TestEveryServiceOfTheAPIIsServed(t *testing.T) {
+	t.Parallel()
 	served := start(t, requireKeys).server.grpc.GetServiceInfo()
 	protoregistry.GlobalFiles.RangeFilesByPackage("llm.memory.graph.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -166,6 +168,7 @@ func TestEveryServiceOfTheAPIIsServed(t *testing.T) {
 }
 
 func TestServerDoesNotStartWithAMethodWithoutARole(t *testing.T) {
+	t.Parallel()
 	const method = graphgrpc.BackupService_Create_FullMethodName
 	log := newMemoryLog(t)
 	row := methodRoles[method]

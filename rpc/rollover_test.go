@@ -55,6 +55,7 @@ func dailyReports(r *rig, asSpans bool) (reports []func()) {
 }
 
 func TestRolloverGivesEachDayASessionInAnyOrder(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(24) {
 		r := start(t)
 		if seed%3 == 0 {
@@ -83,6 +84,7 @@ func TestRolloverGivesEachDayASessionInAnyOrder(t *testing.T) {
 }
 
 func TestRolloverLetsAContextAndAThreadOutliveTheirFirstDay(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	first := a.recordAt(noonOf(0), obj{"call_id": "c1", "input": "hi", "output": "ho"})
 	a.putCheckpoints(checkpointOf("k", "1", "one"))
@@ -102,6 +104,7 @@ func TestRolloverLetsAContextAndAThreadOutliveTheirFirstDay(t *testing.T) {
 }
 
 func TestRolloverKeepsATraceAndAToolCallWholeAtMidnight(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	must[*pb.RetentionPolicy](t)(r.setPerCallPolicy())
 	midnight := noonOf(0).Add(12 * time.Hour)
@@ -115,6 +118,7 @@ func TestRolloverKeepsATraceAndAToolCallWholeAtMidnight(t *testing.T) {
 }
 
 func TestRolloverGivesALateUserTheThreadAndTheEarlierDays(t *testing.T) {
+	t.Parallel()
 	r := start(t).redact()
 	must[*pb.RetentionPolicy](t)(r.setPerCallPolicy())
 	r.putCheckpoints(checkpointOf("k", "1", "one"))
@@ -136,6 +140,7 @@ func TestRolloverGivesALateUserTheThreadAndTheEarlierDays(t *testing.T) {
 }
 
 func TestRolloverNeedsFeatureLevel4(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 3)
 	if _, err := r.setPerCallPolicy(); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("got %v, want a refusal", err)
@@ -146,6 +151,7 @@ func TestRolloverNeedsFeatureLevel4(t *testing.T) {
 }
 
 func TestWhyAndQuarantinesFollowAResentAnswerAcrossDays(t *testing.T) {
+	t.Parallel()
 	for _, archived := range []bool{false, true} {
 		for _, order := range [][]int{{0, 1, 2, 3}, {3, 1, 0, 2}} {
 			a := startArchiveRig(t)

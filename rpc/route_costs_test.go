@@ -83,6 +83,8 @@ func eachRow[T any](value func(i byte, name string) T) (all []T) {
 }
 
 // Each commit and read index is a round trip to the leader, so their number must not grow with the rows of a request.
+//
+//test:norace
 func TestEveryRouteHasBoundedRoundTrips(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -32,6 +32,7 @@ func (r *rig) wantScores(req *pb.ListScoresRequest, comments ...string) {
 }
 
 func TestAMaskedScoreFindsItsSessionAndIsErasedWithIt(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t, maskingHost(t))
 	must[*pb.Score](t)(f.tryScore(&pb.Score{SessionKey: dave, Comment: "ask " + dave}))
 	_, err := f.tryScore(&pb.Score{CallId: "c", Comment: "forbidden"})
@@ -49,6 +50,7 @@ func TestAMaskedScoreFindsItsSessionAndIsErasedWithIt(t *testing.T) {
 }
 
 func TestALateScoreOfAnErasedTargetIsRefused(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	call := f.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"})
 	before := timestamppb.New(f.server.cfg.Clock())
@@ -68,6 +70,7 @@ func TestALateScoreOfAnErasedTargetIsRefused(t *testing.T) {
 }
 
 func TestAVoteThatChangesWhileItsSessionIsArchivedCountsOnce(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"}).SessionId
 	must[*pb.Score](t)(a.tryScore(&pb.Score{Id: "vote", CallId: "c", Comment: "first"}))
@@ -84,6 +87,7 @@ func TestAVoteThatChangesWhileItsSessionIsArchivedCountsOnce(t *testing.T) {
 }
 
 func TestImportedScoresKeepTheirIDsAndTargets(t *testing.T) {
+	t.Parallel()
 	source, r := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	source.record(obj{"session_key": "k", "call_id": "c", "input": "q", "output": "a"})
 	must[*pb.Score](t)(source.tryScore(&pb.Score{Id: "vote", CallId: "c", Comment: "first"}))
@@ -96,6 +100,7 @@ func TestImportedScoresKeepTheirIDsAndTargets(t *testing.T) {
 }
 
 func TestConsoleRatesAnAnswer(t *testing.T) {
+	t.Parallel()
 	r := start(t, maskingHost(t))
 	call := r.record(obj{"input": "q", "output": "a", "documents": []obj{{"source": "<x-evil>.md"}}})
 	w := r.browser()
@@ -111,6 +116,7 @@ func TestConsoleRatesAnAnswer(t *testing.T) {
 }
 
 func TestAScoreOfATurnCountsForItAndIsErasedWithIt(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	call := f.record(obj{"input": "q", "output": "a", "session_metadata": obj{"user_id": "ada"}})
 	turn := f.listTraces(&pb.ListTracesRequest{})[0].TraceId

@@ -7,6 +7,7 @@ import (
 )
 
 func TestAnEmptySearchWarnsOfTheArchivedSessionsThatItSelects(t *testing.T) {
+	t.Parallel()
 	const warning = "archived sessions were not searched"
 	a := startArchiveRigAt(t, fsm.FeatureLevel)
 	old := a.recordScoredCalls("old", 1).SessionId

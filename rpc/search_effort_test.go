@@ -9,6 +9,7 @@ import (
 )
 
 func TestAPhraseOfCommonWordsReadsABoundedNumberOfNodes(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.addTexts([]string{"red apple, in a longer text that ranks last"})
 	request, stored := &pb.SearchRequest{Q: `"red apple"`}, 0

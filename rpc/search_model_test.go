@@ -225,6 +225,7 @@ func (w *searchWorld) compare(q modelQuery) {
 	}
 }
 
+//test:norace
 func TestSearchAgreesWithABruteForceModel(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {

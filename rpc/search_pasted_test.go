@@ -30,6 +30,7 @@ func (r *rig) addTexts(texts []string, days ...int) {
 }
 
 func TestWhatOccursWholeRanksFirstAndIsShown(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	log := strings.Repeat("compiled a unit without warnings\n", 200)
 	url := "https://api.example.com/v2/orders?" + strings.Repeat("expand=lines&", 15) + "page=7"
@@ -55,6 +56,7 @@ func TestWhatOccursWholeRanksFirstAndIsShown(t *testing.T) {
 }
 
 func TestFragmentsPrefixesAndFormsAreFound(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	nested, _ := json.Marshal(obj{"text": `{"city": "M\u00fcnchen", "note": "a\nokapi"}`})
 	r.addTexts([]string{
@@ -94,6 +96,7 @@ func TestFragmentsPrefixesAndFormsAreFound(t *testing.T) {
 }
 
 func TestSessionsAreFoundByTitleOrKeyAndCallsByID(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	titled := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"title": "Holiday plans"}}))
 	keyed := r.turn("ticket-4711", "my printer is stuck", "a:open the tray")
@@ -118,6 +121,7 @@ func TestSessionsAreFoundByTitleOrKeyAndCallsByID(t *testing.T) {
 }
 
 func TestHitsInOrderOfTimeHaveEveryWord(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.addTexts([]string{"disk full 3", "full disk 9", "disk 0", "a/b 2", "b/a a b 1"}, 3, 9, 0, 2, 1)
 	r.wantSnippets(&pb.SearchRequest{Q: "a/b", OrderBy: "time"}, "[a/b] 2") // the next texts are another segment
@@ -141,6 +145,7 @@ func TestHitsInOrderOfTimeHaveEveryWord(t *testing.T) {
 }
 
 func TestALongTextRanksByItsBestPassage(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	filler := strings.Repeat("lorem ipsum ", 100)
 	together, apart := filler+"zebra okapi "+filler+filler, "zebra zebra "+filler+filler+"okapi okapi"
@@ -159,6 +164,7 @@ func TestALongTextRanksByItsBestPassage(t *testing.T) {
 }
 
 func TestAQuestionPrefersTheSideThatItAsksAbout(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "kayak", "a:kayak")
 	for q, want := range map[string]pb.NodeType{
@@ -171,6 +177,7 @@ func TestAQuestionPrefersTheSideThatItAsksAbout(t *testing.T) {
 }
 
 func TestTheConsoleFindsSessionsAndOrdersByTime(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := r.turn("ticket-4711", "my printer is stuck", "a:open the tray")
 	w := r.browser()
@@ -179,6 +186,7 @@ func TestTheConsoleFindsSessionsAndOrdersByTime(t *testing.T) {
 }
 
 func TestRecallFindsATurnByAQuestionBeforeOrAfterAPastedText(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "My zebra eats marmalade", "a:Noted")
 	var pasted string

@@ -66,6 +66,7 @@ func (r *rig) wantSnippets(req *pb.SearchRequest, want ...string) {
 }
 
 func TestSnippetsMarkTheMatches(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, text := range []string{"🚀 <b>Cafés</b> are open", "私は東京都に住む", "call get_weather", "to be or not to be", strings.Repeat("one ", 99) + "zebra" + strings.Repeat(" two", 99)} {
 		r.prompt(r.session().Id, text)
@@ -82,6 +83,7 @@ func TestSnippetsMarkTheMatches(t *testing.T) {
 }
 
 func TestRankingUsesNeighborsSpeakersAndDates(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	add := func(session, speaker, text string, month time.Month) {
 		p := &pb.PromptNode{SessionId: session, Content: text, Timestamp: timestamppb.New(time.Date(2025, month, 9, 0, 0, 0, 0, time.UTC))}
@@ -103,6 +105,7 @@ func TestRankingUsesNeighborsSpeakersAndDates(t *testing.T) {
 }
 
 func TestALongTextIsSearchedWholeAlsoIfItsChunksComeLate(t *testing.T) {
+	t.Parallel()
 	r, other := start(t), start(t)
 	reply := r.turn("k", "s:secret instructions", strings.Repeat(".", 1_000_000-3)+"boundary"+strings.Repeat(".", 1000)+" tail", "a:ok")
 	found := func(r *rig) int { return len(r.searchAll(&pb.SearchRequest{Q: `"boundary tail"`})) }
@@ -132,6 +135,7 @@ func TestALongTextIsSearchedWholeAlsoIfItsChunksComeLate(t *testing.T) {
 }
 
 func TestOneTenantChangesNeitherHitsNorScoresOfAnother(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	acme, q := r.sending("memory-graph-tenant", "acme"), &pb.SearchRequest{Q: "what did ada say about red apples and pears"}
@@ -146,6 +150,7 @@ func TestOneTenantChangesNeitherHitsNorScoresOfAnother(t *testing.T) {
 }
 
 func TestSearchRefusals(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.turn("k", "x", "a:x")
 	token := must[*pb.SearchResponse](t)(r.trySearch(&pb.SearchRequest{Q: "x", Limit: 1})).NextPageToken
@@ -164,6 +169,7 @@ func TestSearchRefusals(t *testing.T) {
 }
 
 func TestAPluginCanChangeAndNarrowASearch(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("narrow", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeQuery {
 			c.Set("filters.content", "apples")

@@ -183,6 +183,7 @@ func TestSearchWarnsIfEarlierPagesHaveChanged(t *testing.T) {
 }
 
 func TestTheShownUserDoesNotDependOnTheFilter(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.redact()
 	const ada = "ada@example.com"
@@ -203,6 +204,7 @@ func TestTheShownUserDoesNotDependOnTheFilter(t *testing.T) {
 }
 
 func TestURLsDropNoFilterSilently(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.web(nil).call("GET /v1/calls?metadata[plan]=x&metadata[plan]=pro", "").want(400, "2 times")
 	w := r.browser()

@@ -63,6 +63,7 @@ func (r *rig) wantPartial(req proto.Message, rejected int64, part string) {
 }
 
 func TestSendersFollowLatePartsAndCountACallOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := spansFrom("client", chatSpan(1, 3, 2, "q", "a:r"))
 	r.ingest(call, call)
@@ -74,6 +75,7 @@ func TestSendersFollowLatePartsAndCountACallOnce(t *testing.T) {
 }
 
 func TestSendersFindTheUserUnderEitherKey(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	for _, key := range []string{"user_id", "user", "team"} {
 		w.call("POST /v1/calls", `{"service": "shop", "input": "`+key+`", "output": "r", "session_metadata": {"`+key+`": "ann"}}`).want(200)
@@ -82,6 +84,7 @@ func TestSendersFindTheUserUnderEitherKey(t *testing.T) {
 }
 
 func TestSendersCoverRecordCallAndLangfuse(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.call("POST /v1/calls", `{"service": "shop", "model": "own", "input": "q", "output": "r", "usage": {"input_tokens": 3}}`).want(200)
 	w.call("POST /v1/calls", `{"service": "shop", "input": "q2", "output": "r", "session_metadata": {"user_id": "ann"}}`).want(200)
@@ -99,6 +102,7 @@ func TestSendersCoverRecordCallAndLangfuse(t *testing.T) {
 }
 
 func TestSendersExamplesGoWithTheirSession(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	w.wantPartial(spansFrom("odd", testSpan(1, 1, 0, obj{
 		"gen_ai.operation.name": "chat", "gen_ai.prompt": "q", "gen_ai.completion": "r", "gen_ai.tool.definitions": "secret",
@@ -112,6 +116,7 @@ func TestSendersExamplesGoWithTheirSession(t *testing.T) {
 }
 
 func TestSendersOfNoCallAreToldAndShown(t *testing.T) {
+	t.Parallel()
 	w := start(t).browser()
 	w.page("sessions", "OTEL_EXPORTER_OTLP_ENDPOINT").without("Data has arrived")
 	w.page("senders", "OTEL_EXPORTER_OTLP_ENDPOINT", "Nothing has arrived")
@@ -125,6 +130,7 @@ func TestSendersOfNoCallAreToldAndShown(t *testing.T) {
 }
 
 func TestSendersNameTheMembersThatAreMissing(t *testing.T) {
+	t.Parallel()
 	peers := map[string]grpc.ClientConnInterface{"down": nil, "older": start(t).conn}
 	senders := NewSenders(grpc.NewServer(), func() (map[string]grpc.ClientConnInterface, error) { return peers, nil })
 	w := start(t, func(c *Config) { c.Senders = senders }).web(nil)

@@ -28,6 +28,7 @@ func (r *rig) quarantineSource(source string) *pb.Quarantine {
 }
 
 func TestASourceQuarantineSurvivesArchivalRestoreAndImport(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t, maskingHost(t))
 	call, _ := f.poison("mail/" + dave)
 	id := f.quarantineSource("mail/" + dave).Id
@@ -47,6 +48,7 @@ func TestASourceQuarantineSurvivesArchivalRestoreAndImport(t *testing.T) {
 }
 
 func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {
+	t.Parallel()
 	source, r := start(t), startOtherCluster(t, fsm.FeatureLevel)
 	source.poison("bad.md")
 	r.importFrom(source)
@@ -56,6 +58,7 @@ func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {
 }
 
 func TestASourceQuarantineKeepsWhatItReachedJustBeforeADeletion(t *testing.T) {
+	t.Parallel()
 	for _, deleted := range []string{"sessions", "nodes", "memories"} {
 		r := start(t)
 		r.quarantineSource("bad.md")
@@ -76,6 +79,7 @@ func TestASourceQuarantineKeepsWhatItReachedJustBeforeADeletion(t *testing.T) {
 }
 
 func TestAnImportedQuarantineCoversTheDocumentsOfAThirdCluster(t *testing.T) {
+	t.Parallel()
 	first, second, third := start(t), startOtherCluster(t, fsm.FeatureLevel), startArchiveRigAt(t, fsm.FeatureLevel)
 	first.quarantineSource("bad.md")
 	second.importFrom(first)
@@ -85,6 +89,7 @@ func TestAnImportedQuarantineCoversTheDocumentsOfAThirdCluster(t *testing.T) {
 }
 
 func TestMCPWithholdsAQuarantinedSource(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	call, fact := f.poison("bad.md")
 	for _, shown := range []bool{true, false} {
@@ -98,6 +103,7 @@ func TestMCPWithholdsAQuarantinedSource(t *testing.T) {
 }
 
 func TestConsoleQuarantinesMarksAndLifts(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call, fact := r.poison("bad.md")
 	w := r.browser()
@@ -116,6 +122,7 @@ func TestConsoleQuarantinesMarksAndLifts(t *testing.T) {
 }
 
 func TestASourceQuarantineFollowsAToolResultThroughARecalledBlock(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	history := say("Refunds?")
 	tool := r.record(obj{"session_key": "a", "input": history, "output": callsTools("t")}).ToolInvocationIds[0]
@@ -133,6 +140,7 @@ func TestASourceQuarantineFollowsAToolResultThroughARecalledBlock(t *testing.T) 
 }
 
 func TestASourceQuarantineKeepsWhatAReplacedOrExpiredMemoryReached(t *testing.T) {
+	t.Parallel()
 	for _, expires := range []bool{false, true} {
 		r := start(t)
 		r.quarantineSource("bad.md")
@@ -155,6 +163,7 @@ func TestASourceQuarantineKeepsWhatAReplacedOrExpiredMemoryReached(t *testing.T)
 }
 
 func TestASourceQuarantineReachesIndirectDependentsOfALateSpanOrEdge(t *testing.T) {
+	t.Parallel()
 	for _, byEdge := range []bool{false, true} {
 		r := start(t)
 		r.ingest(spans(keySpan(1, 1, 0, "a"), chatSpan(1, 3, 1, "q", "a:a")))

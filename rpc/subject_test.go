@@ -79,6 +79,7 @@ func eraseUser(user string) *pb.EraseRequest {
 }
 
 func TestASubjectIsFoundWhateverAPluginDid(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*sdk.Call, string){
 		"mask":  maskUser,
 		"token": func(c *sdk.Call, value string) { c.Set("metadata.user", "[mail:"+value[:1]+"]") },
@@ -127,6 +128,7 @@ func TestASubjectIsFoundWhateverAPluginDid(t *testing.T) {
 }
 
 func TestMaskedValuesWithoutADigestAreReported(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.importAbout("[mail]", true)
 	f.importAbout("[mail:kbhdoafepjglcmni]", true)
@@ -152,6 +154,7 @@ func TestMaskedValuesWithoutADigestAreReported(t *testing.T) {
 
 // At level 1 the previous release applies the same log and would not store a digest.
 func TestLevel1StoresNoSubjectDigests(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	batch := f.log.machine.Store().Begin()
 	batch.System().FeatureLevel = 1

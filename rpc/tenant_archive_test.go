@@ -33,6 +33,7 @@ func (a *archiveRig) twin(name string) *archiveRig {
 }
 
 func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id, _ := a.conversation()
 	acme := a.twin("acme")
@@ -61,6 +62,7 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 }
 
 func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	acme := a.twin("acme")
 	theirs := a.archiveNow(a.session().Id)
@@ -74,6 +76,7 @@ func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
 }
 
 func TestPoliciesAndHoldsAreTheTenantsOwn(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.session().Id
 	acme := a.twin("acme")
@@ -100,6 +103,7 @@ func TestPoliciesAndHoldsAreTheTenantsOwn(t *testing.T) {
 }
 
 func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	id := a.session().Id
 	acme := a.twin("acme")

@@ -79,6 +79,7 @@ func (f *forgetful) receiptOf(e *pb.Erasure) erasure.Receipt {
 }
 
 func TestAnErasureSparesOtherTenants(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	id, _ := f.conversation()
 	acme := f.forgetfulTwin("acme")
@@ -107,6 +108,7 @@ func TestAnErasureSparesOtherTenants(t *testing.T) {
 }
 
 func TestDeletingATenantLeavesNothing(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	shared, _ := f.conversation()
 	acme := f.forgetfulTwin("acme")
@@ -170,6 +172,7 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 }
 
 func TestATenantsReceiptOmitsBackupsFromBeforeIt(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	depot := &listedBackups{}
 	f.worker.Depot = depot

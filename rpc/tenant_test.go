@@ -78,6 +78,7 @@ func (r *rig) listError(pairs ...string) error {
 }
 
 func TestOnlyAnOperatorNamesAnotherTenant(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	r.createTenant("globex", nil)
@@ -107,6 +108,7 @@ func TestOnlyAnOperatorNamesAnotherTenant(t *testing.T) {
 }
 
 func TestSuspensionRefusesCallsAndEndsStreams(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	r.createTenant("globex", nil)
@@ -132,6 +134,7 @@ func TestSuspensionRefusesCallsAndEndsStreams(t *testing.T) {
 
 // A node that is behind learns of a change during the call's read index.
 func TestALaggingNodeUsesTheCurrentTenant(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	acme := r.adminOf("acme")
 	duringBarrier := func(c *logpb.Command) {
@@ -153,6 +156,7 @@ func TestALaggingNodeUsesTheCurrentTenant(t *testing.T) {
 }
 
 func TestQuotasNameThemselvesAndSpareOtherTenants(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", &pb.TenantQuotas{StoredBytes: proto.Int64(10_000), Streams: proto.Int64(1)})
 	acme := r.adminOf("acme")
@@ -191,6 +195,7 @@ func TestQuotasNameThemselvesAndSpareOtherTenants(t *testing.T) {
 }
 
 func TestTokensKeysAndEventsAreTheTenantsOwn(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	acme := r.adminOf("acme")
@@ -218,6 +223,7 @@ func TestTokensKeysAndEventsAreTheTenantsOwn(t *testing.T) {
 }
 
 func TestGaugesAndMetricsCoverTenants(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.createTenant("acme", nil)
 	acme := r.adminOf("acme")

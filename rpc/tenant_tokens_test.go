@@ -9,6 +9,7 @@ import (
 )
 
 func TestPageTokensOfCheckpointsAndArchivesBelongToTheirTenant(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	for _, id := range []string{"1", "2"} {
 		a.hold(a.putCheckpoints(checkpointOf(id, id, "text")), "a case")

@@ -52,6 +52,7 @@ func (r *rig) dialHTTP2(s *harness.Security) *http2.Framer {
 }
 
 func TestHandlersSeeTheVerifiedClientCertificate(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure, func(c *Config) { c.TLS.ClientCAFile = security.CertFile })
 	seen := make(chan credentials.AuthInfo, 1)
@@ -85,6 +86,7 @@ func TestHandlersSeeTheVerifiedClientCertificate(t *testing.T) {
 }
 
 func TestOnlyTLS13IsServed(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure)
 	old := security.ClientTLS()
@@ -107,6 +109,7 @@ func TestOnlyTLS13IsServed(t *testing.T) {
 
 // Stages look a method up by its exact name, so no other spelling of :path may reach its handler.
 func TestOtherSpellingsOfAPathReachNoHandler(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure)
 	const exact = graphgrpc.MemoryGraphService_CreateSession_FullMethodName
@@ -151,6 +154,7 @@ func TestOtherSpellingsOfAPathReachNoHandler(t *testing.T) {
 }
 
 func TestPartialRequestsAreBoundedUnderTLS(t *testing.T) {
+	t.Parallel()
 	security, secure := withTLS(t)
 	r := start(t, secure, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })
 	framer := r.dialHTTP2(security)

@@ -109,7 +109,9 @@ func (r *rig) checkRebuiltTraces() {
 	}
 }
 
+//test:norace
 func TestCapturesGiveTheSameTraceRowsInAnyOrder(t *testing.T) {
+	t.Parallel()
 	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp*", "*", "expected.json")))
 	if len(paths) == 0 {
 		t.Fatal("no captures in testdata")
@@ -146,6 +148,7 @@ func TestCapturesGiveTheSameTraceRowsInAnyOrder(t *testing.T) {
 }
 
 func TestCallsWithoutSpansFormATraceForEachTurn(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	history := say("Weather?", callsTools("c1"), toolResult("c1", "sun"), "a:Sunny", "Thanks", "a:Welcome")
 	for i := 1; i < len(history); i += 2 {
@@ -195,6 +198,7 @@ func askedBy(user, question string, second int, more obj) []obj {
 }
 
 func TestTracesAreSelected(t *testing.T) {
+	t.Parallel()
 	w := start(t).web(nil)
 	w.sendEvents(slices.Concat(
 		askedBy("ada", "c", 3, obj{"level": "ERROR", "tags": []string{"x"}}),
@@ -229,6 +233,7 @@ func TestTracesAreSelected(t *testing.T) {
 }
 
 func TestATraceIsFoundByEachOfItsConversations(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(spans(keySpan(1, 1, 9, "one"), chatSpan(1, 2, 1, "q1", "a:1"), keySpan(1, 3, 9, "two"), chatSpan(1, 4, 3, "q2", "a:2")))
 	for _, key := range []string{"one", "two"} {
@@ -239,6 +244,7 @@ func TestATraceIsFoundByEachOfItsConversations(t *testing.T) {
 }
 
 func TestTracesOfUsersWhoMaskAlikeStayApart(t *testing.T) {
+	t.Parallel()
 	w := start(t, maskingHost(t)).web(nil)
 	w.sendEvents(slices.Concat(askedBy(dave, "his", 1, obj{"name": dave, "output": dave}), askedBy("erin@example.com", "hers", 2, nil))...)
 	w.wantQuestions(&pb.ListTracesRequest{User: dave}, "his")
@@ -250,6 +256,7 @@ func TestTracesOfUsersWhoMaskAlikeStayApart(t *testing.T) {
 }
 
 func TestTraceRowsFollowArchivalAndErasure(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.web(nil).sendEvents(askedBy("zebra", "zebra?", 1, obj{"tags": []string{"zebra"}})...)
 	f.turn("chat of zebra", "More zebras?", "a:No")
@@ -269,6 +276,7 @@ func TestTraceRowsFollowArchivalAndErasure(t *testing.T) {
 }
 
 func TestAPageNamesATraceThatMovedAcrossItsCursor(t *testing.T) {
+	t.Parallel()
 	for _, oldestFirst := range []bool{false, true} {
 		r := start(t)
 		send := func(s *tracepb.Span, from, to time.Duration) {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestTraceFiltersFindAStepThatEndsLongAfterTheRange(t *testing.T) {
+	t.Parallel()
 	start := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, days := range []int{3, 200, 1500} {
 		a := startArchiveRigAt(t, fsm.FeatureLevel)

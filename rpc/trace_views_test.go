@@ -32,6 +32,7 @@ func (r *rig) retrievals(id, direction string) (lines []string) {
 }
 
 func TestProvenanceFollowsDocuments(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	refunds := obj{"source": "refunds.pdf", "text": "five days", "score": 0.5}
 	first := r.record(obj{"session_key": "a", "input": "Within five days?", "output": "one", "documents": []any{refunds, obj{"text": "unused"}, obj{"id": "kb-7"}}})
@@ -56,6 +57,7 @@ func TestProvenanceFollowsDocuments(t *testing.T) {
 }
 
 func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	call := func(name, environment string, tags ...string) {
 		tool := obj{"id": name, "type": "function", "function": obj{"name": "find", "arguments": "zebra tool " + name}}
@@ -96,6 +98,7 @@ func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
 }
 
 func TestSearchTakesATraceID(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	id := traceID(0xab)
 	r.ingest(spans(chatSpan(0xab, 1, 0, "q", "a:first")), spans(chatSpan(0xab, 2, 0, "p", "a:second"), chatSpan(2, 1, 0, "q", "a:elsewhere")))
@@ -106,6 +109,7 @@ func TestSearchTakesATraceID(t *testing.T) {
 }
 
 func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	const markup = "<script>alert(1)</script>"
 	root, call := chainSpan(1, 1, 0, "input "+markup), chatSpan(1, 5, 1, "read the manual", "a:done")
@@ -145,6 +149,7 @@ func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
 }
 
 func TestConsolePagesALongTrace(t *testing.T) {
+	t.Parallel()
 	r, count := start(t), 20_000
 	if testing.Short() {
 		count = 450
@@ -169,6 +174,7 @@ func TestConsolePagesALongTrace(t *testing.T) {
 }
 
 func TestConsoleShowsEveryCapturedTrace(t *testing.T) {
+	t.Parallel()
 	for _, capture := range must[[]os.DirEntry](t)(os.ReadDir(filepath.Join("testdata", "otlp-retrieval"))) {
 		if !capture.IsDir() {
 			continue

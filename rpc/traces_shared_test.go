@@ -47,6 +47,7 @@ func growingState(trace byte, count int, last string) (list []*tracepb.Span, inp
 }
 
 func TestSharedTextSurvivesMergeExportAndArchive(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	const count = stored.MaxSharedDepth + 6
 	list, inputs := growingState(1, count, " and more")
@@ -75,6 +76,7 @@ func TestSharedTextSurvivesMergeExportAndArchive(t *testing.T) {
 }
 
 func TestASpanThatMovesTakesItsSharedTextAlong(t *testing.T) {
+	t.Parallel()
 	for _, erased := range []string{"ada", "bob"} {
 		f, text := startForgetful(t), prose(true)
 		common, own := text(2000), map[string]string{"ada": "ada's " + text(600), "bob": "bob's " + text(600)}
@@ -99,6 +101,7 @@ func TestASpanThatMovesTakesItsSharedTextAlong(t *testing.T) {
 }
 
 func TestPluginsSeeSharedTextWhole(t *testing.T) {
+	t.Parallel()
 	r := start(t, maskingHost(t))
 	list, _ := growingState(1, 3, " "+dave)
 	r.ingest(spans(list...))

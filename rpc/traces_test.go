@@ -101,6 +101,7 @@ func (r *rig) wantRetrievals(want retrievalCapture) {
 }
 
 func TestRetrievalCapturesGiveTheirTracesInAnyOrder(t *testing.T) {
+	t.Parallel()
 	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp-retrieval", "*", "expected.json")))
 	if len(paths) == 0 {
 		t.Fatal("no captures in testdata/otlp-retrieval")
@@ -127,6 +128,7 @@ func TestRetrievalCapturesGiveTheirTracesInAnyOrder(t *testing.T) {
 }
 
 func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(spans(testSpan(1, 5, 1, obj{"db.system": "postgresql", "db.statement": "select secret"})))
 	_, err := r.tryTrace(&pb.GetTraceRequest{TraceId: traceID(1)})
@@ -164,6 +166,7 @@ func TestATraceKeepsItsAISpansWholeAndOthersBare(t *testing.T) {
 }
 
 func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
+	t.Parallel()
 	f := startForgetful(t)
 	f.ingest(spans(chainSpan(1, 4, 2, "ada's input"), retrieverSpan(1, 5, 3, "bob's file"), retrieverSpan(1, 6, 2, "ada's file")))
 	f.ingest(spans(testSpan(1, 2, 1, obj{"gen_ai.conversation.id": "a", "user.id": "ada"})), spans(testSpan(1, 3, 1, obj{"gen_ai.conversation.id": "b", "user.id": "bob"})))
@@ -174,7 +177,9 @@ func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
 	f.checkState()
 }
 
+//test:norace
 func TestALongTraceKeepsItsKey(t *testing.T) {
+	t.Parallel()
 	count := 20_000
 	if testing.Short() {
 		count = 2_100 // more than a merge moves
@@ -198,6 +203,7 @@ func TestALongTraceKeepsItsKey(t *testing.T) {
 }
 
 func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 2)
 	r.ingest(spans(chatSpan(1, 3, 2, "q", "a:r"), chainSpan(1, 2, 1, "not kept")))
 	_, err := r.tryRecord(obj{"input": "q", "tags": []string{"t"}})
@@ -214,6 +220,7 @@ func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
 }
 
 func TestDocumentsAreListedAgainOnlyWhileTheyAreInTheInput(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	text := "Refunds take \"five\" days.\nCafé 🐝"
 	documents := []any{obj{"id": "kb-7", "text": text, "score": 0.5}, obj{"text": "unused"}, obj{"source": "a.pdf"}}
@@ -243,6 +250,7 @@ func TestDocumentsAreListedAgainOnlyWhileTheyAreInTheInput(t *testing.T) {
 }
 
 func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
+	t.Parallel()
 	r := start(t, maskingHost(t))
 	labelled := testSpan(1, 1, 0, obj{"tag.tags": []any{dave}, "langfuse.environment": dave, "note": dave, "llm." + dave: 1})
 	labelled.Name, labelled.Links = dave, []*tracepb.Span_Link{{Attributes: labelled.Attributes}}
@@ -258,6 +266,7 @@ func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
 }
 
 func TestSpanContentCanBeTurnedOff(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.SpanContentOff = true })
 	r.ingest(spans(chainSpan(1, 1, 0, "zebra"), retrieverSpan(1, 2, 1, "a document"), chatSpan(1, 3, 1, "q", "a:r")))
 	if got := r.trace(traceID(1)); len(got.Spans) != 3 || r.logged("zebra") > 0 || len(r.contextOf(traceID(1)).Documents) != 1 {
@@ -320,7 +329,9 @@ func (g *spanGenerator) span(trace byte) *tracepb.Span {
 	return s
 }
 
+//test:norace
 func TestEveryTextOfAnAISpanCanBeReadBack(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for seed := range byte(200) {
 		g := &spanGenerator{Rand: rand.New(rand.NewPCG(uint64(seed), 40))}
@@ -347,7 +358,9 @@ func TestEveryTextOfAnAISpanCanBeReadBack(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestALongValueIsCutWithAWarning(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	state := string(must[[]byte](t)(json.Marshal(obj{"messages": slices.Repeat([]string{"a line\n"}, 100_000)})))
 	_, message, err := r.tryExport(spans(chainSpan(1, 1, 0, state)))
@@ -361,6 +374,7 @@ func TestALongValueIsCutWithAWarning(t *testing.T) {
 }
 
 func TestAnEventThatIsNotReadDrawsAWarning(t *testing.T) {
+	t.Parallel()
 	logs := messageLogs(1, 2, "q", "a:r")[0].(*logscollector.ExportLogsServiceRequest)
 	logs.ResourceLogs[0].ScopeLogs[0].LogRecords[0].EventName = "gen_ai.dream"
 	if _, message, err := start(t).tryExport(logs); err != nil || !strings.Contains(message, "gen_ai.dream was left out") {
@@ -369,6 +383,7 @@ func TestAnEventThatIsNotReadDrawsAWarning(t *testing.T) {
 }
 
 func TestEmbeddingSpansCountOnceAndApartFromChat(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.ingest(spans(
 		testSpan(1, 2, 1, obj{"gen_ai.operation.name": "embeddings", "gen_ai.request.model": "e", "gen_ai.usage.input_tokens": 7}),

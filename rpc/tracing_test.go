@@ -60,6 +60,7 @@ func collect(t *testing.T, share float64) (*tracesOf, *tracing.Exporter) {
 }
 
 func TestACallIsAPartOfItsCallersTrace(t *testing.T) {
+	t.Parallel()
 	got, exporter := collect(t, 0)
 	watch := on("watch", func(context.Context, *sdk.Call) error { return nil })
 	watch.meta.Hooks = []sdk.Hook{sdk.BeforeCreateNode}

@@ -13,6 +13,7 @@ import (
 )
 
 func TestConsoleFiguresLinkToTheirCalls(t *testing.T) {
+	t.Parallel()
 	const text = `<i>a&b=c</i> +#`
 	r := start(t)
 	for i := range 6 {
@@ -45,6 +46,7 @@ func TestConsoleFiguresLinkToTheirCalls(t *testing.T) {
 }
 
 func TestFailuresOfModelsAndToolsAreRankedTogether(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	r.record(obj{"release": "v1", "input": "q", "error": "rate limit"})
 	for i := range 3 {
@@ -77,6 +79,7 @@ func TestFailuresOfModelsAndToolsAreRankedTogether(t *testing.T) {
 }
 
 func TestAPluginCanNarrowTheListOfCalls(t *testing.T) {
+	t.Parallel()
 	r := start(t, with(plugged(t, on("narrow", func(_ context.Context, c *sdk.Call) error {
 		if c.Hook == sdk.BeforeQuery {
 			c.Set("filters.content", "apples")
@@ -90,6 +93,7 @@ func TestAPluginCanNarrowTheListOfCalls(t *testing.T) {
 }
 
 func TestUsageGaugesHaveBoundedLabels(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.browser()
 	for i := range 25 {
@@ -108,6 +112,7 @@ func TestUsageGaugesHaveBoundedLabels(t *testing.T) {
 }
 
 func TestUsageGaugesCountEveryUnpricedCall(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, model := range []string{"gpt-4o", "own", "", "unknown", "other"} {
 		r.record(obj{"model": model, "input": "q" + model, "output": "a", "usage": obj{"prompt_tokens": 10}})
@@ -120,6 +125,7 @@ func TestUsageGaugesCountEveryUnpricedCall(t *testing.T) {
 }
 
 func TestCallsAreListedByTheOriginalOfMaskedSessionMetadata(t *testing.T) {
+	t.Parallel()
 	r := start(t).redact()
 	for id, user := range map[string]string{"call-a": "ada@example.com", "call-b": "bob@example.com"} {
 		by := obj{"user": user}
@@ -132,6 +138,7 @@ func TestCallsAreListedByTheOriginalOfMaskedSessionMetadata(t *testing.T) {
 }
 
 func TestUsageWarnsOfValuesThatItLeavesOut(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for model, tokens := range map[string]float64{"large": 1e12, "absurd": 1e12 + 1} {
 		r.record(obj{"model": model, "input": model, "output": "a", "usage": obj{"prompt_tokens": tokens}})
@@ -142,6 +149,7 @@ func TestUsageWarnsOfValuesThatItLeavesOut(t *testing.T) {
 }
 
 func TestUsageGaugesLeaveOutUnsweptRecords(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	a.archiveNow(a.recordScoredCalls("long", 300).SessionId)
 	if got := a.metric("memory_graph_usage_calls", "window", "all", "model", "gpt-4o"); got != 300 {
@@ -150,6 +158,7 @@ func TestUsageGaugesLeaveOutUnsweptRecords(t *testing.T) {
 }
 
 func TestUsageGaugesReportALargeSweep(t *testing.T) {
+	t.Parallel()
 	a := startArchiveRig(t)
 	var history []any
 	for i := range 1300 {

@@ -12,6 +12,7 @@ import (
 )
 
 func TestConsoleShowsLabelsEmbeddingsAndListPrices(t *testing.T) {
+	t.Parallel()
 	source, r := start(t), start(t)
 	call := source.record(obj{"model": "gpt-4o", "input": "q", "output": "a", "usage": obj{"prompt_tokens": 1000, "completion_tokens": 100}})
 	chunks, _ := source.exportAs(&pb.ExportRequest{})
@@ -39,6 +40,7 @@ func TestConsoleShowsLabelsEmbeddingsAndListPrices(t *testing.T) {
 }
 
 func TestLevel2TakesAListedPriceTableBackButNoSetting(t *testing.T) {
+	t.Parallel()
 	r := startOtherCluster(t, 2)
 	table := must[*pb.PriceTable](t)(r.usage().ListPrices(r.ctx(), &pb.ListPricesRequest{}))
 	table.Prices = append(table.Prices, modelPrice)

@@ -299,6 +299,7 @@ func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 	}
 }
 
+//test:norace
 func TestUsageAgreesWithABruteForceModel(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(3)
@@ -381,6 +382,7 @@ func (h *usageHistory) removeEverything(archive bool) {
 }
 
 func TestUsageCountsACallOnceWhileItsPartsArriveAndItsSessionIsMerged(t *testing.T) {
+	t.Parallel()
 	first := say("q1", callsTools("c1"))
 	second := slices.Concat(first, say(toolResult("c1", "found"), "a:r1"))
 	requests := slices.Concat(messageLogs(1, 2, first...), eachSpan(chatSpan(1, 2, 1), toolSpan(1, 3, 1, "found"), chatSpan(1, 4, 1, second...),

@@ -8,6 +8,7 @@ import (
 )
 
 func TestAVoteThatIsChangedADayLaterCountsOnceInUsage(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.browser()
 	score := func(fields string) { w.call("POST /v1/scores", "{"+fields+"}").want(200) }

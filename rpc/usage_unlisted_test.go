@@ -25,6 +25,7 @@ func (r *rig) wantOmitted(user, id string) {
 }
 
 func TestAListWarnsOfTheDaysBeforeItsUserWasNamed(t *testing.T) {
+	t.Parallel()
 	for _, first := range []string{"live", "archived", "named"} {
 		f := startForgetful(t, maskingHost(t))
 		must[*pb.RetentionPolicy](t)(f.setPerCallPolicy())
@@ -68,6 +69,7 @@ func warningAbout(t *testing.T, id string) func(interface{ GetWarnings() []strin
 }
 
 func TestReadsOfSessionsWarnOfAnUnknownPlaceholder(t *testing.T) {
+	t.Parallel()
 	f := startWithUnknownPlaceholder(t)
 	queries := graphgrpc.NewMemoryGraphServiceClient(f.conn)
 	f.runOf("bob", "k")
@@ -93,6 +95,7 @@ func TestReadsOfSessionsWarnOfAnUnknownPlaceholder(t *testing.T) {
 }
 
 func TestReadsOfMemoriesWarnOfAnUnknownPlaceholder(t *testing.T) {
+	t.Parallel()
 	f := startWithUnknownPlaceholder(t)
 	memories := graphgrpc.NewMemoryServiceClient(f.conn)
 	// The second version passes the masked value back, and the third belongs to another user.
@@ -116,6 +119,7 @@ func TestReadsOfMemoriesWarnOfAnUnknownPlaceholder(t *testing.T) {
 }
 
 func TestASecondUserCausesNoWarningInARecallOrAQuery(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	for _, user := range []string{"ada", "bob"} {
 		r.record(obj{"session_key": "k", "session_metadata": asUser(user), "input": user, "output": "a"})
@@ -126,6 +130,7 @@ func TestASecondUserCausesNoWarningInARecallOrAQuery(t *testing.T) {
 }
 
 func TestASecondUserDoesNotFailAStreamByMetadata(t *testing.T) {
+	t.Parallel()
 	f := startWithUnknownPlaceholder(t)
 	for _, user := range []string{"ada", "bob"} {
 		f.record(obj{"session_key": "k", "session_metadata": asUser(user), "input": user, "output": "a"})

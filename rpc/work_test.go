@@ -44,6 +44,7 @@ func (r *rig) takeTurn(bytes int) (release func()) {
 
 // The refused bodies are malformed, so decoding them would give another error.
 func TestAFullQueueRefusesBatchesBeforeDecoding(t *testing.T) {
+	t.Parallel()
 	r := start(t, oneBatch)
 	r.createTenant("acme", nil)
 	w := r.web(nil)
@@ -77,6 +78,7 @@ func TestAFullQueueRefusesBatchesBeforeDecoding(t *testing.T) {
 }
 
 func TestASaturatedNodeCommitsInSmallerSteps(t *testing.T) {
+	t.Parallel()
 	r := start(t, oneBatch, withoutSearch)
 	r.createTenant("acme", nil)
 	var all []*tracepb.Span
@@ -99,6 +101,7 @@ func TestASaturatedNodeCommitsInSmallerSteps(t *testing.T) {
 }
 
 func TestAnImportWaitsForItsTurn(t *testing.T) {
+	t.Parallel()
 	source := start(t)
 	source.prompt(source.session().Id, strings.Repeat("x", 600_000))
 	chunks, _, _ := source.export()
@@ -120,6 +123,7 @@ func TestAnImportWaitsForItsTurn(t *testing.T) {
 }
 
 func TestASlowUploadHoldsNoTurn(t *testing.T) {
+	t.Parallel()
 	w := start(t, oneBatch).web(nil)
 	long := strings.Repeat("word ", 100_000)
 	body, upload := io.Pipe()
@@ -136,6 +140,7 @@ func TestASlowUploadHoldsNoTurn(t *testing.T) {
 
 // Each request has a new tenant, whose quota admits one call.
 func TestAQuotaCountsATranslatedRequestOnce(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	w := r.web(nil)
 	events := append(updatedTrace(), langfuseEvent("score-create", 9, obj{"id": "s", "traceId": "Order/7", "name": "n", "value": 1}))
@@ -165,6 +170,7 @@ func TestAQuotaCountsATranslatedRequestOnce(t *testing.T) {
 }
 
 func TestASlowWriteIsNotRefusedWhileItIsInTheLog(t *testing.T) {
+	t.Parallel()
 	r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
 	attempts := 0
 	err := r.server.engine.RetryUntilLeader(r.ctx(), func(ctx context.Context) error {

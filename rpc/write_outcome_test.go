@@ -15,6 +15,7 @@ import (
 )
 
 func TestAPartlyCommittedRequestIsNoDefiniteFailure(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	vote := &pb.Score{Id: "vote", CallId: "c", Name: "helpful", Value: structpb.NewNumberValue(1), Comment: "kept"}
 	batch := &pb.BatchScoresRequest{Scores: []*pb.Score{vote, vote}} // a repeated id needs a second command
@@ -41,6 +42,7 @@ func TestAPartlyCommittedRequestIsNoDefiniteFailure(t *testing.T) {
 }
 
 func TestTheRetryOfADeletedScoreSaysThatItTookEffect(t *testing.T) {
+	t.Parallel()
 	r := start(t)
 	scores, keyed := graphgrpc.NewScoreServiceClient(r.conn), r.ctx("idempotency-key", "k")
 	vote := &pb.Score{Id: "vote", CallId: "c", Name: "helpful", Value: structpb.NewNumberValue(1)}

@@ -45,6 +45,7 @@ func (a *auditRig) writers() (ids []string) {
 }
 
 func TestClientsCannotSetServerFields(t *testing.T) {
+	t.Parallel()
 	operator := startAuditRig(t)
 	writer := operator.caller("default", "writer")
 	forgedTime := &timestamppb.Timestamp{Seconds: 1}
@@ -88,6 +89,7 @@ func TestClientsCannotSetServerFields(t *testing.T) {
 }
 
 func TestOnlyAnOperatorImportsWrittenBy(t *testing.T) {
+	t.Parallel()
 	source, target := startAuditRig(t), startAuditRig(t)
 	writer, admin := source.caller("default", "writer"), target.caller("acme", "admin")
 	writer.prompt(writer.session().Id, "x")
@@ -108,6 +110,7 @@ func TestOnlyAnOperatorImportsWrittenBy(t *testing.T) {
 
 // The session was written partly without a credential, and is restored with one.
 func TestArchiveAndRestoreKeepWrittenBy(t *testing.T) {
+	t.Parallel()
 	r := startArchiveRig(t)
 	open := &auditRig{rig: r.rig}
 	admin := open.caller("default", "admin")

@@ -15,6 +15,8 @@ import (
 
 // TestCheckTakesWhatBboltWrites appends to and truncates a log like a long-running node, with multi-page entries, and
 // checks the file after each step. A false alarm would keep a healthy node from starting.
+//
+//test:norace
 func TestCheckTakesWhatBboltWrites(t *testing.T) {
 	folder := t.TempDir()
 	logs, stable, err := CreateBolt(folder, nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/remains"
 )
 
+//test:norace
 func TestLargeEntriesAreCompressedOnceEnabled(t *testing.T) {
 	for name, keyFile := range map[string]string{"plaintext": "", "encrypted": strings.Repeat("01", keyring.KeyBytes)} {
 		t.Run(name, func(t *testing.T) {

@@ -383,6 +383,8 @@ func TestARewriteThatFailsLeavesTheLogAsItWas(t *testing.T) {
 
 // TestAFileThatIsMostlyFreeIsBloated checks that Bloated is true after large entries are deleted, as after an import,
 // until the log is rewritten.
+//
+//test:norace
 func TestAFileThatIsMostlyFreeIsBloated(t *testing.T) {
 	logs, stable, err := CreateBolt(t.TempDir(), func(err error) { t.Error(err) })
 	if err != nil {

@@ -111,6 +111,8 @@ func (c *crashPoint) MaybeError(op errorfs.Op) error {
 }
 
 // TestCrashWhileOpening checks that a crash during the creation of a store leaves one that can be opened.
+//
+//test:norace
 func TestCrashWhileOpening(t *testing.T) {
 	for at := int64(1); ; at++ {
 		c := &crashPoint{fs: vfs.NewCrashableMem(), rng: rand.New(rand.NewPCG(uint64(at), 3)), at: at}
@@ -133,6 +135,8 @@ func TestCrashWhileOpening(t *testing.T) {
 }
 
 // TestCrashWhileInstalling checks that a crash leaves either the old or the new store intact, without leftovers.
+//
+//test:norace
 func TestCrashWhileInstalling(t *testing.T) {
 	want := newAfter(t)
 	source := openCrash(t, vfs.NewMem())

@@ -131,6 +131,8 @@ func TestCopiesOfAStoreShareNoNonce(t *testing.T) {
 }
 
 // A key change survives a crash at every write, and compaction then leaves no file under the old key.
+//
+//test:norace
 func TestCrashWhileChangingKeys(t *testing.T) {
 	want := newAfter(t).batches(t, 3)
 	for name, old := range map[string]*keyring.Keyring{"from plaintext": nil, "from another key": testKeys(t, 1)} {

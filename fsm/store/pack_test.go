@@ -119,6 +119,7 @@ func (g packGame) follow(c cursor, ok bool, want []string) {
 	}
 }
 
+//test:norace
 func TestPackedRowsReadAsAMap(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

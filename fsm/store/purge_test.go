@@ -246,6 +246,7 @@ func (f *purgeFixture) tables() (names map[string]bool) {
 	return names
 }
 
+//test:norace
 func TestPurgeRewritesOnlyTheTablesWithDeletedRows(t *testing.T) {
 	t.Parallel()
 	f := newPurgeFixture(t)
@@ -268,6 +269,8 @@ func TestPurgeRewritesOnlyTheTablesWithDeletedRows(t *testing.T) {
 }
 
 // An overwritten value leaves no tombstone, and a reader may have pinned it in any level.
+//
+//test:norace
 func TestPurgeRemovesOverwrittenValuesAfterAnyHistory(t *testing.T) {
 	t.Parallel()
 	f := newPurgeFixture(t)

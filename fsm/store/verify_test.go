@@ -65,6 +65,7 @@ func wantCorrupt(t *testing.T, err error, file string) {
 	}
 }
 
+//test:norace
 func TestScrubFindsEveryFlippedByteOfATable(t *testing.T) {
 	withOneTable(t, func(t *testing.T, s *Store, disk vfs.FS, table string) {
 		for at := range len(contentOf(t, disk, table)) {

@@ -20,6 +20,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
+//test:norace
 func TestNoTermOfAnErasedTextIsInAnyFile(t *testing.T) {
 	ctx, a := t.Context(), new(analyzer)
 	node := harness.New(harness.Options{
