@@ -25,8 +25,6 @@ COVER_MIN := 85
 COVER_PACKAGES := ./...
 # The packages that must build for wasip1, so that a simulation can be replayed.
 WASM_PACKAGES := ./graph/... ./fsm ./cluster
-# Lists every package. go test starts them in this order, so the slowest come first and do not end up running alone.
-ALL_PACKAGES = $(GO) list ./rpc ./cluster ./jepsen ./cmd/program ./jepsen/hostile ./...
 # The packages whose tests start no server process.
 UNIT_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)/(cmd|jepsen)(/|$$)')
 
@@ -34,8 +32,9 @@ UNIT_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)/(cmd|jepsen)(/|$$)')
 # once than a small machine has cores. `make lint` runs vet.
 TEST_TIMEOUT  := 30m
 TEST_PACKAGES := 3
-GOTEST         = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -vet=off -count=1 -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
-RACE          :=
+TEST_FLAGS     = -vet=off -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
+WITH_SERVER    = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph
+GOTEST         = $(WITH_SERVER) $(GO) test -count=1 $(TEST_FLAGS)
 
 # Tests that lack the published data sets add a line to this file (graph/samples). The prefix prints it
 # when the command ends, whether it passes or fails.
@@ -49,13 +48,13 @@ FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help help-all build run cluster test test-long test-unit test-integration test-e2e test-npm test-s3 test-tools cover fuzz gen clean \
+.PHONY: help help-all build run cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
-MAIN_TARGETS := run build test lint check gen cluster clean
+MAIN_TARGETS := run build test test-e2e lint check gen cluster clean
 # Prints the description of each target whose name matches a pattern.
 describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1\t/p" $(MAKEFILE_LIST)
 
@@ -78,17 +77,6 @@ run: build ## start a dev server with sample data
 cluster: build ## start three local nodes
 	exec bin/memory-graph cluster local --dir bin/cluster $(ARGS)
 
-# RACE=1 runs the concurrent packages under the race detector (.ci/race.mk). Each test still runs once.
-test: build ## run the tests, except the slow ones
-ifeq ($(RACE),1)
-	$(WITH_SKIPS) $(GOTEST) -short $$($(ALL_PACKAGES) | grep -vxE $(CONCURRENT_PATTERNS))
-	$(WITH_SKIPS) $(GOTEST) -short -run $(NORACE_PATTERN) $(NORACE_PACKAGES)
-	$(WITH_SKIPS) $(RACETEST) -skip $(NORACE_PATTERN) $$($(ALL_PACKAGES) | grep -xE $(CONCURRENT_PATTERNS))
-else
-	$(WITH_SKIPS) $(GOTEST) -short $$($(ALL_PACKAGES))
-endif
-	@echo 'make test: passed. It leaves out slow tests (make test-long) and suites that need other programs (make check-long).'
-
 test-long: TEST_PACKAGES := 2
 test-long: build ## run all tests, the slow ones included
 	$(WITH_SKIPS) $(GOTEST) ./...
@@ -98,10 +86,6 @@ test-unit: build ## run all tests that start no server process
 
 test-integration: build ## run all tests of the program and its commands
 	$(WITH_SKIPS) $(GOTEST) ./cmd/...
-
-test-e2e: TEST_PACKAGES := 2
-test-e2e: build ## run all black-box tests against real server processes
-	$(WITH_SKIPS) $(GOTEST) ./jepsen/...
 
 test-npm: build ## test the published npm client (needs Node.js and npm)
 	$(GOTEST) ./jepsen/npm
@@ -133,6 +117,7 @@ lint: check-format check-modules check-gen check-vet check-lint check-python che
 check: ## run everything that CI runs
 	$(MAKE) lint
 	$(MAKE) test RACE=1
+	$(MAKE) test-e2e RACE=1
 	$(MAKE) test-sdk
 	$(MAKE) jepsen-short
 	$(MAKE) story
@@ -198,7 +183,7 @@ check-install:
 
 check-tools:
 	$(GO) -C $(TOOLS) vet ./...
-	$(GO) -C $(TOOLS) test -count=1 ./apicheck
+	$(GO) -C $(TOOLS) test -count=1 ./apicheck ./testreport
 
 test-tools: ## run the tests of all development tools in .ci/tools
 	$(GO) -C $(TOOLS) test -count=1 ./...
@@ -291,7 +276,7 @@ SOAK := 45m
 jepsen-soak: jepsen-server ## run one cluster under random faults without restarts, checking for leaks and availability; updates jepsen/RESULTS.md (SOAK=45m: how long at least)
 	$(JEPSEN) soak $(CELLS) -for $(SOAK) -pace 50ms -hold 10s -every 25s -ledger jepsen/results $(ARGS)
 
-# `make test` leaves the stories out, because it passes -short.
+# `make test-e2e` leaves the stories out, because it passes -short.
 story: SEEDS := 0
 story: build ## send generated stories through every way in and every event, and compare all answers with a model: about a minute (SEEDS=20 for more, ARGS='-seed 7' for one)
 	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
@@ -332,6 +317,7 @@ gen: ## regenerate code after changing a .proto file
 clean: ## remove build output and installed tools
 	rm -rf $(BIN) cover.out cover.html
 
+include .ci/test.mk
 include .ci/race.mk
 include .ci/compat.mk
 include .ci/security.mk

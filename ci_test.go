@@ -37,6 +37,12 @@ func makeVariable(t *testing.T, name string) []string {
 	return strings.Fields(m[1])
 }
 
+// makePackages matches the directories that a variable's patterns select.
+func makePackages(t *testing.T, name string) *regexp.Regexp {
+	t.Helper()
+	return regexp.MustCompile("^(" + strings.Join(makeVariable(t, name), "|") + ")$")
+}
+
 // makeTargets maps each target to the words of its prerequisites and of its recursive make commands.
 func makeTargets(t *testing.T) map[string][]string {
 	t.Helper()
@@ -60,7 +66,7 @@ var notInCheckLong = []string{
 	"help", "help-all", "run", "cluster", "gen", "clean", "release", "manifests", "screenshot", "sdk-tools",
 	"compat-baselines", "compat-fixtures", "version",
 	// Subsets of cover and lint.
-	"test-long", "test-unit", "test-integration", "test-e2e", "test-npm", "datasets", "check-compat",
+	"test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",
 	// Endurance runs, which need the machine to themselves.
 	"soak", "jepsen-long", "jepsen-soak", "sim",
 }
@@ -87,7 +93,7 @@ func TestCheckLongRunsEverySuite(t *testing.T) {
 }
 
 func TestTheRacePassHasEveryFeatureThatStartsGoroutines(t *testing.T) {
-	listed := regexp.MustCompile("^(" + strings.Join(makeVariable(t, "CONCURRENT"), "|") + ")$")
+	listed := makePackages(t, "CONCURRENT")
 	found := 0
 	for _, f := range goFiles(t) {
 		if f.test || !f.inside("rpc/internal") && !f.inside("rpc/integration") || !startsGoroutines(f) {
@@ -144,8 +150,38 @@ func TestCIRunsTheTestsThatTheRacePassSkips(t *testing.T) {
 	}
 }
 
+func TestNoResultIsCachedThatDependsOnABuiltProgram(t *testing.T) {
+	e2e := makePackages(t, "E2E")
+	uncached := makePackages(t, "UNCACHED")
+	for _, f := range goFiles(t) {
+		neverCached := e2e.MatchString(f.dir) || uncached.MatchString(f.dir)
+		if !f.test || neverCached {
+			continue
+		}
+		servers := f.calls(modulePath+"/jepsen/cluster", "Binary")
+		plugins := f.calls(modulePath+"/rpc/plugin/plugintest", "Build")
+		for _, call := range slices.Concat(servers, plugins) {
+			t.Errorf("%s: add %s to E2E or UNCACHED in .ci/test.mk", call, f.dir)
+		}
+	}
+}
+
+// go test passes when -run matches nothing, and -skip applies to every package.
+func TestTheSmokeTestExistsOnce(t *testing.T) {
+	name := makeVariable(t, "SMOKE_TEST")[0]
+	var dirs []string
+	for _, f := range goFiles(t) {
+		if functionNames(f)[name] {
+			dirs = append(dirs, f.dir)
+		}
+	}
+	if !slices.Equal(dirs, []string{"jepsen"}) {
+		t.Errorf("%s is in %v, want it only in jepsen", name, dirs)
+	}
+}
+
 func TestCIAndMakeCheckRunEachStepOnce(t *testing.T) {
-	steps := []string{"lint", "test", "test-sdk", "jepsen-short", "story", "test-clients"}
+	steps := []string{"lint", "test", "test-e2e", "test-sdk", "jepsen-short", "story", "test-clients"}
 	if got := makeTargets(t)["check"]; !slices.Equal(got, steps) {
 		t.Errorf("make check runs %v, want %v", got, steps)
 	}

@@ -4,7 +4,7 @@
 
 # With cgo, which the detector needs, Pebble would compile a C library for zstd. The tag selects the Go one, which ships.
 # The linker drops DWARF from tests, so the compiler need not write it.
-RACETEST = CGO_ENABLED=1 $(GOTEST) -short -race -tags pebblegozstd -gcflags=all=-dwarf=false
+RACE_FLAGS := -race -tags pebblegozstd -gcflags=all=-dwarf=false
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
 # ci_test.go requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as record
@@ -14,15 +14,14 @@ CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memn
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
 	rpc/internal/feature/(embedding|erase|extract|search|senders) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
-CONCURRENT_PATTERNS := $(foreach p,$(CONCURRENT),-e '$(MODULE)/$(p)')
 
 # A //test:norace line above a test marks one that makes one call at a time, against a model or with a large payload. The
 # detector makes such tests ten times as slow, so `make test RACE=1` runs them without it.
 NORACE_FILES    = $(shell grep -rlx --include='*_test.go' //test:norace cluster cmd fsm jepsen rpc)
-NORACE_PACKAGES = $$($(GO) list $(sort $(dir $(NORACE_FILES:%=./%))) | grep -xE $(CONCURRENT_PATTERNS))
+NORACE_PACKAGES = $(patsubst %/,%,$(sort $(dir $(NORACE_FILES))))
 NORACE_PATTERN  = "^($$(grep -hx -A1 //test:norace $(NORACE_FILES) | grep -o '^func Test\w*' | cut -c6- | paste -sd'|' -))\$$"
 
 # Separate from cover: counting statements under the race detector is three times as slow.
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
-	$(RACETEST) -p 2 -skip '^TestProcess$$' \
+	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -p 2 -skip '^TestProcess$$' \
 		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload

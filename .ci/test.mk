@@ -1,0 +1,59 @@
+# make test and make test-e2e, which together run each test once, except the slow ones. Included by the Makefile.
+
+.PHONY: test test-e2e testreport
+
+# CACHE=0 also runs the tests whose results go test has cached.
+CACHE := 1
+# RACE=1 runs the concurrent packages under the race detector (.ci/race.mk), and uses no cached result.
+RACE :=
+
+# The process suites, which make test-e2e runs.
+E2E := cmd/program jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
+# The one test of those suites that make test runs instead: the API's contract on three server processes.
+SMOKE_TEST := TestAClusterConforms
+# The packages of make test that start a program whose inputs go test cannot see: the server, the compiler or git.
+UNCACHED := rpc/plugin/(examples|module) rpc/internal/protocol/mcp rpc/internal/feature/search cmd/internal/server deploy
+
+# Filters for a list of packages. The argument is a list of patterns.
+only   = grep -xE $(foreach p,$(1),-e '$(MODULE)/$(p)')
+except = $(call only,$(1)) -v
+# go test starts packages in this order, so the slowest come first and do not end up running alone.
+LIST_TEST = $(GO) list ./rpc ./cluster ./fsm/store ./... | $(call except,$(E2E))
+LIST_E2E  = $(GO) list ./cmd/program ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E))
+
+DURATIONS = $(BIN)/$@.durations
+SHORTTEST = $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)
+SLOWEST   = printf '\nThe 20 slowest tests:\n'; LC_ALL=C sort -rn $(DURATIONS) | sed -n '1,20s,$(MODULE),.,p'; echo
+
+testreport:
+	@$(GO) -C $(TOOLS) build -o $(BIN)/testreport ./testreport
+
+test: build testreport ## run the tests, except the process suites and the slow ones (CACHE=0 uses no cached result)
+	@rm -f $(DURATIONS)
+ifeq ($(RACE),1)
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call except,$(CONCURRENT)))
+	@$(SHORTTEST) -count=1 -run $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT)) | $(call only,$(NORACE_PACKAGES)))
+	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) -skip $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT)))
+else ifeq ($(CACHE),0)
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST))
+else
+	@$(SHORTTEST) $$($(LIST_TEST) | $(call except,$(UNCACHED)))
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call only,$(UNCACHED)))
+endif
+	@$(SHORTTEST) -count=1 -run '^$(SMOKE_TEST)$$' ./jepsen
+	@$(SLOWEST)
+	@echo 'make test: passed. It left out:'
+	@echo '  make test-e2e    the process suites of cmd/program and jepsen, except one test on three nodes'
+	@echo '  make test-long   the slow tests'
+	@echo '  make check-long  the suites that need other programs'
+
+test-e2e: build testreport ## run the process suites: the commands and black-box tests against real servers
+	@rm -f $(DURATIONS)
+ifeq ($(RACE),1)
+	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E) | $(call except,$(CONCURRENT)))
+	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) $$($(LIST_E2E) | $(call only,$(CONCURRENT)))
+else
+	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E))
+endif
+	@$(SLOWEST)
+	@echo 'make test-e2e: passed. It left out the slow tests (make test-long).'
