@@ -112,6 +112,8 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, hclog, uuid},
 	},
 	{dir: "rpc/internal/datapath/selection", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/datapath/keyed", dirs: feature("rpc/internal/infra/message")},
+	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
 	{dir: "rpc/internal/datapath/ownership", dirs: feature("rpc/internal/datapath/record")},
 	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
@@ -291,7 +293,10 @@ var (
 
 // feature returns what the package of any feature may import, and more.
 func feature(more ...string) []string {
-	return append(more, "rpc/internal/datapath/facts", "rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/infra/derived", "rpc/internal/infra/tally", "fsm", "graph", "proto")
+	return append(more,
+		"rpc/internal/datapath/facts", "rpc/internal/datapath/keyed", "rpc/internal/datapath/recorded",
+		"rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject",
+		"rpc/internal/infra/mask", "rpc/internal/infra/derived", "rpc/internal/infra/tally", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {

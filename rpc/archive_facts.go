@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
@@ -119,7 +120,7 @@ func (s *Server) explainMissing(c *call, err error) error {
 	}
 	snap := s.machine.Store().Snapshot()
 	defer snap.Close()
-	if explained := record.ExplainMissing(snap.View(c.Tenant), missing); explained != missing {
+	if explained := recorded.ExplainMissing(snap.View(c.Tenant), missing); explained != missing {
 		return explained
 	}
 	return err

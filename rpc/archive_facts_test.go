@@ -23,7 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -170,7 +170,7 @@ func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 	var id string
 	for call := range 4 {
 		var documents []obj
-		for i := range record.MaxDocuments {
+		for i := range recorded.MaxDocuments {
 			documents = append(documents, obj{"id": fmt.Sprint(call, "-", i), "source": fmt.Sprint(call, "/", i)})
 		}
 		id = a.record(obj{"session_key": "k", "input": fmt.Sprint("q", call), "output": "a", "documents": documents}).SessionId
@@ -195,7 +195,7 @@ func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 	call := f.recordScoredCalls("k", 2)
 	f.archiveNow(call.SessionId)
 	snap := f.log.machine.Store().Snapshot()
-	view := record.WithFacts(snap.View(graph.DefaultTenant))
+	view := recorded.WithFacts(snap.View(graph.DefaultTenant))
 	session := must[stored.Node](t)(stored.Decode(view.NodeByID(call.SessionId)))
 	var kept string
 	for n, err := range stored.Walk(view, graph.Walk{Session: session.Record.Position}) {

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -202,7 +202,7 @@ func TestAResultThatIsPutAfterArchivalNamesTheSessionWithItsOutput(t *testing.T)
 			t.Errorf("got %v, want the output %q and the warnings %q", got, output, warnings)
 		}
 	}
-	want("", record.RestoreHint(id))
+	want("", recorded.RestoreHint(id))
 	a.restoreNow(id)
 	want("zebra k0")
 	a.archiveNow(id)

@@ -21,6 +21,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -427,7 +428,7 @@ func TestAlternativesAndFailuresAreResponses(t *testing.T) {
 func TestLongPartsAreKeptWhole(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	long := strings.Repeat("é", record.MaxPartBytes/2)
+	long := strings.Repeat("é", recorded.MaxPartBytes/2)
 	reply := r.turn("k", long, callsTools("c1"), toolResult("c1", long[:3<<20]), "a:ok")
 	content := r.nodeByID(reply.PromptId).GetPrompt().Content
 	if prefix, mark, _ := strings.Cut(content, "\n"); !strings.HasPrefix(long, prefix) || !strings.HasPrefix(mark, "[truncated") || len(content) > graph.MaxContentBytes {
@@ -528,7 +529,7 @@ func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 		_, err := r.tryRecord(call)
 		refusedWith(t, err, codes.InvalidArgument, "", field)
 	}
-	_, err := r.tryRecord(obj{"input": slices.Repeat(say("q"), record.MaxMessages+1)})
+	_, err := r.tryRecord(obj{"input": slices.Repeat(say("q"), recorded.MaxMessages+1)})
 	refusedWith(t, err, codes.InvalidArgument, "input: has 10001 entries, at most 10000", "input")
 	_, err = r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: "none"})
 	refusedWith(t, err, codes.NotFound, "Response not found: none", "")

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -57,7 +58,7 @@ func TestAnErasureTakesTheAnonymousSessionsOfItsTraces(t *testing.T) {
 		f.ingest(spans(chatSpan(trace+1, 5, 4, "waits in trace "+strconv.Itoa(int(trace)), "a:r")))
 	}
 	f.ingest(spans(chatSpan(2, 7, 6, "of another", "a:r"), testSpan(2, 6, 1, obj{"session.id": "bob"})))
-	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "ann"})
+	f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: "ann"})
 	if len(f.remains("waits in trace 0")) > 0 || len(f.remains("waits in trace 1")) == 0 {
 		t.Error("only the call in the trace with one conversation is the subject's")
 	}
@@ -77,7 +78,7 @@ func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
 	f.ingest(spans(chatSpan(1, 2, 1, "zebra", "a:r")))
 	take("before the merge")
 	f.ingest(spans(chatSpan(2, 2, 1, "q", "a:r"), keySpan(2, 1, 0, "k")), spans(keySpan(1, 1, 0, "k")))
-	receipt := f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "ann"})
+	receipt := f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: "ann"})
 	if want := []string{"before the merge"}; !slices.Equal(receipt.Backups, want) {
 		t.Errorf("the receipt lists %q, want %q", receipt.Backups, want)
 	}
@@ -116,7 +117,7 @@ func TestMCPAdditionsOutliveTheirEntityAndCanBeDeleted(t *testing.T) {
 	f.callTool("cy", "add_observations", add)
 	f.callTool("bob", "delete_observations", obj{"deletions": []any{obj{"entityName": "Project", "observations": []string{"wrong"}}}})
 	want(`{"entityType":"plan","name":"Project","observations":["bob's","ada's"]}`)
-	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "bob"})
+	f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: "bob"})
 	want(`{"entityType":"","name":"Project","observations":["ada's"]}`)
 	f.callTool("cy", "delete_entities", obj{"entityNames": []string{"Project"}})
 	want("")

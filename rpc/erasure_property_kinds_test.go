@@ -8,7 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // This file has the write paths of the property test for scores, datasets and media.
@@ -56,7 +56,7 @@ func (h *privacyHistory) putResult(o *owned, dataset string, result *pb.DatasetR
 
 // ownItem writes an item that names its user.
 func (h *privacyHistory) ownItem(user string) {
-	h.putItem(h.own(user), &pb.DatasetItem{Metadata: must[*structpb.Value](h.t)(structpb.NewValue(obj{record.UserMetadata: user}))})
+	h.putItem(h.own(user), &pb.DatasetItem{Metadata: must[*structpb.Value](h.t)(structpb.NewValue(obj{recorded.UserMetadata: user}))})
 }
 
 // evaluatedCall writes a call, and records that refer to it, before and after it arrives.

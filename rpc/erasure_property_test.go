@@ -23,6 +23,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
@@ -106,7 +107,7 @@ func (h *privacyHistory) pick(from []*owned) *owned {
 	return from[h.IntN(len(from))]
 }
 
-func asUser(user string) map[string]string { return map[string]string{record.UserMetadata: user} }
+func asUser(user string) map[string]string { return map[string]string{recorded.UserMetadata: user} }
 
 // recordCall writes every kind of record that a call has. The call names its user, or a later one does.
 func (h *privacyHistory) recordCall(user string) {
@@ -400,7 +401,7 @@ func (h *privacyHistory) write(steps int) {
 	h.takeBackup("")
 	h.tagMemory(h.memories[len(h.memories)-1], erasedUser)
 	h.sessions = h.sessions[5:] // no later step removes these, so that the erasure meets every kind
-	said := h.record(obj{"session_key": "archived", "input": "Hello", "session_metadata": obj{record.UserMetadata: erasedUser}})
+	said := h.record(obj{"session_key": "archived", "input": "Hello", "session_metadata": obj{recorded.UserMetadata: erasedUser}})
 	forgotten := h.putMemory(&pb.PutMemoryRequest{Text: "Says hello", SourceIds: []string{said.PromptId}})
 	must[*pb.BatchMemoriesResponse](h.t)(h.rig.memories().Batch(h.ctx(), &pb.BatchMemoriesRequest{Deletes: []*pb.MemoryRef{{Id: forgotten.Id}}}))
 	h.archiveNow(said.SessionId)
@@ -443,7 +444,7 @@ func TestAnErasureRemovesItsSubjectAndNothingElse(t *testing.T) {
 				h.usePlugins(maskingHost(t))
 			}
 			h.write(60)
-			req := &pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: erasedUser}
+			req := &pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: erasedUser}
 			if seed%4 < 2 { // otherwise some parts arrive after the erasure
 				h.deliverAll()
 				h.eraseInImport(req)

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -32,8 +32,8 @@ func checkLongImport(n *pb.Node) error {
 		return graph.Invalidf("nodes[0]", "has a text over %d bytes, so it needs a session_id and must have no attachments", graph.MaxContentBytes)
 	}
 	for _, field := range graph.TextFields() {
-		if text := graph.TextField(n, field); text != nil && len(*text) > record.MaxPartBytes {
-			return graph.Invalidf("nodes[0]", "its %s has %d bytes, at most %d", field, len(*text), record.MaxPartBytes)
+		if text := graph.TextField(n, field); text != nil && len(*text) > recorded.MaxPartBytes {
+			return graph.Invalidf("nodes[0]", "its %s has %d bytes, at most %d", field, len(*text), recorded.MaxPartBytes)
 		}
 	}
 	return graph.CheckRecorded(n)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -91,7 +91,7 @@ func TestASpanThatMovesTakesItsSharedTextAlong(t *testing.T) {
 		f.ingest(spans(list...))
 		f.wantSharingSpans(5)
 		f.ingest(spans(testSpan(1, 2, 1, obj{"session.id": "a", "user.id": "ada"})), spans(testSpan(1, 3, 1, obj{"session.id": "b", "user.id": "bob"})))
-		f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: erased})
+		f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: erased})
 		f.wantInputs(1, left...)
 		if rows := f.remains(erased+"'s", own[erased][100:200]); len(rows) > 0 {
 			t.Errorf("the text of %s remains in %v", erased, rows)

@@ -21,7 +21,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -170,7 +170,7 @@ func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
 	f := startForgetful(t)
 	f.ingest(spans(chainSpan(1, 4, 2, "ada's input"), retrieverSpan(1, 5, 3, "bob's file"), retrieverSpan(1, 6, 2, "ada's file")))
 	f.ingest(spans(testSpan(1, 2, 1, obj{"gen_ai.conversation.id": "a", "user.id": "ada"})), spans(testSpan(1, 3, 1, obj{"gen_ai.conversation.id": "b", "user.id": "bob"})))
-	f.eraseNow(&pb.EraseRequest{MetadataKey: record.UserMetadata, MetadataValue: "bob"})
+	f.eraseNow(&pb.EraseRequest{MetadataKey: recorded.UserMetadata, MetadataValue: "bob"})
 	if len(f.remains("bob's file")) > 0 || len(f.remains("ada's input")) == 0 || len(f.remains("ada's file")) == 0 {
 		t.Errorf("left: %v", f.lines())
 	}

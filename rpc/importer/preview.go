@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
@@ -113,7 +113,7 @@ func (p *preview) close(ctx context.Context) (err error) {
 	summary.Edges += edges
 	p.records += summary.Records() - before
 	for trace, source := range p.sources {
-		kept, failed := record.Trace{View: st.Graph, ID: trace}.Exists()
+		kept, failed := recorded.Trace{View: st.Graph, ID: trace}.Exists()
 		err = cmp.Or(err, failed)
 		if kept || called[trace] {
 			findings[source].kept++
@@ -180,7 +180,7 @@ var serializedMessage = regexp.MustCompile(`^(?s)([\[{].{0,300}["'](role|tool_ca
 
 func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
 	call := stored.Call(response)
-	span, err := record.Trace{View: view, ID: call.TraceId}.Span(call.SpanId)
+	span, err := recorded.Trace{View: view, ID: call.TraceId}.Span(call.SpanId)
 	prompt, failed := stored.In(view)(response.GetResponse().GetPromptId())
 	noInput, noOutput := call.InputCount == 0, call.OutputDigest == nil && !call.Failed
 	attributes, fault := stored.Span(span).GetAttributes(), ""

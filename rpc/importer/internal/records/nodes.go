@@ -10,7 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -281,7 +281,7 @@ func (s *Session) Result(of *CallRef, spec ResultSpec) {
 // MaxTextBytes bounds a text. The server keeps one above graph.MaxContentBytes in chunks. A tool call's parameters and result
 // travel in one request, so each may have a little less than half of it.
 const (
-	MaxTextBytes       = record.MaxPartBytes
+	MaxTextBytes       = recorded.MaxPartBytes
 	maxParametersBytes = graph.MaxCallBytes - MaxTextBytes - 1<<20
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -50,7 +50,7 @@ func (f *finder) hasAnyKey(s *session, keys []string) bool {
 // earlier one, and may have given its key to another person.
 func isSplitByServer(a, b *session) bool {
 	earlier, later := a, b
-	if record.ContinuedSession(a.Node.Node) == b.id {
+	if recorded.ContinuedSession(a.Node.Node) == b.id {
 		earlier, later = b, a
 	}
 	return later.GetRecording().GetRollover() != nil || earlier.archive.GetArchiveId() != ""
@@ -59,7 +59,7 @@ func isSplitByServer(a, b *session) bool {
 // reviewClosedSessions lists the sessions without a user that stay although a session of the subject continues them.
 func (f *finder) reviewClosedSessions() {
 	for _, id := range f.Sessions {
-		previousID := record.ContinuedSession(f.session(id).Node.Node)
+		previousID := recorded.ContinuedSession(f.session(id).Node.Node)
 		if previousID == "" || !f.isUser {
 			continue
 		}
@@ -74,7 +74,7 @@ func (f *finder) reviewClosedSessions() {
 func (f *finder) reviewBeforeGaps() {
 	afterGap := map[string]bool{}
 	for _, id := range f.Sessions {
-		if previousID := record.ContinuedSession(f.session(id).Node.Node); previousID != "" && f.node(previousID).Node == nil {
+		if previousID := recorded.ContinuedSession(f.session(id).Node.Node); previousID != "" && f.node(previousID).Node == nil {
 			afterGap[id] = true
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -67,7 +67,7 @@ func Named(st *txn.Snapshot, key, value string) (Subject, error) {
 		if matches {
 			s.Sessions = append(s.Sessions, n.Id)
 		}
-		if previous := record.ContinuedSession(n.Node); previous != "" {
+		if previous := recorded.ContinuedSession(n.Node); previous != "" {
 			adjacent[n.Id] = append(adjacent[n.Id], previous)
 			adjacent[previous] = append(adjacent[previous], n.Id)
 		}
@@ -128,7 +128,7 @@ type Findings struct {
 }
 
 // RecordMark returns the mark of a record outside sessions.
-func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:record.MarkBytes] }
+func RecordMark(id string) []byte { return stored.PlainKey("memory", id)[:recorded.MarkBytes] }
 
 // A finder keeps the first error of its reads.
 type finder struct {
@@ -146,7 +146,7 @@ type finder struct {
 	// firstWrite is when the oldest of those sessions was created.
 	firstWrite time.Time
 	// traces has the traces that are not searched yet, with their archived members.
-	traces map[string][]record.Member
+	traces map[string][]recorded.Member
 	// itemsOfTrace has the dataset items whose results name a trace.
 	itemsOfTrace map[string]map[string]bool
 	// copies has the members of other sessions that tasks made, by session.
@@ -159,7 +159,7 @@ type finder struct {
 	unmatchedRecords int64
 	// followed has the results that were added to Tasks, and archivedTasks the members of their archived sessions.
 	followed      map[string]bool
-	archivedTasks map[string][]record.Member
+	archivedTasks map[string][]recorded.Member
 	// replaced has the sessions with calls that those results no longer name.
 	replaced []*session
 }
@@ -167,8 +167,8 @@ type finder struct {
 func newFinder(st *txn.Snapshot, s Subject) *finder {
 	f := &finder{
 		Subject: s, Findings: Findings{ByID: map[string]*Finding{}}, st: st, sessions: map[string]*session{}, own: map[string]bool{},
-		traces: map[string][]record.Member{}, itemsOfTrace: map[string]map[string]bool{}, copies: map[string]map[string]bool{},
-		followed: map[string]bool{}, archivedTasks: map[string][]record.Member{},
+		traces: map[string][]recorded.Member{}, itemsOfTrace: map[string]map[string]bool{}, copies: map[string]map[string]bool{},
+		followed: map[string]bool{}, archivedTasks: map[string][]recorded.Member{},
 	}
 	f.Marks = map[string]bool{}
 	maps.Copy(f.Marks, s.Marks)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
@@ -70,7 +70,7 @@ func (f *finder) decide(n stored.Node) {
 	}
 	f.add(found)
 	if n.Type == stored.ItemType {
-		f.LateMarks = append(f.LateMarks, record.NodeMark(n.Id))
+		f.LateMarks = append(f.LateMarks, recorded.NodeMark(n.Id))
 	}
 }
 
@@ -91,7 +91,7 @@ func (f *finder) digestsOf(n *pb.Node) []string {
 }
 
 func (f *finder) isOwnTrace(id string) bool {
-	return id != "" && (f.Marks[string(record.TraceMark(id))] || f.Marks[string(record.TraceMark(strings.ToLower(id)))])
+	return id != "" && (f.Marks[string(recorded.TraceMark(id))] || f.Marks[string(recorded.TraceMark(strings.ToLower(id)))])
 }
 
 // isDerived reports whether a record has or had a session, a trace or a call of the subject as its source.
@@ -99,7 +99,7 @@ func (f *finder) isDerived(n stored.Node, o *pb.Origin) bool {
 	if slices.ContainsFunc(o.SessionIds, f.erases) || f.erases(n.Recording.GetDatasetItem().GetSourceResponseId()) {
 		return true
 	}
-	isOwnCall := func(id string) bool { return f.Marks[string(record.CallMark(id))] }
+	isOwnCall := func(id string) bool { return f.Marks[string(recorded.CallMark(id))] }
 	return !f.isLater(n.Record.Created) &&
 		(f.isOwnTrace(o.TraceId) || slices.ContainsFunc(o.CallIds, isOwnCall) || f.isNamed(nil, f.digestsOf(n.Node)...))
 }
@@ -111,7 +111,7 @@ func (f *finder) findingOfSpan(n *pb.Node, o *pb.Origin) *Finding {
 	if id == "" || len(o.CallIds) > 0 || item.GetSourceResponseId() != "" {
 		return nil
 	}
-	span, err := record.Trace{View: f.st.Graph, ID: o.TraceId}.Span(id)
+	span, err := recorded.Trace{View: f.st.Graph, ID: o.TraceId}.Span(id)
 	if !f.ok(err) || span == nil {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
@@ -49,7 +50,7 @@ func (f *finder) session(id string) *session {
 	return s
 }
 
-func (s *session) holdsSharedSpans() bool { return record.HoldsSharedSpans(s.Node.Node) }
+func (s *session) holdsSharedSpans() bool { return recorded.HoldsSharedSpans(s.Node.Node) }
 
 // isOthers reports whether a session stays and has only other users.
 func (f *finder) isOthers(id string) bool {
@@ -95,7 +96,7 @@ func (f *finder) addOwnSession(s *session) {
 func (f *finder) addIdentity(s *session) {
 	for _, digest := range slices.Sorted(maps.Keys(s.users)) {
 		if !f.own[digest] {
-			f.LateMarks = append(f.LateMarks, record.UserMark(digest))
+			f.LateMarks = append(f.LateMarks, recorded.UserMark(digest))
 		}
 		f.own[digest] = true
 		f.hasUser = true
@@ -121,19 +122,19 @@ func earlier(known, t time.Time) time.Time {
 
 func (f *finder) addSession(s *session, reason, sourceID string) {
 	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Mixed: s.holdsSharedSpans()})
-	f.nodeMarks = append(f.nodeMarks, record.NodeMark(s.id))
+	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
 	f.eachMember(s, func(n stored.Node) {
-		f.mark(n.Node, record.Marks(n.Node))
+		f.mark(n.Node, recorded.Marks(n.Node))
 		id := stored.TraceID(n.Node)
 		if id == "" {
 			return
 		}
 		archived, queued := f.traces[id]
 		if !queued && len(s.users) == 0 {
-			f.nodeMarks = append(f.nodeMarks, record.UnnamedMark(id))
+			f.nodeMarks = append(f.nodeMarks, recorded.UnnamedMark(id))
 		}
 		if stored.IsEvicted(s.archive) {
-			archived = append(archived, record.MemberOf(n))
+			archived = append(archived, recorded.MemberOf(n))
 		}
 		f.traces[id] = archived
 	})
@@ -176,13 +177,13 @@ func (f *finder) mark(n *pb.Node, marks [][]byte) {
 		}
 	}
 	if n.Type == stored.ResponseType {
-		f.Marks[string(record.CallMark(n.Id))] = true // a result may name a call by its response
-		f.nodeMarks = append(f.nodeMarks, record.NodeMark(n.Id))
+		f.Marks[string(recorded.CallMark(n.Id))] = true // a result may name a call by its response
+		f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(n.Id))
 	}
 	if stored.TraceID(n) != "" {
 		f.FirstTraced = earlier(f.FirstTraced, n.CreatedAt.AsTime())
 	} else if id := n.GetResponse().GetPromptId(); id != "" {
-		f.turnMarks = append(f.turnMarks, record.NodeMark(id))
+		f.turnMarks = append(f.turnMarks, recorded.NodeMark(id))
 	}
 }
 
@@ -219,7 +220,7 @@ func (f *finder) members(s *session, types ...pb.NodeType) iter.Seq[stored.Node]
 func (f *finder) addMarkedTraces() {
 	for mark := range f.Marks {
 		for n := range f.each(stored.Lookup(f.st.Graph, []byte(mark))) {
-			if id := record.MemberOf(n).TraceID; string(record.TraceMark(id)) == mark {
+			if id := recorded.MemberOf(n).TraceID; string(recorded.TraceMark(id)) == mark {
 				f.traces[id] = nil
 			}
 			break
@@ -227,8 +228,8 @@ func (f *finder) addMarkedTraces() {
 	}
 }
 
-func (f *finder) traceMembers(id string) []record.Member {
-	members, err := record.Trace{View: f.st.Graph, ID: id}.Members()
+func (f *finder) traceMembers(id string) []recorded.Member {
+	members, err := recorded.Trace{View: f.st.Graph, ID: id}.Members()
 	f.ok(err)
 	return members
 }
@@ -238,7 +239,7 @@ func (f *finder) searchTraces() {
 		for _, id := range slices.Sorted(maps.Keys(f.traces)) {
 			members := append(f.traceMembers(id), f.traces[id]...)
 			f.addSessionsOfTrace(members)
-			if slices.ContainsFunc(members, func(m record.Member) bool { return f.isOthers(m.SessionID) }) {
+			if slices.ContainsFunc(members, func(m recorded.Member) bool { return f.isOthers(m.SessionID) }) {
 				f.addSpans(members)
 			}
 			delete(f.traces, id)
@@ -248,7 +249,7 @@ func (f *finder) searchTraces() {
 
 // addSessionsOfTrace adds the session of a trace's shared spans, and those that name neither a key nor a user: they wait
 // for a parent span. If the trace also holds another conversation, they may belong to that.
-func (f *finder) addSessionsOfTrace(members []record.Member) {
+func (f *finder) addSessionsOfTrace(members []recorded.Member) {
 	var anonymous []*session
 	seen, alone := map[string]bool{}, true
 	for _, m := range members {
@@ -257,7 +258,7 @@ func (f *finder) addSessionsOfTrace(members []record.Member) {
 			continue
 		}
 		seen[s.id] = true
-		isAnonymous, err := record.IsAnonymous(f.st, s.Node)
+		isAnonymous, err := recorded.IsAnonymous(f.st, s.Node)
 		f.ok(err)
 		switch {
 		case s.holdsSharedSpans():
@@ -278,7 +279,7 @@ func (f *finder) addSessionsOfTrace(members []record.Member) {
 }
 
 // addSpans decides about the spans of a trace that the subject shares with other users, wherever they are stored.
-func (f *finder) addSpans(members []record.Member) {
+func (f *finder) addSpans(members []recorded.Member) {
 	parties := map[string]string{}
 	for _, m := range members {
 		switch {
@@ -289,7 +290,7 @@ func (f *finder) addSpans(members []record.Member) {
 			parties[m.SessionID] = "others"
 		}
 	}
-	owners := record.SpanOwners(members, func(id string) string { return parties[id] })
+	owners := recorded.SpanOwners(members, func(id string) string { return parties[id] })
 	hasOwnCalls := slices.Contains(slices.Collect(maps.Values(parties)), "subject")
 	for _, m := range members {
 		of := owners[m.SpanID]

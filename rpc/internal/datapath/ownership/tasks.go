@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -41,7 +42,7 @@ func (f *finder) noteResult(n stored.Node) {
 func (f *finder) noteReplacedCalls(o *pb.Origin, isTombstone bool) {
 	current := f.membersOfCalls(o.CallIds)
 	for _, id := range o.SessionIds {
-		if !slices.ContainsFunc(current, func(m record.Member) bool { return m.SessionID == id }) {
+		if !slices.ContainsFunc(current, func(m recorded.Member) bool { return m.SessionID == id }) {
 			f.replaced = append(f.replaced, f.session(id))
 		} else if isTombstone {
 			f.session(id).hasTombstone = true
@@ -60,7 +61,7 @@ func (f *finder) reviewReplacedCalls() {
 // loadArchivedTasks files the calls and spans of an archived session under its id, and under each id that a result may name.
 func (f *finder) loadArchivedTasks(s *session) {
 	complete := f.eachMember(s, func(n stored.Node) {
-		m := record.MemberOf(n)
+		m := recorded.MemberOf(n)
 		for _, id := range []string{s.id, m.TraceID, m.CallID, m.ID} {
 			if id != "" && isWork(n.Node) {
 				f.archivedTasks[id] = append(f.archivedTasks[id], m)
@@ -80,7 +81,7 @@ func isWork(n *pb.Node) bool {
 
 func (f *finder) searchTasks() {
 	for _, task := range f.Tasks {
-		var members []record.Member
+		var members []recorded.Member
 		if task.TraceId != "" {
 			insert(f.itemsOfTrace, task.TraceId, task.ItemId)
 			members = append(f.membersOfTask(task.TraceId, task.SpanId), f.membersOfTask(task.TraceId+stored.EvaluatorsSuffix, "")...)
@@ -102,11 +103,11 @@ func (s *session) addResult(result *Finding) {
 
 // membersOfTask returns the members of a trace at and below a span. If the trace has only one item and one session, it
 // returns all: the spans around a task repeat its input.
-func (f *finder) membersOfTask(traceID, spanID string) []record.Member {
+func (f *finder) membersOfTask(traceID, spanID string) []recorded.Member {
 	members := append(f.traceMembers(traceID), f.archivedTasks[traceID]...)
 	if len(members) == 0 {
-		for n := range f.each(record.Trace{View: f.st.Graph, ID: strings.ToLower(traceID)}.Responses()) { // also those of a turn
-			members = append(members, record.MemberOf(n))
+		for n := range f.each(recorded.Trace{View: f.st.Graph, ID: strings.ToLower(traceID)}.Responses()) { // also those of a turn
+			members = append(members, recorded.MemberOf(n))
 		}
 	}
 	parents, sessions := map[string]string{}, map[string]bool{}
@@ -115,10 +116,10 @@ func (f *finder) membersOfTask(traceID, spanID string) []record.Member {
 		parents[m.SpanID] = cmp.Or(parents[m.SpanID], m.ParentSpanID)
 	}
 	if spanID == "" || len(f.itemsOfTrace[traceID]) < 2 && len(sessions) < 2 {
-		f.LateMarks = append(f.LateMarks, record.TaskMark(traceID))
+		f.LateMarks = append(f.LateMarks, recorded.TaskMark(traceID))
 		return members
 	}
-	above := slices.Collect(record.Ancestry(parents, parents[spanID]))
+	above := slices.Collect(recorded.Ancestry(parents, parents[spanID]))
 	for _, m := range members {
 		if m.HasContent && slices.Contains(above, m.SpanID) {
 			f.addMember(Finding{
@@ -127,22 +128,22 @@ func (f *finder) membersOfTask(traceID, spanID string) []record.Member {
 			})
 		}
 	}
-	return slices.DeleteFunc(members, func(m record.Member) bool {
-		return !slices.Contains(slices.Collect(record.Ancestry(parents, m.SpanID)), spanID)
+	return slices.DeleteFunc(members, func(m recorded.Member) bool {
+		return !slices.Contains(slices.Collect(recorded.Ancestry(parents, m.SpanID)), spanID)
 	})
 }
 
 // membersOfCalls returns the responses and spans of some calls, and the rest of each trace that has no other call.
-func (f *finder) membersOfCalls(ids []string) (all []record.Member) {
+func (f *finder) membersOfCalls(ids []string) (all []recorded.Member) {
 	for _, id := range ids {
-		responses, err := record.ResponsesOf(f.st.Graph, id)
+		responses, err := recorded.ResponsesOf(f.st.Graph, id)
 		f.ok(err)
 		for _, n := range responses {
-			all = append(all, record.MemberOf(stored.Node{Node: n}))
+			all = append(all, recorded.MemberOf(stored.Node{Node: n}))
 		}
 		all = append(all, f.archivedTasks[id]...)
 		if len(responses) == 0 {
-			f.LateMarks = append(f.LateMarks, record.TaskMark(id))
+			f.LateMarks = append(f.LateMarks, recorded.TaskMark(id))
 		}
 	}
 	named := map[string]map[string]bool{}
@@ -153,14 +154,14 @@ func (f *finder) membersOfCalls(ids []string) (all []record.Member) {
 	delete(named, "")
 	for traceID, ids := range named {
 		members := append(f.traceMembers(traceID), f.archivedTasks[traceID]...)
-		hasOthers := slices.ContainsFunc(members, func(m record.Member) bool { return m.Type == stored.ResponseType && !ids[m.ID] })
-		all = append(all, slices.DeleteFunc(members, func(m record.Member) bool { return hasOthers && !ids[m.SpanID] })...)
+		hasOthers := slices.ContainsFunc(members, func(m recorded.Member) bool { return m.Type == stored.ResponseType && !ids[m.ID] })
+		all = append(all, slices.DeleteFunc(members, func(m recorded.Member) bool { return hasOthers && !ids[m.SpanID] })...)
 	}
 	return all
 }
 
 // addCopy notes a member that holds the subject's words in a session that does not name the subject.
-func (f *finder) addCopy(m record.Member) {
+func (f *finder) addCopy(m recorded.Member) {
 	if !f.erases(m.SessionID) && !f.copies[m.SessionID][m.ID] {
 		insert(f.copies, m.SessionID, m.ID)
 		f.session(m.SessionID).hasNewCopies = true
@@ -194,8 +195,8 @@ func (f *finder) addCopies() {
 		for _, n := range nodes {
 			found.ID, found.Type = n.Id, n.Type
 			f.addMember(found)
-			traceMark := record.TraceMark(stored.TraceID(n)) // others may share the trace
-			f.mark(n, slices.DeleteFunc(record.Marks(n), func(mark []byte) bool { return bytes.Equal(mark, traceMark) }))
+			traceMark := recorded.TraceMark(stored.TraceID(n)) // others may share the trace
+			f.mark(n, slices.DeleteFunc(recorded.Marks(n), func(mark []byte) bool { return bytes.Equal(mark, traceMark) }))
 		}
 	}
 }
@@ -207,7 +208,7 @@ func (f *finder) hasOnlyCopies(s *session) bool {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(f.archivedTasks[s.id], func(m record.Member) bool { return !copies[m.ID] })
+	return !slices.ContainsFunc(f.archivedTasks[s.id], func(m recorded.Member) bool { return !copies[m.ID] })
 }
 
 // addAttached adds the scores and files of the copies in a session: those of a response or a span, and those of a trace
@@ -215,14 +216,14 @@ func (f *finder) hasOnlyCopies(s *session) bool {
 func (f *finder) addAttached(s *session) {
 	copies, stays := f.copies[s.id], map[[2]string]bool{}
 	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
-		m := record.MemberOf(n)
+		m := recorded.MemberOf(n)
 		for _, target := range [][2]string{{m.TraceID, m.SpanID}, {m.TraceID, ""}} {
 			stays[target] = stays[target] || !copies[m.ID] || m.TraceID == ""
 		}
 	}
 	for n := range f.members(s, stored.ScoreType, stored.MediaType) {
 		score := n.Recording.GetScore()
-		kept, known := stays[[2]string{cmp.Or(score.GetTraceId(), record.MemberOf(n).TraceID), score.GetSpanId()}]
+		kept, known := stays[[2]string{cmp.Or(score.GetTraceId(), recorded.MemberOf(n).TraceID), score.GetSpanId()}]
 		if copies[score.GetResponseId()] || known && !kept {
 			copies[n.Id] = true
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -19,14 +20,11 @@ import (
 // conversation so far, so the work would be quadratic.
 const maxSearchedBytes = 64 << 20
 
-// An Annotator adds to the facts of a node what a feature needs of its texts.
-type Annotator func(whole stored.Node, kept *pb.Node) error
-
 type packer struct {
 	*planner
 	source  stored.View
 	session stored.Node
-	// spanKeys has the lookup keys by which the spans of the session find their calls and tool invocations.
+	// SpanKeys has the lookup keys by which the spans of the session find their calls and tool invocations.
 	spanKeys map[string]bool
 	// repeated has the ids of the calls and tool invocations that count in another session.
 	repeated map[string]bool
@@ -36,35 +34,35 @@ type packer struct {
 
 // PackFacts returns the blocks of a session. source has its records: it is the snapshot's graph or, if the session is
 // evicted already, a copy of its archive.
-func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotators ...Annotator) ([]*pb.ArchivedFacts, error) {
+func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotators ...recorded.Annotator) ([]*pb.ArchivedFacts, error) {
 	stub, err := stored.Decode(snap.Graph.NodeByID(sessionID))
 	session, otherErr := stored.Decode(source.NodeByID(sessionID))
 	if err := cmp.Or(err, otherErr); err != nil || stub.Node == nil || session.Node == nil {
 		return nil, cmp.Or(err, stored.NotFound("session", "Session", sessionID))
 	}
 	p := &packer{
-		planner: newPlanner(nil, snap), source: WithFacts(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
+		planner: newPlanner(nil, snap), source: recorded.WithFacts(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
 	}
-	days, err := SeriesDays(snap.Graph, stub)
-	p.inSeries = p.ok(err) && days != nil
+	days, err := recorded.SeriesDays(snap.Graph, stub)
+	p.inSeries = p.OK(err) && days != nil
 	members := []facts.Member{{Edges: p.edges(session)}}
 	for _, t := range facts.Types {
 		for n, err := range stored.Walk(source, graph.Walk{Session: session.Record.Position, Type: t, OldestFirst: true}) {
-			if !p.ok(err) {
-				return nil, p.err
+			if !p.OK(err) {
+				return nil, p.Err
 			}
-			if t == responseType && source != snap.Graph {
+			if t == stored.ResponseType && source != snap.Graph {
 				p.noteRepeat(n.Node)
 			}
 			kept := p.keep(n)
 			for _, annotate := range annotators {
-				p.ok(annotate(n, kept))
+				p.OK(annotate(n, kept))
 			}
 			members = append(members, facts.Member{Node: kept, Position: n.Record.Position, Edges: p.edges(n)})
 		}
 	}
-	blocks, err := facts.Pack(stub, members, impliedKeys)
-	return blocks, cmp.Or(p.err, err)
+	blocks, err := facts.Pack(stub, members, recorded.ImpliedKeys)
+	return blocks, cmp.Or(p.Err, err)
 }
 
 // noteRepeat finds out whether a call of an archive without facts was recorded twice, because it could not be recognized.
@@ -80,25 +78,25 @@ func (p *packer) noteRepeat(n *pb.Node) {
 
 // arrivedAfter reports whether a node was created after the last write to a session.
 func (p *packer) arrivedAfter(n *pb.Node, sessionID string) bool {
-	s, _, err := stored.GetSession(p.view, sessionID)
-	return p.ok(err) && n.CreatedAt.AsTime().After(s.UpdatedAt.AsTime())
+	s, _, err := stored.GetSession(p.View, sessionID)
+	return p.OK(err) && n.CreatedAt.AsTime().After(s.UpdatedAt.AsTime())
 }
 
 func (p *packer) keep(n stored.Node) *pb.Node {
-	kept := keptNode(n.Node)
+	kept := recorded.KeptNode(n.Node)
 	r := kept.Recording
 	r.Inferred = r.Inferred || p.repeated[n.Id]
 	if r.Entry != nil && p.inSeries {
-		r.Entry.Digest = ResentDigest(n.Recording.Entry)
+		r.Entry.Digest = recorded.ResentDigest(n.Recording.Entry)
 	}
 	if s := r.Span; s != nil {
 		for _, key := range [][]byte{
-			choiceKey(s.TraceId, s.SpanId, 0), executionKey(s.TraceId, s.SpanId), traceKey(s.TraceId), ObservationKey(s.SpanId),
+			recorded.ChoiceKey(s.TraceId, s.SpanId, 0), recorded.ExecutionKey(s.TraceId, s.SpanId), recorded.TraceKey(s.TraceId), recorded.ObservationKey(s.SpanId),
 		} {
 			p.spanKeys[string(key)] = true
 		}
 	}
-	implied := impliedKeys(kept)
+	implied := recorded.ImpliedKeys(kept)
 	for i, key := range n.Recording.GetKeys() {
 		if p.needsKey(n.Recording, i) && !slices.ContainsFunc(implied, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			r.Keys = append(r.Keys, key)
@@ -116,10 +114,10 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 // needsKey reports whether a reader may look for a node by one of its lookup keys. Most serve only the recorder.
 func (p *packer) needsKey(r *pb.Recording, i int) bool {
 	key := r.Keys[i]
-	if d := r.Document; d != nil { // see documentKey; the digest of a name is needed if a plugin has masked the name
+	if d := r.Document; d != nil { // see DocumentKey; the digest of a name is needed if a plugin has masked the name
 		isOfText := i == len(r.Keys)-1 && r.Text != ""
 		return i == 0 || i > 1 && !isOfText &&
-			!bytes.Equal(key, p.sum("document source", d.Source)) && !bytes.Equal(key, p.sum("document id", d.Id))
+			!bytes.Equal(key, p.Sum("document source", d.Source)) && !bytes.Equal(key, p.Sum("document id", d.Id))
 	}
 	return p.spanKeys[string(key)] || r.Call != nil && (i == 0 || len(r.Call.Reports) > 1)
 }
@@ -129,25 +127,25 @@ func (p *packer) inContext(response *pb.Node) map[string]bool {
 	if p.searched > maxSearchedBytes {
 		return nil
 	}
-	uses, err := Retrieved(p.source, response)
-	if !p.ok(err) || len(uses) == 0 {
+	uses, err := recorded.Retrieved(p.source, response)
+	if !p.OK(err) || len(uses) == 0 {
 		return nil
 	}
-	c, err := ReadContext(p.source, response.Id)
-	if !p.ok(err) {
+	c, err := recorded.ReadContext(p.source, response.Id)
+	if !p.OK(err) {
 		return nil
 	}
-	input := c.normalizedInput()
+	input := c.NormalizedInput()
 	p.searched += len(input) + c.Len()*nodeOverhead
 	found := map[string]bool{}
 	for _, use := range uses {
-		if n := c.node(use.NodeId); n.GetType() == stored.DocumentType {
-			if seen := c.document(n, input).InContext; seen != nil {
+		if n := c.Node(use.NodeId); n.GetType() == stored.DocumentType {
+			if seen := c.Document(n, input).InContext; seen != nil {
 				found[n.Id] = *seen
 			}
 		}
 	}
-	p.ok(c.err)
+	p.OK(c.Err)
 	return found
 }
 
@@ -158,11 +156,11 @@ func (p *packer) edges(n stored.Node) (kept []*pb.Edge) {
 	}
 	for _, incoming := range []bool{false, true} {
 		for rec, err := range p.source.Edges(graph.EdgeWalk{Node: n.Record.Position, Incoming: incoming}) {
-			if !p.ok(err) || rec.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO || incoming && rec.FromSession == p.session.Record.Position {
+			if !p.OK(err) || rec.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO || incoming && rec.FromSession == p.session.Record.Position {
 				continue
 			}
-			if e, err := rec.Edge(); p.ok(err) {
-				kept = append(kept, keptEdge(e))
+			if e, err := rec.Edge(); p.OK(err) {
+				kept = append(kept, recorded.KeptEdge(e))
 			}
 		}
 	}

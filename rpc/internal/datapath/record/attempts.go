@@ -10,6 +10,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // executionErrorMetadata keeps the error of the first failed execution. The invocation's own error becomes what the
@@ -35,13 +37,13 @@ func attemptOf(tool *pb.Node, e *Execution) attempt {
 		return sameAttempt
 	}
 	hasFailed := t.Status == statusFailed && t.Metadata[executionErrorMetadata] != ""
-	start, began := firstTime(e.Start, e.End), time.Unix(0, graph.Time(tool))
+	start, began := stored.FirstTime(e.Start, e.End), time.Unix(0, graph.Time(tool))
 	switch ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond); {
 	case hasFailed && (start.IsZero() || start.After(began) && !start.Before(ended)):
 		return laterAttempt
 	case start.IsZero() && e.failed() && t.Status == statusSuccess && r.SpanId == e.SpanID:
 		return earlierAttempt
-	case !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0) && start.Before(began) && !firstTime(e.End, start).After(began):
+	case !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0) && start.Before(began) && !stored.FirstTime(e.End, start).After(began):
 		return earlierAttempt
 	}
 	return sameAttempt
@@ -69,7 +71,7 @@ func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
 		if t.Metadata == nil {
 			t.Metadata = map[string]string{}
 		}
-		addMissing(t.Metadata, map[string]string{executionErrorMetadata: clip(cmp.Or(e.Error, statusFailed), maxErrorBytes)})
+		addMissing(t.Metadata, map[string]string{executionErrorMetadata: recorded.Clip(cmp.Or(e.Error, statusFailed), recorded.MaxErrorBytes)})
 	}
 	if a == laterAttempt {
 		t.Status, text = statusPending, cmp.Or(text, new(""))
@@ -82,13 +84,13 @@ func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
 		}
 	}
 	if decides {
-		addKey(n, r.ExecutionDigest)
+		stored.AddKey(n, r.ExecutionDigest)
 		r.ExecutionDigest, r.TraceId, r.SpanId = p.executionDigest(e), e.TraceID, e.SpanID
-		t.Timestamp = cmp.Or(timestamp(e.Start, e.End), t.Timestamp)
-		t.DurationMs, _ = milliseconds(e.Start, e.End)
+		t.Timestamp = cmp.Or(stored.Timestamp(e.Start, e.End), t.Timestamp)
+		t.DurationMs, _ = stored.Milliseconds(e.Start, e.End)
 	}
 	if e.SpanID != "" || !decides && !e.Echo {
-		addKey(n, p.executionDigest(e))
+		stored.AddKey(n, p.executionDigest(e))
 	}
 	if !p.screen(n, nil, "tool_executions") {
 		return nil
@@ -99,5 +101,5 @@ func (p *planner) complete(n *pb.Node, e *Execution) *pb.Node {
 
 // hasExecution reports whether the execution with a digest has completed an invocation.
 func hasExecution(tool *pb.Node, digest []byte) bool {
-	return slices.Equal(tool.GetRecording().GetExecutionDigest(), digest) || hasKey(tool, digest)
+	return slices.Equal(tool.GetRecording().GetExecutionDigest(), digest) || stored.HasKey(tool, digest)
 }

@@ -1,14 +1,10 @@
-// Package record converts a complete model call into writes for only the parts not already stored, and reads a call's
-// context back.
-//
-// It plans against a snapshot and returns writes that carry what they read as preconditions, so matching is not part
-// of the replicated state machine. Package txn commits the plans. See DESIGN.md.
 package record
 
 import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -87,7 +83,7 @@ type Call struct {
 	Incomplete bool
 
 	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
-	Labels    Labels
+	Labels    recorded.Labels
 	Documents []*pb.Document
 	// FirstToken is the time from Start to the first token, 0 if unknown.
 	FirstToken time.Duration
@@ -174,9 +170,6 @@ type Result struct {
 	// erasedResponseID takes its place if the session is another user's.
 	erasedResponseID string
 }
-
-// DuplicateRemedy says what to do about a likely duplicate.
-const DuplicateRemedy = "keep one instrumentation for each model client, or let both report the response id and the same session"
 
 // A Refusal is a plugin's refusal of a part of a call.
 type Refusal struct{ Field, Reason string }

@@ -3,6 +3,7 @@ package record
 // This file lets a large batch commit beside a stream of small writes, against which it would lose every race.
 
 import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -52,14 +53,14 @@ func (c *contention) warnOfRaces(t *txn.Txn, results []Result) error {
 			if r.Err != nil || r.unguarded == nil || r.LikelyDuplicateOf != "" {
 				continue
 			}
-			response := p.node(r.NodeID)
+			response := p.Node(r.NodeID)
 			if len(response.GetRecording().GetCall().GetReports()) != 1 {
 				continue
 			}
 			if best := p.bestMatch(r.unguarded, response, p.session(r.SessionID)); best.verdict != differentCalls {
-				r.Warnings = append(r.Warnings, DuplicateWarning(best.response.Id))
+				r.Warnings = append(r.Warnings, recorded.DuplicateWarning(best.response.Id))
 			}
 		}
-		return p.err
+		return p.Err
 	})
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
@@ -89,14 +91,14 @@ func replayedToken(c *Call, response *pb.Node) string {
 	if c.shortened != nil {
 		return ""
 	}
-	digests := &planner{digester: newDigester(c.resent.key), key: c.resent.key}
+	digests := &planner{Digester: keyed.New(c.resent.key), key: c.resent.key}
 	return tokenFor(digests.prepare(c), response)
 }
 
 func tokenFor(c *call, response *pb.Node) string {
-	recorded := stored.Call(response)
+	modelCall := stored.Call(response)
 	if len(c.turns) == 0 || c.turns[len(c.turns)-1].isReply() || c.PreviousCallID != "" ||
-		recorded.GetPartial() || contextLength(recorded) != len(c.input) || !bytes.Equal(recorded.GetInputDigest(), c.inputDigest) {
+		modelCall.GetPartial() || recorded.ContextLength(modelCall) != len(c.input) || !bytes.Equal(modelCall.GetInputDigest(), c.inputDigest) {
 		return ""
 	}
 	return tokenOf(response)
@@ -113,7 +115,7 @@ func (p *planner) expand(c *Call) *Call {
 	}
 	s, whole := *c.shortened, *c
 	id, _, _ := strings.Cut(s.token, ".")
-	earlier := p.node(clip(id, graph.MaxIDBytes))
+	earlier := p.Node(recorded.Clip(id, graph.MaxIDBytes))
 	before := stored.Call(earlier)
 	if !p.keepsTraces() || before == nil || before.Partial || tokenOf(earlier) != s.token || answersEarlierReply(c.Input) {
 		return nil
@@ -146,8 +148,8 @@ func answersEarlierReply(input []message.Message) bool {
 
 // inheritTools gives a call the tool definitions of an earlier one, and reports whether they are still stored.
 func (p *planner) inheritTools(c *Call, before *pb.ModelCall) bool {
-	e := stored.Entry(p.node(before.ToolsEntryId))
-	text := []byte(p.item(e).Text())
+	e := stored.Entry(p.Node(before.ToolsEntryId))
+	text := []byte(recorded.ItemOf(p.Cache, e).Text())
 	tools, _ := splitTools(text)
 	c.Tools, c.resent.toolsDigest = nil, e.GetDigest()
 	for _, tool := range tools {
@@ -158,8 +160,8 @@ func (p *planner) inheritTools(c *Call, before *pb.ModelCall) bool {
 
 // knownInput returns what matching needs of the input of a recorded call, or nil if its context is not that input.
 func (p *planner) knownInput(r *Recognizer, before *pb.ModelCall, useCache bool) []knownMessage {
-	length := contextLength(before)
-	if length == 0 || length > MaxMessages {
+	length := recorded.ContextLength(before)
+	if length == 0 || length > recorded.MaxMessages {
 		return nil
 	}
 	messages, end := make([]knownMessage, length), length
@@ -177,12 +179,12 @@ func (p *planner) knownInput(r *Recognizer, before *pb.ModelCall, useCache bool)
 	digests, named := make([][]byte, length), before.NamedReplies
 	for i := range messages {
 		m := &messages[i]
-		digests[i], m.reasoning = m.digest[:], sawReasoning(before, i)
+		digests[i], m.reasoning = m.digest[:], recorded.SawReasoning(before, i)
 		if m.role == message.Assistant && named > 0 { // only their number is stored, and used
 			m.named, named = true, named-1
 		}
 	}
-	if !bytes.Equal(p.input(digests), before.InputDigest) {
+	if !bytes.Equal(p.Input(digests), before.InputDigest) {
 		return nil
 	}
 	return messages
@@ -203,7 +205,7 @@ func (p *planner) pathUpTo(r *Recognizer, id string, most int, useCache bool) *p
 	}
 	path, next := &piece{}, id
 	for len(path.messages) < most && cached(next) == nil {
-		e := stored.Entry(p.read(p.view.NodeByID(next)))
+		e := stored.Entry(p.Decode(p.View.NodeByID(next)))
 		if len(e.GetDigest()) != graph.LookupKeyBytes {
 			return &piece{}
 		}
@@ -224,7 +226,7 @@ func (p *planner) pathUpTo(r *Recognizer, id string, most int, useCache bool) *p
 func (p *planner) checkContinued(c *call) bool {
 	lacksText := func(in *inputMessage) bool { return in.resent && in.entry != nil && p.pending[in.entry.Id] != nil }
 	if c.shortened != nil && (p.current.ID != c.shortened.sessionID || slices.ContainsFunc(c.input, lacksText)) {
-		return p.ok(errContinuationUnknown())
+		return p.OK(errContinuationUnknown())
 	}
 	return true
 }
@@ -256,12 +258,12 @@ func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *
 	}
 	turns.first, turns.earlier = max(lastReply, count+len(split.Turns)-maxSentTurns), before.Earlier
 	for digest := range slices.Chunk(before.Latest, sentDigestBytes) {
-		turns.all = s.sentWith(turns.all, digest)
+		turns.all = sentWith(s.Digester, turns.all, digest)
 		turns.keep(index)
 		index++
 	}
 	for i, turn := range split.Turns {
-		turns.add(s.digester, count+i, turn)
+		turns.add(s.Digester, count+i, turn)
 	}
 	reading := s.reading
 	if s.sameTools {
@@ -271,5 +273,5 @@ func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *
 	if s.sameSystem {
 		reading.earlierSystem = sentPart{digest: before.System, breakpoints: breakpointsOf(pb.CacheBreakpoint_PART_SYSTEM)}
 	}
-	return s.sentRequest(reading, turns)
+	return sentRequest(s.Digester, reading, turns)
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
@@ -53,8 +55,8 @@ func embeddingSpan(c *Call) (*Span, error) {
 	sender := tally.Sender{Service: c.Service}
 	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
-		StartTime: timestamp(c.Start), EndTime: timestamp(c.End), Failed: c.Error != "", Error: clip(c.Error, maxErrorBytes),
-		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(Labels{}).Stored(),
+		StartTime: stored.Timestamp(c.Start), EndTime: stored.Timestamp(c.End), Failed: c.Error != "", Error: recorded.Clip(c.Error, recorded.MaxErrorBytes),
+		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(recorded.Labels{}).Stored(),
 	}}, nil
 }
 

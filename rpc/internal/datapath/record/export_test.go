@@ -25,7 +25,7 @@ func (s *Service) Cost(ctx context.Context, req *pb.RecordCallRequest) (reads, r
 	err = t.View(func(snap *txn.Snapshot) error {
 		p := newPlanner(t, snap)
 		err := p.call(c)
-		reads = len(p.nodes) - len(p.pending) + len(p.reads)
+		reads = len(p.Nodes) - len(p.pending) + len(p.reads)
 		return err
 	})
 	return reads, c.inputLength() - len(c.Input), err

@@ -56,6 +56,6 @@ func withDeletions(session *pb.Node, count uint64) *pb.Node {
 	if at >= 0 {
 		session.Recording.Keys = slices.Delete(session.Recording.Keys, at, at+1)
 	}
-	addKey(session, binary.BigEndian.AppendUint64(prefix, count))
+	stored.AddKey(session, binary.BigEndian.AppendUint64(prefix, count))
 	return session
 }

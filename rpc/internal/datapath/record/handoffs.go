@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // HandoffTarget returns the agent to which a tool call transfers control, or "". Frameworks offer the model one tool
@@ -21,7 +22,7 @@ func HandoffTarget(name, arguments string) string {
 	}
 	var named string
 	if target == "agent" && json.Unmarshal(members["agent_name"], &named) == nil {
-		return clip(named, graph.MaxNameBytes)
+		return recorded.Clip(named, graph.MaxNameBytes)
 	}
 	if len(members) > 0 {
 		return ""
@@ -47,7 +48,7 @@ func (c *Call) MarkHandoffs(declared map[string]string, infer bool) {
 }
 
 func (v *validator) handoffs(declared map[string]string) {
-	v.count("handoffs", len(declared), maxToolCalls)
+	v.count("handoffs", len(declared), recorded.MaxToolCalls)
 	for tool, agent := range declared {
 		v.name("handoffs", tool)
 		v.name("handoffs", agent)

@@ -7,13 +7,15 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // A Recognizer is the cache as one request of a tenant sees it. It is not safe for concurrent use.
 type Recognizer struct {
-	*digester
+	*keyed.Digester
 	cache *Cache
 	key   []byte
 	// tenant begins every key of the cache.
@@ -22,8 +24,8 @@ type Recognizer struct {
 
 // For returns the recognizer of a tenant's request.
 func (c *Cache) For(tenant subject.Digester) *Recognizer {
-	key := callsKey(tenant)
-	return &Recognizer{digester: newDigester(key), cache: c, key: key, tenant: HashOf(key)}
+	key := keyed.SecretOf(tenant)
+	return &Recognizer{Digester: keyed.New(key), cache: c, key: key, tenant: HashOf(key)}
 }
 
 // A History is the turns of a request: the elements of its list after the leading system messages.
@@ -99,21 +101,21 @@ func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 	if n := len(h.pieces); n > 0 {
 		known = h.pieces[n-1]
 	}
-	content, turns := known.content, h.r.sentTurns(reading.Split, h.Known, known.sent)
+	content, turns := known.content, sentTurnsOf(h.r.Digester, reading.Split, h.Known, known.sent)
 	for i := h.Known; i < len(h.keys); i++ {
 		if p := pieces[i-h.Known]; p != nil {
 			p.content, p.sent = content, turns.all
 			h.r.cache.put(h.keys[i], p)
 		}
 		if reading.contents != nil {
-			content = h.r.chain("content", content, reading.contents[i-h.Known])
+			content = h.r.Chain("content", content, reading.contents[i-h.Known])
 		}
 		if reading.Split != nil {
-			turns.add(h.r.digester, i, reading.Split.Turns[i])
+			turns.add(h.r.Digester, i, reading.Split.Turns[i])
 		}
 	}
 	if reading.Split != nil {
-		c.sent = h.r.sentRequest(reading, turns)
+		c.sent = sentRequest(h.r.Digester, reading, turns)
 	}
 	c.resent = resent{key: h.r.key, pieces: h.pieces, whole: reading.Whole}
 	if reading.Tools != nil && len(reading.Tools.messages) > 0 {
@@ -134,7 +136,7 @@ func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 			continue
 		}
 		v := validator{}
-		v.messages("input", messages[first:i], MaxMessages)
+		v.messages("input", messages[first:i], recorded.MaxMessages)
 		if v.err != nil || slices.ContainsFunc(messages[first:i], message.Message.HasPlaceholder) {
 			break
 		}
@@ -148,7 +150,7 @@ func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 }
 
 func (r *Recognizer) known(m message.Message) knownMessage {
-	known := knownMessage{digest: [graph.LookupKeyBytes]byte(r.message(m)), role: m.Role, reasoning: m.Has(message.Reasoning), named: isNamedReply(m)}
+	known := knownMessage{digest: [graph.LookupKeyBytes]byte(r.Message(m)), role: m.Role, reasoning: m.Has(message.Reasoning), named: isNamedReply(m)}
 	if m.Role.IsPrompt() {
 		known.role = message.User
 	}
@@ -169,7 +171,7 @@ func (r *Recognizer) Tools(hash Hash, sent []byte) *Tools {
 	t.piece = r.cache.get(t.key)
 	t.Known = t.piece != nil
 	if !t.Known {
-		t.piece = &piece{sent: r.sentAfter(sentPart{}, 0, sent)}
+		t.piece = &piece{sent: sentAfter(r.Digester, sentPart{}, 0, sent)}
 	}
 	return t
 }
@@ -205,7 +207,7 @@ func (p *planner) parsed(c *Call) *Call {
 	}
 	parsed := *c
 	whole, err := c.resent.whole()
-	if p.ok(err) {
+	if p.OK(err) {
 		parsed.Input, parsed.Tools, parsed.resent = whole.Input, whole.Tools, resent{}
 	}
 	return &parsed

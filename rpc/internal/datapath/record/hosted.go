@@ -8,16 +8,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
-
-// hostedMetadata marks the invocation of one of the provider's own tools. A context shows it as a part of its message.
-const hostedMetadata = "hosted"
-
-func isHosted(tool *pb.Node) bool {
-	return tool.GetToolInvocation().GetMetadata()[hostedMetadata] == "true"
-}
 
 // storeHosted plans the invocations of the hosted tools in a planned response, after those of its tool calls, unless a
 // history has given it those already.
@@ -27,12 +21,12 @@ func (p *planner) storeHosted(response *pb.Node, m message.Message, field string
 		return
 	}
 	for _, run := range m.HostedRuns() {
-		if run.Name == "" || len(r.ToolInvocationIds) >= maxToolCalls {
+		if run.Name == "" || len(r.ToolInvocationIds) >= recorded.MaxToolCalls {
 			continue
 		}
-		run.ID, run.Name = clip(run.ID, graph.MaxNameBytes), clip(run.Name, graph.MaxNameBytes)
+		run.ID, run.Name = recorded.Clip(run.ID, graph.MaxNameBytes), recorded.Clip(run.Name, graph.MaxNameBytes)
 		n := p.newTool(response, run.ToolCall)
-		n.GetToolInvocation().Metadata = map[string]string{hostedMetadata: "true"}
+		n.GetToolInvocation().Metadata = map[string]string{recorded.HostedMetadata: "true"}
 		if run.Result != nil {
 			setOutcome(n, run.Result, run.Failed)
 		}
@@ -46,10 +40,10 @@ func (p *planner) storeHosted(response *pb.Node, m message.Message, field string
 // answerHosted completes the invocations of a reply with the results of hosted tools in the message after it.
 func (p *planner) answerHosted(replyID string, m message.Message) {
 	runs := m.HostedRuns()
-	for _, run := range runs[:min(len(runs), maxToolCalls)] {
+	for _, run := range runs[:min(len(runs), recorded.MaxToolCalls)] {
 		if run.Name == "" && run.ID != "" {
 			e := &Execution{ToolCallID: run.ID, Result: run.Result, Failed: run.Failed, Echo: true}
-			p.execute(e, slices.Values([]*pb.Node{p.node(replyID)}))
+			p.execute(e, slices.Values([]*pb.Node{p.Node(replyID)}))
 		}
 	}
 }
@@ -60,7 +54,7 @@ func (p *planner) replyWithCalls(c *call, i int, parentID string) *pb.Node {
 	if len(c.turns[i].ToolCalls) > 0 || i+1 == len(c.turns) || c.turns[i+1].ToolCallID == "" {
 		return nil
 	}
-	isAnswered := func(id string) bool { return p.node(id).GetRecording().GetToolCallId() == c.turns[i+1].ToolCallID }
+	isAnswered := func(id string) bool { return p.Node(id).GetRecording().GetToolCallId() == c.turns[i+1].ToolCallID }
 	for n := range p.recentResponses(p.current) {
 		r := n.GetRecording()
 		if len(r.GetCall().GetContext()) > 0 && r.Call.ParentEntryId == parentID && slices.ContainsFunc(r.ToolInvocationIds, isAnswered) {
@@ -75,8 +69,8 @@ func (p *planner) replyWithoutCalls(output *message.Message, parentID string) *p
 	if output == nil || len(output.ToolCalls) == 0 {
 		return nil
 	}
-	entry := p.child(parentID, p.message(message.Message{Role: message.Assistant, Parts: output.Parts}))
-	n := p.node(stored.Entry(entry).GetNodeId())
+	entry := p.child(parentID, p.Message(message.Message{Role: message.Assistant, Parts: output.Parts}))
+	n := p.Node(stored.Entry(entry).GetNodeId())
 	if !n.GetRecording().GetInferred() || len(n.Recording.ToolInvocationIds) > 0 {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -55,7 +56,7 @@ func (p *planner) prepare(c *Call) *call {
 	}
 	input := p.inputMessages(c)
 	prepared := &call{
-		Call: c, sessionKeys: p.sessionKeys(c.SessionKey),
+		Call: c, sessionKeys: p.SessionKeys(c.SessionKey),
 		input: make([]*inputMessage, len(input)), turns: make([]*inputMessage, 0, len(input)),
 	}
 	digests := make([][]byte, len(input))
@@ -66,7 +67,7 @@ func (p *planner) prepare(c *Call) *call {
 		}
 	}
 	if len(input) > 0 {
-		prepared.inputDigest = p.input(digests)
+		prepared.inputDigest = p.Input(digests)
 	}
 	if prepared.keyless() {
 		p.setHistories(prepared.turns)
@@ -79,7 +80,7 @@ func (p *planner) inputMessages(c *Call) []inputMessage {
 	input := make([]inputMessage, 0, c.inputLength())
 	add := func(messages []message.Message) {
 		for _, m := range messages {
-			input = append(input, inputMessage{Message: m, digest: p.message(m), reasoning: m.Has(message.Reasoning), named: isNamedReply(m)})
+			input = append(input, inputMessage{Message: m, digest: p.Message(m), reasoning: m.Has(message.Reasoning), named: isNamedReply(m)})
 		}
 	}
 	leading := leadingInstructions(c.Input)
@@ -100,7 +101,7 @@ func (p *planner) setHistories(turns []*inputMessage) {
 	all := make([]byte, 0, len(turns)*graph.LookupKeyBytes)
 	var history []byte
 	for _, in := range turns {
-		all = p.appendSum(all, "history", history, in.digest)
+		all = p.AppendSum(all, "history", history, in.digest)
 		history = all[len(all)-graph.LookupKeyBytes:]
 		in.history = history
 	}
@@ -116,28 +117,24 @@ const (
 // historyKey returns the lookup key of the reply at an index of the turns; that after the last is the output.
 func (p *planner) historyKey(c *call, kind string, i int) []byte {
 	if i == len(c.turns) {
-		return p.sum(kind, c.Service, string(p.sum("history", string(c.turns[i-1].history), string(c.outputDigest))))
+		return p.Sum(kind, c.Service, string(p.Sum("history", string(c.turns[i-1].history), string(c.outputDigest))))
 	}
-	return p.sum(kind, c.Service, string(c.turns[i].history))
+	return p.Sum(kind, c.Service, string(c.turns[i].history))
 }
-
-func callKey(id string, choice int) []byte { return stored.PlainKey("call", id, strconv.Itoa(choice)) }
-
-func traceKey(id string) []byte { return stored.PlainKey("trace", id) }
 
 // identityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
 // with neither is identified by all that it says.
 func (p *planner) identityKeys(c *call) (exact, byID []byte) {
 	if c.CallID != "" {
-		byID = callKey(c.CallID, c.choice)
+		byID = recorded.CallKey(c.CallID, c.choice)
 	}
 	choice := strconv.Itoa(c.choice)
 	switch {
 	case c.SpanID != "":
 		exact = spanKey(c, c.SpanID)
 	case c.CallID == "":
-		exact = p.sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
-			string(c.inputDigest), string(c.outputDigest), message.JSONText(c.Usage), timestamp(c.Start).AsTime().String(), timestamp(c.End).AsTime().String())
+		exact = p.Sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
+			string(c.inputDigest), string(c.outputDigest), message.JSONText(c.Usage), stored.Timestamp(c.Start).AsTime().String(), stored.Timestamp(c.End).AsTime().String())
 	}
 	return exact, byID
 }
@@ -169,14 +166,10 @@ func (p *planner) findCall(c *call, own *session) *pb.Node {
 // hasOtherID reports whether a response has a call id, and no report gave it the one with the lookup key byID. Calls can
 // share a span: a log record that is emitted when a stream ends has the id of the span around the call.
 func hasOtherID(response *pb.Node, byID []byte) bool {
-	return byID != nil && response.Recording.Call.CallId != "" && !hasKey(response, byID)
+	return byID != nil && response.Recording.Call.CallId != "" && !stored.HasKey(response, byID)
 }
 
-func spanKey(c *call, spanID string) []byte { return choiceKey(c.TraceID, spanID, c.choice) }
-
-func choiceKey(traceID, spanID string, choice int) []byte {
-	return stored.PlainKey("span", traceID, spanID, strconv.Itoa(choice))
-}
+func spanKey(c *call, spanID string) []byte { return recorded.ChoiceKey(c.TraceID, spanID, c.choice) }
 
 // childKey returns the lookup key of the calls whose spans are directly below a span.
 func childKey(c *call, spanID string) []byte {
@@ -194,7 +187,7 @@ func (p *planner) findNested(c *call, own *session) *pb.Node {
 			!isPairedElsewhere(c, n)
 	}
 	if c.ParentSpanID != "" {
-		if n := p.newest(spanKey(c, c.ParentSpanID)); same(n) && !hasKey(n, childKey(c, c.ParentSpanID)) {
+		if n := p.newest(spanKey(c, c.ParentSpanID)); same(n) && !stored.HasKey(n, childKey(c, c.ParentSpanID)) {
 			return n
 		}
 	}
@@ -260,7 +253,7 @@ func (p *planner) mayShare(c *call, own *session, id string) bool {
 	if c.SessionID != "" {
 		return p.latest(p.session(id)) == own
 	}
-	return c.SessionKey == "" || !p.isKeyed(id) || slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return hasKey(p.node(id), key) })
+	return c.SessionKey == "" || !p.isKeyed(id) || slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return stored.HasKey(p.Node(id), key) })
 }
 
 // isOtherAttempt reports whether a call and a response with its id, or with its span (sameSpan), are a failed attempt and

@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -16,19 +17,7 @@ import (
 // incompleteLevel is the feature level of the marks.
 const incompleteLevel = 4
 
-// incompleteKey derives from the key of a trace's spans, so that the deletion of their session finds the marks.
-func incompleteKey(traceID string) []byte { return graph.PendingKey(spansKey(traceID)) }
-
-// anyIncompleteKey is a key of every mark. It saves a lookup for each trace while there is none.
-func anyIncompleteKey() []byte { return stored.PlainKey("incomplete traces") }
-
 func (it *item) digest() []byte { return stored.PlainKey("item", it.name) }
-
-// Incomplete reports whether a request has stored only some of what it has of the trace.
-func (t Trace) Incomplete() (bool, error) {
-	n, err := first(stored.Lookup(t.View, incompleteKey(t.ID)))
-	return n != nil, err
-}
 
 // markIncomplete begins the plan with a mark for each part that its first command may leave unfinished, and ends it with the
 // deletion of those that it finishes. It returns the marks of the parts that the caller of [Run] finishes.
@@ -81,18 +70,18 @@ func (t *part) newMark() *pb.Node {
 	if last == nil {
 		return nil
 	}
-	keys := [][]byte{graph.PendingKey(traceKey(t.traceID)), incompleteKey(t.traceID), anyIncompleteKey()}
-	return &pb.Node{Id: txn.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: last.digest()}}
+	keys := [][]byte{graph.PendingKey(recorded.TraceKey(t.traceID)), recorded.IncompleteKey(t.traceID), recorded.AnyIncompleteKey()}
+	return &pb.Node{Id: txn.NewID(), Type: stored.PendingType, Recording: &pb.Recording{Keys: keys, Pending: last.digest()}}
 }
 
 // incompleteMarks returns the ids of the stored marks that name an item of a part.
 func (p *planner) incompleteMarks(t *part) (ids []string) {
-	if len(p.positions(0, anyIncompleteKey(), 1)) == 0 {
+	if len(p.positions(0, recorded.AnyIncompleteKey(), 1)) == 0 {
 		return nil
 	}
 	byDigest := map[string][]string{}
-	for _, at := range p.positions(0, incompleteKey(t.traceID), MaxPendingOfTrace) {
-		if n := p.nodeAt(at); n != nil {
+	for _, at := range p.positions(0, recorded.IncompleteKey(t.traceID), MaxPendingOfTrace) {
+		if n := p.NodeAt(at); n != nil {
 			digest := string(n.GetRecording().GetPending())
 			byDigest[digest] = append(byDigest[digest], n.Id)
 		}

@@ -5,18 +5,32 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// The roles of the messages that hold a call's tool definitions and parameters.
-const (
-	toolsRole      message.Role = "tools"
-	parametersRole message.Role = "parameters"
-)
+// promptText returns the content of a message's prompt, which must not be empty: its text, or what kinds of parts it has.
+func promptText(m message.Message) string {
+	if text := m.Text(); text != "" {
+		return text
+	}
+	var kinds []string
+	for _, p := range m.Parts {
+		if !slices.Contains(kinds, string(p.Kind)) {
+			kinds = append(kinds, string(p.Kind))
+		}
+	}
+	if len(kinds) == 0 {
+		return "[empty]"
+	}
+	return "[" + strings.Join(kinds, ", ") + "]"
+}
 
 // The defaults of the original calls, and the names of the fields that can hold one.
 const (
@@ -81,7 +95,7 @@ func (p *planner) storeInput(c *call, recorded *pb.ModelCall) (promptID string) 
 	if first == 0 {
 		c = p.splitReplies(p.withWholeInput(c))
 	}
-	if p.err != nil {
+	if p.Err != nil {
 		return ""
 	}
 	p.storeMessages(c, t, first)
@@ -128,7 +142,7 @@ func (p *planner) storeMessages(c *call, t *thread, first int) {
 			run = m.longestRun(i, t.entryID)
 		}
 		if len(run) == 0 && i <= m.lastReply && p.current.lacksText {
-			p.warn(ImportedReason, "masked or deleted messages of an imported session cannot be matched, so its history may be stored again")
+			p.warn(recorded.ImportedReason, "masked or deleted messages of an imported session cannot be matched, so its history may be stored again")
 		}
 		answered := -1
 		if in.Role == message.Tool {
@@ -196,15 +210,15 @@ const maxInheritedRuns = 5000
 
 // continuation returns where the conversation stands before a call's input, and the context up to there. Both are empty
 // unless the provider keeps the conversation.
-func (p *planner) continuation(c *call, recorded *pb.ModelCall) (*thread, []*pb.ContextRun) {
+func (p *planner) continuation(c *call, modelCall *pb.ModelCall) (*thread, []*pb.ContextRun) {
 	if c.PreviousCallID == "" {
 		return &thread{}, nil
 	}
-	recorded.Partial = true
-	for previous := range p.lookup(callKey(c.PreviousCallID, 0), maxCandidates) {
+	modelCall.Partial = true
+	for previous := range p.lookup(recorded.CallKey(c.PreviousCallID, 0), maxCandidates) {
 		before := previous.Recording.Call
 		if before.GetOutputDigest() == nil || len(before.Context) > maxInheritedRuns ||
-			contextLength(before)+len(c.input) >= graph.MaxContextMessages {
+			recorded.ContextLength(before)+len(c.input) >= graph.MaxContextMessages {
 			continue
 		}
 		var t *thread
@@ -218,10 +232,10 @@ func (p *planner) continuation(c *call, recorded *pb.ModelCall) (*thread, []*pb.
 			continue
 		}
 		// New instructions replace those of the previous call.
-		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(stored.Entry(p.node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
+		for c.input[0].Role.IsInstruction() && len(runs) > 0 && message.Role(stored.Entry(p.Node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
 			runs = runs[1:]
 		}
-		recorded.Partial = before.Partial
+		modelCall.Partial = before.Partial
 		return t, runs
 	}
 	return &thread{}, nil
@@ -237,7 +251,7 @@ func (p *planner) threadAfter(previous *pb.Node) (*thread, []*pb.ContextRun) {
 	}
 	t := &thread{entryID: entry.Id, promptID: previous.GetResponse().GetPromptId(), replyID: previous.Id}
 	for _, id := range previous.Recording.ToolInvocationIds {
-		tool := p.node(id)
+		tool := p.Node(id)
 		t.calls = append(t.calls, message.ToolCall{ID: tool.GetRecording().GetToolCallId(), Name: tool.GetToolInvocation().GetToolName()})
 	}
 	return t, appendRun(slices.Clone(before.Context), entry)
@@ -249,7 +263,7 @@ func (p *planner) continues(id string) bool {
 		return true
 	}
 	for seen := map[string]bool{}; id != "" && id != p.current.ID && !seen[id]; {
-		seen[id], id = true, p.newest(successorKey(id)).GetId()
+		seen[id], id = true, p.newest(recorded.SuccessorKey(id)).GetId()
 	}
 	return id == p.current.ID
 }
@@ -267,7 +281,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 	resent, bytes := *c.Call, 0
 	resent.Input, resent.resent.pieces = nil, nil
 	for _, e := range entries {
-		it := p.item(stored.Entry(e))
+		it := recorded.ItemOf(p.Cache, stored.Entry(e))
 		if it.Changed || it.Deleted || it.Refused {
 			it.Screened = &message.Screened{Digest: stored.Entry(e).Digest, Refused: it.Deleted || it.Refused}
 		}
@@ -281,7 +295,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 	p.addSubjectsOf(p.session(previous.SessionId))
 	for i, in := range history.input {
 		e, id := stored.Entry(in.entry), stored.Entry(entries[i]).NodeId
-		if p.pending[in.entry.Id] != nil && e.NodeId == "" && p.node(id) == nil {
+		if p.pending[in.entry.Id] != nil && e.NodeId == "" && p.Node(id) == nil {
 			e.NodeId = id // so that it reads as deleted, not as refused
 		}
 	}
@@ -292,7 +306,7 @@ func (p *planner) copyConversation(c *call, previous *pb.Node) (*thread, []*pb.C
 // putEntry plans the entry of a message. nodeID is empty if a plugin refused the message.
 func (p *planner) putEntry(m message.Message, digest []byte, parentID, nodeID string) *pb.Node {
 	p.noteNew(m, nodeID)
-	n := p.newNode(entryType)
+	n := p.newNode(stored.EntryType)
 	n.Recording.Entry = &pb.ContextEntry{
 		Digest: digest, ParentId: parentID, NodeId: nodeID, Role: string(m.Role),
 		ToolCallId: m.ToolCallID, IsError: m.IsError, Named: m.Role == message.Tool && m.Name != "",
@@ -314,7 +328,7 @@ func (p *planner) settingEntry(role message.Role, value any) string {
 	last := p.settings[role]
 	if !reflect.DeepEqual(value, last.value) {
 		m := message.NewText(role, message.JSONText(value))
-		last = setting{value, m, p.message(m)}
+		last = setting{value, m, p.Message(m)}
 		p.settings[role] = last
 	}
 	return p.sideEntry(last.message, last.digest, string(role)).Id
@@ -330,7 +344,7 @@ func (p *planner) toolsEntry(c *Call) string {
 	if c.resent.rawTools {
 		c = p.parsed(c)
 	}
-	return p.settingEntry(toolsRole, c.Tools)
+	return p.settingEntry(keyed.ToolsRole, c.Tools)
 }
 
 // A setting is tool definitions or parameters as a message. The calls of a batch mostly have the same ones.
@@ -342,12 +356,12 @@ type setting struct {
 
 // storeMessage plans a hidden message node and returns its id, or "" if a plugin refuses it.
 func (p *planner) storeMessage(m message.Message, field string) string {
-	n, l := p.newNode(messageType), layoutOf(m)
+	n, l := p.newNode(stored.MessageType), recorded.LayoutOf(m)
 	n.Recording.Role, n.Recording.Name, n.Recording.Text = string(m.Role), m.Name, m.Text()
 	if !p.screen(n, l, field) {
 		return ""
 	}
-	p.put(n, l.encode())
+	p.put(n, l.Encode())
 	return n.Id
 }
 
@@ -361,8 +375,8 @@ func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
 	case in.Role.IsPrompt():
 		return p.storePrompt(c, i, t, field)
 	case in.Role == message.Tool:
-		if ids := p.node(t.replyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
-			if id, handled := p.storeResult(p.node(ids[answered]), in, field); handled {
+		if ids := p.Node(t.replyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
+			if id, handled := p.storeResult(p.Node(ids[answered]), in, field); handled {
 				return id
 			}
 		}
@@ -372,15 +386,15 @@ func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
 		return whole.Id
 	}
 	n := p.newResponse(t.promptID)
-	n.Recording.Inferred, n.GetResponse().Timestamp = true, timestamp(c.Start, c.End)
+	n.Recording.Inferred, n.GetResponse().Timestamp = true, stored.Timestamp(c.Start, c.End)
 	if c.keyless() {
-		addKey(n, p.historyKey(c, impliedReply, i))
+		stored.AddKey(n, p.historyKey(c, impliedReply, i))
 	}
 	l := setReply(n, in.Message)
 	if !p.screen(n, l, field) {
 		return ""
 	}
-	p.put(n, l.encode())
+	p.put(n, l.Encode())
 	p.storeToolCalls(n, in.Message, field)
 	p.storeHosted(n, in.Message, field)
 	if len(n.Recording.ToolInvocationIds) > 0 && p.isOfEarlierDay(c, i, t) {
@@ -391,12 +405,12 @@ func (p *planner) storeTurn(c *call, i int, t *thread, answered int) string {
 
 func (p *planner) storePrompt(c *call, i int, t *thread, field string) string {
 	m := c.turns[i].Message
-	n, l := p.newNode(promptType), layoutOf(m)
+	n, l := p.newNode(stored.PromptType), recorded.LayoutOf(m)
 	metadata := &pb.PromptMetadata{Model: unknownModel, Temperature: defaultTemperature}
 	if m.Name != "" {
 		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
 	}
-	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: timestamp(c.Start, c.End), Metadata: metadata}}
+	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata}}
 	n.Recording.Inferred, n.Recording.Unstated = true, []string{modelField, temperatureField}
 	if i == len(c.turns)-1 {
 		describePrompt(n, c)
@@ -404,7 +418,7 @@ func (p *planner) storePrompt(c *call, i int, t *thread, field string) string {
 	if !p.screen(n, l, field) {
 		return ""
 	}
-	p.put(n, l.encode()).Follows = t.promptID
+	p.put(n, l.Encode()).Follows = t.promptID
 	return n.Id
 }
 
@@ -413,7 +427,7 @@ func (p *planner) storePrompt(c *call, i int, t *thread, field string) string {
 func describePrompt(n *pb.Node, c *call) {
 	prompt := n.GetPrompt()
 	metadata := prompt.Metadata
-	n.Recording.Inferred, prompt.Timestamp = false, cmp.Or(timestamp(c.Start, c.End), prompt.Timestamp)
+	n.Recording.Inferred, prompt.Timestamp = false, cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
 	if c.Model != "" && state(n, modelField) {
 		metadata.Model = c.Model
 	}
@@ -427,7 +441,7 @@ func describePrompt(n *pb.Node, c *call) {
 	names := message.ToolNames(c.Tools)
 	metadata.ToolsAvailable = nil
 	for _, name := range names[:min(len(names), graph.MaxToolsAvailable)] {
-		metadata.ToolsAvailable = append(metadata.ToolsAvailable, clip(name, graph.MaxNameBytes))
+		metadata.ToolsAvailable = append(metadata.ToolsAvailable, recorded.Clip(name, graph.MaxNameBytes))
 	}
 }
 
@@ -438,7 +452,7 @@ func (p *planner) revisit(c *call, i int) {
 	if !isLastPrompt && (!in.isReply() || in.Name == "" && !in.Has(message.Reasoning)) {
 		return
 	}
-	turn := p.node(stored.Entry(in.entry).NodeId)
+	turn := p.Node(stored.Entry(in.entry).NodeId)
 	r := turn.GetRecording()
 	addName := in.Name != "" && stored.Speaker(turn) == ""
 	addReasoning := in.Has(message.Reasoning) && !r.GetHasReasoning() && len(r.GetChanged()) == 0
@@ -449,7 +463,7 @@ func (p *planner) revisit(c *call, i int) {
 	if n == nil {
 		return
 	}
-	var l *layout
+	var l *recorded.Layout
 	switch {
 	case isLastPrompt:
 		describePrompt(n, c)
@@ -459,6 +473,6 @@ func (p *planner) revisit(c *call, i int) {
 		addCustom(n, map[string]string{stored.NameMetadata: in.Name})
 	}
 	if p.screen(n, l, place("input", in.Message)) {
-		p.put(n, l.encode())
+		p.put(n, l.Encode())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
@@ -22,11 +23,11 @@ func (p *planner) maskedScope(sessionKey, user string) (ids []string) {
 	if !p.txn.HasPlugins() {
 		return nil
 	}
-	metadata := p.node(p.current.ID).GetSession().GetMetadata()
-	if sessionKey != "" && metadata[SessionKeyMetadata] != sessionKey {
+	metadata := p.Node(p.current.ID).GetSession().GetMetadata()
+	if sessionKey != "" && metadata[recorded.SessionKeyMetadata] != sessionKey {
 		ids = append(ids, sessionKey)
 	}
-	if user != "" && metadata[UserMetadata] != user {
+	if user != "" && metadata[recorded.UserMetadata] != user {
 		ids = append(ids, user)
 	}
 	return ids
@@ -54,7 +55,7 @@ func (p *planner) hideScopeOfCall(c *call) {
 	if c.SpanID == "" || c.SharedSpan {
 		return
 	}
-	for _, id := range p.maskedScope(c.SessionKey, c.SessionMetadata[UserMetadata]) {
+	for _, id := range p.maskedScope(c.SessionKey, c.SessionMetadata[recorded.UserMetadata]) {
 		hidden := *c.Call // the report may be planned again
 		hidden.Metadata, hidden.Parameters = maps.Clone(c.Metadata), maps.Clone(c.Parameters)
 		for key, value := range hidden.Metadata {

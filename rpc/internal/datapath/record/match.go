@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -25,7 +26,7 @@ func (p *planner) entries(prefix []byte, most int) (found []*pb.Node) {
 	s := p.current
 	for _, planned := range slices.Backward(p.index[indexKey(s.ID, prefix)]) {
 		if planned.key[:len(prefix)] == string(prefix) {
-			found = append(found, p.node(planned.id))
+			found = append(found, p.Node(planned.id))
 			if len(found) == most {
 				return found
 			}
@@ -35,7 +36,7 @@ func (p *planner) entries(prefix []byte, most int) (found []*pb.Node) {
 		return found
 	}
 	for _, at := range p.positions(s.position, prefix, maxRepeats) {
-		if n := p.nodeAt(at); n != nil {
+		if n := p.NodeAt(at); n != nil {
 			found = append(found, n)
 			if len(found) == most {
 				break
@@ -152,9 +153,9 @@ func (p *planner) splitReply(in *inputMessage) []*inputMessage {
 	for n := min(len(in.Parts), maxSplitParts); n > 0 && len(in.ToolCalls) > 0 && in.Screened == nil; n-- {
 		first, second := *in, *in
 		first.Parts, first.ToolCalls, second.Parts = in.Parts[:n], nil, in.Parts[n:]
-		first.digest = p.message(first.Message)
+		first.digest = p.Message(first.Message)
 		for _, e := range p.entries(first.digest[:graph.LookupKeyBytes/2], maxCandidates) {
-			second.digest = p.message(second.Message)
+			second.digest = p.Message(second.Message)
 			if p.child(e.Id, second.digest) != nil {
 				first.reasoning, second.reasoning = first.Has(message.Reasoning), second.Has(message.Reasoning)
 				return []*inputMessage{&first, &second}
@@ -172,18 +173,18 @@ func (p *planner) reindex() {
 		return
 	}
 	s.reindexed = true
-	for e, err := range p.view.Walk(graph.Walk{Session: s.position, Type: entryType, OldestFirst: true}) {
-		if !p.ok(err) {
+	for e, err := range p.View.Walk(graph.Walk{Session: s.position, Type: stored.EntryType, OldestFirst: true}) {
+		if !p.OK(err) {
 			return
 		}
-		n := proto.CloneOf(p.nodeAt(e.Position))
+		n := proto.CloneOf(p.NodeAt(e.Position))
 		if n == nil {
 			continue
 		}
-		item := p.item(stored.Entry(n))
+		item := recorded.ItemOf(p.Cache, stored.Entry(n))
 		s.lacksText = s.lacksText || item.NodeID == "" || mask.In(item.Text())
 		if item.NodeID != "" {
-			stored.Entry(n).Digest = p.message(item.Message)
+			stored.Entry(n).Digest = p.Message(item.Message)
 			p.remember(n)
 		}
 	}

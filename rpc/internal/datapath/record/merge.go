@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -19,18 +20,18 @@ func (s *session) rearrangeable() bool { return s != nil && s.active && !s.held 
 
 // members returns the nodes of a session of a type (0: all), oldest first, or false if there are more than most.
 func (p *planner) members(s *session, t pb.NodeType, most int) (nodes []*pb.Node, ok bool) {
-	if count, err := p.view.CountNodes(s.position, t); !p.ok(err) || count > int64(most) {
+	if count, err := p.View.CountNodes(s.position, t); !p.OK(err) || count > int64(most) {
 		return nil, false
 	}
-	for e, err := range p.view.Walk(graph.Walk{Session: s.position, Type: t, OldestFirst: true}) {
-		if !p.ok(err) {
+	for e, err := range p.View.Walk(graph.Walk{Session: s.position, Type: t, OldestFirst: true}) {
+		if !p.OK(err) {
 			return nil, false
 		}
-		if e.Type != chunkType && e.Type != sessionType {
-			nodes = append(nodes, p.nodeAt(e.Position))
+		if e.Type != stored.ChunkType && e.Type != stored.SessionType {
+			nodes = append(nodes, p.NodeAt(e.Position))
 		}
 	}
-	return nodes, p.err == nil
+	return nodes, p.Err == nil
 }
 
 // requireOneCommand keeps the writes together, and drops them if they do not fit into a command.
@@ -91,7 +92,7 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 	}
 	var changed []*pb.Node
 	for _, id := range slices.Sorted(maps.Keys(m.edited)) {
-		n, before := m.edited[id], p.edit(p.node(id))
+		n, before := m.edited[id], p.edit(p.Node(id))
 		m.rewriteReferences(n)
 		if m.successor[id] == "" && !proto.Equal(n, before) {
 			changed = append(changed, n)
@@ -111,14 +112,14 @@ func (p *planner) merge(from *session, members []*pb.Node) {
 
 // mergeMetadata gives the current session the metadata of another, so that the erasure of a subject still finds its nodes.
 func (p *planner) mergeMetadata(from *session) {
-	n, subjects := p.edit(p.node(p.current.ID)), p.current.subjects
+	n, subjects := p.edit(p.Node(p.current.ID)), p.current.subjects
 	data := n.GetSession()
 	if data.Metadata == nil {
 		data.Metadata = map[string]string{}
 	}
 	before := len(data.Metadata)
-	addMissing(data.Metadata, p.node(from.ID).GetSession().GetMetadata())
-	subjects = p.withOtherSubjects(subject.Join(subjects, from.subjects), p.node(from.ID).GetSession().GetMetadata(), data.Metadata)
+	addMissing(data.Metadata, p.Node(from.ID).GetSession().GetMetadata())
+	subjects = p.withOtherSubjects(subject.Join(subjects, from.subjects), p.Node(from.ID).GetSession().GetMetadata(), data.Metadata)
 	if len(data.Metadata) > before || subjects != p.current.subjects {
 		p.current.subjects = subjects
 		p.put(n, "").SubjectDigests = []byte(subjects)
@@ -127,7 +128,7 @@ func (p *planner) mergeMetadata(from *session) {
 
 // path returns an entry and its ancestors, at most so many, in the order of the conversation.
 func (p *planner) path(id string, most int) (entries []*pb.Node) {
-	for n := p.node(id); stored.Entry(n) != nil && len(entries) < most; n = p.node(stored.Entry(n).ParentId) {
+	for n := p.Node(id); stored.Entry(n) != nil && len(entries) < most; n = p.Node(stored.Entry(n).ParentId) {
 		entries = append(entries, n)
 	}
 	slices.Reverse(entries)
@@ -177,11 +178,11 @@ func (m *merger) matchPath(path []*pb.Node) {
 // unify makes the entry from a duplicate of the entry into, and their nodes one unless they are two calls.
 func (m *merger) unify(from, into *pb.Node) {
 	m.successor[from.Id] = into.Id
-	a, b := m.node(stored.Entry(from).NodeId), m.node(m.resolve(stored.Entry(into).NodeId))
+	a, b := m.Node(stored.Entry(from).NodeId), m.Node(m.resolve(stored.Entry(into).NodeId))
 	switch {
 	case a == nil || b == nil || a == b || m.successor[a.Id] != "":
-	case a.Type != b.Type || a.Type == toolType: // invocations follow their responses
-	case a.Type != responseType:
+	case a.Type != b.Type || a.Type == stored.ToolType: // invocations follow their responses
+	case a.Type != stored.ResponseType:
 		m.successor[a.Id] = b.Id
 		if a.GetPrompt() != nil && b.GetRecording().GetInferred() && !a.GetRecording().GetInferred() {
 			n := m.version(b)
@@ -202,16 +203,16 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 	m.successor[inferred.Id] = kept.Id
 	m.version(kept)
 	for i, id := range inferred.Recording.ToolInvocationIds {
-		goes := m.node(m.resolve(id))
+		goes := m.Node(m.resolve(id))
 		if goes == nil {
 			continue
 		}
 		m.version(goes)
 		ids := kept.GetRecording().GetToolInvocationIds()
-		if i >= len(ids) || m.node(m.resolve(ids[i])) == nil || m.resolve(ids[i]) == goes.Id {
+		if i >= len(ids) || m.Node(m.resolve(ids[i])) == nil || m.resolve(ids[i]) == goes.Id {
 			continue
 		}
-		stays := m.node(m.resolve(ids[i]))
+		stays := m.Node(m.resolve(ids[i]))
 		if stays.SessionId != m.current.ID {
 			goes, stays = stays, goes
 		}
@@ -238,13 +239,13 @@ func (p *planner) copyExecution(n, duplicate *pb.Node) bool {
 	}
 	n.Recording.ExecutionDigest, n.Recording.TraceId, n.Recording.SpanId = r.ExecutionDigest, r.TraceId, r.SpanId
 	for _, key := range r.Keys {
-		addKey(n, key)
+		stored.AddKey(n, key)
 	}
 	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
 	to.RetryCount = from.RetryCount
 	var text *string
-	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, resultField) != nil {
-		text = new(p.text(duplicate, resultField))
+	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, stored.ResultField) != nil {
+		text = new(p.Text(duplicate, stored.ResultField))
 	}
 	setOutcome(n, text, from.Status == statusFailed)
 	return true
@@ -255,7 +256,7 @@ func (p *planner) carryExecutions(to, from *pb.Node) {
 	ids := to.Recording.ToolInvocationIds
 	for i, id := range from.Recording.ToolInvocationIds {
 		if i < len(ids) {
-			if n := p.edit(p.node(ids[i])); p.copyExecution(n, p.node(id)) {
+			if n := p.edit(p.Node(ids[i])); p.copyExecution(n, p.Node(id)) {
 				p.put(n, "")
 			}
 		}
@@ -277,7 +278,7 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 	for _, read := range r.GetExtraction().GetMessages() {
 		read.PromptId = m.resolve(read.PromptId)
 	}
-	for _, use := range documentUses(n) {
+	for _, use := range recorded.DocumentUses(n) {
 		use.NodeId = m.resolve(use.NodeId)
 	}
 	if t := n.GetToolInvocation(); t != nil {
@@ -297,7 +298,7 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 		id := m.resolve(e.Id)
 		parentID, moved := m.parent[id]
 		if !moved {
-			parentID = stored.Entry(m.node(id)).GetParentId()
+			parentID = stored.Entry(m.Node(id)).GetParentId()
 		}
 		c.Context = appendRun(c.Context, &pb.Node{Id: id, Recording: &pb.Recording{Entry: &pb.ContextEntry{ParentId: parentID}}})
 	}

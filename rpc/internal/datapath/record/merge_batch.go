@@ -51,7 +51,7 @@ func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) 
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			p := newPlanner(t, snap)
 			done = plan(p, merges)
-			return p.plan(), p.err
+			return p.plan(), p.Err
 		})
 		isRefused := txn.HasReason(err, graph.ReasonNotRearranged, graph.ReasonHeld)
 		if err != nil && !isRefused {
@@ -73,7 +73,7 @@ func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) 
 func (p *planner) mergeable(m Merge) (from, into *session, ok bool) {
 	from, into = p.session(m.From), p.session(m.Into)
 	if from != nil && into == nil && m.Anchor != "" {
-		into = p.session(p.node(m.Anchor).GetSessionId())
+		into = p.session(p.Node(m.Anchor).GetSessionId())
 	}
 	return from, into, from != into && from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) && !p.haveOtherUsers(from, into)
 }
@@ -120,10 +120,10 @@ func (p *planner) moveSessions(merges []Merge) (done int) {
 // showMerged makes the later merges of the plan see the result of this one.
 func (m *merger) showMerged(members []*pb.Node) {
 	for id := range m.successor {
-		m.nodes[id] = nil
+		m.Nodes[id] = nil
 	}
 	for _, member := range members {
-		if n := proto.CloneOf(m.nodes[member.Id]); n != nil {
+		if n := proto.CloneOf(m.Nodes[member.Id]); n != nil {
 			n.SessionId = m.current.ID
 			m.remember(n)
 		}
@@ -136,8 +136,8 @@ func (p *planner) adoptKeys(merges []Merge) (done int) {
 	for _, m := range merges {
 		if from, into, ok := p.mergeable(m); ok && p.isKeyed(into.ID) {
 			p.current = from
-			n := p.edit(p.node(from.ID))
-			n.Recording.SessionKeys = p.node(into.ID).Recording.SessionKeys
+			n := p.edit(p.Node(from.ID))
+			n.Recording.SessionKeys = p.Node(into.ID).Recording.SessionKeys
 			p.put(n, "").SubjectDigests = []byte(from.subjects)
 			p.mergeMetadata(into)
 		}

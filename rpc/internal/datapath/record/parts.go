@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -22,11 +23,11 @@ func (p *planner) uses(n *pb.Node) (ids []string) {
 		ids = append(append(ids, n.GetId()), n.GetRecording().GetToolInvocationIds()...)
 	}
 	c := stored.Call(n)
-	for _, e := range append(p.usedEntries(c), p.node(c.GetToolsEntryId()), p.node(c.GetParametersEntryId())) {
-		add(p.node(stored.Entry(e).GetNodeId()))
+	for _, e := range append(p.usedEntries(c), p.Node(c.GetToolsEntryId()), p.Node(c.GetParametersEntryId())) {
+		add(p.Node(stored.Entry(e).GetNodeId()))
 		add(e)
 	}
-	for _, use := range documentUses(n) {
+	for _, use := range recorded.DocumentUses(n) {
 		ids = append(ids, use.NodeId)
 	}
 	ids = append(ids, n.GetResponse().GetPromptId())
@@ -36,17 +37,17 @@ func (p *planner) uses(n *pb.Node) (ids []string) {
 			ids = append(ids, e.ToNodeId)
 		}
 	}
-	return slices.DeleteFunc(ids, func(id string) bool { return p.node(id).GetSessionId() != p.current.ID })
+	return slices.DeleteFunc(ids, func(id string) bool { return p.Node(id).GetSessionId() != p.current.ID })
 }
 
 func (p *planner) edgesFrom(id string) (edges []*pb.Edge) {
-	rec, found, err := p.view.NodeByID(id)
-	if !p.ok(err) || !found {
+	rec, found, err := p.View.NodeByID(id)
+	if !p.OK(err) || !found {
 		return nil
 	}
-	for e, err := range p.view.Edges(graph.EdgeWalk{Node: rec.Position}) {
+	for e, err := range p.View.Edges(graph.EdgeWalk{Node: rec.Position}) {
 		edge, decodeErr := e.Edge()
-		if !p.ok(cmp.Or(err, decodeErr)) {
+		if !p.OK(cmp.Or(err, decodeErr)) {
 			return nil
 		}
 		edges = append(edges, edge)
@@ -54,34 +55,21 @@ func (p *planner) edgesFrom(id string) (edges []*pb.Edge) {
 	return edges
 }
 
-// ResponsesOf returns the responses of all choices of the call with a response id or a call id.
-func ResponsesOf(v stored.View, id string) (all []*pb.Node, err error) {
-	n, err := stored.In(v)(id)
-	if n == nil && err == nil {
-		n, err = ResponseOfCall(v, id)
-	}
-	for n.GetResponse() != nil && (all == nil || n.SessionId == all[0].SessionId) && len(all) < maxOutputs {
-		all = append(all, n)
-		n, err = first(stored.Lookup(v, callKey(stored.Call(n).GetCallId(), len(all))))
-	}
-	return all, err
-}
-
 // exclusive returns some members of the current session, with the nodes that no other call or span needs.
 func (p *planner) exclusive(members map[string]bool) []string {
 	only := map[string]bool{}
 	for id := range members {
-		for _, used := range p.uses(p.node(id)) {
+		for _, used := range p.uses(p.Node(id)) {
 			only[used] = true
 		}
 	}
-	for _, t := range []pb.NodeType{responseType, stored.SpanType} {
-		for n, err := range stored.Walk(p.view, graph.Walk{Session: p.current.position, Type: t}) {
-			if !p.ok(err) || members[n.Id] || n.Recording.GetInferred() {
+	for _, t := range []pb.NodeType{stored.ResponseType, stored.SpanType} {
+		for n, err := range stored.Walk(p.View, graph.Walk{Session: p.current.position, Type: t}) {
+			if !p.OK(err) || members[n.Id] || n.Recording.GetInferred() {
 				continue
 			}
 			for _, used := range p.uses(n.Node) {
-				if !members[used] && !members[p.node(used).GetToolInvocation().GetResponseId()] {
+				if !members[used] && !members[p.Node(used).GetToolInvocation().GetResponseId()] {
 					delete(only, used)
 				}
 			}
@@ -95,18 +83,18 @@ func Exclusive(snap *txn.Snapshot, sessionID string, members map[string]bool) (n
 	p := newPlanner(nil, snap)
 	p.current = p.session(sessionID)
 	if p.current == nil {
-		return nil, p.err
+		return nil, p.Err
 	}
 	for _, id := range p.exclusive(members) {
-		nodes = append(append(nodes, p.node(id)), p.chunksOf(p.node(id))...)
+		nodes = append(append(nodes, p.Node(id)), p.chunksOf(p.Node(id))...)
 	}
-	return nodes, p.err
+	return nodes, p.Err
 }
 
 func (p *planner) chunksOf(n *pb.Node) (chunks []*pb.Node) {
 	for _, a := range n.GetRecording().GetAttachments() {
 		for _, id := range a.ChunkIds {
-			if chunk := p.node(id); chunk != nil {
+			if chunk := p.Node(id); chunk != nil {
 				chunks = append(chunks, chunk)
 			}
 		}
@@ -130,8 +118,8 @@ func (p *planner) moveCall(c *call) (sessionID string) {
 	p.current = from
 	responses := map[string]bool{}
 	var used []string
-	for choice := range maxOutputs {
-		n := p.newest(choiceKey(c.TraceID, c.SpanID, choice))
+	for choice := range recorded.MaxOutputs {
+		n := p.newest(recorded.ChoiceKey(c.TraceID, c.SpanID, choice))
 		if n == nil {
 			break
 		}
@@ -157,7 +145,7 @@ func (p *planner) copyMembers(ids []string, calls map[string]bool) {
 	copies := map[string]string{}
 	var originals []*pb.Node
 	for _, id := range ids {
-		if n := p.node(id); n.Type == stored.DocumentType {
+		if n := p.Node(id); n.Type == stored.DocumentType {
 			copies[id] = p.copyDocument(n)
 		} else if copies[id] == "" {
 			for _, n := range append(p.chunksOf(n), n) {
@@ -175,7 +163,7 @@ func (p *planner) copyMembers(ids []string, calls map[string]bool) {
 	for _, old := range originals {
 		n := p.edit(old)
 		for _, path := range append([]string{"id", "session_id", "recording.attachments.chunk_ids"}, stored.KindOf(n.Type).Identifiers...) {
-			p.ok(stored.EditValues(n, path, rename))
+			p.OK(stored.EditValues(n, path, rename))
 		}
 		if e := stored.Entry(n); e != nil {
 			e.ParentId = copies[stored.Entry(old).ParentId]
@@ -186,12 +174,12 @@ func (p *planner) copyMembers(ids []string, calls map[string]bool) {
 			n.Recording.Call, n.Recording.Keys = nil, nil
 			n.Recording.Inferred = true
 		}
-		if step := p.put(n, ""); n.Type == promptType {
+		if step := p.put(n, ""); n.Type == stored.PromptType {
 			step.Follows = lastPrompt
 			lastPrompt = n.Id
 		}
 		for _, e := range p.edgesFrom(old.Id) {
-			if to := p.node(e.ToNodeId); to != nil && graph.OutsideSessions(to) {
+			if to := p.Node(e.ToNodeId); to != nil && graph.OutsideSessions(to) {
 				p.link(n.Id, to.Id, e.Type, e.Properties)
 			}
 		}
@@ -210,7 +198,7 @@ func cleared(s *pb.StoredSpan) *pb.StoredSpan {
 // PlanRemoval returns the writes that remove one member of a session. A chunk goes with its owner.
 func PlanRemoval(snap *txn.Snapshot, id string) ([]*logpb.RecordWrite, error) {
 	return planMember(snap, id, func(p *planner, n *pb.Node) {
-		if n.Type != chunkType {
+		if n.Type != stored.ChunkType {
 			p.detachSharers(n)
 			p.remove(id)
 		}
@@ -232,9 +220,9 @@ func PlanRescue(snap *txn.Snapshot, id, sessionID string, withContent bool) ([]*
 // planMember plans without a transaction, because a restore also erases offline.
 func planMember(snap *txn.Snapshot, id string, plan func(*planner, *pb.Node)) (writes []*logpb.RecordWrite, err error) {
 	p := newPlanner(nil, snap)
-	p.current = p.session(p.node(id).GetSessionId())
+	p.current = p.session(p.Node(id).GetSessionId())
 	if p.current != nil && !p.current.held {
-		plan(p, p.node(id))
+		plan(p, p.Node(id))
 	}
 	for _, step := range p.writes {
 		if n := step.GetCreate(); n != nil {
@@ -244,5 +232,5 @@ func planMember(snap *txn.Snapshot, id string, plan func(*planner, *pb.Node)) (w
 		}
 		writes = append(writes, step.RecordWrite)
 	}
-	return writes, p.err
+	return writes, p.Err
 }

@@ -7,13 +7,11 @@ import (
 	"encoding/binary"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 const (
@@ -25,45 +23,6 @@ const (
 	maxComparisons, maxBlocks = 20_000, 16
 )
 
-// A byteRange is a part of a text.
-type byteRange struct{ Start, End int }
-
-// unescaped yields the characters of a text and where they are, without white space and JSON escapes, however often the
-// text was encoded.
-func unescaped(text string) iter.Seq2[rune, byteRange] {
-	return func(yield func(rune, byteRange) bool) {
-		var high rune
-		start, escaped := 0, false
-		for i := 0; i < len(text); {
-			if !escaped && high == 0 {
-				start = i
-			}
-			r, size := utf8.DecodeRuneInString(text[i:])
-			i += size
-			wasEscaped := escaped
-			escaped = r == '\\'
-			if wasEscaped && r == 'u' && i+4 <= len(text) {
-				if unit, err := strconv.ParseUint(text[i:i+4], 16, 16); err == nil {
-					r, i = rune(unit), i+4
-				}
-			}
-			switch {
-			case r == '\\', unicode.IsSpace(r), wasEscaped && strings.ContainsRune("nrtf", r):
-				continue
-			case utf16.IsSurrogate(r) && high == 0:
-				high = r
-				continue
-			case utf16.IsSurrogate(r):
-				r = utf16.DecodeRune(high, r)
-			}
-			high = 0
-			if !yield(r, byteRange{start, i}) {
-				return
-			}
-		}
-	}
-}
-
 // A foldedText is the unescaped characters of a text without its quotes, so that JSON and Python print a value alike.
 type foldedText struct {
 	text string
@@ -74,7 +33,7 @@ type foldedText struct {
 func fold(text string) foldedText {
 	var f foldedText
 	var b strings.Builder
-	for r, at := range unescaped(text[:min(len(text), maxScannedBytes)]) {
+	for r, at := range recorded.Unescaped(text[:min(len(text), maxScannedBytes)]) {
 		if r == '"' || r == '\'' {
 			continue
 		}
@@ -88,18 +47,18 @@ func fold(text string) foldedText {
 }
 
 // original returns where a part of the folded text is in the original. It is empty if the part is.
-func (f foldedText) original(part byteRange) byteRange {
+func (f foldedText) original(part recorded.ByteRange) recorded.ByteRange {
 	if part.Start >= part.End || part.End > len(f.text) {
-		return byteRange{}
+		return recorded.ByteRange{}
 	}
-	return byteRange{int(f.starts[part.Start]), int(f.ends[part.End-1])}
+	return recorded.ByteRange{int(f.starts[part.Start]), int(f.ends[part.End-1])}
 }
 
 // folded is the inverse of original.
-func (f foldedText) folded(part byteRange) byteRange {
+func (f foldedText) folded(part recorded.ByteRange) recorded.ByteRange {
 	start, _ := slices.BinarySearch(f.starts, int32(part.Start))
 	end, _ := slices.BinarySearch(f.starts, int32(part.End))
-	return byteRange{start, end}
+	return recorded.ByteRange{start, end}
 }
 
 // mayHaveBlock reports whether a text has the name of a recall block's tag. Its brackets may be escaped.
@@ -109,7 +68,7 @@ func mayHaveBlock(text string) bool {
 
 // blocks returns the recall blocks of the text. An opening tag without an end, as in an instruction that explains the
 // block, is not a part of the next one.
-func (f foldedText) blocks() (all []byteRange) {
+func (f foldedText) blocks() (all []recorded.ByteRange) {
 	for from := 0; len(all) < maxBlocks; {
 		length := strings.Index(f.text[from:], graph.RecalledClose)
 		if length < 0 {
@@ -117,7 +76,7 @@ func (f foldedText) blocks() (all []byteRange) {
 		}
 		end := from + length + len(graph.RecalledClose)
 		if start := strings.LastIndex(f.text[from:end], graph.RecalledOpen); start >= 0 {
-			all = append(all, byteRange{from + start, end})
+			all = append(all, recorded.ByteRange{from + start, end})
 		}
 		from = end
 	}
@@ -137,12 +96,12 @@ func anchorOf(folded string) uint32 {
 }
 
 // fingerprints returns those of the passages that are long enough.
-func (d *digester) fingerprints(passages ...string) (all []fingerprint) {
+func fingerprints(d *keyed.Digester, passages ...string) (all []fingerprint) {
 	for _, passage := range passages {
 		text := fold(passage[:min(len(passage), 8*maxPassageBytes)]).text
 		text = text[:min(len(text), maxPassageBytes)]
 		if len(text) >= minPassageBytes {
-			all = append(all, fingerprint{anchorOf(text), len(text), d.sum("passage", text)})
+			all = append(all, fingerprint{anchorOf(text), len(text), d.Sum("passage", text)})
 		}
 	}
 	return all
@@ -150,7 +109,7 @@ func (d *digester) fingerprints(passages ...string) (all []fingerprint) {
 
 // findPassages yields the digest and the place of each passage in a text, in one pass. Of two that overlap it takes the
 // earlier, and then the longer.
-func (d *digester) findPassages(f foldedText, wanted []fingerprint) iter.Seq2[string, byteRange] {
+func findPassages(d *keyed.Digester, f foldedText, wanted []fingerprint) iter.Seq2[string, recorded.ByteRange] {
 	lengths, digests := map[uint32][]int{}, map[string]bool{}
 	for _, w := range slices.SortedFunc(slices.Values(wanted), func(a, b fingerprint) int { return cmp.Compare(b.Length, a.Length) }) {
 		if known := lengths[w.Anchor]; len(known) == 0 || known[len(known)-1] != w.Length {
@@ -158,16 +117,16 @@ func (d *digester) findPassages(f foldedText, wanted []fingerprint) iter.Seq2[st
 		}
 		digests[string(w.Digest)] = true
 	}
-	return func(yield func(string, byteRange) bool) {
+	return func(yield func(string, recorded.ByteRange) bool) {
 		for at, compared := 0, 0; at+minPassageBytes <= len(f.text) && compared < maxComparisons; at++ {
 			for _, length := range lengths[anchorOf(f.text[at:])] {
 				compared++
-				digest := string(d.sum("passage", f.text[at:min(at+length, len(f.text))]))
+				digest := string(d.Sum("passage", f.text[at:min(at+length, len(f.text))]))
 				if !digests[digest] {
 					continue
 				}
 				end := min(at+length, len(f.text))
-				if !yield(digest, byteRange{at, end}) {
+				if !yield(digest, recorded.ByteRange{at, end}) {
 					return
 				}
 				at = end - 1

@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -60,11 +61,11 @@ func (p *planner) sealer() cipher.AEAD {
 
 // pendingOf returns the pending nodes of a trace, oldest first, and their size.
 func (p *planner) pendingOf(traceID string) (nodes []*pb.Node, bytes int) {
-	for at, err := range p.snap.Graph.Lookup(0, graph.PendingKey(traceKey(traceID))) {
-		if !p.ok(err) {
+	for at, err := range p.snap.Graph.Lookup(0, graph.PendingKey(recorded.TraceKey(traceID))) {
+		if !p.OK(err) {
 			break
 		}
-		if n := p.read(p.view.NodeAt(at)); n.GetType() == pendingType {
+		if n := p.Decode(p.View.NodeAt(at)); n.GetType() == stored.PendingType {
 			nodes, bytes = append(nodes, n), bytes+len(n.Recording.Pending)
 		}
 	}
@@ -98,7 +99,7 @@ func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
 
 // LoadPending returns what waits in some traces, oldest first within each.
 func LoadPending(snap *txn.Snapshot, traceIDs []string) (all []*Pending, err error) {
-	if count, err := snap.Graph.CountNodes(0, pendingType); err != nil || count == 0 {
+	if count, err := snap.Graph.CountNodes(0, stored.PendingType); err != nil || count == 0 {
 		return nil, err
 	}
 	p := newPlanner(nil, snap)
@@ -112,7 +113,7 @@ func LoadPending(snap *txn.Snapshot, traceIDs []string) (all []*Pending, err err
 		}
 		all = append(all, p.unseal(aead, nodes)...)
 	}
-	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), p.err
+	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), p.Err
 }
 
 // ExpiredPending returns some of what has waited for PendingTTL, oldest first.
@@ -134,7 +135,7 @@ func EachPending(snap *txn.Snapshot, visit func(*Pending)) error {
 			visit(pending)
 		}
 	}
-	return p.err
+	return p.Err
 }
 
 // pendingUntil yields what was stored up to a time, oldest first, in portions of bounded size.
@@ -142,8 +143,8 @@ func (p *planner) pendingUntil(until int64) iter.Seq[[]*Pending] {
 	return func(yield func([]*Pending) bool) {
 		var nodes []*pb.Node
 		aead, bytes, last := p.sealer(), 0, int64(0)
-		for e, err := range p.view.Walk(graph.Walk{Type: pendingType, OldestFirst: true}) {
-			if !p.ok(err) || e.Time > until {
+		for e, err := range p.View.Walk(graph.Walk{Type: stored.PendingType, OldestFirst: true}) {
+			if !p.OK(err) || e.Time > until {
 				break
 			}
 			if (len(nodes) >= pendingAtOnce || bytes > MaxPendingBytes) && e.Time != last { // the pieces of one command stay together
@@ -152,7 +153,7 @@ func (p *planner) pendingUntil(until int64) iter.Seq[[]*Pending] {
 				}
 				nodes, bytes = nil, 0
 			}
-			if n := p.read(p.view.NodeAt(e.Position)); n != nil && !hasKey(n, anyIncompleteKey()) {
+			if n := p.Decode(p.View.NodeAt(e.Position)); n != nil && !stored.HasKey(n, recorded.AnyIncompleteKey()) {
 				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
 			}
 		}
@@ -166,8 +167,8 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 		return nil
 	}
 	return runPlan(t, func(p *planner) {
-		total, err := p.view.CountNodes(0, pendingType)
-		p.ok(err)
+		total, err := p.View.CountNodes(0, stored.PendingType)
+		p.OK(err)
 		type usage struct{ nodes, bytes int }
 		aead, used := p.sealer(), map[string]usage{}
 		for _, g := range add {
@@ -176,7 +177,7 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 				nodes, bytes := p.pendingOf(g.TraceID)
 				u = usage{len(nodes), bytes}
 			} else if !known {
-				u.nodes = len(p.positions(0, graph.PendingKey(traceKey(g.TraceID)), 2*MaxPendingOfTrace))
+				u.nodes = len(p.positions(0, graph.PendingKey(recorded.TraceKey(g.TraceID)), 2*MaxPendingOfTrace))
 			}
 			pieces, most := len(g.Data)/pieceBytes+1, MaxPendingOfTrace
 			if g.Scope {
@@ -207,17 +208,17 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 }
 
 func (p *planner) putPending(aead cipher.AEAD, g *Pending) {
-	keys := [][]byte{graph.PendingKey(traceKey(g.TraceID))}
+	keys := [][]byte{graph.PendingKey(recorded.TraceKey(g.TraceID))}
 	for _, key := range g.SessionKeys[:min(len(g.SessionKeys), graph.MaxLookupKeys-1)] {
 		if key != "" {
-			keys = append(keys, graph.PendingKey(p.sessionKeys(key)[0]))
+			keys = append(keys, graph.PendingKey(p.SessionKeys(key)[0]))
 		}
 	}
 	group := stored.PlainKey("pieces", txn.NewID())
 	// #nosec G407 -- this AEAD generates a random nonce
 	sealed := aead.Seal(nil, nil, append(stored.AppendFields(nil, []string{g.TraceID}), g.Data...), nil)
 	for piece := range slices.Chunk(sealed, pieceBytes) {
-		p.put(&pb.Node{Id: txn.NewID(), Type: pendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
+		p.put(&pb.Node{Id: txn.NewID(), Type: stored.PendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
 	}
 }
 
@@ -238,7 +239,7 @@ func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*Execut
 			changed = changed || *text != before
 		}
 		for _, m := range messages {
-			digest := p.message(*m)
+			digest := p.Message(*m)
 			changed, refused = false, false
 			screen(&m.Name)
 			for i := range m.Parts {

@@ -7,34 +7,22 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-const (
-	sessionType  = stored.SessionType
-	promptType   = stored.PromptType
-	responseType = stored.ResponseType
-	toolType     = stored.ToolType
-	agentType    = stored.AgentType
-	messageType  = stored.MessageType
-	entryType    = stored.EntryType
-	chunkType    = stored.ChunkType
-	pendingType  = stored.PendingType
-)
-
 // A planner collects the writes of calls. Its reads see the snapshot and those writes.
 type planner struct {
-	reader
-	*digester
+	*stored.Cache
+	*keyed.Digester
 	// txn is nil in a planner that only reads.
 	txn  *txn.Txn
 	snap *txn.Snapshot
@@ -81,9 +69,9 @@ type planner struct {
 type indexed struct{ key, id string }
 
 func newPlanner(t *txn.Txn, snap *txn.Snapshot) *planner {
-	key := callsKey(snap.Digester())
+	key := keyed.SecretOf(snap.Digester())
 	return &planner{
-		reader: newReader(snap.Graph), digester: newDigester(key), txn: t, snap: snap, key: key, result: &Result{},
+		Cache: stored.NewCache(snap.Graph), Digester: keyed.New(key), txn: t, snap: snap, key: key, result: &Result{},
 		pending: map[string]*txn.Step{}, index: map[[2]string][]indexed{}, keys: map[string]graph.Position{}, sessions: map[string]*session{},
 		settings: map[message.Role]setting{}, reads: map[indexRead][]graph.Position{},
 	}
@@ -93,18 +81,18 @@ func newPlanner(t *txn.Txn, snap *txn.Snapshot) *planner {
 // depends on no node gaining the key.
 func (p *planner) lookup(key []byte, most int) iter.Seq[*pb.Node] {
 	return func(yield func(*pb.Node) bool) {
-		stored := p.positions(0, key, most)
+		existing := p.positions(0, key, most)
 		p.keys[string(key)] = 0
-		if len(stored) > 0 {
-			p.keys[string(key)] = stored[0]
+		if len(existing) > 0 {
+			p.keys[string(key)] = existing[0]
 		}
 		for _, planned := range slices.Backward(p.index[indexKey("", key)]) {
-			if n := p.node(planned.id); planned.key == string(key) && hasKey(n, key) && !yield(n) {
+			if n := p.Node(planned.id); planned.key == string(key) && stored.HasKey(n, key) && !yield(n) {
 				return
 			}
 		}
-		for _, at := range stored {
-			if n := p.nodeAt(at); hasKey(n, key) && !yield(n) {
+		for _, at := range existing {
+			if n := p.NodeAt(at); stored.HasKey(n, key) && !yield(n) {
 				return
 			}
 		}
@@ -128,7 +116,7 @@ func (p *planner) positions(session graph.Position, prefix []byte, most int) []g
 	}
 	for at, err := range p.snap.Graph.Lookup(session, prefix) {
 		stored = append(stored, at)
-		if !p.ok(err) || len(stored) == most {
+		if !p.OK(err) || len(stored) == most {
 			break
 		}
 	}
@@ -152,21 +140,6 @@ func indexKey(session string, key []byte) [2]string {
 	return [2]string{session, string(key[:graph.LookupKeyBytes/2])}
 }
 
-func hasKey(n *pb.Node, key []byte) bool {
-	return containsKey(n.GetRecording().GetKeys(), key) || containsKey(n.GetRecording().GetSessionKeys(), key)
-}
-
-func containsKey(keys [][]byte, key []byte) bool {
-	return slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) })
-}
-
-// addKey gives a node a lookup key, unless it has it or has no space for it.
-func addKey(n *pb.Node, key []byte) {
-	if r := n.Recording; key != nil && !hasKey(n, key) && len(r.Keys) < graph.MaxLookupKeys {
-		r.Keys = append(r.Keys, key)
-	}
-}
-
 // remember makes a version of a node what later reads see.
 func (p *planner) remember(n *pb.Node) {
 	keys, inSession := graph.LookupKeys(n)
@@ -175,11 +148,11 @@ func (p *planner) remember(n *pb.Node) {
 		scope = n.SessionId
 	}
 	for _, key := range keys {
-		if !hasKey(p.nodes[n.Id], key) {
+		if !stored.HasKey(p.Nodes[n.Id], key) {
 			p.index[indexKey(scope, key)] = append(p.index[indexKey(scope, key)], indexed{string(key), n.Id})
 		}
 	}
-	p.nodes[n.Id] = n
+	p.Nodes[n.Id] = n
 }
 
 // newNode returns a node of the current session that is not planned yet. The caller sets its data.
@@ -195,7 +168,7 @@ func (p *planner) put(n *pb.Node, parts string) *txn.Step {
 	graph.SetID(n, n.Id)
 	w := p.pending[n.Id]
 	switch {
-	case w == nil && p.nodes[n.Id] == nil:
+	case w == nil && p.Nodes[n.Id] == nil:
 		w = p.add(txn.Create(n))
 	case w == nil:
 		w = p.add(txn.Replace(n))
@@ -211,11 +184,11 @@ func (p *planner) put(n *pb.Node, parts string) *txn.Step {
 	}
 	if parts != "" {
 		w.Parts = parts
-		dropAttachment(n, partsField)
+		stored.DropAttachment(n, stored.PartsField)
 	}
 	p.pending[n.Id] = w
 	p.remember(n)
-	if n.Type == responseType && p.current != nil {
+	if n.Type == stored.ResponseType && p.current != nil {
 		p.current.hasCall = true
 	}
 	p.bytes += nodeOverhead + len(parts) + proto.Size(stored.Span(n))
@@ -232,7 +205,7 @@ func (p *planner) add(op *logpb.RecordWrite) *txn.Step {
 	}
 	if n := len(p.writes); n > 0 { // the writes of a message end with its entry
 		last := p.writes[n-1].GetCreate().GetType()
-		w.Continued = last != entryType && last != stored.SpanType
+		w.Continued = last != stored.EntryType && last != stored.SpanType
 	}
 	p.writes = append(p.writes, w)
 	return w
@@ -245,7 +218,7 @@ func (p *planner) link(from, to string, t pb.EdgeType, properties map[string]str
 
 func (p *planner) delete(id string) {
 	p.add(txn.Delete(id))
-	p.nodes[id] = nil
+	p.Nodes[id] = nil
 }
 
 // edit returns a copy of a node to change and put, or nil if there is none or a legal hold forbids changing it.
@@ -267,29 +240,4 @@ func (p *planner) timeOf(n *pb.Node) time.Time {
 		return time.Unix(0, ns)
 	}
 	return p.snap.Now
-}
-
-// timestamp returns the first of the times that is known, or nil.
-func timestamp(times ...time.Time) *timestamppb.Timestamp {
-	if t := firstTime(times...); !t.IsZero() && t.UnixNano() != 0 {
-		return timestamppb.New(t)
-	}
-	return nil
-}
-
-func firstTime(times ...time.Time) time.Time {
-	for _, t := range times {
-		if !t.IsZero() {
-			return t
-		}
-	}
-	return time.Time{}
-}
-
-// milliseconds returns the duration from start to end, and false if it is unknown.
-func milliseconds(start, end time.Time) (int64, bool) {
-	if start.IsZero() || end.Before(start) {
-		return 0, false
-	}
-	return end.Sub(start).Milliseconds(), true
 }

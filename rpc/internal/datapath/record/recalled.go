@@ -11,6 +11,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
@@ -25,7 +27,7 @@ type newMessage struct {
 
 // noteNew keeps a message for linkRecalled. A model cannot recall its own reply.
 func (p *planner) noteNew(m message.Message, nodeID string) {
-	if p.pending[nodeID] != nil && m.Role != message.Assistant && m.Role != toolsRole && m.Role != parametersRole {
+	if p.pending[nodeID] != nil && m.Role != message.Assistant && m.Role != keyed.ToolsRole && m.Role != keyed.ParametersRole {
 		p.newMessages = append(p.newMessages, newMessage{m, nodeID})
 	}
 }
@@ -50,7 +52,7 @@ func (p *planner) linkRecalled(c *call) {
 	l.loadReads()
 	for _, m := range messages {
 		if links := l.linksOf(m); len(links) > 0 {
-			if n := p.edit(p.node(m.nodeID)); n != nil {
+			if n := p.edit(p.Node(m.nodeID)); n != nil {
 				n.Recording.Recalled = links
 				p.put(n, "")
 			}
@@ -63,12 +65,12 @@ func (p *planner) linkRecalled(c *call) {
 func (l *linker) loadReads() {
 	keys := l.c.sessionKeys
 	if len(keys) == 0 {
-		keys = l.node(l.current.ID).GetRecording().GetSessionKeys()
+		keys = l.Node(l.current.ID).GetRecording().GetSessionKeys()
 	}
 	if len(keys) == 0 {
 		return
 	}
-	end := firstTime(l.c.End, l.snap.Now).UnixNano()
+	end := stored.FirstTime(l.c.End, l.snap.Now).UnixNano()
 	l.read = map[string][][]readItem{}
 	for _, r := range l.receipts(readsName(keys[0])) {
 		for _, item := range r.Items {
@@ -82,19 +84,11 @@ func (l *linker) loadReads() {
 	}
 }
 
-// StoredTextField returns the name of the text of a node to which its recalled passages refer.
-func StoredTextField(n *pb.Node) string {
-	if n.GetToolInvocation() != nil {
-		return resultField
-	}
-	return contentField
-}
-
 // linksOf returns the links of a message. Passages are located in the stored text. If plugins changed that, the text as
 // it was sent may show further memories, whose passages are then unknown.
 func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
-	n := l.node(m.nodeID)
-	text := graph.TextField(n, StoredTextField(n))
+	n := l.Node(m.nodeID)
+	text := graph.TextField(n, recorded.StoredTextField(n))
 	if text == nil {
 		return nil
 	}
@@ -112,9 +106,9 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 	links = slices.DeleteFunc(links, func(link *pb.RecalledPassage) bool {
 		repeated := seen[link.NodeId]
 		seen[link.NodeId] = true
-		return repeated || l.node(link.NodeId) == nil
+		return repeated || l.Node(link.NodeId) == nil
 	})
-	return links[:min(len(links), maxMemoryIDs)]
+	return links[:min(len(links), recorded.MaxMemoryIDs)]
 }
 
 // find returns the items of the recall blocks in a text, and then the other items that the conversation has read.
@@ -123,26 +117,26 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 		return nil
 	}
 	f := fold(text)
-	add := func(item readItem, at byteRange, inBlock bool) {
+	add := func(item readItem, at recorded.ByteRange, inBlock bool) {
 		link := newPassage(item, f.original(at), text)
 		link.InBlock, links = inBlock, append(links, link)
 	}
 	blocks := f.blocks()
 	for _, block := range blocks {
 		var reads [][]readItem
-		for _, r := range l.receipts(l.blockName(f.text[block.Start:block.End])) {
+		for _, r := range l.receipts(blockName(l.Digester, f.text[block.Start:block.End])) {
 			reads = append(reads, r.Items)
 		}
 		if len(reads) == 0 {
-			l.ok(l.txn.RequireDeferred())
+			l.OK(l.txn.RequireDeferred())
 		}
 		for _, item := range l.choose(reads) {
-			add(item, byteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
+			add(item, recorded.ByteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
 		}
 	}
 	seen := map[string]bool{}
-	for digest, at := range l.findPassages(f, l.fingerprints) {
-		if seen[digest] || slices.ContainsFunc(blocks, func(b byteRange) bool { return b.Start <= at.Start && at.Start < b.End }) {
+	for digest, at := range findPassages(l.Digester, f, l.fingerprints) {
+		if seen[digest] || slices.ContainsFunc(blocks, func(b recorded.ByteRange) bool { return b.Start <= at.Start && at.Start < b.End }) {
 			continue
 		}
 		seen[digest] = true
@@ -165,9 +159,9 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 		return nil
 	}
 	f := fold(text)
-	matches := listedID.FindAllStringSubmatchIndex(f.text, maxMemoryIDs)
+	matches := listedID.FindAllStringSubmatchIndex(f.text, recorded.MaxMemoryIDs)
 	for i, match := range matches {
-		memory := stored.Memory(l.node(f.text[match[2]:match[3]]))
+		memory := stored.Memory(l.Node(f.text[match[2]:match[3]]))
 		value, end := graph.MemoryValue(memory), len(f.text)
 		value = fold(value[:min(len(value), maxPassageBytes)]).text
 		if i+1 < len(matches) {
@@ -177,7 +171,7 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 		if value == "" || offset < 0 {
 			continue
 		}
-		at := byteRange{match[1] + offset, match[1] + offset}
+		at := recorded.ByteRange{match[1] + offset, match[1] + offset}
 		for at.End < end && at.End-at.Start < len(value) && f.text[at.End] == value[at.End-at.Start] {
 			at.End++
 		}
@@ -186,7 +180,7 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 	return links
 }
 
-func newPassage(item readItem, at byteRange, text string) *pb.RecalledPassage {
+func newPassage(item readItem, at recorded.ByteRange, text string) *pb.RecalledPassage {
 	return &pb.RecalledPassage{
 		NodeId: item.ID, Version: item.Version, Start: uint32(at.Start), End: uint32(at.End), TextBytes: uint32(len(text)),
 	}
@@ -217,19 +211,19 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 
 // owner reports whether one of some items names the call's user, and whether one names another under the same key.
 func (l *linker) owner(items []readItem) (mine, foreign bool) {
-	lookup, session := l.snap.NewLookup(), l.node(l.current.ID).GetSession().GetMetadata()
+	lookup, session := l.snap.NewLookup(), l.Node(l.current.ID).GetSession().GetMetadata()
 	for _, key := range subject.UserKeys() {
 		user := cmp.Or(l.c.SessionMetadata[key], session[key])
 		if user == "" || mask.In(user) {
 			continue
 		}
 		for _, item := range items {
-			n := l.node(item.ID)
+			n := l.Node(item.ID)
 			if n.GetSessionId() != "" {
-				n = l.node(n.SessionId)
+				n = l.Node(n.SessionId)
 			}
-			metadata, err := lookup.Resolve(l.view, n)
-			l.ok(err)
+			metadata, err := lookup.Resolve(l.View, n)
+			l.OK(err)
 			names := func(key string) bool { return lookup.Has(metadata, map[string]string{key: user}) }
 			mine = mine || slices.ContainsFunc(subject.UserKeys(), names) || slices.Contains(stored.Memory(n).GetNamespace(), user)
 			foreign = foreign || metadata[key] != "" && !names(key)

@@ -12,6 +12,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -30,15 +33,15 @@ type readItem struct {
 	ID      string
 	Version int64 `json:",omitempty"`
 	// Text is its place in the folded block. An item of another read has Fingerprints instead.
-	Text         byteRange     `json:",omitzero"`
-	Fingerprints []fingerprint `json:",omitempty"`
+	Text         recorded.ByteRange `json:",omitzero"`
+	Fingerprints []fingerprint      `json:",omitempty"`
 }
 
 func sameVersion(a, b readItem) bool { return a.ID == b.ID && a.Version == b.Version }
 
 // The names of receipts take the place of a trace id, and are not valid UTF-8 as that is.
-func (d *digester) blockName(folded string) string {
-	return "\xffblock" + string(d.sum("block", folded))
+func blockName(d *keyed.Digester, folded string) string {
+	return "\xffblock" + string(d.Sum("block", folded))
 }
 
 func readsName(sessionKey []byte) string { return "\xffreads" + string(sessionKey) }
@@ -58,7 +61,7 @@ func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 	}
 	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 		p := newPlanner(t, snap)
-		name := p.blockName(block.text)
+		name := blockName(p.Digester, block.text)
 		var fresh, differs bool
 		for _, r := range p.receipts(name) {
 			same := slices.EqualFunc(r.Items, items, sameVersion)
@@ -72,17 +75,17 @@ func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 		if !differs { // otherwise a call would find the other receipt, and not wait for this one
 			plan.DeferAs = fmt.Sprint(name, items)
 		}
-		return plan, p.err
+		return plan, p.Err
 	})
 	return err
 }
 
 // itemTexts returns where the text of each item is in a block. Only the heading of an item begins a line with a bracket.
-func itemTexts(block string) (all []byteRange) {
+func itemTexts(block string) (all []recorded.ByteRange) {
 	at := 0
 	for line := range strings.Lines(strings.TrimSuffix(block, graph.RecalledClose)) {
 		if heading, _, found := strings.Cut(line, "] "); found && line[0] == '[' {
-			all = append(all, byteRange{Start: at + len(heading) + len("] ")})
+			all = append(all, recorded.ByteRange{Start: at + len(heading) + len("] ")})
 		}
 		at += len(line)
 		if len(all) > 0 {
@@ -95,7 +98,7 @@ func itemTexts(block string) (all []byteRange) {
 // NoteReads stores the receipt of memories that a conversation has read. Below feature level 3 it does nothing.
 func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 	return runPlan(t, func(p *planner) {
-		name, noted := readsName(p.sessionKeys(sessionKey)[0]), map[string]int64{}
+		name, noted := readsName(p.SessionKeys(sessionKey)[0]), map[string]int64{}
 		for _, r := range p.receipts(name) {
 			for _, item := range r.Items {
 				if r.fresh {
@@ -104,12 +107,12 @@ func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 			}
 		}
 		var items []readItem
-		for _, m := range memories[:min(len(memories), maxMemoryIDs)] {
+		for _, m := range memories[:min(len(memories), recorded.MaxMemoryIDs)] {
 			item := readItem{ID: m.Id, Version: m.UpdatedAt.AsTime().UnixNano()}
 			if noted[item.ID] == item.Version {
 				continue
 			}
-			item.Fingerprints = p.fingerprints(graph.MemoryValue(m), mainString(m.Json))
+			item.Fingerprints = fingerprints(p.Digester, graph.MemoryValue(m), mainString(m.Json))
 			if len(item.Fingerprints) > 0 {
 				items = append(items, item)
 			}
@@ -151,21 +154,21 @@ func (p *planner) putReceipt(name, sessionKey string, items []readItem) {
 	if len(items) == 0 || !p.keepsTraces() {
 		return
 	}
-	total, err := p.view.CountNodes(0, pendingType)
-	if p.ok(err) && total >= MaxPendingOfTenant/2 {
-		p.ok(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
+	total, err := p.View.CountNodes(0, stored.PendingType)
+	if p.OK(err) && total >= MaxPendingOfTenant/2 {
+		p.OK(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
 	}
 	data, err := json.Marshal(receipt{Items: items})
-	if p.ok(err) {
+	if p.OK(err) {
 		p.putPending(p.sealer(), &Pending{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
 	}
 }
 
 // receipts returns the newest receipts with a name, newest first. Each is one node, because it has few items.
 func (p *planner) receipts(name string) (all []receipt) {
-	for _, at := range p.positions(0, graph.PendingKey(traceKey(name)), maxReceipts) {
-		n := p.nodeAt(at)
-		if n.GetType() != pendingType {
+	for _, at := range p.positions(0, graph.PendingKey(recorded.TraceKey(name)), maxReceipts) {
+		n := p.NodeAt(at)
+		if n.GetType() != stored.PendingType {
 			continue
 		}
 		r := receipt{fresh: p.snap.Now.Sub(p.timeOf(n)) < PendingTTL/2}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -32,7 +33,7 @@ func (p *planner) relate(response *pb.Node, c *call, addsInput, tookOver bool) {
 			p.link(n.Id, agentID, pb.EdgeType_EDGE_TYPE_HANDLED_BY, nil)
 		}
 		for _, id := range memoryIDs {
-			if memory := p.node(id); memory != nil && !graph.Hidden(memory.Type) {
+			if memory := p.Node(id); memory != nil && !graph.Hidden(memory.Type) {
 				p.link(n.Id, id, pb.EdgeType_EDGE_TYPE_REFERENCES, map[string]string{"context_type": "memory"})
 			}
 		}
@@ -53,8 +54,8 @@ func (p *planner) promptOf(c *call) (name, version string) {
 	switch t := c.Template; {
 	case t.namesPrompt():
 		return t.Name, t.Version
-	case t != nil && p.node(t.ID).GetRecording().GetPromptVersion() != nil:
-		return p.node(t.ID).GetTemplate().GetName(), stored.TemplateVersion(p.node(t.ID))
+	case t != nil && p.Node(t.ID).GetRecording().GetPromptVersion() != nil:
+		return p.Node(t.ID).GetTemplate().GetName(), stored.TemplateVersion(p.Node(t.ID))
 	}
 	return c.PromptName, c.PromptVersion
 }
@@ -62,13 +63,13 @@ func (p *planner) promptOf(c *call) (name, version string) {
 // linkTemplate links the prompt of a response to the managed prompt of its call, which any report of the call may
 // name, or else to the template that was declared with the input.
 func (p *planner) linkTemplate(response *pb.Node, c *call, addsInput bool) {
-	prompt, recorded := p.node(response.GetResponse().GetPromptId()), stored.Call(response)
+	prompt, recorded := p.Node(response.GetResponse().GetPromptId()), stored.Call(response)
 	if prompt.GetPrompt() == nil {
 		return
 	}
 	if recorded.PromptName != "" {
 		version, err := stored.PromptVersion(p.snap.Graph, recorded.PromptName, recorded.PromptVersion)
-		if p.ok(err) && version.Node != nil {
+		if p.OK(err) && version.Node != nil {
 			if !p.instantiates(prompt, version.Record.Position) {
 				p.instantiate(prompt, recorded, &Template{ID: version.Id, Variables: cmp.Or(c.Template, &Template{}).Variables})
 			}
@@ -82,12 +83,12 @@ func (p *planner) linkTemplate(response *pb.Node, c *call, addsInput bool) {
 
 // instantiates reports whether a stored edge joins a prompt and a template.
 func (p *planner) instantiates(prompt *pb.Node, template graph.Position) bool {
-	rec, found, err := p.view.NodeByID(prompt.Id)
-	if !p.ok(err) || !found {
+	rec, found, err := p.View.NodeByID(prompt.Id)
+	if !p.OK(err) || !found {
 		return false
 	}
-	for e, err := range p.view.Edges(graph.EdgeWalk{Node: rec.Position, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}) {
-		if !p.ok(err) || e.To == template {
+	for e, err := range p.View.Edges(graph.EdgeWalk{Node: rec.Position, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES}) {
+		if !p.OK(err) || e.To == template {
 			return true
 		}
 	}
@@ -97,17 +98,17 @@ func (p *planner) instantiates(prompt *pb.Node, template graph.Position) bool {
 // agent returns the id of the agent with a name, and plans it if there is none. It returns "" if a plugin refuses.
 func (p *planner) agent(name string) string {
 	// Unlike a session key, a name that plugins leave alone needs no plain key: the attribute index finds it.
-	key := p.sum("agent", name)
+	key := p.Sum("agent", name)
 	if n := p.newest(key); n != nil {
 		return n.Id
 	}
-	for e, err := range p.view.Walk(graph.Walk{Type: agentType, Attribute: &graph.Attribute{Key: "name", Value: name}, OldestFirst: true}) {
-		if !p.ok(err) {
+	for e, err := range p.View.Walk(graph.Walk{Type: stored.AgentType, Attribute: &graph.Attribute{Key: "name", Value: name}, OldestFirst: true}) {
+		if !p.OK(err) {
 			return ""
 		}
-		return p.nodeAt(e.Position).GetId()
+		return p.NodeAt(e.Position).GetId()
 	}
-	return p.putShared(&pb.Node{Type: agentType, NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: name, Status: "idle"}}}, key, "agent")
+	return p.putShared(&pb.Node{Type: stored.AgentType, NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: name, Status: "idle"}}}, key, "agent")
 }
 
 // putShared plans an agent or a template under a lookup key, and returns its id, or "" if a plugin refuses it.
@@ -127,13 +128,13 @@ const maxBindingsBytes = graph.MaxMetadataBytes / 2
 func (p *planner) instantiate(prompt *pb.Node, call *pb.ModelCall, t *Template) {
 	id := t.ID
 	if id == "" {
-		key := p.sum("template", t.Name, t.Version, t.Text)
+		key := p.Sum("template", t.Name, t.Version, t.Text)
 		id = p.newest(key).GetId()
 		if id == "" {
 			id = p.putShared(newTemplate(t), key, "template")
 		}
 	}
-	template := p.node(id)
+	template := p.Node(id)
 	if template.GetTemplate() == nil {
 		return
 	}
@@ -141,10 +142,10 @@ func (p *planner) instantiate(prompt *pb.Node, call *pb.ModelCall, t *Template) 
 	values := message.JSONText(t.Variables)
 	// A plugin recognizes a secret by the words around it, which a value lacks. If it changed the input, no value is kept.
 	if len(values) > maxBindingsBytes {
-		p.warn(CutReason, fmt.Sprintf("the template's values were left out: they exceed %d bytes", maxBindingsBytes))
+		p.warn(recorded.CutReason, fmt.Sprintf("the template's values were left out: they exceed %d bytes", maxBindingsBytes))
 	} else if len(t.Variables) > 0 && !p.masksInput(prompt, call) {
 		if p.screenText(prompt, "variable_bindings", "template.variables", &values) {
-			properties["variable_bindings"] = clip(values, maxBindingsBytes)
+			properties["variable_bindings"] = recorded.Clip(values, maxBindingsBytes)
 		}
 	}
 	p.link(prompt.Id, id, pb.EdgeType_EDGE_TYPE_INSTANTIATES, properties)
@@ -159,8 +160,8 @@ func (p *planner) masksInput(prompt *pb.Node, call *pb.ModelCall) bool {
 	for _, run := range call.GetContext() {
 		id := run.LastEntryId
 		for i := uint32(0); i < run.Count && !masked; i++ {
-			entry := stored.Entry(p.node(id))
-			n := p.node(entry.GetNodeId())
+			entry := stored.Entry(p.Node(id))
+			n := p.Node(entry.GetNodeId())
 			masked = n == nil || len(n.GetRecording().GetChanged()) > 0
 			id = entry.GetParentId()
 		}
@@ -177,7 +178,7 @@ func newTemplate(t *Template) *pb.Node {
 		data.Metadata = map[string]string{stored.VersionMetadata: t.Version}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Variables)) {
-		data.Variables = append(data.Variables, &pb.VariableSpec{Name: clip(name, len(name))})
+		data.Variables = append(data.Variables, &pb.VariableSpec{Name: recorded.Clip(name, len(name))})
 		if graph.CheckNode("", n) != nil {
 			data.Variables = data.Variables[:len(data.Variables)-1]
 		}

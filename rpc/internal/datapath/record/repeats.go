@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -23,8 +24,8 @@ func DiscountRepeats(t *txn.Txn, sessionID string, archivedAt graph.Revision) er
 			return
 		}
 		s.Guarded = false // a busy session must not keep the plan from committing
-		for n, err := range stored.Walk(p.snap.Graph, graph.Walk{Session: s.position, Type: responseType}) {
-			if !p.ok(err) {
+		for n, err := range stored.Walk(p.snap.Graph, graph.Walk{Session: s.position, Type: stored.ResponseType}) {
+			if !p.OK(err) {
 				return
 			}
 			if n.GetRecording().GetInferred() {
@@ -38,7 +39,7 @@ func DiscountRepeats(t *txn.Txn, sessionID string, archivedAt graph.Revision) er
 				p.discount(repeat)
 			} else if !s.held && p.recount(repeat) { // the later report completes the first
 				s.Guarded = true
-				p.discount(p.cache(n.Node))
+				p.discount(p.Keep(n.Node))
 			}
 		}
 	})
@@ -54,7 +55,7 @@ func repeatKeys(n *pb.Node) [][]byte {
 	}
 	keys := [][]byte{n.Recording.Keys[0]} // see identify
 	if call.CallId != "" {
-		keys = append(keys, callKey(call.CallId, int(call.Choice)))
+		keys = append(keys, recorded.CallKey(call.CallId, int(call.Choice)))
 	}
 	return keys
 }
@@ -64,12 +65,12 @@ func (p *planner) repeatOf(n *pb.Node, after graph.Revision) *pb.Node {
 	call := stored.Call(n)
 	for _, key := range repeatKeys(n) {
 		for _, at := range p.positions(0, key, maxCandidates) {
-			rec, found, err := p.view.NodeAt(at)
-			other := p.read(rec, found, err)
+			rec, found, err := p.View.NodeAt(at)
+			other := p.Decode(rec, found, err)
 			if stored.Call(other) != nil && other.SessionId != n.SessionId && rec.Created > after &&
 				sameCall(call, stored.Call(other)) && p.mayRepeat(other.SessionId, n.SessionId) &&
-				(!p.cache(other).GetRecording().GetInferred() || totalTokens(other) > totalTokens(n)) {
-				return p.cache(other)
+				(!p.Keep(other).GetRecording().GetInferred() || totalTokens(other) > totalTokens(n)) {
+				return p.Keep(other)
 			}
 		}
 	}
@@ -88,17 +89,17 @@ func sameCall(a, b *pb.ModelCall) bool {
 // mayRepeat reports whether a call of the archived session could have been routed to another: the recorder created that,
 // and their keys do not differ.
 func (p *planner) mayRepeat(otherID, archivedID string) bool {
-	other, archived := p.node(otherID), p.node(archivedID)
+	other, archived := p.Node(otherID), p.Node(archivedID)
 	keys := other.GetRecording().GetSessionKeys()
 	return other.GetRecording().GetKeyId() != nil && (len(keys) == 0 || !p.isKeyed(archivedID) ||
-		slices.ContainsFunc(keys, func(key []byte) bool { return hasKey(archived, key) }))
+		slices.ContainsFunc(keys, func(key []byte) bool { return stored.HasKey(archived, key) }))
 }
 
 // discount plans to mark a response and its tool invocations as inferred, unless their session is under a legal hold.
 func (p *planner) discount(response *pb.Node) {
 	p.current = p.session(response.SessionId)
 	for _, id := range append([]string{response.Id}, response.Recording.ToolInvocationIds...) {
-		n := p.edit(p.node(id))
+		n := p.edit(p.Node(id))
 		if n == nil {
 			continue
 		}
@@ -114,7 +115,7 @@ func (p *planner) discount(response *pb.Node) {
 func (p *planner) recount(response *pb.Node) bool {
 	p.current = p.session(response.SessionId)
 	p.setInferred(response, false)
-	return !p.node(response.Id).GetRecording().GetInferred()
+	return !p.Node(response.Id).GetRecording().GetInferred()
 }
 
 // setInferred decides whether usage leaves out a response of the current session and its tool invocations.
@@ -128,7 +129,7 @@ func (p *planner) setInferred(response *pb.Node, inferred bool) {
 
 func (p *planner) archived() *facts.View {
 	if p.facts == nil {
-		p.facts = WithFacts(p.snap.Graph)
+		p.facts = recorded.WithFacts(p.snap.Graph)
 	}
 	return p.facts
 }
@@ -143,12 +144,12 @@ func (p *planner) discountIfArchived(n *pb.Node) {
 	case counted == nil:
 	case totalTokens(n) > totalTokens(counted):
 		p.setInferred(n, true)
-		p.warn(AwaitsRestoreReason, fmt.Sprintf(
+		p.warn(recorded.AwaitsRestoreReason, fmt.Sprintf(
 			"the call counts with the %d tokens of its archived report; `memory-graph archive restore %s` raises them to %d",
 			totalTokens(counted), counted.SessionId, totalTokens(n)))
 	case !n.Recording.Inferred:
 		p.discount(n)
-		p.warn(ArchivedReason, "a call of an archived session was stored again in a new session, and counts once")
+		p.warn(recorded.ArchivedReason, "a call of an archived session was stored again in a new session, and counts once")
 	}
 }
 
@@ -158,13 +159,13 @@ func (p *planner) countedCopy(n *pb.Node, lookup func(key []byte) iter.Seq2[grap
 		seen := 0
 		for other, err := range stored.At(p.archived(), lookup(key)) {
 			seen++
-			if !p.ok(err) || seen > maxCandidates {
+			if !p.OK(err) || seen > maxCandidates {
 				break
 			}
 			call := stored.Call(other.Node)
 			if call != nil && !other.Recording.Inferred && other.SessionId != n.SessionId &&
-				sameCall(keptCall(call), keptCall(stored.Call(n))) && p.mayRepeat(n.SessionId, other.SessionId) &&
-				(call.CallId+call.SpanId != "" || !namesOtherUser(p.node(n.SessionId), p.node(other.SessionId))) {
+				sameCall(recorded.KeptCall(call), recorded.KeptCall(stored.Call(n))) && p.mayRepeat(n.SessionId, other.SessionId) &&
+				(call.CallId+call.SpanId != "" || !namesOtherUser(p.Node(n.SessionId), p.Node(other.SessionId))) {
 				return other.Node
 			}
 		}
@@ -184,8 +185,8 @@ func (p *planner) discountSpanIfArchived(n *pb.Node) {
 	if s.TokenUsage == nil && !s.Failed || !p.archived().Any() {
 		return
 	}
-	earlier, err := first(stored.At(p.archived(), p.archived().LookupArchived(keptKey(s.TraceId, s.SpanId))))
-	if p.ok(err) && earlier != nil {
+	earlier, err := stored.First(stored.At(p.archived(), p.archived().LookupArchived(recorded.SpanKey(s.TraceId, s.SpanId))))
+	if p.OK(err) && earlier != nil {
 		s.TokenUsage = nil
 		n.Recording.Inferred = s.Failed && stored.Span(earlier).GetFailed()
 	}
@@ -194,7 +195,7 @@ func (p *planner) discountSpanIfArchived(n *pb.Node) {
 // toolCallKey returns the lookup key of an archived invocation. Some model servers reuse the ids of tool calls, and histories
 // reformat their arguments.
 func (p *planner) toolCallKey(id, name, arguments string) []byte {
-	return p.sum("archived tool call", id, name, normalized(arguments))
+	return p.Sum("archived tool call", id, name, recorded.Normalized(arguments))
 }
 
 // isRepeatedTool reports whether a tool call already counts elsewhere: its response is discounted, or it is in a resent history
@@ -207,6 +208,6 @@ func (p *planner) isRepeatedTool(response *pb.Node, c message.ToolCall) bool {
 	if c.ID == "" || !p.archived().Any() {
 		return false
 	}
-	other, err := first(stored.At(p.archived(), p.archived().LookupArchived(p.toolCallKey(c.ID, c.Name, c.Arguments))))
-	return p.ok(err) && other != nil && p.mayRepeat(response.SessionId, other.SessionId)
+	other, err := stored.First(stored.At(p.archived(), p.archived().LookupArchived(p.toolCallKey(c.ID, c.Name, c.Arguments))))
+	return p.OK(err) && other != nil && p.mayRepeat(response.SessionId, other.SessionId)
 }

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -25,19 +27,7 @@ const (
 	// maxReports keeps the keys that identify a response's reports within graph.MaxLookupKeys.
 	maxReports        = 4
 	reportDigestBytes = 6
-	// duplicateMetadata is the custom metadata that holds [Result.LikelyDuplicateOf].
-	duplicateMetadata = "likely_duplicate_of"
-	// DuplicateReason is the reason of a [DuplicateWarning].
-	DuplicateReason = "duplicate"
 )
-
-// DuplicateWarning says that a call is probably also stored as another response.
-func DuplicateWarning(responseID string) *pb.Warning {
-	return &pb.Warning{
-		Reason:  DuplicateReason,
-		Message: "the call probably counts twice, also as response " + responseID + ": " + DuplicateRemedy,
-	}
-}
 
 func (p *planner) keepsReports() bool { return p.snap.System().FeatureLevel >= txn.ReportLevel }
 
@@ -58,15 +48,15 @@ func reportOf(response *pb.Node, c *call) *pb.CallReport {
 func isResent(c *call, response *pb.Node) bool {
 	r := reportOf(response, c)
 	return r != nil && len(response.Recording.Call.Reports) > 1 && r.Span == checksum(c.SpanID) &&
-		r.End != 0 && r.End == firstTime(c.End, c.Start).UnixNano()
+		r.End != 0 && r.End == stored.FirstTime(c.End, c.Start).UnixNano()
 }
 
 // newReport returns the report of a call, with what its reporter sent earlier, which may be nil.
 func (p *planner) newReport(c *call, earlier *pb.CallReport) *pb.CallReport {
 	r := &pb.CallReport{Reporter: checksum(c.Reporter), Span: checksum(c.SpanID), ParentSpan: checksum(c.ParentSpanID)}
-	if start := firstTime(c.Start, c.End); !start.IsZero() && (c.Update == nil || !c.End.IsZero()) {
+	if start := stored.FirstTime(c.Start, c.End); !start.IsZero() && (c.Update == nil || !c.End.IsZero()) {
 		r.Start = start.UnixNano()
-		r.End = firstTime(c.End, start).UnixNano()
+		r.End = stored.FirstTime(c.End, start).UnixNano()
 		r.User = p.userDigest(userOf(c.SessionMetadata), r)
 	}
 	for i, in := range slices.Backward(c.turns) {
@@ -74,7 +64,7 @@ func (p *planner) newReport(c *call, earlier *pb.CallReport) *pb.CallReport {
 			r.Question = in.digest[:reportDigestBytes]
 			if m := in.Message; m.Turn != "" { // other reporters do not know the turn
 				m.Turn = ""
-				r.Question = p.message(m)[:reportDigestBytes]
+				r.Question = p.Message(m)[:reportDigestBytes]
 			}
 			// An earlier turn may have been recognized, and then has no text.
 			r.PlainQuestion = i == len(c.turns)-1 && len(in.Parts) == 1 && isPlain(in.Text()) && !c.Incomplete
@@ -82,7 +72,7 @@ func (p *planner) newReport(c *call, earlier *pb.CallReport) *pb.CallReport {
 		}
 	}
 	if answer := answerText(c.output); answer != "" {
-		r.Answer = p.sum("answer", answer)[:reportDigestBytes]
+		r.Answer = p.Sum("answer", answer)[:reportDigestBytes]
 		r.PlainAnswer = isPlain(answer) && !c.Incomplete
 	}
 	if earlier.GetEnd() != 0 {
@@ -103,7 +93,7 @@ func answerText(output *message.Message) string {
 	words := strings.Fields(output.Text())
 	if len(words) == 0 {
 		for _, c := range output.ToolCalls {
-			words = append(words, canonicalArguments(c.Arguments), c.Name)
+			words = append(words, keyed.CanonicalArguments(c.Arguments), c.Name)
 		}
 	}
 	return strings.Join(words, "")
@@ -127,7 +117,7 @@ func (p *planner) userDigest(user string, r *pb.CallReport) []byte {
 	if user == "" {
 		return nil
 	}
-	return p.sum("user", user, strconv.FormatInt(r.End, 10))[:reportDigestBytes]
+	return p.Sum("user", user, strconv.FormatInt(r.End, 10))[:reportDigestBytes]
 }
 
 // findReported is findCall that also finds the report of another instrumentation. It sets the call's report, and the
@@ -169,7 +159,7 @@ func (p *planner) findReported(c *call, own *session) *pb.Node {
 		return best.response
 	}
 	p.result.LikelyDuplicateOf = best.response.Id
-	p.result.Warnings = append(p.result.Warnings, DuplicateWarning(best.response.Id))
+	p.result.Warnings = append(p.result.Warnings, recorded.DuplicateWarning(best.response.Id))
 	return known
 }
 
@@ -190,13 +180,13 @@ func (p *planner) isRedundant(partial, other *pb.Node) bool {
 // absorb deletes a redundant response, and gives another what only that had.
 func (p *planner) absorb(n, redundant *pb.Node) {
 	to, from := n.Recording.Call, redundant.Recording.Call
-	to.Labels = LabelsOf(to.Labels).Or(LabelsOf(from.Labels)).Stored()
+	to.Labels = recorded.LabelsOf(to.Labels).Or(recorded.LabelsOf(from.Labels)).Stored()
 	to.Host = message.Host(to.Host, from.Host)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
 	to.ToolsEntryId = cmp.Or(to.ToolsEntryId, from.ToolsEntryId)
 	to.ParametersEntryId = cmp.Or(to.ParametersEntryId, from.ParametersEntryId)
 	for _, key := range redundant.Recording.Keys {
-		addKey(n, key)
+		stored.AddKey(n, key)
 	}
 	if to.PromptName == "" {
 		to.PromptName, to.PromptVersion = from.PromptName, from.PromptVersion
@@ -218,19 +208,19 @@ func (p *planner) addReport(n *pb.Node, c *call) {
 	if c.redundant != nil {
 		p.absorb(n, c.redundant)
 	}
-	recorded := n.Recording.Call
-	i := slices.Index(recorded.Reports, reportOf(n, c))
-	p.result.Merged = i < 0 && len(recorded.Reports) > 0
+	modelCall := n.Recording.Call
+	i := slices.Index(modelCall.Reports, reportOf(n, c))
+	p.result.Merged = i < 0 && len(modelCall.Reports) > 0
 	if i >= 0 {
-		recorded.Reports[i] = c.report
-	} else if len(recorded.Reports) < maxReports {
-		recorded.Reports = append(recorded.Reports, c.report)
+		modelCall.Reports[i] = c.report
+	} else if len(modelCall.Reports) < maxReports {
+		modelCall.Reports = append(modelCall.Reports, c.report)
 	}
 	addEvidenceKeys(n, c.evidenceKeys)
 	if id := p.result.LikelyDuplicateOf; id != "" {
-		addCustom(n, map[string]string{duplicateMetadata: id})
+		addCustom(n, map[string]string{recorded.DuplicateMetadata: id})
 	} else if p.result.Merged {
-		delete(n.GetResponse().Metadata.Custom, duplicateMetadata)
+		delete(n.GetResponse().Metadata.Custom, recorded.DuplicateMetadata)
 	}
 }
 
@@ -239,7 +229,7 @@ func (p *planner) addReport(n *pb.Node, c *call) {
 func (p *planner) findChoice(c *call, first *pb.Node) *pb.Node {
 	known := p.findCall(c, p.current)
 	if r := stored.Call(first); known == nil && len(r.GetReports()) > 1 {
-		known = cmp.Or(p.newest(choiceKey(r.TraceId, r.SpanId, c.choice)), p.newest(callKey(r.CallId, c.choice)))
+		known = cmp.Or(p.newest(recorded.ChoiceKey(r.TraceId, r.SpanId, c.choice)), p.newest(recorded.CallKey(r.CallId, c.choice)))
 	}
 	if known.GetSessionId() != p.current.ID {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
@@ -37,17 +38,18 @@ type side struct {
 	failed                         bool
 }
 
-func (s side) dated() bool     { return s.End != 0 }
+func (s side) dated() bool { return s.End != 0 }
+
 func (s side) hasTokens() bool { return s.promptTokens+s.completionTokens > 0 }
 
 // storedSide returns a report of a response, which may be nil.
 func (p *planner) storedSide(n *pb.Node, r *pb.CallReport) side {
-	recorded, tokens := stored.Call(n), n.GetResponse().GetTokenUsage()
+	modelCall, tokens := stored.Call(n), n.GetResponse().GetTokenUsage()
 	s := side{
 		CallReport: r, start: r.Start, end: r.End,
-		model: stored.Model(n), callID: recorded.GetCallId(), service: recorded.GetService(),
+		model: stored.Model(n), callID: modelCall.GetCallId(), service: modelCall.GetService(),
 		promptTokens: tokens.GetPromptTokens(), completionTokens: tokens.GetCompletionTokens(),
-		messages: contextLength(recorded), failed: recorded.GetFailed(),
+		messages: recorded.ContextLength(modelCall), failed: modelCall.GetFailed(),
 	}
 	if !s.dated() {
 		s.end = p.timeOf(cmp.Or(n, &pb.Node{})).UnixNano()
@@ -109,7 +111,7 @@ func (p *planner) bestMatch(c *call, known *pb.Node, own *session) (best reportM
 			if isDisjoint && !shifted {
 				continue
 			}
-			linked := own != nil && own.ID == n.SessionId || c.TraceID != "" && hasKey(n, traceKey(c.TraceID))
+			linked := own != nil && own.ID == n.SessionId || c.TraceID != "" && stored.HasKey(n, recorded.TraceKey(c.TraceID))
 			var m reportMatch
 			if !isDisjoint {
 				m = compareReports(s, other, linked)
@@ -161,7 +163,7 @@ func (p *planner) hasOtherUser(c *call, own *session, n *pb.Node) bool {
 		}
 	}
 	if user == "" && own != nil && own.ID != n.SessionId {
-		user = userOf(p.node(own.ID).GetSession().GetMetadata())
+		user = userOf(p.Node(own.ID).GetSession().GetMetadata())
 	}
 	named := &Call{SessionMetadata: map[string]string{}}
 	for _, key := range subject.UserKeys() {

@@ -16,6 +16,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 const (
@@ -39,7 +41,7 @@ const (
 func (p *planner) evidenceDigests(s side) (digests [][]byte, strongest int) {
 	add := func(evidence string, at int64) {
 		for bucket := (at - evidenceWindow/2) / evidenceBucket; bucket <= (at+evidenceWindow/2)/evidenceBucket; bucket++ {
-			digest := p.sum("evidence", evidence, strconv.FormatInt(bucket, 10))[:evidenceDigestBytes]
+			digest := p.Sum("evidence", evidence, strconv.FormatInt(bucket, 10))[:evidenceDigestBytes]
 			if !slices.ContainsFunc(digests, func(other []byte) bool { return bytes.Equal(other, digest) }) {
 				digests = append(digests, digest)
 			}
@@ -82,13 +84,13 @@ func (p *planner) untimedCandidates(c *call, s side) (found []*pb.Node) {
 	if s.Question == nil || s.Answer == nil {
 		return nil
 	}
-	key, lanes := p.lanesOf(p.sum("exchange", string(s.Question), string(s.Answer))[:evidenceDigestBytes], s.Reporter)
+	key, lanes := p.lanesOf(p.Sum("exchange", string(s.Question), string(s.Answer))[:evidenceDigestBytes], s.Reporter)
 	c.evidenceKeys = append(c.evidenceKeys, key)
 	for _, lane := range lanes {
 		planned := p.plannedUnder(lane)
 		found = append(found, planned[max(0, len(planned)-maxUntimedCandidates):]...)
 		for _, at := range p.positions(0, lane, maxUntimedCandidates) {
-			found = append(found, p.nodeAt(at))
+			found = append(found, p.NodeAt(at))
 		}
 	}
 	return found
@@ -114,7 +116,7 @@ func (p *planner) candidates(c *call, s side) (found []*pb.Node, overflow *pb.No
 			found = append(found, p.plannedUnder(lane)...)
 			positions := p.positions(0, lane, maxLaneCandidates)
 			for _, at := range positions {
-				found = append(found, p.nodeAt(at))
+				found = append(found, p.NodeAt(at))
 			}
 			if isGuarded && len(positions) <= maxGuardedLane {
 				p.guard(s, lane)
@@ -125,11 +127,11 @@ func (p *planner) candidates(c *call, s side) (found []*pb.Node, overflow *pb.No
 	}
 	found = append(found, p.untimedCandidates(c, s)...)
 	if c.CallID != "" {
-		found = slices.AppendSeq(found, p.lookup(callKey(c.CallID, 0), maxCandidates))
+		found = slices.AppendSeq(found, p.lookup(recorded.CallKey(c.CallID, 0), maxCandidates))
 	}
 	if c.TraceID != "" {
 		limit := len(found) + maxTraceCandidates
-		for n := range p.lookup(traceKey(c.TraceID), maxCandidates) {
+		for n := range p.lookup(recorded.TraceKey(c.TraceID), maxCandidates) {
 			found = append(found, n)
 			if len(found) == limit {
 				break
@@ -161,7 +163,7 @@ func (p *planner) isIndexed(prefix []byte) bool {
 func (p *planner) plannedUnder(prefix []byte) (nodes []*pb.Node) {
 	for _, planned := range p.index[indexKey("", prefix)] {
 		if planned.has(prefix) {
-			nodes = append(nodes, p.node(planned.id))
+			nodes = append(nodes, p.Node(planned.id))
 		}
 	}
 	return nodes
@@ -174,7 +176,7 @@ func addEvidenceKeys(n *pb.Node, keys [][]byte) {
 	for _, key := range keys {
 		sameDigest := func(other []byte) bool { return bytes.HasPrefix(other, key[:evidenceDigestBytes]) }
 		if len(n.Recording.Keys) < graph.MaxLookupKeys/2 && !slices.ContainsFunc(n.Recording.Keys, sameDigest) {
-			addKey(n, key)
+			stored.AddKey(n, key)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -165,7 +166,7 @@ func TestALikelyDuplicateIsReported(t *testing.T) {
 	})
 	r := start(t)
 	results := r.run(report("a"), report("b", answers("At one.")))
-	want := record.DuplicateWarning(results[0].NodeID)
+	want := recorded.DuplicateWarning(results[0].NodeID)
 	if got := r.context(results[1].NodeID).Warnings; len(got) != 1 || got[0].Message != want.Message {
 		t.Errorf("got the warnings %v, want %v", got, want)
 	}
@@ -284,15 +285,15 @@ func TestAContendedBatchWarnsOfAReportThatItMissed(t *testing.T) {
 	results, _ := start(t).raceBatch(func(n int64) *record.Call {
 		return report("b", wrapped, noContent, withID(fmt.Sprint(n)), counts(100+n, 30))
 	})
-	if got := results[1].Warnings; !results[0].Merged || len(got) != 1 || got[0].Reason != record.DuplicateReason {
+	if got := results[1].Warnings; !results[0].Merged || len(got) != 1 || got[0].Reason != recorded.DuplicateReason {
 		t.Errorf("got %+v, want the first call merged and a warning for the second", results[:2])
 	}
 }
 
 func TestACrosswisePairWarnsWhenItsRootArrives(t *testing.T) {
 	for reason, scopes := range map[string][2]change{
-		record.OtherSessionReason: {keyed("ada"), keyed("bob")},
-		record.SecondUserReason:   {by("user_id", "ada"), by("user_id", "bob")},
+		recorded.OtherSessionReason: {keyed("ada"), keyed("bob")},
+		recorded.SecondUserReason:   {by("user_id", "ada"), by("user_id", "bob")},
 	} {
 		r := start(t)
 		r.run(report("a"), report("b", wrapped, scopes[0]))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -48,7 +49,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: cmp.Or(req.GetError(), output.Error),
 		Start: v.time("start_time", req.GetStartTime()), End: v.time("end_time", req.GetEndTime()),
 		Agent: req.GetAgent(), Tools: input.Tools, Metadata: req.GetMetadata(), MemoryIDs: req.GetMemoryIds(),
-		Labels: Labels{req.GetEnvironment(), req.GetRelease(), req.GetTags()}, Documents: req.GetDocuments(),
+		Labels: recorded.Labels{req.GetEnvironment(), req.GetRelease(), req.GetTags()}, Documents: req.GetDocuments(),
 	}
 	if tools, _ := v.decode("tools", structpb.NewListValue(req.GetTools()), 0).([]any); len(tools) > 0 {
 		c.Tools = tools
@@ -87,7 +88,7 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
 		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
 	name, version := message.StoredPrompt(c.Parameters)
-	c.PromptName, c.PromptVersion = clip(name, graph.MaxNameBytes), clip(version, graph.MaxNameBytes)
+	c.PromptName, c.PromptVersion = recorded.Clip(name, graph.MaxNameBytes), recorded.Clip(version, graph.MaxNameBytes)
 	requestedTier, _ := c.Parameters["service_tier"].(string)
 	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, requestedTier)
 	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)

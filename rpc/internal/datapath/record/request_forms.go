@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
@@ -69,8 +70,8 @@ func (r *Recognizer) readRequest(ctx context.Context, req *pb.RecordCallRequest)
 		reading.system = graph.Encode(req.System)
 	}
 	if q.tools != nil && !q.tools.Known {
-		q.tools.content = r.chain("content", nil, graph.Encode(q.decodedTools(short)))
-		q.tools.messages = []knownMessage{r.known(message.NewText(toolsRole, message.JSONText(c.Tools)))}
+		q.tools.content = r.Chain("content", nil, graph.Encode(q.decodedTools(short)))
+		q.tools.messages = []knownMessage{r.known(message.NewText(keyed.ToolsRole, message.JSONText(c.Tools)))}
 		q.tools.Learn()
 	}
 	content := q.history.Complete(c, reading)

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -382,7 +383,7 @@ func TestDigestsAsSentShowKeyOrderAndIgnoreBreakpoints(t *testing.T) {
 		id := txntest.Must(r.service.RecordCall(t.Context(), req))(t).ResponseId
 		st := txntest.Must(r.BeginRead(t.Context()))(t)
 		defer st.Close()
-		return txntest.Must(record.FindNode(st.Graph, id))(t).Recording.Call.Sent
+		return txntest.Must(recorded.FindNode(st.Graph, id))(t).Recording.Call.Sent
 	}
 	plain := sent()
 	marked := sent(`"x": 1`, `"x": 1, "cache_control": {"type": "ephemeral", "ttl": "1h"}`, `{"text": "S"}`, `{"text": "S"}, {"cachePoint": {"type": "default"}}`,

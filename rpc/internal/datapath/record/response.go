@@ -9,6 +9,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
@@ -44,46 +46,46 @@ func (p *planner) call(reported *Call) (err error) {
 		}
 	}
 	if len(replies) > 0 {
-		c.output, c.outputDigest = &replies[0], p.message(replies[0])
+		c.output, c.outputDigest = &replies[0], p.Message(replies[0])
 	}
 	known, err := p.route(c)
 	if err != nil {
 		return err
 	}
 	if !p.checkContinued(c) {
-		return p.err
+		return p.Err
 	}
 	p.reindex()
 	p.hideScopeOfCall(c)
 	id := p.respond(c, known)
 	if !p.checkContinued(c) {
-		return p.err
+		return p.Err
 	}
 	for c.choice = 1; c.choice < len(replies); c.choice++ {
-		c.output, c.outputDigest = &replies[c.choice], p.message(replies[c.choice])
-		p.respond(c, p.findChoice(c, p.node(id)))
+		c.output, c.outputDigest = &replies[c.choice], p.Message(replies[c.choice])
+		p.respond(c, p.findChoice(c, p.Node(id)))
 	}
 	p.linkRecalled(c)
 	p.shareSubjects(p.current.ID)
 	for _, e := range executions {
 		p.execute(e, p.responsesOf(id))
 	}
-	p.discountIfArchived(p.node(id))
-	n := p.node(id)
+	p.discountIfArchived(p.Node(id))
+	n := p.Node(id)
 	p.result.SessionID, p.result.NodeID = p.current.ID, id
 	p.result.hasOtherReports = len(stored.Call(n).GetReports()) > 1
 	p.result.ContinuationToken = p.continuationToken(c, n)
 	p.result.PromptID, p.result.ToolInvocationIDs = n.GetResponse().GetPromptId(), n.GetRecording().GetToolInvocationIds()
 	p.warnIfInOtherSession(c, n)
 	if c.usageProblem != "" {
-		p.warn(tally.Tokens, clip(c.usageProblem, maxErrorBytes/8))
+		p.warn(tally.Tokens, recorded.Clip(c.usageProblem, recorded.MaxErrorBytes/8))
 	}
 	p.countCall(reported, known == nil)
 	return nil
 }
 
 func (p *planner) newResponse(promptID string) *pb.Node {
-	n := p.newNode(responseType)
+	n := p.newNode(stored.ResponseType)
 	n.NodeData = &pb.Node_Response{Response: &pb.ResponseNode{
 		PromptId: promptID, TokenUsage: &pb.TokenUsage{}, Metadata: &pb.ResponseMetadata{Model: unknownModel, FinishReason: defaultFinish},
 	}}
@@ -115,7 +117,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	lacksCalls := false
 	if needsEntry {
 		entry := p.child(recorded.ParentEntryId, recorded.OutputDigest)
-		other := p.node(stored.Entry(entry).GetNodeId())
+		other := p.Node(stored.Entry(entry).GetNodeId())
 		if entry == nil && addsOutput {
 			other = p.replyWithoutCalls(c.output, recorded.ParentEntryId)
 			lacksCalls = other != nil
@@ -129,7 +131,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 		n = p.newResponse(promptID)
 	}
 	n.Recording.Call = recorded
-	linksPrompt := p.nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
+	linksPrompt := p.Nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	p.identify(n, c)
 	p.addReport(n, c)
@@ -146,7 +148,7 @@ func (p *planner) respond(c *call, known *pb.Node) string {
 	if needsEntry {
 		stored.Entry(p.putEntry(message.Message{Role: message.Assistant}, recorded.OutputDigest, recorded.ParentEntryId, n.Id)).Provisional = c.Assembled
 	}
-	p.relate(p.node(n.Id), c, addsInput, implied)
+	p.relate(p.Node(n.Id), c, addsInput, implied)
 	return n.Id
 }
 
@@ -182,49 +184,49 @@ func noteReplaced(n, replaced *pb.Node) {
 
 // identify gives a response the ids and lookup keys of a report.
 func (p *planner) identify(n *pb.Node, c *call) {
-	stored := n.Recording.Call
-	stored.CallId, stored.Service = cmp.Or(stored.CallId, c.CallID), cmp.Or(stored.Service, c.Service)
-	if stored.TraceId == "" {
-		stored.TraceId, stored.SpanId = c.TraceID, c.SpanID
+	existing := n.Recording.Call
+	existing.CallId, existing.Service = cmp.Or(existing.CallId, c.CallID), cmp.Or(existing.Service, c.Service)
+	if existing.TraceId == "" {
+		existing.TraceId, existing.SpanId = c.TraceID, c.SpanID
 	}
 	exact, byID := p.identityKeys(c)
-	addKey(n, exact)
-	addKey(n, byID)
+	stored.AddKey(n, exact)
+	stored.AddKey(n, byID)
 	if c.ParentSpanID != "" {
-		addKey(n, childKey(c, c.ParentSpanID))
+		stored.AddKey(n, childKey(c, c.ParentSpanID))
 	}
 	if c.TraceID != "" {
-		addKey(n, traceKey(c.TraceID))
+		stored.AddKey(n, recorded.TraceKey(c.TraceID))
 	}
-	if c.keyless() && len(c.turns) > 0 && stored.OutputDigest != nil {
+	if c.keyless() && len(c.turns) > 0 && existing.OutputDigest != nil {
 		whole := *c
-		whole.outputDigest = stored.OutputDigest
-		addKey(n, p.historyKey(&whole, recordedReply, len(c.turns)))
+		whole.outputDigest = existing.OutputDigest
+		stored.AddKey(n, p.historyKey(&whole, recordedReply, len(c.turns)))
 	}
-	if stored.ToolsEntryId == "" && len(c.Tools) > 0 {
-		stored.ToolsEntryId = p.toolsEntry(c.Call)
+	if existing.ToolsEntryId == "" && len(c.Tools) > 0 {
+		existing.ToolsEntryId = p.toolsEntry(c.Call)
 	}
-	if stored.ParametersEntryId == "" && len(c.Parameters) > 0 {
-		stored.ParametersEntryId = p.settingEntry(parametersRole, c.Parameters)
+	if existing.ParametersEntryId == "" && len(c.Parameters) > 0 {
+		existing.ParametersEntryId = p.settingEntry(keyed.ParametersRole, c.Parameters)
 	}
 }
 
 // putResponse adds what a report says to a response, and plans it if that changes it. If a plugin refuses, the call is
 // still counted, without the text that this report adds.
 func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
-	before := p.nodes[n.Id]
+	before := p.Nodes[n.Id]
 	describeResponse(n, c)
 	p.describeCall(n.Recording.Call, c)
 	bare := proto.CloneOf(n)
 	labelled := p.labelCall(n.Recording.Call, c)
 	addCustom(n, c.Metadata)
 	if c.Error != "" {
-		addCustom(n, map[string]string{stored.ErrorMetadata: clip(c.Error, maxErrorBytes)})
+		addCustom(n, map[string]string{stored.ErrorMetadata: recorded.Clip(c.Error, recorded.MaxErrorBytes)})
 	}
 	if c.usageProblem != "" && c.choice == 0 {
-		addCustom(n, map[string]string{usageWarningMetadata: clip(c.usageProblem, maxErrorBytes/8)})
+		addCustom(n, map[string]string{usageWarningMetadata: recorded.Clip(c.usageProblem, recorded.MaxErrorBytes/8)})
 	}
-	var l *layout
+	var l *recorded.Layout
 	field := "output"
 	if withOutput {
 		l, field = setReply(n, *c.output), place(field, *c.output)
@@ -233,9 +235,9 @@ func (p *planner) putResponse(n *pb.Node, c *call, withOutput bool) {
 		n.NodeData, n.Recording, l = bare.NodeData, bare.Recording, nil
 		n.Recording.Refused = n.Recording.Refused || withOutput && !before.GetRecording().GetInferred()
 	}
-	n.Recording.Call.Labels = LabelsOf(n.Recording.Call.Labels).Or(Labels{}).Stored() // masked tags may be equal
+	n.Recording.Call.Labels = recorded.LabelsOf(n.Recording.Call.Labels).Or(recorded.Labels{}).Stored() // masked tags may be equal
 	if l != nil || !proto.Equal(n.GetResponse(), before.GetResponse()) || !proto.Equal(n.Recording, before.GetRecording()) {
-		p.put(n, l.encode())
+		p.put(n, l.Encode())
 	}
 }
 
@@ -257,12 +259,12 @@ func describeResponse(n *pb.Node, c *call) {
 		n.Recording.Call.Failed, reason = true, cmp.Or(reason, "error")
 	}
 	if reason != "" && state(n, finishField) {
-		metadata.FinishReason = clip(reason, graph.MaxNameBytes)
+		metadata.FinishReason = recorded.Clip(reason, graph.MaxNameBytes)
 	}
 	if slices.Contains(n.Recording.Unstated, latencyField) {
-		r.Timestamp = cmp.Or(timestamp(c.End, c.Start), r.Timestamp)
+		r.Timestamp = cmp.Or(stored.Timestamp(c.End, c.Start), r.Timestamp)
 	}
-	if ms, ok := milliseconds(c.Start, c.End); ok && state(n, latencyField) {
+	if ms, ok := stored.Milliseconds(c.Start, c.End); ok && state(n, latencyField) {
 		metadata.LatencyMs = ms
 	}
 	if u, t := c.Usage, r.TokenUsage; u != nil && c.choice == 0 {
@@ -284,11 +286,11 @@ func addCustom(n *pb.Node, entries map[string]string) {
 }
 
 // setReply sets the content of a response, and returns the message's layout.
-func setReply(n *pb.Node, m message.Message) *layout {
+func setReply(n *pb.Node, m message.Message) *recorded.Layout {
 	n.GetResponse().Content, n.Recording.HasReasoning = m.Text(), m.Has(message.Reasoning)
-	dropAttachment(n, contentField)
+	stored.DropAttachment(n, stored.ContentField)
 	if m.Name != "" {
 		addCustom(n, map[string]string{stored.NameMetadata: m.Name})
 	}
-	return layoutOf(m)
+	return recorded.LayoutOf(m)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -24,7 +25,7 @@ func (p *planner) resume(c *call, t *thread) (reply int) {
 	}
 	entry := p.onlyEntry(c.turns[reply-1], c.turns[reply])
 	e := stored.Entry(entry)
-	response := p.node(e.GetNodeId())
+	response := p.Node(e.GetNodeId())
 	before := response.GetRecording().GetCall()
 	if before == nil || e.Provisional || before.ParentEntryId != e.ParentId || int(before.InputCount) != reply {
 		return 0
@@ -52,7 +53,7 @@ func (p *planner) onlyEntry(turn, reply *inputMessage) (found *pb.Node) {
 	candidates := p.entries(reply.digest[:graph.LookupKeyBytes/2], maxCandidates)
 	for _, n := range candidates {
 		e := stored.Entry(n)
-		if !bytes.Equal(e.GetDigest(), reply.digest) || !bytes.Equal(stored.Entry(p.node(e.ParentId)).GetDigest(), turn.digest) {
+		if !bytes.Equal(e.GetDigest(), reply.digest) || !bytes.Equal(stored.Entry(p.Node(e.ParentId)).GetDigest(), turn.digest) {
 			continue
 		}
 		if found != nil {
@@ -69,7 +70,7 @@ func (p *planner) inheritTurns(turns []*inputMessage, before *pb.ModelCall) bool
 	digests, named := make([][]byte, 0, len(turns)+len(before.Context)), uint32(0)
 	parentID, mayContinue := "", true
 	for _, run := range before.Context {
-		last := p.node(run.LastEntryId)
+		last := p.Node(run.LastEntryId)
 		if e := stored.Entry(last); message.Role(e.GetRole()).IsInstruction() {
 			digests, mayContinue = append(digests, e.Digest), true
 			continue
@@ -83,7 +84,7 @@ func (p *planner) inheritTurns(turns []*inputMessage, before *pb.ModelCall) bool
 			return false
 		}
 		for _, in := range turns[:run.Count] {
-			if in.reasoning && !sawReasoning(before, len(digests)) {
+			if in.reasoning && !recorded.SawReasoning(before, len(digests)) {
 				return false
 			}
 			if in.named {
@@ -94,13 +95,7 @@ func (p *planner) inheritTurns(turns []*inputMessage, before *pb.ModelCall) bool
 		turns[run.Count-1].entry, turns = last, turns[run.Count:]
 		parentID, mayContinue = last.Id, false
 	}
-	return len(turns) == 0 && named <= before.NamedReplies && bytes.Equal(p.input(digests), before.InputDigest)
-}
-
-// sawReasoning reports whether a call saw the reasoning of the message at an index of its context.
-func sawReasoning(c *pb.ModelCall, i int) bool {
-	seen := c.GetReasoning()
-	return i/8 < len(seen) && seen[i/8]&(1<<(i%8)) != 0
+	return len(turns) == 0 && named <= before.NamedReplies && bytes.Equal(p.Input(digests), before.InputDigest)
 }
 
 // instructionsFit reports whether each system message before a reply stands between two inherited runs, and is parsed or

@@ -44,7 +44,7 @@ func (p *planner) retract(c *Call) {
 	if !p.current.rearrangeable() {
 		return
 	}
-	responses, ok := p.members(p.current, responseType, maxRetractResponses)
+	responses, ok := p.members(p.current, stored.ResponseType, maxRetractResponses)
 	if !ok {
 		return
 	}
@@ -62,14 +62,14 @@ func (p *planner) retract(c *Call) {
 	op := &logpb.Rearrange{SessionId: p.current.ID, DetachedResponseId: response.Id}
 	remove := func(ids ...string) {
 		for _, id := range ids {
-			if p.node(id) != nil {
+			if p.Node(id) != nil {
 				op.Removed = append(op.Removed, &logpb.RemovedNode{Id: id})
 			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(unused)) {
 		remove(id)
-		if n := p.node(unused[id].NodeId); n.GetType() != toolType && n.GetRecording().GetCall() == nil {
+		if n := p.Node(unused[id].NodeId); n.GetType() != stored.ToolType && n.GetRecording().GetCall() == nil {
 			remove(n.GetId())
 			remove(n.GetRecording().GetToolInvocationIds()...)
 		}

@@ -4,7 +4,6 @@ package record
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -12,24 +11,17 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
-
-// threadDay stands for the day of the session that holds the checkpoints.
-const threadDay = ""
 
 // maxAnonymousDays bounds the earlier sessions that get a user who is named late.
 const maxAnonymousDays = 400
 
 func dateOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-func dayKey(series, day string) []byte { return stored.PlainKey("day", series, day) }
-
-// headKey marks each session that had the latest day of its series when it was created.
-func headKey(series string) []byte { return stored.PlainKey("head", series) }
-
-func (p *planner) rollover(id string) *pb.Rollover { return p.node(id).GetRecording().GetRollover() }
+func (p *planner) rollover(id string) *pb.Rollover { return p.Node(id).GetRecording().GetRollover() }
 
 func (p *planner) seriesOf(id string) string { return cmp.Or(p.rollover(id).GetSeriesId(), id) }
 
@@ -37,11 +29,11 @@ func (p *planner) seriesOf(id string) string { return cmp.Or(p.rollover(id).GetS
 func (p *planner) perCallPolicy(s *session, metadata map[string]string) *logpb.RetentionPolicy {
 	if !p.hasPolicies {
 		policies, err := p.snap.Policies()
-		p.hasPolicies = p.ok(err)
+		p.hasPolicies = p.OK(err)
 		p.policies = policies
 	}
 	if s != nil {
-		if own := p.node(s.ID).GetSession().GetMetadata(); own[retention.MetadataKey] != "" {
+		if own := p.Node(s.ID).GetSession().GetMetadata(); own[retention.MetadataKey] != "" {
 			metadata = own
 		}
 	}
@@ -57,19 +49,19 @@ func (p *planner) dayOfSession(s *session) string {
 		return r.Day
 	}
 	if s.position != 0 {
-		for n, err := range stored.Walk(p.view, graph.Walk{Session: s.position, Type: promptType}) {
-			if p.ok(err) {
+		for n, err := range stored.Walk(p.View, graph.Walk{Session: s.position, Type: stored.PromptType}) {
+			if p.OK(err) {
 				return dateOf(p.timeOf(n.Node))
 			}
 		}
 	}
-	return dateOf(p.timeOf(p.node(s.ID)))
+	return dateOf(p.timeOf(p.Node(s.ID)))
 }
 
 // dayOfCall returns the day of a call or a span. A trace that crosses midnight stays in one session, and so does a tool
 // call of the session s, which may be nil, with its result.
 func (p *planner) dayOfCall(c *call, s *session) string {
-	at := firstTime(c.Start, c.End, p.snap.Now).UTC()
+	at := stored.FirstTime(c.Start, c.End, p.snap.Now).UTC()
 	isOfDay := func(s *session, offset int) bool {
 		return s != nil && s.active && p.dayOfSession(s) == dateOf(at.AddDate(0, 0, offset))
 	}
@@ -105,7 +97,7 @@ func (p *planner) enter(s *session) (leave func()) {
 // head returns the session with the latest day in the series of n, if that has the session key too, and otherwise n.
 func (p *planner) head(n *pb.Node, key []byte) *pb.Node {
 	if r := p.rollover(n.Id); r != nil {
-		if head := cmp.Or(p.newest(headKey(r.SeriesId)), p.node(r.SeriesId)); hasKey(head, key) {
+		if head := cmp.Or(p.newest(recorded.HeadKey(r.SeriesId)), p.Node(r.SeriesId)); stored.HasKey(head, key) {
 			return head
 		}
 	}
@@ -130,7 +122,7 @@ func (p *planner) rollOver(s *session, c *call, from *session) (*session, error)
 		return s, nil
 	}
 	series := p.seriesOf(s.ID)
-	for _, id := range []string{p.newest(dayKey(series, day)).GetId(), series} {
+	for _, id := range []string{p.newest(recorded.DayKey(series, day)).GetId(), series} {
 		if other := p.session(id); takes(other) {
 			return other, nil
 		}
@@ -146,18 +138,18 @@ func (p *planner) joinSeries(n *pb.Node, previous *session) {
 	r.SeriesId = n.Id
 	if previous != nil {
 		r.SeriesId = p.seriesOf(previous.ID)
-		head := cmp.Or(p.session(p.newest(headKey(r.SeriesId)).GetId()), previous)
-		if r.Day != threadDay && r.Day >= min(p.dayOfSession(head), dateOf(p.snap.Now)) {
-			addKey(n, headKey(r.SeriesId))
+		head := cmp.Or(p.session(p.newest(recorded.HeadKey(r.SeriesId)).GetId()), previous)
+		if r.Day != recorded.ThreadDay && r.Day >= min(p.dayOfSession(head), dateOf(p.snap.Now)) {
+			stored.AddKey(n, recorded.HeadKey(r.SeriesId))
 		} else {
 			n.Recording.Keys = nil // it is not the successor
 		}
 	}
-	addKey(n, dayKey(r.SeriesId, r.Day))
+	stored.AddKey(n, recorded.DayKey(r.SeriesId, r.Day))
 }
 
 func (p *planner) previousID(id string) string {
-	return p.node(id).GetSession().GetMetadata()[PreviousSessionMetadata]
+	return p.Node(id).GetSession().GetMetadata()[recorded.PreviousSessionMetadata]
 }
 
 // shareSubjects gives the subjects of a session to that of its checkpoints, and to the earlier days that name no user.
@@ -172,12 +164,12 @@ func (p *planner) shareSubjects(id string) {
 			p.addSubjectsOf(p.session(id))
 		}
 	}
-	for _, key := range threadKeys(p.node(id).Recording.SessionKeys) {
+	for _, key := range recorded.ThreadKeys(p.Node(id).Recording.SessionKeys) {
 		share(p.newest(key).GetId())
 	}
 	earlier := p.previousID(id)
 	for range maxAnonymousDays {
-		if p.node(earlier) == nil || p.seriesOf(earlier) != p.seriesOf(id) || len(p.usersOf(id)) == 0 || len(p.usersOf(earlier)) > 0 {
+		if p.Node(earlier) == nil || p.seriesOf(earlier) != p.seriesOf(id) || len(p.usersOf(id)) == 0 || len(p.usersOf(earlier)) > 0 {
 			return
 		}
 		share(earlier)
@@ -188,7 +180,7 @@ func (p *planner) shareSubjects(id string) {
 // isOfEarlierDay reports whether the reply at index i of an input is resent from another session of the series: no call
 // of this day asked its question, and the conversation has moved on or the previous session has the reply.
 func (p *planner) isOfEarlierDay(c *call, i int, t *thread) bool {
-	if p.rollover(p.current.ID) == nil || t.promptID != "" && !p.node(t.promptID).GetRecording().GetInferred() {
+	if p.rollover(p.current.ID) == nil || t.promptID != "" && !p.Node(t.promptID).GetRecording().GetInferred() {
 		return false
 	}
 	return slices.ContainsFunc(c.turns[i:], func(in *inputMessage) bool { return in.Role.IsPrompt() }) ||
@@ -198,48 +190,12 @@ func (p *planner) isOfEarlierDay(c *call, i int, t *thread) bool {
 // setToolsInferred decides whether usage leaves out the tool invocations of a response.
 func (p *planner) setToolsInferred(response *pb.Node, inferred bool) {
 	for _, id := range response.Recording.ToolInvocationIds {
-		if p.node(id).GetRecording().GetInferred() == inferred {
+		if p.Node(id).GetRecording().GetInferred() == inferred {
 			continue
 		}
-		if n := p.edit(p.node(id)); n != nil {
+		if n := p.edit(p.Node(id)); n != nil {
 			n.Recording.Inferred = inferred
 			p.put(n, "")
 		}
 	}
-}
-
-// SeriesDays returns the sessions of the series that a session is in, earliest day first, or nil if it is in none.
-func SeriesDays(v stored.View, session stored.Node) ([]graph.Position, error) {
-	series := session.GetRecording().GetRollover().GetSeriesId()
-	if series == "" { // it may predate the policy
-		series = session.GetId()
-		if next, err := first(stored.Lookup(v, headKey(series))); next == nil || err != nil {
-			return nil, err
-		}
-	}
-	days := map[graph.Position]string{}
-	add := func(n stored.Node) {
-		r := n.GetRecording().GetRollover()
-		if r == nil && n.GetId() == series || r.GetSeriesId() == series && r.GetDay() != threadDay {
-			days[n.Record.Position] = r.GetDay()
-		}
-	}
-	for _, key := range append([][]byte{headKey(series)}, session.GetRecording().GetSessionKeys()...) {
-		for n, err := range stored.Lookup(v, key) {
-			if err != nil {
-				return nil, err
-			}
-			add(n)
-		}
-	}
-	oldest, err := stored.Decode(v.NodeByID(series))
-	add(oldest)
-	byDay := func(a, b graph.Position) int { return cmp.Or(cmp.Compare(days[a], days[b]), cmp.Compare(a, b)) }
-	return slices.SortedFunc(maps.Keys(days), byDay), err
-}
-
-// ResentDigest returns the part of an entry's digest that identifies its message on the other days of a series.
-func ResentDigest(e *pb.ContextEntry) []byte {
-	digest := e.GetDigest()
-	return digest[:min(len(digest), graph.LookupKeyBytes/2)]
 }

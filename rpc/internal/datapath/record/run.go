@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -41,7 +42,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 			if len(results) == 1 {
 				plan.ResultID = results[0].NodeID
 			}
-			return plan, p.err
+			return plan, p.Err
 		})
 		if err != nil {
 			return Results{}, err
@@ -105,7 +106,7 @@ func (b Batch) order() []int {
 func compareCalls(a, b *Call) int {
 	length := func(c *Call) int {
 		if c.PreviousCallID != "" {
-			return MaxMessages + 1
+			return recorded.MaxMessages + 1
 		}
 		return c.inputLength()
 	}
@@ -155,7 +156,7 @@ func runPlan(t *txn.Txn, plan func(*planner)) error {
 	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 		p := newPlanner(t, snap)
 		plan(p)
-		return p.plan(), p.err
+		return p.plan(), p.Err
 	})
 	if txn.HasReason(err, graph.ReasonNotRearranged, graph.ReasonHeld) {
 		return nil

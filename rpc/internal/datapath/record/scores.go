@@ -7,58 +7,16 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
-
-// ScoreKey returns the lookup key of the scores that have a value in a field: id, name, response, call, trace or run.
-func ScoreKey(field, value string) []byte { return stored.PlainKey("scores", field, value) }
-
-func scoreKeys(s *pb.StoredScore) (keys [][]byte) {
-	for _, f := range [][2]string{
-		{"id", s.Id}, {"name", s.Name}, {"response", s.ResponseId}, {"call", s.CallId}, {"trace", s.TraceId}, {"run", s.RunId},
-	} {
-		if f[1] != "" {
-			keys = append(keys, ScoreKey(f[0], f[1]))
-		}
-	}
-	return keys
-}
-
-// WaitingScoresKey returns the lookup key of the scores whose target has not arrived.
-func WaitingScoresKey() []byte { return ScoreKey("waiting", "") }
-
-// RestoreScoresKey returns the lookup key of the scores that were put for an archived session, or for any if the id is empty.
-// They lack [WaitingScoresKey], because they may wait for years.
-func RestoreScoresKey(sessionID string) []byte { return ScoreKey("restore", sessionID) }
-
-// SessionScoresKey returns the lookup key of the scores that wait for a session key.
-func SessionScoresKey(snap *txn.Snapshot, sessionKey string) []byte {
-	return awaitKey(newPlanner(nil, snap).sessionKeys(sessionKey)[0])
-}
-
-// awaitKey maps the lookup key of a target to that of the scores that await it, and back. So a score finds a session
-// whose key a plugin has masked.
-func awaitKey(key []byte) []byte {
-	other := slices.Clone(key)
-	for i := range other {
-		other[i] ^= 0x5a
-	}
-	return other
-}
-
-// ResponseOfCall returns the newest response with a call id, or nil.
-func ResponseOfCall(v stored.View, callID string) (*pb.Node, error) {
-	return first(stored.Lookup(v, callKey(callID, 0)))
-}
 
 // A ScorePlanner plans the writes of scores. The plan does not depend on other writes to their sessions, so a busy
 // session cannot starve a batch.
@@ -75,18 +33,18 @@ func NewScorePlanner(t *txn.Txn, snap *txn.Snapshot) *ScorePlanner {
 // Plan returns what has been planned, or the first error of a read.
 func (p *ScorePlanner) Plan() (*txn.Plan, error) {
 	p.plan.Keys, p.plan.Atomic = p.reads.plan().Keys, len(p.plan.Steps) > 0
-	return &p.plan, p.reads.err
+	return &p.plan, p.reads.Err
 }
 
 // Full reports whether the plan should be committed before another score is added.
 func (p *ScorePlanner) Full() bool {
-	return p.reads.bytes >= planBytes || len(p.plan.Steps) >= planWrites/4 || p.reads.err != nil
+	return p.reads.bytes >= planBytes || len(p.plan.Steps) >= planWrites/4 || p.reads.Err != nil
 }
 
 // Versions returns the nodes of the score with an id, the latest first. There are several only after an import, or after
 // the restore of a session whose score was put again while it was archived.
 func (p *ScorePlanner) Versions(id string) []*pb.Node {
-	all := slices.Collect(p.reads.lookup(ScoreKey("id", id), maxCandidates))
+	all := slices.Collect(p.reads.lookup(recorded.ScoreKey("id", id), maxCandidates))
 	all = slices.DeleteFunc(all, func(n *pb.Node) bool { return n.Type != stored.ScoreType })
 	slices.SortStableFunc(all, func(a, b *pb.Node) int {
 		return b.Recording.GetScore().UpdatedAt.AsTime().Compare(a.Recording.GetScore().UpdatedAt.AsTime())
@@ -97,7 +55,7 @@ func (p *ScorePlanner) Versions(id string) []*pb.Node {
 // Put plans a score in place of any with its id, or returns its refusal. It sets the node's id, session and lookup keys.
 // sessionKey is the target as it was sent, if that is a session key. A plan may put an id once.
 func (p *ScorePlanner) Put(n *pb.Node, sessionKey string) error {
-	s, sessionKeys := n.Recording.GetScore(), p.reads.sessionKeys(sessionKey)
+	s, sessionKeys := n.Recording.GetScore(), p.reads.SessionKeys(sessionKey)
 	if err := p.place(n, sessionKeys); err != nil {
 		return err
 	}
@@ -111,12 +69,12 @@ func (p *ScorePlanner) Put(n *pb.Node, sessionKey string) error {
 func (p *ScorePlanner) Delete(n *pb.Node) {
 	p.requireUnchanged(n)
 	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: txn.Delete(n.Id)})
-	p.reads.nodes[n.Id] = nil
+	p.reads.Nodes[n.Id] = nil
 }
 
 func (p *ScorePlanner) requireUnchanged(n *pb.Node) {
-	rec, _, err := p.reads.view.NodeByID(n.Id)
-	p.reads.ok(err)
+	rec, _, err := p.reads.View.NodeByID(n.Id)
+	p.reads.OK(err)
 	p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: n.Id, Digest: graph.NodeDigest(rec)})
 }
 
@@ -161,23 +119,23 @@ func (p *ScorePlanner) find(keys ...[]byte) *pb.Node {
 // target returns the session of a score's target, or nil, and the response if the target is one.
 func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session, response *pb.Node) {
 	s := r.GetScore()
-	response = p.reads.node(s.ResponseId)
+	response = p.reads.Node(s.ResponseId)
 	switch {
 	case response != nil:
 	case s.SpanId != "":
-		response = p.reads.node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
+		response = p.reads.Node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
 		if response.GetResponse() == nil || stored.TraceOrTurnID(response) != s.TraceId {
-			response = p.find(choiceKey(s.TraceId, s.SpanId, 0))
+			response = p.find(recorded.ChoiceKey(s.TraceId, s.SpanId, 0))
 		}
 	case s.CallId+s.ResponseId != "": // providers call their own id a response id
-		response = p.find(callKey(cmp.Or(s.CallId, s.ResponseId), 0))
+		response = p.find(recorded.CallKey(cmp.Or(s.CallId, s.ResponseId), 0))
 	}
 	switch ids := r.GetOrigin().GetSessionIds(); {
 	case response != nil:
 		return p.reads.session(response.SessionId), response
 	case s.TraceId != "":
-		member := p.find(keptKey(s.TraceId, s.SpanId), traceKey(s.TraceId), spansKey(s.TraceId))
-		if turn := p.reads.node(s.TraceId); turn.GetPrompt() != nil || turn.GetResponse() != nil {
+		member := p.find(recorded.SpanKey(s.TraceId, s.SpanId), recorded.TraceKey(s.TraceId), recorded.TraceSpansKey(s.TraceId))
+		if turn := p.reads.Node(s.TraceId); turn.GetPrompt() != nil || turn.GetResponse() != nil {
 			member = cmp.Or(member, turn)
 		}
 		return p.reads.session(member.GetSessionId()), nil
@@ -188,13 +146,13 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session
 }
 
 func (p *ScorePlanner) hasArchivedVersion(id string) bool {
-	n, err := ArchivedScore(p.reads.archived(), id)
-	return p.reads.ok(err) && n != nil
+	n, err := recorded.ArchivedScore(p.reads.archived(), id)
+	return p.reads.OK(err) && n != nil
 }
 
 func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
-	id, err := AwaitedRestore(p.reads.archived(), score)
-	p.reads.ok(err)
+	id, err := recorded.AwaitedRestore(p.reads.archived(), score)
+	p.reads.OK(err)
 	return id
 }
 
@@ -203,7 +161,7 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 	r, s := n.Recording, n.Recording.GetScore()
 	in, response := p.target(r, sessionKeys)
 	switch {
-	case response != nil && response.Type != responseType:
+	case response != nil && response.Type != stored.ResponseType:
 		return graph.Invalidf("response_id", "%s is %v, not a response", response.Id, response.Type)
 	case in != nil && !in.Guarded:
 		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSessionArchived, ResourceType: "session", ResourceName: in.ID,
@@ -217,28 +175,28 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 		r.LostKeys = nil
 		r.Ownership = nil
 	}
-	r.Keys = scoreKeys(s)
+	r.Keys = recorded.ScoreKeys(s)
 	if s.SpanId != "" { // a span may become a call or change its session later
-		addKey(n, awaitKey(keptKey(s.TraceId, s.SpanId)))
+		stored.AddKey(n, recorded.AwaitKey(recorded.SpanKey(s.TraceId, s.SpanId)))
 	}
 	if n.SessionId != "" || s.RunId != "" {
 		return nil
 	}
 	if id := p.awaitedRestore(n); id != "" {
-		addKey(n, RestoreScoresKey(""))
-		addKey(n, RestoreScoresKey(id))
+		stored.AddKey(n, recorded.RestoreScoresKey(""))
+		stored.AddKey(n, recorded.RestoreScoresKey(id))
 	} else {
-		addKey(n, WaitingScoresKey())
+		stored.AddKey(n, recorded.WaitingScoresKey())
 	}
 	switch ids := r.GetOrigin().GetSessionIds(); {
 	case s.TraceId != "":
-		addKey(n, awaitKey(traceKey(s.TraceId)))
+		stored.AddKey(n, recorded.AwaitKey(recorded.TraceKey(s.TraceId)))
 	case len(ids) > 0:
-		addKey(n, ScoreKey("session", ids[0]))
+		stored.AddKey(n, recorded.ScoreKey("session", ids[0]))
 	case len(sessionKeys) > 0:
-		addKey(n, awaitKey(sessionKeys[0]))
+		stored.AddKey(n, recorded.AwaitKey(sessionKeys[0]))
 	default:
-		addKey(n, awaitKey(callKey(cmp.Or(s.CallId, s.ResponseId), 0)))
+		stored.AddKey(n, recorded.AwaitKey(recorded.CallKey(cmp.Or(s.CallId, s.ResponseId), 0)))
 	}
 	return nil
 }
@@ -249,7 +207,7 @@ func (p *ScorePlanner) attach(old *pb.Node) bool {
 	r, s := n.Recording, n.Recording.GetScore()
 	var sessionKeys [][]byte
 	for _, key := range r.GetOrigin().GetMetadata() { // its one entry is the session key
-		sessionKeys = append([][]byte{awaitKey(r.Keys[len(r.Keys)-1])}, p.reads.sessionKeys(key)...)
+		sessionKeys = append([][]byte{recorded.AwaitKey(r.Keys[len(r.Keys)-1])}, p.reads.SessionKeys(key)...)
 	}
 	if p.place(n, sessionKeys) != nil || n.SessionId == old.SessionId && s.ResponseId == old.Recording.GetScore().ResponseId {
 		return false
@@ -266,8 +224,8 @@ func AttachScores(t *txn.Txn, scores []graph.Position) error {
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			p := NewScorePlanner(t, snap)
 			for done = 0; done < min(len(scores), planWrites) && !p.Full(); done++ {
-				n := p.reads.nodeAt(scores[done])
-				if n.GetType() == stored.ScoreType && !p.attach(n) && ScoreExpired(n, snap.Now) && p.awaitedRestore(n) == "" {
+				n := p.reads.NodeAt(scores[done])
+				if n.GetType() == stored.ScoreType && !p.attach(n) && recorded.ScoreExpired(n, snap.Now) && p.awaitedRestore(n) == "" {
 					p.Delete(n)
 				}
 			}
@@ -279,23 +237,6 @@ func AttachScores(t *txn.Txn, scores []graph.Position) error {
 		scores = scores[done:]
 	}
 	return nil
-}
-
-// ScoreTTL is how long a score waits for a target that is neither stored nor archived.
-const ScoreTTL = 24 * time.Hour
-
-// ScoreExpiry returns when a score that waits for its target expires, and nil for any other.
-func ScoreExpiry(n *pb.Node) *timestamppb.Timestamp {
-	if s := n.GetRecording().GetScore(); n.SessionId == "" && s.GetRunId() == "" {
-		return timestamppb.New(s.GetUpdatedAt().AsTime().Add(ScoreTTL))
-	}
-	return nil
-}
-
-// ScoreExpired reports whether a score has waited for too long.
-func ScoreExpired(n *pb.Node, now time.Time) bool {
-	expiry := ScoreExpiry(n)
-	return expiry != nil && !expiry.AsTime().After(now)
 }
 
 // attachScores attaches the scores that await a committed batch. A concurrent put is either visible here, or planned again
@@ -310,7 +251,7 @@ func (b Batch) attachScores(t *txn.Txn) error {
 		for key := range b.awaitKeys(p) {
 			scores = append(scores, p.positions(0, []byte(key), math.MaxInt)...)
 		}
-		return p.err
+		return p.Err
 	})
 	if err != nil {
 		return err
@@ -323,20 +264,20 @@ func (b Batch) awaitKeys(p *planner) map[string]bool {
 	keys := map[string]bool{}
 	add := func(traceID, spanID, sessionKey string) {
 		if traceID != "" {
-			keys[string(awaitKey(traceKey(traceID)))] = true
-			keys[string(awaitKey(keptKey(traceID, spanID)))] = true
+			keys[string(recorded.AwaitKey(recorded.TraceKey(traceID)))] = true
+			keys[string(recorded.AwaitKey(recorded.SpanKey(traceID, spanID)))] = true
 		}
 		if sessionKey != "" {
-			keys[string(awaitKey(p.sessionKeys(sessionKey)[0]))] = true
+			keys[string(recorded.AwaitKey(p.SessionKeys(sessionKey)[0]))] = true
 		}
 	}
 	for _, c := range b.Calls {
 		add(c.TraceID, c.SpanID, c.SessionKey)
 		if c.CallID != "" {
-			keys[string(awaitKey(callKey(c.CallID, 0)))] = true
+			keys[string(recorded.AwaitKey(recorded.CallKey(c.CallID, 0)))] = true
 		}
 		if c.SessionID != "" {
-			keys[string(ScoreKey("session", strings.ToLower(c.SessionID)))] = true
+			keys[string(recorded.ScoreKey("session", strings.ToLower(c.SessionID)))] = true
 		}
 	}
 	for _, s := range b.Spans {

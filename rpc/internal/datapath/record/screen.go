@@ -5,25 +5,26 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // screen passes a node and the texts of its layout to the plugins, and marks what they change. If they refuse, it adds
 // that to the result under field and returns false.
-func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
-	if l != nil && l.screened != nil {
-		if l.screened.Refused {
+func (p *planner) screen(n *pb.Node, l *recorded.Layout, field string) bool {
+	if l != nil && l.Screened != nil {
+		if l.Screened.Refused {
 			return false
 		}
-		markChanged(n, partsField)
+		markChanged(n, stored.PartsField)
 	}
 	if !p.txn.HasPlugins() {
 		return true
 	}
 	graph.SetID(n, n.Id)
 	before := stored.Texts(n)
-	ok := p.err == nil && p.screenToolResult(n, field) && p.accepted(field)(p.txn.Screen(n, p.nodes[n.Id] != nil))
+	ok := p.Err == nil && p.screenToolResult(n, field) && p.accepted(field)(p.txn.Screen(n, p.Nodes[n.Id] != nil))
 	for i, text := range stored.Texts(n) {
 		if text != before[i] && ok {
 			markChanged(n, graph.TextFields()[i])
@@ -35,7 +36,7 @@ func (p *planner) screen(n *pb.Node, l *layout, field string) bool {
 // screenToolResult passes the encoded text files in a tool's result to the plugins. A result that has a part of an
 // unknown kind is stored as JSON text, not as parts.
 func (p *planner) screenToolResult(n *pb.Node, field string) (ok bool) {
-	text := graph.TextField(n, resultField)
+	text := graph.TextField(n, stored.ResultField)
 	if n.Recording.Role == string(message.Tool) {
 		text = &n.Recording.Text
 	}
@@ -48,7 +49,7 @@ func (p *planner) screenToolResult(n *pb.Node, field string) (ok bool) {
 
 // screenLayout passes every text of a layout to the plugins. They cannot read binary data, so a session that must
 // have none loses those parts.
-func (p *planner) screenLayout(n *pb.Node, l *layout, field string) bool {
+func (p *planner) screenLayout(n *pb.Node, l *recorded.Layout, field string) bool {
 	if l == nil {
 		return true
 	}
@@ -58,7 +59,7 @@ func (p *planner) screenLayout(n *pb.Node, l *layout, field string) bool {
 			before := *text
 			ok = ok && p.screenText(n, kind, field, text)
 			if *text != before {
-				markChanged(n, partsField)
+				markChanged(n, stored.PartsField)
 			}
 		}
 	}
@@ -67,7 +68,7 @@ func (p *planner) screenLayout(n *pb.Node, l *layout, field string) bool {
 		if binary := part.EditTexts(editor(string(part.Kind))); !binary || !ok || p.acceptsBinary(field) {
 			kept = append(kept, part)
 		} else {
-			markChanged(n, partsField)
+			markChanged(n, stored.PartsField)
 		}
 	}
 	l.Parts = kept
@@ -79,12 +80,12 @@ func (p *planner) screenLayout(n *pb.Node, l *layout, field string) bool {
 
 // acceptsBinary reports whether the current session takes binary data, and else adds a refusal to the result.
 func (p *planner) acceptsBinary(field string) bool {
-	return p.accepted(field + ".content")(p.snap.RefuseUnscreened(p.node(p.current.ID).GetSession(), "binary data"))
+	return p.accepted(field + ".content")(p.snap.RefuseUnscreened(p.Node(p.current.ID).GetSession(), "binary data"))
 }
 
 // screenText passes a text that is in no field of its node to the plugins. part says what it is.
 func (p *planner) screenText(owner *pb.Node, part, field string, text *string) bool {
-	return p.err == nil && p.accepted(field)(p.txn.ScreenText(owner, part, text))
+	return p.Err == nil && p.accepted(field)(p.txn.ScreenText(owner, part, text))
 }
 
 // accepted returns a function that takes the outcome of a screening, and adds a refusal to the result under field.
@@ -93,7 +94,7 @@ func (p *planner) accepted(field string) func(refusal, err error) bool {
 		if refusal != nil {
 			p.result.Refused = append(p.result.Refused, Refusal{Field: field, Reason: refusal.Error()})
 		}
-		return p.ok(err) && refusal == nil
+		return p.OK(err) && refusal == nil
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -30,9 +31,9 @@ type sentPart struct {
 type breakpoint struct{ index, ttlSeconds uint32 }
 
 // sentAfter returns a part with one more item.
-func (d *digester) sentAfter(part sentPart, index int, item []byte) sentPart {
+func sentAfter(d *keyed.Digester, part sentPart, index int, item []byte) sentPart {
 	item, ttls := withoutBreakpoints(item)
-	part = d.sentWith(part, d.chain("sent", nil, item)[:sentDigestBytes])
+	part = sentWith(d, part, d.Chain("sent", nil, item)[:sentDigestBytes])
 	for _, ttl := range ttls {
 		kept := part.breakpoints[max(0, len(part.breakpoints)-maxBreakpoints+1):]
 		part.breakpoints = append(slices.Clip(kept), breakpoint{uint32(index), ttl})
@@ -41,12 +42,12 @@ func (d *digester) sentAfter(part sentPart, index int, item []byte) sentPart {
 }
 
 // sentWith returns a part with the digest of one more item.
-func (d *digester) sentWith(part sentPart, last []byte) sentPart {
-	part.digest, part.last = d.chain("sent before", part.digest, last)[:sentDigestBytes], last
+func sentWith(d *keyed.Digester, part sentPart, last []byte) sentPart {
+	part.digest, part.last = d.Chain("sent before", part.digest, last)[:sentDigestBytes], last
 	return part
 }
 
-// sentTurns collects the digests of a request's turns.
+// sentTurnsOf collects the digests of a request's turns.
 type sentTurns struct {
 	all sentPart
 	// earlier is the digest of the turns before the index first, and latest has those of the others.
@@ -54,8 +55,8 @@ type sentTurns struct {
 	earlier, latest []byte
 }
 
-// sentTurns returns the digests of the first n turns of a request, which may be nil. known is what the cache has of them.
-func (d *digester) sentTurns(split *message.Split, n int, known sentPart) (t sentTurns) {
+// sentTurnsOf returns the digests of the first n turns of a request, which may be nil. known is what the cache has of them.
+func sentTurnsOf(d *keyed.Digester, split *message.Split, n int, known sentPart) (t sentTurns) {
 	if split == nil {
 		return t
 	}
@@ -70,8 +71,8 @@ func (d *digester) sentTurns(split *message.Split, n int, known sentPart) (t sen
 	return t
 }
 
-func (t *sentTurns) add(d *digester, index int, turn []byte) {
-	t.all = d.sentAfter(t.all, index, turn)
+func (t *sentTurns) add(d *keyed.Digester, index int, turn []byte) {
+	t.all = sentAfter(d, t.all, index, turn)
 	t.keep(index)
 }
 
@@ -84,7 +85,7 @@ func (t *sentTurns) keep(index int) {
 	}
 }
 
-func (d *digester) sentRequest(reading Reading, turns sentTurns) *pb.SentRequest {
+func sentRequest(d *keyed.Digester, reading Reading, turns sentTurns) *pb.SentRequest {
 	tools, system := sentPart{}, reading.earlierSystem
 	if reading.Tools != nil {
 		tools = reading.Tools.sent
@@ -92,7 +93,7 @@ func (d *digester) sentRequest(reading Reading, turns sentTurns) *pb.SentRequest
 	split := reading.Split
 	for _, item := range append([][]byte{reading.system, split.System()}, split.Instructions...) {
 		if item != nil {
-			system = d.sentAfter(system, 0, item)
+			system = sentAfter(d, system, 0, item)
 		}
 	}
 	sent := &pb.SentRequest{

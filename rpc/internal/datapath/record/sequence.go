@@ -93,8 +93,8 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 			}
 		}
 		races.attempted = planned
-		aborted = p.err != nil
-		return p.plan(), p.err
+		aborted = p.Err != nil
+		return p.plan(), p.Err
 	})
 	return planned, aborted, err
 }
@@ -115,7 +115,7 @@ func (p *planner) seal() {
 func (s *sequence) endsPlan(p *planner) bool {
 	full := p.bytes+p.conditionBytes() >= planBytes || len(p.writes) >= planWrites
 	changesSessions := p.result.Merge != nil || p.result.hasErasedReport() // after the commit
-	return full || changesSessions || p.err != nil || s.stopOnError && p.result.Err != nil
+	return full || changesSessions || p.Err != nil || s.stopOnError && p.result.Err != nil
 }
 
 // findStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not
@@ -127,10 +127,10 @@ func findStored(t *txn.Txn, b Batch) (Results, error) {
 			p := newPlanner(t, snap)
 			p.batchItem(b, i, &results[i])
 			switch w := p.pending[results[i].NodeID]; {
-			case p.err != nil && !b.sequence.isRefusal(p.err):
-				return nil, p.err
-			case p.err != nil:
-				results[i].Err = p.err
+			case p.Err != nil && !b.sequence.isRefusal(p.Err):
+				return nil, p.Err
+			case p.Err != nil:
+				results[i].Err = p.Err
 			case w != nil && w.GetCreate() != nil:
 				results[i].Err = &graph.Error{Kind: graph.NotFound,
 					Message: "the call was refused in the first request with this idempotency key, or was removed since"}

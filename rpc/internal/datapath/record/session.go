@@ -9,17 +9,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-)
-
-// Metadata that the recorder gives a session.
-const (
-	SessionKeyMetadata      = stored.SessionKeyMetadata
-	PreviousSessionMetadata = "previous_session_id"
-	// UserMetadata is the user that a trace names.
-	UserMetadata = "user_id"
 )
 
 const (
@@ -50,35 +43,26 @@ func (p *planner) session(id string) *session {
 	if s := p.sessions[id]; s != nil || id == "" {
 		return s
 	}
-	rec, found, err := p.view.NodeByID(id)
-	n := p.cache(p.read(rec, found, err))
+	rec, found, err := p.View.NodeByID(id)
+	n := p.Keep(p.Decode(rec, found, err))
 	if n.GetSession() == nil {
 		return nil
 	}
-	state, _, err := p.view.Session(rec.Position)
-	p.ok(err)
-	archive, err := p.view.Archive(rec.Position)
-	p.ok(err)
+	state, _, err := p.View.Session(rec.Position)
+	p.OK(err)
+	archive, err := p.View.Archive(rec.Position)
+	p.OK(err)
 	keyID := n.GetRecording().GetKeyId()
 	s := &session{
 		Guard:    txn.Guard{ID: id, Guarded: state.State != graph.SessionArchived, Updated: state.Updated},
 		position: rec.Position, active: state.State == graph.SessionActive, held: archive.GetHold() != nil,
-		foreign: keyID != nil && !slices.Equal(keyID, p.keyID()), subjects: state.SubjectDigests,
+		foreign: keyID != nil && !slices.Equal(keyID, p.KeyID()), subjects: state.SubjectDigests,
 	}
 	p.sessions[id] = s
 	return s
 }
 
-func (p *planner) isKeyed(id string) bool { return len(p.node(id).GetRecording().GetSessionKeys()) > 0 }
-
-// sessionKeys returns the lookup keys of a session_key: a keyed one, and a plain one that only a session whose metadata
-// has the key unmasked may carry.
-func (p *planner) sessionKeys(key string) [][]byte {
-	if key == "" {
-		return nil
-	}
-	return [][]byte{p.sum("session", key), stored.PlainKey("session", key)}
-}
+func (p *planner) isKeyed(id string) bool { return len(p.Node(id).GetRecording().GetSessionKeys()) > 0 }
 
 // sessionByKey returns the newest session with one of the lookup keys, or nil.
 func (p *planner) sessionByKey(keys [][]byte) *session {
@@ -90,24 +74,11 @@ func (p *planner) sessionByKey(keys [][]byte) *session {
 	return nil
 }
 
-func successorKey(id string) []byte { return stored.PlainKey("after", id) }
-
-// ContinuedSession returns the id of the session from which the recorder continued a session, or "". A client can write the
-// metadata entry too, so that alone is not enough.
-func ContinuedSession(n *pb.Node) string {
-	id := n.GetSession().GetMetadata()[PreviousSessionMetadata]
-	series := n.GetRecording().GetRollover().GetSeriesId()
-	if id != "" && (series != "" && series != n.Id || hasKey(n, successorKey(id))) {
-		return id
-	}
-	return ""
-}
-
 // latest follows a closed or archived session to the last of the sessions that continue it.
 func (p *planner) latest(s *session) *session {
 	for seen := map[*session]bool{}; s != nil && !s.active && !seen[s]; {
 		seen[s] = true
-		if next := p.session(p.newest(successorKey(s.ID)).GetId()); next != nil {
+		if next := p.session(p.newest(recorded.SuccessorKey(s.ID)).GetId()); next != nil {
 			s = next
 		}
 	}
@@ -145,8 +116,8 @@ func (p *planner) route(c *call) (known *pb.Node, err error) {
 		own, err = p.rollOver(own, c, related)
 	}
 	switch {
-	case p.err != nil || err != nil:
-		return nil, cmp.Or(p.err, err)
+	case p.Err != nil || err != nil:
+		return nil, cmp.Or(p.Err, err)
 	case known != nil, own == nil && related != nil && (c.SessionKey == "" || related.active && !p.isKeyed(related.ID)):
 		p.current = related
 	default:
@@ -180,10 +151,10 @@ func (p *planner) related(c *call) *session {
 	}
 	var n *pb.Node
 	if c.PreviousCallID != "" {
-		n = p.newest(callKey(c.PreviousCallID, 0))
+		n = p.newest(recorded.CallKey(c.PreviousCallID, 0))
 	}
 	if n == nil && c.TraceID != "" && !c.IgnoreTrace {
-		n = p.newestToJoin(traceKey(c.TraceID), c)
+		n = p.newestToJoin(recorded.TraceKey(c.TraceID), c)
 	}
 	if n != nil {
 		return p.latest(p.session(n.SessionId))
@@ -218,7 +189,7 @@ func (p *planner) relatedByHistory(c *call) *session {
 // recentSessions returns up to two sessions that have a response with a key within joinWindow of the call.
 func (p *planner) recentSessions(key []byte, c *call) (ids []string) {
 	for n := range p.lookup(key, maxCandidates) {
-		isRecent := p.timeOf(n).Sub(firstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow
+		isRecent := p.timeOf(n).Sub(stored.FirstTime(c.Start, c.End, p.snap.Now)).Abs() <= joinWindow
 		if isRecent && !slices.Contains(ids, n.SessionId) && !p.namesOtherUser(n.SessionId, c) {
 			ids = append(ids, n.SessionId)
 			if len(ids) == 2 {
@@ -242,15 +213,15 @@ func (p *planner) createSession(c *call, previous *session) error {
 func (p *planner) putSession(c *call, previous *session, rollover *pb.Rollover) error {
 	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
-	n := &pb.Node{Id: id, Type: sessionType, SessionId: id, NodeData: &pb.Node_Session{Session: data}, Recording: &pb.Recording{KeyId: p.keyID()}}
+	n := &pb.Node{Id: id, Type: stored.SessionType, SessionId: id, NodeData: &pb.Node_Session{Session: data}, Recording: &pb.Recording{KeyId: p.KeyID()}}
 	if c.SessionKey != "" {
-		data.Metadata[SessionKeyMetadata] = c.SessionKey
+		data.Metadata[recorded.SessionKeyMetadata] = c.SessionKey
 	}
 	s := &session{Guard: txn.Guard{ID: id}, active: true}
 	if previous != nil {
-		data.Metadata[PreviousSessionMetadata] = previous.ID
-		old := p.node(previous.ID)
-		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{successorKey(previous.ID)}
+		data.Metadata[recorded.PreviousSessionMetadata] = previous.ID
+		old := p.Node(previous.ID)
+		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{recorded.SuccessorKey(previous.ID)}
 		addMissing(data.Metadata, c.SessionMetadata)
 		addMissing(data.Metadata, old.GetSession().GetMetadata())
 	}
@@ -279,7 +250,7 @@ func setSessionKeys(n *pb.Node, c *call) {
 		return
 	}
 	n.Recording.SessionKeys = c.sessionKeys
-	if n.GetSession().Metadata[SessionKeyMetadata] != c.SessionKey {
+	if n.GetSession().Metadata[recorded.SessionKeyMetadata] != c.SessionKey {
 		n.Recording.SessionKeys = c.sessionKeys[:1]
 	}
 }
@@ -287,7 +258,7 @@ func setSessionKeys(n *pb.Node, c *call) {
 // annotate gives the current session the call's metadata under the keys that it lacks. If no session has the call's key
 // (keyIsFree), a session without one takes it.
 func (p *planner) annotate(c *call, keyIsFree bool) error {
-	stored := p.node(p.current.ID)
+	stored := p.Node(p.current.ID)
 	adopt := keyIsFree && c.SessionKey != "" && !p.isKeyed(stored.Id)
 	missing, present := map[string]string{}, map[string]string{}
 	for key, value := range c.SessionMetadata {
@@ -304,13 +275,13 @@ func (p *planner) annotate(c *call, keyIsFree bool) error {
 	}
 	n := p.edit(stored)
 	if n == nil {
-		p.warn(HeldReason, "the session is under a legal hold, so no filter or erasure finds it by the new metadata; send that again after the release")
+		p.warn(recorded.HeldReason, "the session is under a legal hold, so no filter or erasure finds it by the new metadata; send that again after the release")
 		return nil
 	}
 	p.warnIfSecondUser(present, stored.GetSession().GetMetadata())
 	added := &pb.Session{Id: n.Id, Metadata: map[string]string{}}
 	if adopt {
-		added.Metadata[SessionKeyMetadata] = c.SessionKey
+		added.Metadata[recorded.SessionKeyMetadata] = c.SessionKey
 	}
 	addMissing(added.Metadata, missing)
 	p.current.subjects = withOthers
@@ -336,7 +307,7 @@ func (p *planner) annotate(c *call, keyIsFree bool) error {
 
 // addSubjectsOf gives the current session the subjects of a session whose texts it copies.
 func (p *planner) addSubjectsOf(from *session) {
-	s, n := p.current, p.edit(p.node(p.current.ID))
+	s, n := p.current, p.edit(p.Node(p.current.ID))
 	if n == nil || from == nil {
 		return
 	}
@@ -363,7 +334,7 @@ func (p *planner) withOtherSubjects(subjects string, sent, stored map[string]str
 func (p *planner) screenSession(of *session, s *pb.Session) error {
 	sent := maps.Clone(s.Metadata)
 	refusal, err := p.txn.ScreenSession(s)
-	if !p.ok(err) || refusal != nil {
+	if !p.OK(err) || refusal != nil {
 		return cmp.Or(err, refusal)
 	}
 	of.subjects = p.snap.Digester().Add(of.subjects, sent, s.Metadata)

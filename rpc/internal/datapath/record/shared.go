@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -26,7 +27,7 @@ func basesKey(sessionID string) []byte { return stored.PlainKey("spans with stat
 
 func (p *planner) spanTexts() *stored.SpanReader {
 	if p.spans == nil {
-		p.spans = &stored.SpanReader{Read: func(id string) (*pb.Node, error) { return p.node(id), nil }} // p keeps the error
+		p.spans = &stored.SpanReader{Read: func(id string) (*pb.Node, error) { return p.Node(id), nil }} // p keeps the error
 	}
 	return p.spans
 }
@@ -63,9 +64,9 @@ func (p *planner) shareText(n *pb.Node) {
 		s.Input, s.Output, s.Shared = rest.Input, rest.Output, shared
 	}
 	if baseID := s.Shared.GetBaseId(); baseID != "" {
-		addKey(n, graph.SharersKey(baseID))
+		stored.AddKey(n, graph.SharersKey(baseID))
 	}
-	addKey(n, basesKey(n.SessionId))
+	stored.AddKey(n, basesKey(n.SessionId))
 }
 
 // detachSharers gives the spans that are based on one their whole text, so that it can leave the current session.
@@ -73,7 +74,7 @@ func (p *planner) detachSharers(base *pb.Node) {
 	for _, sharer := range slices.Collect(p.lookup(graph.SharersKey(base.Id), maxCandidates)) {
 		if n := p.edit(sharer); n != nil && n.SessionId == base.SessionId {
 			_, _ = p.spanTexts().Unshare(n) // p keeps the error
-			n.Recording.Keys = append(spanKeys(n.Recording.Span), basesKey(n.SessionId))
+			n.Recording.Keys = append(recorded.SpanKeys(n.Recording.Span), basesKey(n.SessionId))
 			p.put(n, "")
 		}
 	}

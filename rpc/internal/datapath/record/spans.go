@@ -4,16 +4,13 @@ package record
 
 import (
 	"cmp"
-	"encoding/binary"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -45,19 +42,19 @@ type Span struct {
 
 // span plans a span. The result has no node if the span is no AI span and its trace has no session yet.
 func (p *planner) span(s *Span) error {
-	c := &call{Call: &Call{SessionKey: s.SessionKey, TraceID: s.TraceId, Start: timeOrZero(s.StartTime), End: timeOrZero(s.EndTime)}}
-	c.sessionKeys, c.SessionMetadata = p.sessionKeys(s.SessionKey), s.SessionMetadata
+	c := &call{Call: &Call{SessionKey: s.SessionKey, TraceID: s.TraceId, Start: stored.TimeOrZero(s.StartTime), End: stored.TimeOrZero(s.EndTime)}}
+	c.sessionKeys, c.SessionMetadata = p.SessionKeys(s.SessionKey), s.SessionMetadata
 	c.SeveralUsers = s.SeveralUsers && s.User != ""
 	if s.User != "" && (!s.Unattributed || s.SeveralUsers) {
-		c.SessionMetadata = map[string]string{UserMetadata: s.User}
+		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
 	}
-	known := p.newest(keptKey(s.TraceId, s.SpanId))
+	known := p.newest(recorded.SpanKey(s.TraceId, s.SpanId))
 	if s.Move {
 		p.moveSpan(known, c)
 		return nil
 	}
 	v := validator{}
-	v.text("session_key", s.SessionKey, maxSessionKeyBytes)
+	v.text("session_key", s.SessionKey, recorded.MaxSessionKeyBytes)
 	if v.err != nil {
 		return v.err
 	}
@@ -77,7 +74,7 @@ func (p *planner) span(s *Span) error {
 		p.current = p.session(known.SessionId)
 		p.result.SessionID, p.result.NodeID = known.SessionId, known.Id
 		if p.current == nil {
-			return p.err
+			return p.Err
 		}
 		return p.annotate(c, false)
 	}
@@ -118,24 +115,24 @@ func (p *planner) isLoose(s *session) bool {
 		return false
 	}
 	if s.position != 0 {
-		responses, err := p.view.CountNodes(s.position, responseType)
-		s.hasCall = !p.ok(err) || responses > 0
+		responses, err := p.View.CountNodes(s.position, stored.ResponseType)
+		s.hasCall = !p.OK(err) || responses > 0
 	}
 	return !s.hasCall
 }
 
 // sessionOfSpans returns the session of the newest span that a call may join, or else of a file of its trace, or nil.
 func (p *planner) sessionOfSpans(c *call) *session {
-	n := p.newestToJoin(spansKey(c.TraceID), c)
+	n := p.newestToJoin(recorded.TraceSpansKey(c.TraceID), c)
 	if n == nil {
-		n = p.newestToJoin(traceMediaKey(c.TraceID), c)
+		n = p.newestToJoin(recorded.TraceMediaKey(c.TraceID), c)
 	}
 	return p.session(n.GetSessionId())
 }
 
 // sessionOfTrace returns the session of the newest call in its trace that a call may join, or else of a span, or nil.
 func (p *planner) sessionOfTrace(c *call) *session {
-	return cmp.Or(p.session(p.newestToJoin(traceKey(c.TraceID), c).GetSessionId()), p.sessionOfSpans(c))
+	return cmp.Or(p.session(p.newestToJoin(recorded.TraceKey(c.TraceID), c).GetSessionId()), p.sessionOfSpans(c))
 }
 
 // inTrace returns a call that names only a trace.
@@ -145,13 +142,13 @@ func (p *planner) keepsTraces() bool { return p.snap.System().FeatureLevel >= tx
 
 // hasSessionKey reports whether a session, which may be nil, has the key of a call.
 func (p *planner) hasSessionKey(s *session, c *call) bool {
-	return s != nil && slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return hasKey(p.node(s.ID), key) })
+	return s != nil && slices.ContainsFunc(c.sessionKeys, func(key []byte) bool { return stored.HasKey(p.Node(s.ID), key) })
 }
 
 // routeSpan sets the current session for a span, or nil if the span is not kept. A closed session takes the late spans
 // of its traces.
 func (p *planner) routeSpan(s *Span, c *call, loose *session) error {
-	p.current = p.session(p.newest(choiceKey(s.TraceId, s.SpanId, 0)).GetSessionId())
+	p.current = p.session(p.newest(recorded.ChoiceKey(s.TraceId, s.SpanId, 0)).GetSessionId())
 	if p.current != nil || s.OfCall {
 		return nil
 	}
@@ -179,7 +176,7 @@ func (p *planner) putSpan(s *Span) *pb.Node {
 	if s.Update != nil {
 		s.Update.stamp(n.Recording.Span)
 	}
-	n.Recording.Keys = spanKeys(n.Recording.Span)
+	n.Recording.Keys = recorded.SpanKeys(n.Recording.Span)
 	if s.Update == nil || s.StartTime != nil && s.EndTime != nil { // otherwise another update is likely
 		p.shareText(n)
 	}
@@ -202,7 +199,7 @@ func (p *planner) newSpan(s *Span) *pb.Node {
 	kept := n.Recording.Span
 	p.discountSpanIfArchived(n)
 	p.hideNestedScope(kept, s)
-	kept.Documents = p.storeDocuments(s.Documents, firstTime(timeOrZero(s.EndTime), p.snap.Now))
+	kept.Documents = p.storeDocuments(s.Documents, stored.FirstTime(stored.TimeOrZero(s.EndTime), p.snap.Now))
 	if len(p.result.Refused) > 0 {
 		kept.Warnings = append(kept.Warnings, &pb.Warning{Reason: "refused", Message: "a plugin refused a text of the span or of its documents"})
 	}
@@ -251,8 +248,8 @@ func (p *planner) repeatsNested(s *pb.StoredSpan) bool {
 		sameModel := strings.Contains(other.GetModel(), s.Model) || strings.Contains(s.Model, other.GetModel()) // one may name the provider
 		return other.GetKind() == s.Kind && sameModel && proto.Equal(other.GetTokenUsage(), s.TokenUsage)
 	}
-	return same(p.newest(keptKey(s.TraceId, s.ParentSpanId))) ||
-		slices.ContainsFunc(slices.Collect(p.lookup(belowKey(s.TraceId, s.SpanId), maxCandidates)), same)
+	return same(p.newest(recorded.SpanKey(s.TraceId, s.ParentSpanId))) ||
+		slices.ContainsFunc(slices.Collect(p.lookup(recorded.BelowKey(s.TraceId, s.SpanId), maxCandidates)), same)
 }
 
 // moveSpan moves a span to the session of a key. In a trace with several conversations it may have arrived before the
@@ -281,62 +278,13 @@ func (p *planner) transferSpan(old, version *pb.Node) {
 	n := p.newNode(stored.SpanType)
 	n.Recording = whole.Recording
 	for _, use := range n.Recording.Span.Documents {
-		use.NodeId = p.copyDocument(p.node(use.NodeId))
+		use.NodeId = p.copyDocument(p.Node(use.NodeId))
 	}
-	n.Recording.Keys = spanKeys(n.Recording.Span)
+	n.Recording.Keys = recorded.SpanKeys(n.Recording.Span)
 	p.shareText(n)
 	p.put(n, "")
 	p.current = p.session(old.SessionId)
 	p.detachSharers(old)
 	p.delete(old.Id)
 	p.deleteUnusedDocuments(stored.Span(old).Documents)
-}
-
-// spanKeys returns the lookup keys of a span.
-func spanKeys(s *pb.StoredSpan) [][]byte {
-	keys := [][]byte{
-		keptKey(s.TraceId, s.SpanId), spansKey(s.TraceId), belowKey(s.TraceId, s.ParentSpanId),
-		startKey(s.TraceId, s.StartTime.AsTime().UnixNano()),
-	}
-	if len(s.Documents) > 0 {
-		keys = append(keys, retrievalsKey(s.TraceId))
-	}
-	if s.FieldTimes != nil || s.Attributes[observation+"type"] != "" {
-		keys = append(keys, ObservationKey(s.SpanId))
-	}
-	if s.NoContent {
-		keys = append(keys, noContentKey(s.TraceId))
-	}
-	return keys
-}
-
-func keptKey(traceID, spanID string) []byte { return stored.PlainKey("kept span", traceID, spanID) }
-
-// spansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
-func spansKey(traceID string) []byte {
-	return slices.Concat(TraceMark(traceID), stored.PlainKey("spans", traceID)[:graph.LookupKeyBytes-MarkBytes])
-}
-
-// startPrefixBytes is the length of the prefix that the start keys of a trace share. Readers compare the trace id too.
-const startPrefixBytes = 8
-
-// startKey sorts the spans of a trace by descending start.
-func startKey(traceID string, start int64) []byte {
-	prefix := stored.PlainKey("spans by start", traceID)[:startPrefixBytes]
-	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
-}
-
-func belowKey(traceID, parentID string) []byte {
-	return stored.PlainKey("spans below", traceID, parentID)
-}
-
-func retrievalsKey(traceID string) []byte { return stored.PlainKey("retrievals", traceID) }
-
-func noContentKey(traceID string) []byte { return stored.PlainKey("calls without content", traceID) }
-
-func timeOrZero(t *timestamppb.Timestamp) time.Time {
-	if t == nil {
-		return time.Time{}
-	}
-	return t.AsTime()
 }

@@ -40,8 +40,3 @@ func (p *planner) countOnCommit(sender tally.Sender, outcome, nodeID string) {
 		write.OnCommit = append(write.OnCommit, func() { p.txn.Tally().AddCall(sender, outcome, nodeID) })
 	}
 }
-
-// SpanReference refers to a kept span without its ids, which a Langfuse client may choose freely.
-func SpanReference(traceID, spanID string) *tally.Reference {
-	return &tally.Reference{SpanKey: keptKey(traceID, spanID)}
-}

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/retention"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -46,10 +47,10 @@ func FindThread(snap *txn.Snapshot, name string) (Thread, error) {
 func RouteThread(t *txn.Txn, snap *txn.Snapshot, req *pb.PutCheckpointsRequest) (Thread, error) {
 	p := newPlanner(t, snap)
 	err := p.routeThread(req)
-	if err == nil && p.err == nil {
-		err = cmp.Or(snap.RefuseUnscreened(p.node(p.current.ID).GetSession(), "checkpoints"))
+	if err == nil && p.Err == nil {
+		err = cmp.Or(snap.RefuseUnscreened(p.Node(p.current.ID).GetSession(), "checkpoints"))
 	}
-	if err == nil && p.err == nil && p.rollover(p.current.ID) != nil {
+	if err == nil && p.Err == nil && p.rollover(p.current.ID) != nil {
 		err = p.annotateLatestDay(req)
 	}
 	return p.thread(err)
@@ -57,7 +58,7 @@ func RouteThread(t *txn.Txn, snap *txn.Snapshot, req *pb.PutCheckpointsRequest) 
 
 // annotateLatestDay gives the calls of a thread the metadata of its checkpoints, as if they shared a session.
 func (p *planner) annotateLatestDay(req *pb.PutCheckpointsRequest) error {
-	s := p.sessionByKey(p.sessionKeys(req.Thread))
+	s := p.sessionByKey(p.SessionKeys(req.Thread))
 	if s == nil || s == p.current || !s.active {
 		return nil
 	}
@@ -74,12 +75,12 @@ func MoveThread(t *txn.Txn, snap *txn.Snapshot, name string) (from, to Thread, e
 		return from, to, err
 	}
 	old := p.current
-	p.current = p.session(p.newest(dayKey(p.seriesOf(old.ID), threadDay)).GetId())
+	p.current = p.session(p.newest(recorded.DayKey(p.seriesOf(old.ID), recorded.ThreadDay)).GetId())
 	if p.current.rearrangeable() && p.rollover(p.current.ID).GetMovedFrom() == old.ID {
 		p.addSubjectsOf(old)
 	} else {
-		c := &call{Call: &Call{SessionKey: name}, sessionKeys: p.sessionKeys(name)}
-		err = p.putSession(c, old, &pb.Rollover{Day: threadDay, MovedFrom: old.ID})
+		c := &call{Call: &Call{SessionKey: name}, sessionKeys: p.SessionKeys(name)}
+		err = p.putSession(c, old, &pb.Rollover{Day: recorded.ThreadDay, MovedFrom: old.ID})
 	}
 	to, err = p.thread(err)
 	from.Plan = to.Plan
@@ -89,11 +90,11 @@ func MoveThread(t *txn.Txn, snap *txn.Snapshot, name string) (from, to Thread, e
 // HandOver returns the writes that make another session that of the thread, in the same generation.
 func (t Thread) HandOver(to Thread) []*txn.Step {
 	old := proto.CloneOf(t.Session)
-	marks := threadKeys(old.Recording.SessionKeys)
-	old.Recording.Keys = slices.DeleteFunc(old.Recording.Keys, func(key []byte) bool { return containsKey(marks, key) })
+	marks := recorded.ThreadKeys(old.Recording.SessionKeys)
+	old.Recording.Keys = slices.DeleteFunc(old.Recording.Keys, func(key []byte) bool { return stored.ContainsKey(marks, key) })
 	next := withDeletions(to.Session, deletions(old))
-	for _, key := range threadKeys(next.Recording.SessionKeys) {
-		addKey(next, key)
+	for _, key := range recorded.ThreadKeys(next.Recording.SessionKeys) {
+		stored.AddKey(next, key)
 	}
 	unmark := t.replaceSession(old)
 	unmark.Continued = true
@@ -110,61 +111,52 @@ func (p *planner) thread(err error) (Thread, error) {
 	t := Thread{Plan: p.plan()}
 	if s := p.current; s != nil {
 		t.Guard, t.Position, t.Held = &s.Guard, s.position, s.held
-		t.Session, t.subjects = p.node(s.ID), s.subjects
+		t.Session, t.subjects = p.Node(s.ID), s.subjects
 		if policy := p.perCallPolicy(s, nil); policy != nil && !s.held {
 			// The period of gdpr starts at a session's creation, and a move would restart it.
-			t.MustMove = p.dayOfSession(s) != threadDay && policy.Level != retention.GDPR
+			t.MustMove = p.dayOfSession(s) != recorded.ThreadDay && policy.Level != retention.GDPR
 			if policy.AutoDelete && s.Guarded && dateOf(time.Unix(0, s.Updated)) < dateOf(p.snap.Now) {
 				t.KeepDays = int(policy.Days)
 			}
 		}
 	}
-	return t, cmp.Or(p.err, err)
+	return t, cmp.Or(p.Err, err)
 }
 
 // CheckThreadRequest validates what [RouteThread] uses of a request.
 func CheckThreadRequest(req *pb.PutCheckpointsRequest) error {
-	if _, has := req.SessionMetadata[SessionKeyMetadata]; has {
-		return graph.Invalidf("session_metadata", "must not have the key %s, which is the thread", SessionKeyMetadata)
+	if _, has := req.SessionMetadata[recorded.SessionKeyMetadata]; has {
+		return graph.Invalidf("session_metadata", "must not have the key %s, which is the thread", recorded.SessionKeyMetadata)
 	}
 	v := &validator{}
-	v.text("source_thread", req.SourceThread, maxSessionKeyBytes)
+	v.text("source_thread", req.SourceThread, recorded.MaxSessionKeyBytes)
 	v.metadata("session_metadata", req.SessionMetadata)
 	return cmp.Or(CheckThread(req.Thread), v.err, graph.CheckTime("continues_from", req.ContinuesFrom))
-}
-
-// threadKeys returns the lookup keys that mark the one session, of those with a session key, that has the checkpoints.
-// They are on the session node, so an archived thread is not mistaken for an empty one.
-func threadKeys(sessionKeys [][]byte) (keys [][]byte) {
-	for _, key := range sessionKeys {
-		keys = append(keys, stored.PlainKey("thread", string(key)))
-	}
-	return keys
 }
 
 // AdoptThread gives an imported session whose session key is masked this cluster's lookup keys for its thread, unless a
 // session has them already.
 func AdoptThread(snap *txn.Snapshot, session *pb.Node, name string) error {
 	p, r := newPlanner(nil, snap), session.Recording
-	keyed := p.sessionKeys(name)[:1]
-	if p.threadSession(name) == nil && !hasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
+	keyed := p.SessionKeys(name)[:1]
+	if p.threadSession(name) == nil && !stored.HasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
 		r.SessionKeys = append(r.SessionKeys, keyed[0])
-		addKey(session, threadKeys(keyed)[0])
+		stored.AddKey(session, recorded.ThreadKeys(keyed)[0])
 	}
-	return cmp.Or(CheckThread(name), p.err)
+	return cmp.Or(CheckThread(name), p.Err)
 }
 
 // CheckThread validates the name of a thread.
 func CheckThread(name string) error {
-	if name == "" || len(name) > maxSessionKeyBytes {
-		return graph.Invalidf("thread", "is %d bytes, must be 1 to %d", len(name), maxSessionKeyBytes)
+	if name == "" || len(name) > recorded.MaxSessionKeyBytes {
+		return graph.Invalidf("thread", "is %d bytes, must be 1 to %d", len(name), recorded.MaxSessionKeyBytes)
 	}
 	return nil
 }
 
 // threadSession returns the session with the checkpoints of a thread, or nil.
 func (p *planner) threadSession(name string) *session {
-	for _, key := range threadKeys(p.sessionKeys(name)) {
+	for _, key := range recorded.ThreadKeys(p.SessionKeys(name)) {
 		if n := p.newest(key); n != nil {
 			return p.session(n.Id)
 		}
@@ -184,13 +176,13 @@ func (p *planner) openThread(name string) error {
 			Message: fmt.Sprintf("the session of the thread is archived: `memory-graph archive restore %s` brings its checkpoints back", s.ID),
 		}
 	}
-	return p.err
+	return p.Err
 }
 
 // routeThread makes the session of a thread the current one. A new thread gets the session that a call with its name
 // as the session key would or, under a per-call policy, one of its own.
 func (p *planner) routeThread(req *pb.PutCheckpointsRequest) error {
-	c := &call{Call: &Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}}, sessionKeys: p.sessionKeys(req.Thread)}
+	c := &call{Call: &Call{SessionKey: req.Thread, SessionMetadata: map[string]string{}}, sessionKeys: p.SessionKeys(req.Thread)}
 	if req.ContinuesFrom != nil {
 		if err := p.checkErasedKey(c.sessionKeys, req.ContinuesFrom.AsTime()); err != nil {
 			return graph.Moved(err, "session_key", "thread")
@@ -214,7 +206,7 @@ func (p *planner) routeThread(req *pb.PutCheckpointsRequest) error {
 	}
 	switch s := p.current; {
 	case isNew && p.perCallPolicy(s, c.SessionMetadata) != nil:
-		err = p.putSession(c, s, &pb.Rollover{Day: threadDay})
+		err = p.putSession(c, s, &pb.Rollover{Day: recorded.ThreadDay})
 	case isNew && (s == nil || !s.active || s.held): // the node of a held session cannot be marked
 		err = p.createSession(c, s)
 	default:
@@ -230,12 +222,12 @@ func (p *planner) routeThread(req *pb.PutCheckpointsRequest) error {
 // a subject must find the copy too.
 func (p *planner) markThread(source *session) {
 	s := p.current
-	n := p.edit(p.node(s.ID))
+	n := p.edit(p.Node(s.ID))
 	if n == nil {
 		return
 	}
-	for _, key := range threadKeys(n.Recording.SessionKeys) {
-		addKey(n, key)
+	for _, key := range recorded.ThreadKeys(n.Recording.SessionKeys) {
+		stored.AddKey(n, key)
 	}
 	if source != nil {
 		s.subjects = p.withOtherSubjects(subject.Join(s.subjects, source.subjects), p.copiedMetadata(source), n.GetSession().GetMetadata())
@@ -245,8 +237,8 @@ func (p *planner) markThread(source *session) {
 
 // copiedMetadata returns the metadata of a thread without the entries that identify it.
 func (p *planner) copiedMetadata(source *session) map[string]string {
-	metadata := maps.Clone(p.node(source.ID).GetSession().GetMetadata())
-	delete(metadata, SessionKeyMetadata)
-	delete(metadata, PreviousSessionMetadata)
+	metadata := maps.Clone(p.Node(source.ID).GetSession().GetMetadata())
+	delete(metadata, recorded.SessionKeyMetadata)
+	delete(metadata, recorded.PreviousSessionMetadata)
 	return metadata
 }

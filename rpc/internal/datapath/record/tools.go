@@ -10,6 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -20,7 +22,6 @@ const (
 	statusFailed  = "failed"
 
 	// An execution is looked for among so many responses of its trace, and so many of its session or its call's input.
-	maxTraceResponses  = 1000
 	maxRecentResponses = 32
 )
 
@@ -42,7 +43,7 @@ func (p *planner) storeToolCalls(response *pb.Node, m message.Message, field str
 }
 
 func (p *planner) newTool(response *pb.Node, c message.ToolCall) *pb.Node {
-	n := p.newNode(toolType)
+	n := p.newNode(stored.ToolType)
 	n.Recording.ToolCallId = c.ID
 	n.Recording.Inferred = p.isRepeatedTool(response, c)
 	n.NodeData = &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{
@@ -55,7 +56,7 @@ func (p *planner) newTool(response *pb.Node, c message.ToolCall) *pb.Node {
 func (p *planner) retimeTools(response *pb.Node) {
 	at := response.GetResponse().Timestamp
 	for _, id := range response.Recording.ToolInvocationIds {
-		if tool := p.node(id); tool.GetToolInvocation() != nil && at != nil && tool.GetRecording().GetExecutionDigest() == nil && graph.Time(tool) != graph.Time(response) {
+		if tool := p.Node(id); tool.GetToolInvocation() != nil && at != nil && tool.GetRecording().GetExecutionDigest() == nil && graph.Time(tool) != graph.Time(response) {
 			n := p.edit(tool)
 			n.GetToolInvocation().Timestamp = at
 			p.put(n, "")
@@ -67,10 +68,10 @@ func (p *planner) retimeTools(response *pb.Node) {
 func setOutcome(n *pb.Node, text *string, failed bool) {
 	t := n.GetToolInvocation()
 	if text == nil {
-		text = graph.TextField(n, resultField)
+		text = graph.TextField(n, stored.ResultField)
 	} else {
-		dropAttachment(n, resultField)
-		n.Recording.Changed = slices.DeleteFunc(n.Recording.Changed, func(field string) bool { return field == resultField })
+		stored.DropAttachment(n, stored.ResultField)
+		n.Recording.Changed = slices.DeleteFunc(n.Recording.Changed, func(field string) bool { return field == stored.ResultField })
 	}
 	if failed || t.Status == statusFailed {
 		t.Status, t.Result, t.Error = statusFailed, nil, text
@@ -88,7 +89,7 @@ func (p *planner) storeResult(tool *pb.Node, in *inputMessage, field string) (id
 	if seen := tool.GetRecording().GetResultDigest(); seen != nil {
 		return tool.Id, slices.Equal(seen, in.digest)
 	}
-	n, l := p.edit(tool), layoutOf(in.Message)
+	n, l := p.edit(tool), recorded.LayoutOf(in.Message)
 	if n == nil {
 		return "", false
 	}
@@ -97,23 +98,23 @@ func (p *planner) storeResult(tool *pb.Node, in *inputMessage, field string) (id
 	if !p.screen(n, l, field) {
 		return "", true
 	}
-	p.put(n, l.encode())
+	p.put(n, l.Encode())
 	return n.Id, true
 }
 
 // responsesOf yields a response and the nearest ones in its context, latest first.
 func (p *planner) responsesOf(id string) iter.Seq[*pb.Node] {
 	return func(yield func(*pb.Node) bool) {
-		n := p.node(id)
+		n := p.Node(id)
 		if n == nil || !yield(n) {
 			return
 		}
-		e := stored.Entry(p.node(n.GetRecording().GetCall().GetParentEntryId()))
-		for seen, steps := 0, 0; e != nil && seen < maxRecentResponses && steps < MaxMessages; e, steps = stored.Entry(p.node(e.ParentId)), steps+1 {
+		e := stored.Entry(p.Node(n.GetRecording().GetCall().GetParentEntryId()))
+		for seen, steps := 0, 0; e != nil && seen < maxRecentResponses && steps < recorded.MaxMessages; e, steps = stored.Entry(p.Node(e.ParentId)), steps+1 {
 			if e.Role != string(message.Assistant) {
 				continue
 			}
-			n, seen = p.node(e.NodeId), seen+1
+			n, seen = p.Node(e.NodeId), seen+1
 			if n != nil && !yield(n) {
 				return
 			}
@@ -125,13 +126,13 @@ func (p *planner) responsesOf(id string) iter.Seq[*pb.Node] {
 func (p *planner) execution(e *Execution) error {
 	v := validator{now: p.snap.Now}
 	v.execution("", e)
-	keys := p.sessionKeys(e.SessionKey)
-	date := firstTime(e.Start, e.End)
+	keys := p.SessionKeys(e.SessionKey)
+	date := stored.FirstTime(e.Start, e.End)
 	if err := cmp.Or(v.err, p.checkErasedKey(keys, date)); err != nil {
 		return err
 	}
 	c := &call{Call: &Call{SessionKey: e.SessionKey, TraceID: e.TraceID}, sessionKeys: keys}
-	c.SessionMetadata = map[string]string{UserMetadata: e.User}
+	c.SessionMetadata = map[string]string{recorded.UserMetadata: e.User}
 	if err := p.checkErasedTrace(e.TraceID, date); err != nil && e.SessionKey == "" && !p.isOfRemainingUser(c) {
 		return err
 	}
@@ -139,7 +140,7 @@ func (p *planner) execution(e *Execution) error {
 		if e.TraceID == "" {
 			return
 		}
-		for n := range p.lookup(traceKey(e.TraceID), maxTraceResponses) {
+		for n := range p.lookup(recorded.TraceKey(e.TraceID), recorded.MaxTraceResponses) {
 			if p.mayShare(c, nil, n.SessionId) && !p.namesOtherUser(n.SessionId, c) && !yield(n) {
 				return
 			}
@@ -176,14 +177,14 @@ func (p *planner) addInvocation(e *Execution, responses iter.Seq[*pb.Node]) *pb.
 		return nil
 	}
 	n := p.newTool(parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
-	addKey(n, key)
+	stored.AddKey(n, key)
 	return p.complete(n, e)
 }
 
 // callerOf returns the response that asked for an execution, or nil. That is the last one that ended before it, unless the
 // execution is Streamed.
 func (p *planner) callerOf(e *Execution, responses iter.Seq[*pb.Node]) (caller *pb.Node) {
-	start := firstTime(e.Requested, e.Start, e.End, p.snap.Now)
+	start := stored.FirstTime(e.Requested, e.Start, e.End, p.snap.Now)
 	fitsBetter := func(at, best time.Time) bool {
 		if e.Streamed {
 			return at.Sub(start).Abs() <= best.Sub(start).Abs()
@@ -206,7 +207,7 @@ func (p *planner) recentResponses(s *session) iter.Seq[*pb.Node] {
 			return
 		}
 		for _, w := range slices.Backward(p.writes) {
-			if n := p.node(w.GetCreate().GetId()); w.Session == &s.Guard && n.GetResponse() != nil && !yield(n) {
+			if n := p.Node(w.GetCreate().GetId()); w.Session == &s.Guard && n.GetResponse() != nil && !yield(n) {
 				return
 			}
 		}
@@ -214,12 +215,12 @@ func (p *planner) recentResponses(s *session) iter.Seq[*pb.Node] {
 			return
 		}
 		seen := 0
-		for e, err := range p.view.Walk(graph.Walk{Session: s.position, Type: responseType}) {
+		for e, err := range p.View.Walk(graph.Walk{Session: s.position, Type: stored.ResponseType}) {
 			seen++
-			if !p.ok(err) || seen > maxRecentResponses {
+			if !p.OK(err) || seen > maxRecentResponses {
 				return
 			}
-			if n := p.nodeAt(e.Position); n != nil && !yield(n) {
+			if n := p.NodeAt(e.Position); n != nil && !yield(n) {
 				return
 			}
 		}
@@ -245,7 +246,7 @@ func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 	bestFit := fitsNot
 	for response := range responses {
 		for _, id := range response.GetRecording().GetToolInvocationIds() {
-			tool := p.node(id)
+			tool := p.Node(id)
 			if tool.GetToolInvocation() == nil {
 				continue
 			}
@@ -282,9 +283,9 @@ func (p *planner) execute(e *Execution, responses iter.Seq[*pb.Node]) *pb.Node {
 
 func (p *planner) executionDigest(e *Execution) []byte {
 	if e.SpanID != "" {
-		return executionKey(e.TraceID, e.SpanID)
+		return recorded.ExecutionKey(e.TraceID, e.SpanID)
 	}
-	return p.sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), timestamp(e.Start).AsTime().String())
+	return p.Sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), stored.Timestamp(e.Start).AsTime().String())
 }
 
 func fitOf(tool *pb.Node, e *Execution, digest []byte, arguments string) int {
@@ -311,7 +312,7 @@ func fitOf(tool *pb.Node, e *Execution, digest []byte, arguments string) int {
 	return fitsNot
 }
 
-// exactArguments is canonicalArguments with every digit of large integers, which RecordCall stores as strings.
+// exactArguments is CanonicalArguments with every digit of large integers, which RecordCall stores as strings.
 func exactArguments(text string) string {
-	return canonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
+	return keyed.CanonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
 }

@@ -105,7 +105,7 @@ func (p *planner) planItems(b Batch, items []*item, maxParts int, results []Resu
 		size := max(p.bytes, len(p.writes)*writeBytes)
 		current := begun[it.part]
 		isFull = isFull || current == nil && (size+expected >= target || len(parts) == maxParts)
-		if p.err != nil || size >= maxPlanBytes || current == nil && isFull {
+		if p.Err != nil || size >= maxPlanBytes || current == nil && isFull {
 			left = append(left, it)
 			continue
 		}

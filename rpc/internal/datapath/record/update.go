@@ -16,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -38,9 +39,6 @@ const (
 	UpdatedStart  = "start"
 	UpdatedEnd    = "end"
 )
-
-// observation begins the attributes of Langfuse's convention, the only one with updates.
-const observation = "langfuse.observation."
 
 func fieldID(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
@@ -65,7 +63,7 @@ func (u *Update) stamp(kept *pb.StoredSpan) {
 }
 
 func (p *planner) keptSpan(traceID, spanID string) *pb.StoredSpan {
-	return stored.Span(p.newest(keptKey(traceID, spanID)))
+	return stored.Span(p.newest(recorded.SpanKey(traceID, spanID)))
 }
 
 // ErrInputKept refuses an update that replaces an input which [RetractInputs] has not removed.
@@ -88,27 +86,27 @@ func (p *planner) checkErasedUpdate(traceID, spanID string, start time.Time) err
 func (p *planner) completeUpdate(reported *Call) (*Call, error) {
 	c, u, kept := *reported, reported.Update, p.keptSpan(reported.TraceID, reported.SpanID)
 	if !u.wins(kept, UpdatedStart) {
-		c.Start = timeOrZero(kept.GetStartTime())
+		c.Start = stored.TimeOrZero(kept.GetStartTime())
 	}
 	if !u.wins(kept, UpdatedEnd) {
-		c.End = timeOrZero(kept.GetEndTime())
+		c.End = stored.TimeOrZero(kept.GetEndTime())
 	}
 	if c.End.Before(c.Start) {
 		c.End = time.Time{}
 	}
-	firstToken := cmp.Or(u.FirstToken, kept.GetAttributes()[observation+"completion_start_time"])
+	firstToken := cmp.Or(u.FirstToken, kept.GetAttributes()[recorded.ObservationPrefix+"completion_start_time"])
 	if at, err := time.Parse(time.RFC3339Nano, firstToken); err == nil && !c.Start.IsZero() {
 		c.FirstToken = max(0, at.Sub(c.Start))
 	}
-	if kept.GetFieldTimes()[fieldID(observation+"usage_details")] > u.Times[observation+"usage_details"] {
+	if kept.GetFieldTimes()[fieldID(recorded.ObservationPrefix+"usage_details")] > u.Times[recorded.ObservationPrefix+"usage_details"] {
 		c.Usage = nil
 	}
-	if !u.wins(kept, observation+"level") {
+	if !u.wins(kept, recorded.ObservationPrefix+"level") {
 		c.Error = ""
 	}
 	// An embedding is recognized only by the part with its model.
 	c.Amendment = kept.GetKind() == "embedding" || kept.GetKind() == "reranker"
-	response, root := p.newest(choiceKey(c.TraceID, c.SpanID, 0)), p.newest(keptKey(c.TraceID, u.RootID))
+	response, root := p.newest(recorded.ChoiceKey(c.TraceID, c.SpanID, 0)), p.newest(recorded.SpanKey(c.TraceID, u.RootID))
 	switch {
 	case response != nil && p.replacesInput(&c, response.GetRecording().GetCall()):
 		return nil, ErrInputKept
@@ -121,58 +119,58 @@ func (p *planner) completeUpdate(reported *Call) (*Call, error) {
 }
 
 // replacesInput reports whether a call has an input that should replace the recorded one.
-func (p *planner) replacesInput(c *Call, recorded *pb.ModelCall) bool {
-	n := contextLength(recorded)
+func (p *planner) replacesInput(c *Call, modelCall *pb.ModelCall) bool {
+	n := recorded.ContextLength(modelCall)
 	if n == 0 || c.Update == nil {
 		return 0 < n && n < len(c.Input)
 	}
-	return recorded.SpanId == c.SpanID &&
-		c.Update.wins(p.keptSpan(c.TraceID, c.SpanID), observation+"input") && differ(recorded.InputDigest, p.prepare(c).inputDigest)
+	return modelCall.SpanId == c.SpanID &&
+		c.Update.wins(p.keptSpan(c.TraceID, c.SpanID), recorded.ObservationPrefix+"input") && differ(modelCall.InputDigest, p.prepare(c).inputDigest)
 }
 
 // clearUpdated removes from a response the values that an update replaces, so that the update completes it like any report.
 func (p *planner) clearUpdated(n *pb.Node, c *call) {
-	kept, r, recorded := p.keptSpan(c.TraceID, c.SpanID), n.GetResponse(), n.Recording.Call
-	wins := func(name string) bool { return c.Update.wins(kept, observation+name) }
+	kept, r, modelCall := p.keptSpan(c.TraceID, c.SpanID), n.GetResponse(), n.Recording.Call
+	wins := func(name string) bool { return c.Update.wins(kept, recorded.ObservationPrefix+name) }
 	unstate := func(field string) {
 		state(n, field)
 		n.Recording.Unstated = append(n.Recording.Unstated, field)
 	}
 	if !c.Start.IsZero() {
 		unstate(latencyField)
-		recorded.StartTime = nil
+		modelCall.StartTime = nil
 	}
 	if wins("model.name") {
 		unstate(modelField)
 	}
 	if wins("usage_details") && c.Usage != nil {
 		r.TokenUsage = &pb.TokenUsage{}
-		recorded.HourCacheTokens = 0
+		modelCall.HourCacheTokens = 0
 	}
 	if wins("cost_details") {
-		recorded.Cost = nil
+		modelCall.Cost = nil
 	}
 	if wins("model.parameters") {
-		recorded.ParametersEntryId = ""
+		modelCall.ParametersEntryId = ""
 	}
 	if wins("prompt.name") {
-		recorded.PromptName = ""
+		modelCall.PromptName = ""
 	}
-	if wins("level") && recorded.Failed {
+	if wins("level") && modelCall.Failed {
 		unstate(finishField)
-		recorded.Failed, r.Metadata.FinishReason = false, defaultFinish
+		modelCall.Failed, r.Metadata.FinishReason = false, defaultFinish
 		delete(r.Metadata.Custom, stored.ErrorMetadata)
 	}
 	maps.DeleteFunc(r.Metadata.Custom, func(key, _ string) bool { return c.Metadata[key] != "" && wins("metadata."+key) })
-	if wins("output") && differ(recorded.OutputDigest, c.outputDigest) {
+	if wins("output") && differ(modelCall.OutputDigest, c.outputDigest) {
 		for _, id := range n.Recording.ToolInvocationIds {
-			if p.node(id) != nil {
+			if p.Node(id) != nil {
 				p.delete(id)
 			}
 		}
-		recorded.OutputDigest, n.Recording.ToolInvocationIds, n.Recording.Refused = nil, nil, false
-		dropAttachment(n, partsField)
-		markChanged(n, contentField) // a later call may have seen the earlier text
+		modelCall.OutputDigest, n.Recording.ToolInvocationIds, n.Recording.Refused = nil, nil, false
+		stored.DropAttachment(n, stored.PartsField)
+		markChanged(n, stored.ContentField) // a later call may have seen the earlier text
 	}
 }
 
@@ -203,7 +201,7 @@ func (p *planner) updateSpan(old *pb.Node, s *Span) error {
 	}
 	p.warnIfRelabelled(stored.Span(whole), kept)
 	p.detachSharers(old)
-	n.Recording.Span, n.Recording.Keys = kept, spanKeys(kept)
+	n.Recording.Span, n.Recording.Keys = kept, recorded.SpanKeys(kept)
 	p.put(n, "")
 	p.spans = nil // it may hold the earlier text
 	return nil
@@ -213,7 +211,7 @@ func (p *planner) updateSpan(old *pb.Node, s *Span) error {
 func (p *planner) warnIfTraceInOtherSession(kept *pb.Node, s *Span, c *call) {
 	id := kept.SessionId
 	if s.SpanId == s.Update.RootID && s.SessionKey != "" && p.isKeyed(id) && !p.hasSessionKey(p.session(id), c) {
-		p.warn(OtherSessionReason, "the trace has another session key, and its stored calls stay in session "+id)
+		p.warn(recorded.OtherSessionReason, "the trace has another session key, and its stored calls stay in session "+id)
 	}
 }
 
@@ -224,12 +222,12 @@ func (p *planner) warnIfRelabelled(before, after *pb.StoredSpan) {
 		if label(before.Labels) == label(after.Labels) {
 			return
 		}
-		response := p.newest(choiceKey(after.TraceId, after.SpanId, 0))
+		response := p.newest(recorded.ChoiceKey(after.TraceId, after.SpanId, 0))
 		if response == nil && label(before.Labels) != "" {
-			response = p.newest(traceKey(after.TraceId))
+			response = p.newest(recorded.TraceKey(after.TraceId))
 		}
 		if kept := label(stored.Call(response).GetLabels()); kept != "" && kept != label(after.Labels) {
-			p.warn(OtherLabelReason, "the update changed the "+name+" of the span, but stored calls keep their first")
+			p.warn(recorded.OtherLabelReason, "the update changed the "+name+" of the span, but stored calls keep their first")
 		}
 	}
 	check("environment", (*pb.Labels).GetEnvironment)
@@ -238,18 +236,18 @@ func (p *planner) warnIfRelabelled(before, after *pb.StoredSpan) {
 
 // merge sets the fields of a kept span in which the update wins. sent is the update as plugins left it.
 func (u *Update) merge(kept, sent *pb.StoredSpan) {
-	labels := LabelsOf(kept.Labels).Or(LabelsOf(sent.Labels))
+	labels := recorded.LabelsOf(kept.Labels).Or(recorded.LabelsOf(sent.Labels))
 	for field, set := range map[string]func(){
-		UpdatedName:                func() { kept.Name, kept.Agent = sent.Name, sent.Agent },
-		UpdatedParent:              func() { kept.ParentSpanId = sent.ParentSpanId },
-		UpdatedStart:               func() { kept.StartTime = sent.StartTime },
-		UpdatedEnd:                 func() { kept.EndTime = sent.EndTime },
-		observation + "input":      func() { kept.Input, kept.InputForm = sent.Input, sent.InputForm },
-		observation + "output":     func() { kept.Output, kept.OutputForm, kept.Documents = sent.Output, sent.OutputForm, sent.Documents },
-		observation + "level":      func() { kept.Failed, kept.Error = sent.Failed, sent.Error },
-		observation + "model.name": func() { kept.Model = sent.Model },
-		"langfuse.environment":     func() { labels.Environment = sent.Labels.GetEnvironment() },
-		"langfuse.release":         func() { labels.Release = sent.Labels.GetRelease() },
+		UpdatedName:                               func() { kept.Name, kept.Agent = sent.Name, sent.Agent },
+		UpdatedParent:                             func() { kept.ParentSpanId = sent.ParentSpanId },
+		UpdatedStart:                              func() { kept.StartTime = sent.StartTime },
+		UpdatedEnd:                                func() { kept.EndTime = sent.EndTime },
+		recorded.ObservationPrefix + "input":      func() { kept.Input, kept.InputForm = sent.Input, sent.InputForm },
+		recorded.ObservationPrefix + "output":     func() { kept.Output, kept.OutputForm, kept.Documents = sent.Output, sent.OutputForm, sent.Documents },
+		recorded.ObservationPrefix + "level":      func() { kept.Failed, kept.Error = sent.Failed, sent.Error },
+		recorded.ObservationPrefix + "model.name": func() { kept.Model = sent.Model },
+		"langfuse.environment":                    func() { labels.Environment = sent.Labels.GetEnvironment() },
+		"langfuse.release":                        func() { labels.Release = sent.Labels.GetRelease() },
 	} {
 		if u.wins(kept, field) {
 			set()
@@ -258,7 +256,7 @@ func (u *Update) merge(kept, sent *pb.StoredSpan) {
 	if kept.Kind == "other" {
 		kept.Kind = sent.Kind
 	}
-	if kept.TokenUsage != nil && u.wins(kept, observation+"usage_details") {
+	if kept.TokenUsage != nil && u.wins(kept, recorded.ObservationPrefix+"usage_details") {
 		kept.TokenUsage = cmp.Or(sent.TokenUsage, &pb.TokenUsage{PromptTokens: u.InputTokens, TotalTokens: u.InputTokens})
 	}
 	kept.Labels, kept.ScopeSpanId = labels.Stored(), cmp.Or(kept.ScopeSpanId, sent.ScopeSpanId)
@@ -277,6 +275,3 @@ func (u *Update) merge(kept, sent *pb.StoredSpan) {
 	}
 	u.stamp(kept)
 }
-
-// ObservationKey returns the lookup key of the spans with an id that a Langfuse SDK sent. Its API names them without their trace.
-func ObservationKey(spanID string) []byte { return stored.PlainKey("observation", spanID) }

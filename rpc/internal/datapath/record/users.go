@@ -8,26 +8,16 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// SharedTraceMetadata marks the session that holds the spans above several users of a trace. Its value is the trace id.
-const SharedTraceMetadata = "shared_trace_id"
-
-// HoldsSharedSpans reports whether the server made a session for the spans above several users.
-func HoldsSharedSpans(session *pb.Node) bool {
-	id := session.GetSession().GetMetadata()[SharedTraceMetadata]
-	return id != "" && hasKey(session, sharedSpansKey(id))
-}
-
-func sharedSpansKey(traceID string) []byte { return stored.PlainKey("shared spans", traceID) }
-
 // usersOf returns the users of a session, without making the plan depend on it.
 func (p *planner) usersOf(sessionID string) subject.Users {
-	n := p.node(sessionID)
+	n := p.Node(sessionID)
 	if s := p.sessions[sessionID]; s != nil {
 		return p.snap.Digester().Users(n.GetSession().GetMetadata(), slices.Collect(subject.Each(s.subjects)))
 	}
@@ -35,8 +25,8 @@ func (p *planner) usersOf(sessionID string) subject.Users {
 		p.users = map[string]subject.Users{}
 	}
 	if p.users[sessionID] == nil {
-		metadata, digests, err := subject.Entries(p.view, n)
-		p.ok(err)
+		metadata, digests, err := subject.Entries(p.View, n)
+		p.OK(err)
 		p.users[sessionID] = p.snap.Digester().Users(metadata, digests)
 	}
 	return p.users[sessionID]
@@ -45,10 +35,10 @@ func (p *planner) usersOf(sessionID string) subject.Users {
 // UsersOfKey returns the users of the latest session with a session key.
 func UsersOfKey(snap *txn.Snapshot, key string) (users subject.Users, err error) {
 	p := newPlanner(nil, snap)
-	if s := p.sessionByKey(p.sessionKeys(key)); s != nil {
+	if s := p.sessionByKey(p.SessionKeys(key)); s != nil {
 		users = p.usersOf(s.ID)
 	}
-	return users, p.err
+	return users, p.Err
 }
 
 func (p *planner) haveOtherUsers(a, b *session) bool { return p.usersOf(a.ID).Differ(p.usersOf(b.ID)) }
@@ -64,7 +54,7 @@ func (p *planner) namesOtherUser(sessionID string, c *call) bool {
 		return false
 	}
 	for _, key := range subject.UserKeys() {
-		kept, sent := p.node(sessionID).GetSession().GetMetadata()[key], c.SessionMetadata[key]
+		kept, sent := p.Node(sessionID).GetSession().GetMetadata()[key], c.SessionMetadata[key]
 		if kept != "" && sent != "" && (kept == sent || p.hasNoDigests(sessionID)) {
 			return kept != sent
 		}
@@ -81,10 +71,10 @@ func (p *planner) hasNoDigests(id string) bool {
 // users, a call without one says nothing about a session with one, and the reverse.
 func (p *planner) newestToJoin(key []byte, c *call) *pb.Node {
 	for n := range p.lookup(key, maxCandidates) {
-		if p.namesOtherUser(n.SessionId, c) || HoldsSharedSpans(p.node(n.SessionId)) {
+		if p.namesOtherUser(n.SessionId, c) || recorded.HoldsSharedSpans(p.Node(n.SessionId)) {
 			continue
 		}
-		if !c.SeveralUsers || n.Type != responseType || c.namesUser() == (len(p.usersOf(n.SessionId)) > 0) {
+		if !c.SeveralUsers || n.Type != stored.ResponseType || c.namesUser() == (len(p.usersOf(n.SessionId)) > 0) {
 			return n
 		}
 	}
@@ -103,7 +93,7 @@ func (p *planner) isMisplaced(c *call) bool {
 // SeparateUsers moves the calls of some amendments out of other users' sessions. It then gives each span of some traces
 // to the user whose calls it is above or beside, or to a session of its own if there are several.
 // It returns the calls that name no user and remain in a user's session.
-func SeparateUsers(t *txn.Txn, amendments []*Call, traceIDs []string) (unattributed []Member, _ error) {
+func SeparateUsers(t *txn.Txn, amendments []*Call, traceIDs []string) (unattributed []recorded.Member, _ error) {
 	for _, c := range amendments {
 		if !c.SeveralUsers {
 			continue
@@ -117,15 +107,15 @@ func SeparateUsers(t *txn.Txn, amendments []*Call, traceIDs []string) (unattribu
 		}
 	}
 	for _, id := range traceIDs {
-		var calls []Member
+		var calls []recorded.Member
 		for more := true; more; {
 			_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 				p := newPlanner(t, snap)
-				members, err := Trace{snap.Graph, id}.Members()
-				p.ok(err)
+				members, err := recorded.Trace{snap.Graph, id}.Members()
+				p.OK(err)
 				calls = p.unattributedCalls(members)
 				more = p.separateSpans(id, members)
-				return p.plan(), p.err
+				return p.plan(), p.Err
 			})
 			if err != nil {
 				return nil, err
@@ -137,7 +127,7 @@ func SeparateUsers(t *txn.Txn, amendments []*Call, traceIDs []string) (unattribu
 }
 
 // unattributedCalls returns the calls in a user's session that have neither a user nor a key on any span up to the root.
-func (p *planner) unattributedCalls(members []Member) (calls []Member) {
+func (p *planner) unattributedCalls(members []recorded.Member) (calls []recorded.Member) {
 	unscopedParents := map[string]string{}
 	for _, m := range members {
 		if m.Type == stored.SpanType && !m.Scoped {
@@ -145,7 +135,7 @@ func (p *planner) unattributedCalls(members []Member) (calls []Member) {
 		}
 	}
 	mayHaveScope := func(spanID string) bool {
-		for id := range Ancestry(unscopedParents, spanID) {
+		for id := range recorded.Ancestry(unscopedParents, spanID) {
 			if _, isUnscoped := unscopedParents[id]; !isUnscoped {
 				return id != ""
 			}
@@ -153,10 +143,10 @@ func (p *planner) unattributedCalls(members []Member) (calls []Member) {
 		return true
 	}
 	for _, m := range members {
-		if m.Type != responseType || m.SpanID == "" || mayHaveScope(m.SpanID) || len(p.usersOf(m.SessionID)) == 0 {
+		if m.Type != stored.ResponseType || m.SpanID == "" || mayHaveScope(m.SpanID) || len(p.usersOf(m.SessionID)) == 0 {
 			continue
 		}
-		if !slices.ContainsFunc(stored.Call(p.node(m.ID)).GetReports(), func(r *pb.CallReport) bool { return r.User != nil }) {
+		if !slices.ContainsFunc(stored.Call(p.Node(m.ID)).GetReports(), func(r *pb.CallReport) bool { return r.User != nil }) {
 			calls = append(calls, m)
 		}
 	}
@@ -192,22 +182,22 @@ func reassign(t *txn.Txn, amendment *Call) (moved bool, err error) {
 }
 
 // separateSpans plans the moves of a trace's spans, and reports whether the plan filled up before the last.
-func (p *planner) separateSpans(traceID string, members []Member) (more bool) {
+func (p *planner) separateSpans(traceID string, members []recorded.Member) (more bool) {
 	parties, all := map[string]string{}, subject.Users{}
 	for _, m := range members {
-		if _, known := parties[m.SessionID]; !known && !HoldsSharedSpans(p.node(m.SessionID)) {
+		if _, known := parties[m.SessionID]; !known && !recorded.HoldsSharedSpans(p.Node(m.SessionID)) {
 			users := p.usersOf(m.SessionID)
 			parties[m.SessionID] = strings.Join(slices.Sorted(maps.Keys(users)), "")
 			p.addStatedUsers(all, m.SessionID)
 		}
 	}
-	owners := SpanOwners(members, func(sessionID string) string { return parties[sessionID] })
-	if p.newest(sharedSpansKey(traceID)) != nil {
+	owners := recorded.SpanOwners(members, func(sessionID string) string { return parties[sessionID] })
+	if p.newest(recorded.SharedSpansKey(traceID)) != nil {
 		p.sharedSession(traceID, all)
 	}
 	for _, m := range members {
 		of := owners[m.SpanID]
-		if m.Type != stored.SpanType || m.Scoped || len(of) == 0 || HoldsSharedSpans(p.node(m.SessionID)) ||
+		if m.Type != stored.SpanType || m.Scoped || len(of) == 0 || recorded.HoldsSharedSpans(p.Node(m.SessionID)) ||
 			len(of) == 1 && parties[of[0]] == parties[m.SessionID] || len(of) > 1 && !m.HasContent {
 			continue
 		}
@@ -222,7 +212,7 @@ func (p *planner) separateSpans(traceID string, members []Member) (more bool) {
 			p.current = p.sharedSession(traceID, all)
 		}
 		if p.current != nil {
-			p.transferSpan(p.node(m.ID), p.node(m.ID))
+			p.transferSpan(p.Node(m.ID), p.Node(m.ID))
 		}
 	}
 	return false
@@ -231,15 +221,15 @@ func (p *planner) separateSpans(traceID string, members []Member) (more bool) {
 // addStatedUsers adds the digests of a session's users, only under the keys with which they were sent.
 func (p *planner) addStatedUsers(to subject.Users, sessionID string) {
 	d := p.snap.Digester()
-	metadata, digests, err := subject.Entries(p.view, p.node(sessionID))
-	p.ok(err)
+	metadata, digests, err := subject.Entries(p.View, p.Node(sessionID))
+	p.OK(err)
 	maps.Copy(to, d.Users(nil, slices.AppendSeq(digests, subject.Each(string(d.Changed(metadata, nil))))))
 }
 
 // sharedSession returns the session of a trace's shared spans. It has the subject digests of all their users, so that an
 // erasure finds it even if it or the user's own session is archived or deleted.
 func (p *planner) sharedSession(traceID string, users subject.Users) *session {
-	p.current = p.session(p.newest(sharedSpansKey(traceID)).GetId())
+	p.current = p.session(p.newest(recorded.SharedSpansKey(traceID)).GetId())
 	if p.current == nil || !p.current.active || p.current.held {
 		if p.createSession(inTrace(traceID), nil) != nil { // a plugin refuses a session without a user
 			return nil
@@ -247,10 +237,10 @@ func (p *planner) sharedSession(traceID string, users subject.Users) *session {
 	}
 	s := p.current
 	if subjects := subject.WithUsers(s.subjects, slices.Sorted(maps.Keys(users))); subjects != s.subjects {
-		n := p.edit(p.node(s.ID))
-		n.GetSession().Metadata = map[string]string{SharedTraceMetadata: traceID}
-		addMissing(n.GetSession().Metadata, p.node(s.ID).GetSession().Metadata)
-		addKey(n, sharedSpansKey(traceID))
+		n := p.edit(p.Node(s.ID))
+		n.GetSession().Metadata = map[string]string{recorded.SharedTraceMetadata: traceID}
+		addMissing(n.GetSession().Metadata, p.Node(s.ID).GetSession().Metadata)
+		stored.AddKey(n, recorded.SharedSpansKey(traceID))
 		s.subjects = subjects
 		p.put(n, "").SubjectDigests = []byte(subjects)
 	}
@@ -261,7 +251,7 @@ func (p *planner) sharedSession(traceID string, users subject.Users) *session {
 // user, as it replaces a visible one.
 func (p *planner) inheritedSubjects(previous *session, c *call) string {
 	subjects := previous.subjects
-	metadata := p.node(previous.ID).GetSession().GetMetadata()
+	metadata := p.Node(previous.ID).GetSession().GetMetadata()
 	for _, key := range subject.UserKeys() {
 		sent := c.SessionMetadata[key]
 		digests := p.snap.Digester().Under(key, slices.Collect(subject.Each(subjects)))

@@ -4,26 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
-)
-
-// Limits of one call. Sizes are bytes.
-const (
-	MaxMessages        = 10_000
-	MaxPartBytes       = 16 << 20
-	maxOutputs         = 128
-	maxToolCalls       = 1000 // of a message; also the executions of a call
-	maxSessionKeyBytes = 4096
-	maxMemoryIDs       = 100
-	// The metadata limits leave space for the entries that the recorder and plugins add.
-	maxMetadataEntries = 60
-	maxMetadataBytes   = 8 << 10
-	maxErrorBytes      = 4096
 )
 
 // A validator keeps the first fault that it finds.
@@ -56,14 +42,14 @@ func (v *validator) count(field string, n, most int) {
 }
 
 func (v *validator) metadata(field string, m map[string]string) {
-	v.count(field, len(m), maxMetadataEntries)
+	v.count(field, len(m), recorded.MaxMetadataEntries)
 	size := 0
 	for key, value := range m {
-		v.text(field, key+value, maxMetadataBytes)
+		v.text(field, key+value, recorded.MaxMetadataBytes)
 		size += len(key) + len(value)
 	}
-	if size > maxMetadataBytes {
-		v.fail(field, "is %d bytes, at most %d", size, maxMetadataBytes)
+	if size > recorded.MaxMetadataBytes {
+		v.fail(field, "is %d bytes, at most %d", size, recorded.MaxMetadataBytes)
 	}
 	v.err = cmp.Or(v.err, graph.CheckMetadata(field, m))
 }
@@ -100,12 +86,12 @@ func (v *validator) message(m message.Message) {
 	v.name(".tool_call_id", m.ToolCallID)
 	v.name(".finish_reason", m.FinishReason)
 	for _, p := range m.Parts {
-		if p.Size() > MaxPartBytes {
-			v.fail(".content", "has a part of %d bytes, at most %d", p.Size(), MaxPartBytes)
+		if p.Size() > recorded.MaxPartBytes {
+			v.fail(".content", "has a part of %d bytes, at most %d", p.Size(), recorded.MaxPartBytes)
 		}
-		v.text(".content", p.Text, MaxPartBytes)
+		v.text(".content", p.Text, recorded.MaxPartBytes)
 	}
-	v.count(".tool_calls", len(m.ToolCalls), maxToolCalls)
+	v.count(".tool_calls", len(m.ToolCalls), recorded.MaxToolCalls)
 	for _, c := range m.ToolCalls {
 		if c.Name == "" || m.Role != message.Assistant {
 			v.fail(".tool_calls", "must have a name, and be in an assistant message")
@@ -113,7 +99,7 @@ func (v *validator) message(m message.Message) {
 		v.name(".tool_calls.id", c.ID)
 		v.name(".tool_calls.name", c.Name)
 		v.name(".tool_calls.handoff", c.Handoff)
-		v.text(".tool_calls.arguments", c.Arguments, MaxPartBytes)
+		v.text(".tool_calls.arguments", c.Arguments, recorded.MaxPartBytes)
 	}
 }
 
@@ -125,7 +111,7 @@ func (c *Call) validate(now time.Time) error {
 	if len(c.Input)+len(c.Output) == 0 && c.Error+c.CallID+c.SpanID == "" {
 		v.fail("input", "is required in a call without output, error and call_id")
 	}
-	v.text("session_key", c.SessionKey, maxSessionKeyBytes)
+	v.text("session_key", c.SessionKey, recorded.MaxSessionKeyBytes)
 	if c.SessionID != "" {
 		if c.SessionKey != "" {
 			v.fail("session_id", "must be empty with a session_key")
@@ -139,9 +125,9 @@ func (c *Call) validate(now time.Time) error {
 	} {
 		v.name(f[0], f[1])
 	}
-	v.count("input", c.inputLength(), MaxMessages)
-	v.messages("input", c.Input, MaxMessages)
-	v.messages("output", c.Output, maxOutputs)
+	v.count("input", c.inputLength(), recorded.MaxMessages)
+	v.messages("input", c.Input, recorded.MaxMessages)
+	v.messages("output", c.Output, recorded.MaxOutputs)
 	for _, m := range c.Output {
 		if m.Role != message.Assistant && m.Role != message.Tool {
 			v.fail(place("output", m)+".role", "is %s, must be assistant", m.Role)
@@ -158,14 +144,14 @@ func (c *Call) validate(now time.Time) error {
 	v.times("", c.Start, c.End)
 	v.metadata("session_metadata", c.SessionMetadata)
 	v.metadata("metadata", c.Metadata)
-	v.count("memory_ids", len(c.MemoryIDs), maxMemoryIDs)
+	v.count("memory_ids", len(c.MemoryIDs), recorded.MaxMemoryIDs)
 	for _, id := range c.MemoryIDs {
 		v.text("memory_ids", id, graph.MaxIDBytes)
 	}
 	v.template(c.Template)
 	v.labels(c.Labels)
 	v.documents(c.Documents)
-	v.count("tool_executions", len(c.Executions), maxToolCalls)
+	v.count("tool_executions", len(c.Executions), recorded.MaxToolCalls)
 	for i, e := range c.Executions {
 		v.execution(fmt.Sprintf("tool_executions[%d].", i), e)
 	}
@@ -193,13 +179,10 @@ func (v *validator) execution(path string, e *Execution) {
 	for _, f := range [][2]string{{"tool_call_id", e.ToolCallID}, {"name", e.Name}, {"trace_id", e.TraceID}, {"span_id", e.SpanID}} {
 		v.name(path+f[0], f[1])
 	}
-	v.text(path+"arguments", e.Arguments, MaxPartBytes)
-	v.text(path+"error", e.Error, MaxPartBytes)
+	v.text(path+"arguments", e.Arguments, recorded.MaxPartBytes)
+	v.text(path+"error", e.Error, recorded.MaxPartBytes)
 	if e.Result != nil {
-		v.text(path+"result", *e.Result, MaxPartBytes)
+		v.text(path+"result", *e.Result, recorded.MaxPartBytes)
 	}
 	v.times(path, e.Start, e.End)
 }
-
-// clip returns at most the first bytes of a text, as valid UTF-8.
-func clip(s string, bytes int) string { return strings.ToValidUTF8(s[:min(len(s), bytes)], "") }

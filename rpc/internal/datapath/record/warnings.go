@@ -6,19 +6,8 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-)
-
-// The reasons of [Result.Warnings], beside [DuplicateReason]. docs/CALLS.md lists them.
-const (
-	HeldReason          = "held"
-	OtherSessionReason  = "other_session"
-	OtherLabelReason    = "other_label"
-	SecondUserReason    = "second_user"
-	ArchivedReason      = "archived"
-	AwaitsRestoreReason = "awaits_restore"
-	ImportedReason      = "imported"
-	CutReason           = "cut_by_server"
 )
 
 // warn adds a warning to the result. The message reaches logs, so it must quote no content, key or user.
@@ -29,7 +18,7 @@ func (p *planner) warn(reason, message string) {
 }
 
 func (p *planner) warnHeld() {
-	p.warn(HeldReason, "the session is under a legal hold, so this report changed no stored record")
+	p.warn(recorded.HeldReason, "the session is under a legal hold, so this report changed no stored record")
 }
 
 // warnIfInOtherSession warns if the response of a call, which may be nil, stays in a session without the call's key.
@@ -47,7 +36,7 @@ func (p *planner) warnIfInOtherSession(c *call, response *pb.Node) {
 		}
 	}
 	if !p.hasSessionKey(p.session(response.SessionId), c) {
-		p.warn(OtherSessionReason, "the session key arrived after the call, which stays in session "+response.SessionId)
+		p.warn(recorded.OtherSessionReason, "the session key arrived after the call, which stays in session "+response.SessionId)
 	}
 }
 
@@ -58,7 +47,7 @@ func (p *planner) warnIfSecondUser(sent, kept map[string]string) {
 			continue
 		}
 		if p.withOtherSubjects(p.current.subjects, map[string]string{key: sent[key]}, kept) != p.current.subjects {
-			p.warn(SecondUserReason, "the session already has another "+key+", to whom filters and usage attribute all its calls")
+			p.warn(recorded.SecondUserReason, "the session already has another "+key+", to whom filters and usage attribute all its calls")
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -42,7 +42,7 @@ func Resolve(ctx context.Context, graphs Snapshots, index Index, req *pb.Resolve
 		return nil, err
 	}
 	defer read.Close()
-	r.view = record.WithFacts(read.State.Graph)
+	r.view = recorded.WithFacts(read.State.Graph)
 	r.keyed = read.Scope
 	for _, find := range []func() error{r.byNodeID, r.byTraceID, r.bySessionKey, r.byCallID, r.byName, r.byPrefix} {
 		if err := find(); err != nil {
@@ -106,7 +106,7 @@ func (r *resolver) byNodeID() error {
 
 func (r *resolver) byTraceID() error {
 	for _, id := range slices.Compact([]string{r.ref, strings.ToLower(r.ref)}) {
-		trace := record.Trace{View: r.view, ID: id}
+		trace := recorded.Trace{View: r.view, ID: id}
 		found, err := trace.Exists()
 		if err == nil && !found && r.kind == traceKind { // without a kind, a turn has matched as its node
 			var last *pb.Node
@@ -128,7 +128,7 @@ func (r *resolver) bySessionKey() error {
 }
 
 func (r *resolver) byCallID() error {
-	n, err := record.ResponseOfCall(r.view, r.ref)
+	n, err := recorded.ResponseOfCall(r.view, r.ref)
 	if n != nil {
 		r.add(nodeKind, n.Id, "call_id")
 	}

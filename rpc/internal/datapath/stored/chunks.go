@@ -2,6 +2,7 @@ package stored
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -109,4 +110,14 @@ func (read Source) Text(n *pb.Node, field string) (string, error) {
 		return *text, err
 	}
 	return whole, err
+}
+
+const (
+	ContentField    = "content"
+	ParametersField = "parameters"
+	ResultField     = "result"
+)
+
+func DropAttachment(n *pb.Node, field string) {
+	n.Recording.Attachments = slices.DeleteFunc(n.Recording.Attachments, func(a *pb.Attachment) bool { return a.Field == field })
 }

@@ -129,3 +129,11 @@ func OutsideSessions(v graph.View, selected func(*Kind) bool) iter.Seq2[Node, er
 		}
 	}
 }
+
+// First returns the first of some nodes, or nil.
+func First(nodes iter.Seq2[Node, error]) (*pb.Node, error) {
+	for n, err := range nodes {
+		return n.Node, err
+	}
+	return nil, nil
+}

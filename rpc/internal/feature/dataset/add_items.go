@@ -11,7 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
@@ -115,7 +115,7 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 	switch {
 	case errors.As(p.err, &refusal) || txn.IsPluginRefusal(p.err):
 		if refusal != nil && refusal.Kind == graph.NotFound {
-			p.err = record.ExplainMissing(p.Graph, refusal)
+			p.err = recorded.ExplainMissing(p.Graph, refusal)
 		}
 		reply.Skipped++
 		if reply.Skipped <= maxWarnings {
@@ -138,11 +138,11 @@ func (r *reader) selectedCall(id string) *pb.Node {
 		return nil
 	}
 	if r.node(id, stored.PromptType).Node != nil {
-		last, err := record.Trace{View: r.Graph, ID: id}.LastResponse()
+		last, err := recorded.Trace{View: r.Graph, ID: id}.LastResponse()
 		r.ok(err)
 		id = cmp.Or(last.GetId(), id)
 	}
-	response, err := record.FindResponse(r.Graph, id)
+	response, err := recorded.FindResponse(r.Graph, id)
 	r.ok(err)
 	return response
 }
@@ -155,7 +155,7 @@ func (r *reader) expectedOutput(response *pb.Node, wantsAnswer bool) *structpb.V
 	if !wantsAnswer {
 		return structpb.NewNullValue()
 	}
-	call, err := record.ReadContext(r.Graph, response.Id)
+	call, err := recorded.ReadContext(r.Graph, response.Id)
 	if !r.ok(err) {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (r *reader) expectedOutput(response *pb.Node, wantsAnswer bool) *structpb.V
 func (r *reader) correction(response *pb.Node) (newest *pb.StoredScore) {
 	all, err := score.OfResponse(r.Graph, response.Id)
 	r.ok(err)
-	trace := record.Trace{View: r.Graph, ID: stored.TraceOrTurnID(response)}
+	trace := recorded.Trace{View: r.Graph, ID: stored.TraceOrTurnID(response)}
 	ofTrace, err := score.OfTrace(r.Graph, trace.ID)
 	r.ok(err)
 	for _, s := range ofTrace {

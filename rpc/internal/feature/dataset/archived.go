@@ -5,14 +5,14 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// ArchivedResults is a [record.Annotator]. It keeps the texts that the results of experiments show from their spans and calls.
+// ArchivedResults is a [recorded.Annotator]. It keeps the texts that the results of experiments show from their spans and calls.
 // source has the session.
-func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) record.Annotator {
+func ArchivedResults(ctx context.Context, st *txn.Snapshot, source stored.View) recorded.Annotator {
 	r := newReader(ctx, st)
 	hasResults := r.hasAny(stored.RunItemType)
 	texts := &stored.SpanReader{Read: stored.In(source)}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -135,17 +135,17 @@ func (p *planner) putItem(req *pb.DatasetItem) {
 
 // source returns the call that a put names. It is nil if the item has that source already, which may be gone by now.
 // A put with an input copies nothing, so the result has only the response, which may be archived.
-func (r *reader) source(req *pb.DatasetItem, hasInput bool) *record.Context {
+func (r *reader) source(req *pb.DatasetItem, hasInput bool) *recorded.Context {
 	id := req.SourceResponseId
 	if id == "" || id == itemOf(r.node(stored.ItemNodeID(req.Id), stored.ItemType).Node).SourceResponseId {
 		return nil
 	}
 	if hasInput {
 		if response := r.response(id); response != nil {
-			return &record.Context{Response: response}
+			return &recorded.Context{Response: response}
 		}
 	}
-	call, err := record.ReadContext(r.Graph, id)
+	call, err := recorded.ReadContext(r.Graph, id)
 	if !r.ok(txn.RenameField(err, "response_id", "source_response_id")) {
 		return nil
 	}
@@ -153,7 +153,7 @@ func (r *reader) source(req *pb.DatasetItem, hasInput bool) *record.Context {
 }
 
 // chat returns a message as JSON, or "" if it was deleted or refused.
-func (r *reader) chat(it record.Item, err error) string {
+func (r *reader) chat(it recorded.Item, err error) string {
 	if !r.ok(err) || it.Deleted || it.Refused {
 		return ""
 	}
@@ -162,7 +162,7 @@ func (r *reader) chat(it record.Item, err error) string {
 }
 
 // answerOf returns the output of a call as JSON, or "" if the call failed.
-func (r *reader) answerOf(call *record.Context) string {
+func (r *reader) answerOf(call *recorded.Context) string {
 	if _, failed := stored.Failure(call.Response); failed {
 		return ""
 	}
@@ -170,7 +170,7 @@ func (r *reader) answerOf(call *record.Context) string {
 }
 
 // copyCall fills the values that a put lacks from a call, and marks the item if the input is inferred or incomplete.
-func (r *reader) copyCall(call *record.Context, it *pb.StoredDatasetItem, values *pb.DatasetItemJson) {
+func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, values *pb.DatasetItemJson) {
 	input := struct {
 		Messages   []json.RawMessage `json:"messages"`
 		Tools      []any             `json:"tools,omitempty"`
@@ -199,7 +199,7 @@ func (r *reader) copyCall(call *record.Context, it *pb.StoredDatasetItem, values
 			values.Variables = cmp.Or(values.Variables, found)
 		}
 	}
-	isWhole := call.Complete || it.Inferred && call.Len() < record.MaxMessages
+	isWhole := call.Complete || it.Inferred && call.Len() < recorded.MaxMessages
 	it.Incomplete = !isWhole || len(input.Messages) < call.Len()
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -58,9 +58,9 @@ func (p *planner) deriveFromTrace(n *pb.Node, traceID string) {
 	if traceID == "" {
 		return
 	}
-	p.refuseErased(record.TraceMark(traceID), "trace "+traceID)
+	p.refuseErased(recorded.TraceMark(traceID), "trace "+traceID)
 	originOf(n).TraceId = traceID
-	trace := record.Trace{View: p.withFacts, ID: traceID}
+	trace := recorded.Trace{View: p.withFacts, ID: traceID}
 	for member := range p.each(trace.Responses()) {
 		p.deriveFrom(n, member.SessionId)
 	}
@@ -76,7 +76,7 @@ func (r *reader) isErased(mark []byte) bool {
 
 func (p *planner) refuseErased(mark []byte, what string) {
 	if p.isErased(mark) {
-		p.ok(&graph.Error{Kind: graph.Precondition, Reason: record.ReasonErased, Message: what + " was erased"})
+		p.ok(&graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonErased, Message: what + " was erased"})
 	}
 }
 
@@ -190,9 +190,9 @@ func (s *Service) eraseLate(ctx context.Context, results []*pb.DatasetRunItem) (
 		for _, result := range results {
 			id := stored.ItemNodeID(result.ItemId)
 			switch {
-			case !r.isErased(record.NodeMark(id)) || r.node(id, stored.ItemType).Node != nil:
+			case !r.isErased(recorded.NodeMark(id)) || r.node(id, stored.ItemType).Node != nil:
 				others = append(others, result)
-			case len(result.CallIds) > 0 || result.TraceId != "" && !r.isErased(record.TaskMark(result.TraceId)):
+			case len(result.CallIds) > 0 || result.TraceId != "" && !r.isErased(recorded.TaskMark(result.TraceId)):
 				late = append(late, result)
 			}
 		}

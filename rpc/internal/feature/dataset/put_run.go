@@ -12,7 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -107,7 +107,7 @@ func putRun(req *pb.PutDatasetRunRequest, fromSpans bool) change[*pb.DatasetRunR
 				break
 			}
 			planned[id] = true
-			if !fromSpans || !p.isErased(record.TraceMark(sent.TraceId)) {
+			if !fromSpans || !p.isErased(recorded.TraceMark(sent.TraceId)) {
 				replaced.keepReplacedCalls(id, sent)
 				p.saveResult(run, sent, fromSpans)
 			}
@@ -165,7 +165,7 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	}
 	p.deriveFromTrace(n, sent.TraceId)
 	for _, id := range sent.CallIds {
-		p.refuseErased(record.CallMark(id), "call "+id)
+		p.refuseErased(recorded.CallMark(id), "call "+id)
 		addOnce(&originOf(n).CallIds, id)
 		p.deriveFrom(n, p.response(id).GetSessionId())
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -54,7 +54,7 @@ type reader struct {
 
 func newReader(ctx context.Context, st *txn.Snapshot) *reader {
 	return &reader{
-		Snapshot: st, ctx: ctx, withFacts: record.WithFacts(st.Graph), names: map[string]string{}, budget: txn.NewPageBudget(ctx, true),
+		Snapshot: st, ctx: ctx, withFacts: recorded.WithFacts(st.Graph), names: map[string]string{}, budget: txn.NewPageBudget(ctx, true),
 	}
 }
 

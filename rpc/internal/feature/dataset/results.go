@@ -10,7 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
@@ -33,7 +33,7 @@ func storedResult(n *pb.Node) *pb.DatasetRunItem {
 
 // response returns the response with an id or a call id, or nil.
 func (r *reader) response(id string) *pb.Node {
-	n, err := record.FindNode(r.withFacts, id)
+	n, err := recorded.FindNode(r.withFacts, id)
 	var refusal *graph.Error // the id of a trace without calls
 	if errors.As(err, &refusal) || !r.ok(err) || n.GetResponse() == nil {
 		return nil
@@ -99,7 +99,7 @@ func (r *reader) task(n *pb.Node) *task {
 
 // addTrace finds the spans and the calls of a task in its trace.
 func (r *reader) addTrace(t *task) {
-	trace := record.Trace{View: r.withFacts, ID: t.TraceId}
+	trace := recorded.Trace{View: r.withFacts, ID: t.TraceId}
 	children := map[string][]string{}
 	var calls []*pb.Node
 	for n := range r.each(trace.Spans("")) {
@@ -161,11 +161,11 @@ func (r *reader) showResult(n *pb.Node) *pb.DatasetRunItem {
 	switch {
 	case t.Output != nil || t.Error != "":
 	case stored.HasAnswer(t.last) && t.last.GetResponse().Content == "": // archived before the result was put
-		r.warnings = record.AddRestoreHint(r.warnings, t.last.SessionId)
+		r.warnings = recorded.AddRestoreHint(r.warnings, t.last.SessionId)
 	case t.last != nil:
 		t.Output = structpb.NewStringValue(t.last.GetResponse().Content)
 	case stored.IsArchived(t.root) && stored.Span(t.root).GetInput() == "":
-		r.warnings = record.AddRestoreHint(r.warnings, t.root.SessionId)
+		r.warnings = recorded.AddRestoreHint(r.warnings, t.root.SessionId)
 	}
 	return t.DatasetRunItem
 }

@@ -18,6 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -35,7 +36,7 @@ const maxLateMarks = 10_000
 // markTTL is how long the cluster remembers a mark.
 const markTTL = 24 * time.Hour
 
-func marksIn(list []byte) [][]byte { return slices.Collect(slices.Chunk(list, record.MarkBytes)) }
+func marksIn(list []byte) [][]byte { return slices.Collect(slices.Chunk(list, recorded.MarkBytes)) }
 
 func markSet(list []byte) map[string]bool {
 	set := map[string]bool{}
@@ -52,7 +53,7 @@ func (p *erasurePlan) addMark(list *[]byte, limit int, mark []byte) {
 	}
 	switch {
 	case p.marked[string(mark)]:
-	case len(*list) >= limit*record.MarkBytes:
+	case len(*list) >= limit*recorded.MarkBytes:
 		p.draft.DigestsIncomplete = true
 	default:
 		*list = append(*list, mark...)
@@ -67,7 +68,7 @@ func (p *erasurePlan) addMarks() {
 		p.addMark(&p.draft.CallDigests, maxCallMarks, mark)
 	}
 	for _, mark := range p.findings.LateMarks {
-		if len(p.draft.LateDigests) < maxLateMarks*record.MarkBytes {
+		if len(p.draft.LateDigests) < maxLateMarks*recorded.MarkBytes {
 			p.addMark(&p.draft.LateDigests, maxLateMarks, mark)
 		}
 	}
@@ -118,7 +119,7 @@ func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func
 		return false, err
 	}
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Session: found.Record.Session, Type: stored.ResponseType}) {
-		if err != nil || found.Type != stored.ResponseType || record.SpanMark(n.Node) != nil && !isErased(n.Node) {
+		if err != nil || found.Type != stored.ResponseType || recorded.SpanMark(n.Node) != nil && !isErased(n.Node) {
 			return false, err
 		}
 	}
@@ -134,7 +135,7 @@ func (p replayPlan) addMerged(st *txn.Snapshot) error {
 		erased[s.Id] = true
 	}
 	isErased := func(n *pb.Node) bool {
-		return marks[string(record.SpanMark(n))] || marks[string(record.NodeMark(n.Id))]
+		return marks[string(recorded.SpanMark(n))] || marks[string(recorded.NodeMark(n.Id))]
 	}
 	calls := map[string]bool{}
 	for _, mark := range marksIn(p.draft.CallDigests) {
@@ -147,7 +148,7 @@ func (p replayPlan) addMerged(st *txn.Snapshot) error {
 				continue
 			}
 			merged, err := p.wasMerged(st, n, isErased)
-			if merged && (!isCall || record.SpanMark(n.Node) != nil) {
+			if merged && (!isCall || recorded.SpanMark(n.Node) != nil) {
 				erased[n.SessionId] = true
 				err = p.add(st, n.Record.Session)
 			} else if isCall && len(calls) < maxReplayedCalls {

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -86,7 +87,7 @@ func (p *erasurePlan) addRevision(created graph.Revision) {
 // markSubject records the subject as digests, by which later writes and a restore recognize it.
 func (p *erasurePlan) markSubject(d subject.Digester, filterKey, value string) {
 	for i, key := range subject.Keys(filterKey) {
-		p.addMark(&p.draft.CallDigests, maxCallMarks, record.SubjectMark(d, key, value))
+		p.addMark(&p.draft.CallDigests, maxCallMarks, recorded.SubjectMark(d, key, value))
 		plain := erasure.Subject(p.Salt, subjectText(key, value))
 		masked := erasure.Subject(p.Salt, d.Digest(key, value))
 		if i == 0 {

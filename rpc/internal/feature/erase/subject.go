@@ -15,7 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -48,11 +48,11 @@ func (a *Service) named(st *txn.Snapshot, key, value string) (ownership.Subject,
 		return s, err
 	}
 	if key == subject.User { // a span names its user under this key only
-		key = record.UserMetadata
+		key = recorded.UserMetadata
 	}
 	traceIDs, err := a.PendingTraces(st, key, value)
 	for _, id := range traceIDs {
-		s.Marks[string(record.TraceMark(id))] = true
+		s.Marks[string(recorded.TraceMark(id))] = true
 	}
 	return s, err
 }
@@ -169,7 +169,7 @@ func (p *erasurePlan) fitReceipt() {
 			return
 		}
 		d.ToReview = d.ToReview[:len(d.ToReview)/2]
-		d.LateDigests = d.LateDigests[:len(d.LateDigests)/record.MarkBytes/2*record.MarkBytes]
+		d.LateDigests = d.LateDigests[:len(d.LateDigests)/recorded.MarkBytes/2*recorded.MarkBytes]
 		d.DigestsIncomplete = true
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -284,7 +284,7 @@ func (r *run) isResent(st *txn.Snapshot, s *session, prompt stored.Node) (bool, 
 		return false, nil
 	}
 	if r.resent == nil {
-		previous, err := stored.Decode(st.Graph.NodeByID(s.metadata[record.PreviousSessionMetadata]))
+		previous, err := stored.Decode(st.Graph.NodeByID(s.metadata[recorded.PreviousSessionMetadata]))
 		var p progress
 		if previous.GetSession() != nil {
 			p, err = readProgress(st.Graph, previous.Record.Position)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -218,7 +218,7 @@ func copyMetadata(from subject.Resolved) (metadata map[string]string, originals 
 	metadata, left := map[string]string{}, maxCopiedBytes
 	for _, key := range slices.Concat(subject.UserKeys(), slices.Sorted(maps.Keys(from))) {
 		value, digest, _ := subject.Split(from[key])
-		own := slices.Contains([]string{stored.SessionKeyMetadata, record.PreviousSessionMetadata, txn.AddressEntry}, key)
+		own := slices.Contains([]string{stored.SessionKeyMetadata, recorded.PreviousSessionMetadata, txn.AddressEntry}, key)
 		if own || value == "" || metadata[key] != "" || len(metadata) == maxCopiedEntries || len(key)+len(value) > left {
 			continue
 		}

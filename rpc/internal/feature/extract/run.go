@@ -21,6 +21,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
@@ -146,7 +147,7 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 	if !bytes.Equal(a.inputDigest, a.InputDigest) {
 		return nil
 	}
-	response, err := record.FindNode(st.Graph, a.CallId)
+	response, err := recorded.FindNode(st.Graph, a.CallId)
 	if call := stored.Call(response); call != nil && !call.Failed {
 		a.facts, _ = parseFacts(response.GetResponse().GetContent()) // if a plugin has broken it, the model is asked again
 		a.shown = call.MemoryIds

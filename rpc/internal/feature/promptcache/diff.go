@@ -13,7 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -76,7 +76,7 @@ type transcript struct {
 }
 
 func (t *transcript) read(ctx context.Context, v stored.View, id string) error {
-	seen, err := record.ReadContext(v, id)
+	seen, err := recorded.ReadContext(v, id)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (t *transcript) read(ctx context.Context, v stored.View, id string) error {
 
 func (t *transcript) isFull() bool { return t.text.Len() > maxTranscriptBytes }
 
-func (t *transcript) add(it record.Item) {
+func (t *transcript) add(it recorded.Item) {
 	t.masked = t.masked || it.Changed || it.Deleted || it.Refused
 	mark := ""
 	switch {

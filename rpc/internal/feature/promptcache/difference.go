@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -78,18 +78,18 @@ func firstUnequal(x, y []string, equal func(x, y string) bool) int {
 }
 
 // item returns the message of an entry. Without an id, the item has no role.
-func (a *Analyzer) item(entryID string, withReasoning bool) record.Item {
+func (a *Analyzer) item(entryID string, withReasoning bool) recorded.Item {
 	if entryID == "" {
-		return record.Item{}
+		return recorded.Item{}
 	}
-	it, err := record.ReadItem(a.view, a.entry(entryID))
+	it, err := recorded.ReadItem(a.view, a.entry(entryID))
 	if a.ok(err) && !withReasoning {
 		it.Parts = slices.DeleteFunc(it.Parts, func(p message.Part) bool { return p.Kind == message.Reasoning })
 	}
 	return it
 }
 
-func messageDifference(was, is record.Item) *pb.CacheDifference {
+func messageDifference(was, is recorded.Item) *pb.CacheDifference {
 	if was.Deleted || was.Refused || is.Deleted || is.Refused {
 		return &pb.CacheDifference{Kind: kindMasked}
 	}
@@ -104,7 +104,7 @@ func messageDifference(was, is record.Item) *pb.CacheDifference {
 }
 
 // wholeText returns a message as JSON, unless it is absent or its text is enough to distinguish it from another.
-func wholeText(it, other record.Item) string {
+func wholeText(it, other recorded.Item) string {
 	if text := it.Text(); it.Role == "" || text != "" && text != other.Text() {
 		return text
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -39,7 +39,7 @@ func (r *reader) documentsOf(n *node) []*pb.DocumentUse {
 	if err != nil || response.Node == nil {
 		return nil
 	}
-	uses, err := record.Retrieved(v, response.Node)
+	uses, err := recorded.Retrieved(v, response.Node)
 	r.spend(len(uses), err)
 	r.documents[n] = uses
 	return uses
@@ -50,7 +50,7 @@ func (r *reader) inContext(response *node) map[string]bool {
 	if response.Archived {
 		return response.inContext
 	}
-	seen, err := record.ReadContext(r.view, response.Id)
+	seen, err := recorded.ReadContext(r.view, response.Id)
 	if !r.spend(0, err) {
 		return nil
 	}

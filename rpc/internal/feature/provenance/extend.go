@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -28,14 +28,14 @@ func Extend(v stored.View, extensions []*Extension, changed []graph.Position) er
 		e.Replaced = map[string]bool{}
 	}
 	sessions := map[graph.Position]bool{}
-	r := newUnboundedReader(record.WithFacts(v))
+	r := newUnboundedReader(recorded.WithFacts(v))
 	for _, at := range changed {
 		n := r.byPosition(at)
 		if n == nil {
 			continue
 		}
 		if !sessions[n.session] && len(r.ids) > maxCachedNodes && r.err == nil {
-			r = newUnboundedReader(record.WithFacts(v))
+			r = newUnboundedReader(recorded.WithFacts(v))
 		}
 		sessions[n.session] = true
 		if !HasContent(n.Type) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -86,7 +86,7 @@ func reachBeyond(v stored.View, seeds []Reached, known func(*node) bool) (map[st
 
 // reset drops the cached nodes.
 func (w *reacher) reset(v stored.View) {
-	w.reader = newUnboundedReader(record.WithFacts(v))
+	w.reader = newUnboundedReader(recorded.WithFacts(v))
 	w.unwanted = func(n *node) bool { return w.reached[n.Id] != nil || w.known(n) }
 	w.uninferred, w.derived = map[graph.Position][]*node{}, map[graph.Position][]*node{}
 }

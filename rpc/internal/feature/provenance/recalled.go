@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -88,7 +88,7 @@ func (r *reader) passageText(message *node, passage *pb.RecalledPassage) string 
 	if err != nil || n.Node == nil {
 		return ""
 	}
-	text, err := stored.In(r.view).Text(n.Node, record.StoredTextField(n.Node))
+	text, err := stored.In(r.view).Text(n.Node, recorded.StoredTextField(n.Node))
 	r.spend(rowSteps*(len(text)/rowBytes), err)
 	for _, p := range message.recalled {
 		r.passages[p] = ""

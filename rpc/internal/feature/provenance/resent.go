@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -36,7 +36,7 @@ func (r *reader) messagesOf(session graph.Position) dayMessages {
 			break
 		}
 		e := stored.Entry(n.Node)
-		if digest := string(record.ResentDigest(e)); digest != "" && e.NodeId != "" && !isInstruction(e) {
+		if digest := string(recorded.ResentDigest(e)); digest != "" && e.NodeId != "" && !isInstruction(e) {
 			day.digests[e.NodeId] = digest
 			day.ids[digest] = append(day.ids[digest], e.NodeId)
 		}
@@ -51,7 +51,7 @@ func (r *reader) seriesOf(session graph.Position) []graph.Position {
 	}
 	n, err := stored.Decode(r.view.NodeAt(session))
 	if err == nil && n.Node != nil {
-		days, err = record.SeriesDays(r.view, n)
+		days, err = recorded.SeriesDays(r.view, n)
 	}
 	r.spend(rowSteps*(1+len(days)), err)
 	r.series[session] = days

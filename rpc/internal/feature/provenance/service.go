@@ -5,7 +5,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -34,8 +34,8 @@ func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*p
 		return nil, err
 	}
 	defer st.Close()
-	view := record.WithFacts(st.Graph)
-	start, err := record.FindNode(view, req.GetNodeId())
+	view := recorded.WithFacts(st.Graph)
+	start, err := recorded.FindNode(view, req.GetNodeId())
 	if err != nil {
 		return nil, err
 	}

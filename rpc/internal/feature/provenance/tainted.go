@@ -9,7 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -120,7 +120,7 @@ type Taint struct {
 
 // NewTaint returns a Taint for one view.
 func NewTaint(v stored.View, baselines []*Baseline) *Taint {
-	t := &Taint{reader: newUnboundedReader(record.WithFacts(v)), baselines: baselines, clean: map[*node]bool{}}
+	t := &Taint{reader: newUnboundedReader(recorded.WithFacts(v)), baselines: baselines, clean: map[*node]bool{}}
 	for i, b := range baselines {
 		b.mu.RLock()
 		if i == 0 || b.Instant < t.instant {

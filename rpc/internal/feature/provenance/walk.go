@@ -16,7 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -129,7 +129,7 @@ func (w *walker) add(n *node, depth int32) {
 	w.queue, w.reply.Nodes = append(w.queue, n), append(w.reply.Nodes, n.ProvenanceNode)
 	w.bytes += proto.Size(n.ProvenanceNode)
 	if n.Archived {
-		w.reply.Warnings = record.AddRestoreHint(w.reply.Warnings, n.SessionId)
+		w.reply.Warnings = recorded.AddRestoreHint(w.reply.Warnings, n.SessionId)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -81,7 +81,7 @@ func (c changeSet) addCreated(after graph.Position) error {
 func (c changeSet) addNode(n *store.NodeVersion) (err error) {
 	nodes := []*store.NodeVersion{n}
 	if n.Type == stored.FactsType {
-		_, nodes, err = record.WithFacts(c.st.Graph).Expand(n)
+		_, nodes, err = recorded.WithFacts(c.st.Graph).Expand(n)
 	}
 	for _, n := range nodes {
 		c.positions[n.Position] = true
@@ -134,7 +134,7 @@ func (c changeSet) addNamed(event []byte) error {
 }
 
 func (c changeSet) addWalk(w graph.Walk) error {
-	for e, err := range record.WithFacts(c.st.Graph).Walk(w) {
+	for e, err := range recorded.WithFacts(c.st.Graph).Walk(w) {
 		if err != nil {
 			return err
 		}

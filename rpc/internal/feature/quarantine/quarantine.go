@@ -20,7 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -91,13 +91,13 @@ func newWalk(st *txn.Snapshot, n *pb.Node, more ...provenance.Reached) (*walk, e
 	if !mask.In(q.Source) { // other sources may mask alike
 		w.DocumentName = q.Source
 	}
-	if own := record.DocumentKeys(st, q.Source); q.Source != "" && !bytes.Equal(slices.Concat(own...), q.DocumentDigest) {
+	if own := recorded.DocumentKeys(st, q.Source); q.Source != "" && !bytes.Equal(slices.Concat(own...), q.DocumentDigest) {
 		w.DocumentKeys = append(w.DocumentKeys, own...) // it was imported with the keys of another cluster
 	}
 	if q.Source != "" {
-		w.DocumentKeys = append(w.DocumentKeys, record.ArchivedDocumentKey(q.Source))
+		w.DocumentKeys = append(w.DocumentKeys, recorded.ArchivedDocumentKey(q.Source))
 	}
-	sources, err := w.sources(record.WithFacts(st.Graph))
+	sources, err := w.sources(recorded.WithFacts(st.Graph))
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +252,7 @@ func (w *walk) page(ctx context.Context, st *txn.Snapshot, limit int32, token st
 	if err != nil {
 		return nil, err
 	}
-	view := record.WithFacts(st.Graph)
+	view := recorded.WithFacts(st.Graph)
 	for _, r := range inOrder(w.Reached) {
 		if from != nil && r.Position < from.Position {
 			continue

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -174,7 +174,7 @@ func documentsNamed(v stored.View, names ...string) (map[string][]provenance.Rea
 		}
 	}
 	for _, name := range names {
-		for document, err := range stored.Lookup(record.WithFacts(v), record.ArchivedDocumentKey(name)) {
+		for document, err := range stored.Lookup(recorded.WithFacts(v), recorded.ArchivedDocumentKey(name)) {
 			if err != nil {
 				return nil, err
 			}

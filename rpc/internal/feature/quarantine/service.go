@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -65,8 +65,8 @@ func checkCreate(req *pb.CreateQuarantineRequest) error {
 		return graph.Invalidf("node_id", "or source is required, and not both")
 	case len(req.NodeId) > graph.MaxNameBytes:
 		return graph.Invalidf("node_id", "is %d bytes, at most %d", len(req.NodeId), graph.MaxNameBytes)
-	case len(req.Source) > record.MaxDocumentNameBytes:
-		return graph.Invalidf("source", "is %d bytes, at most %d", len(req.Source), record.MaxDocumentNameBytes)
+	case len(req.Source) > recorded.MaxDocumentNameBytes:
+		return graph.Invalidf("source", "is %d bytes, at most %d", len(req.Source), recorded.MaxDocumentNameBytes)
 	case len(req.Reason) > maxReasonBytes:
 		return graph.Invalidf("reason", "is %d bytes, at most %d", len(req.Reason), maxReasonBytes)
 	case strings.TrimSpace(req.Reason) == "" && !req.DryRun:
@@ -156,14 +156,14 @@ func (s *Service) store(ctx context.Context, t *txn.Txn, n *pb.Node, req *pb.Cre
 func firstWalk(st *txn.Snapshot, n *pb.Node, req *pb.CreateQuarantineRequest) (*walk, error) {
 	q := n.Recording.GetQuarantine()
 	if req.Source != "" {
-		q.DocumentDigest = slices.Concat(record.DocumentKeys(st, req.Source)...)
+		q.DocumentDigest = slices.Concat(recorded.DocumentKeys(st, req.Source)...)
 		named, err := documentsNamed(st.Graph, req.Source)
 		if err != nil {
 			return nil, err
 		}
 		return newWalk(st, n, named[req.Source]...)
 	}
-	root, err := record.FindNode(record.WithFacts(st.Graph), req.NodeId)
+	root, err := recorded.FindNode(recorded.WithFacts(st.Graph), req.NodeId)
 	switch {
 	case err != nil || root == nil:
 		return nil, cmp.Or(err, stored.NotFound("node", "Node", req.NodeId))

@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -65,7 +66,7 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 		return nil, err
 	}
 	f := &filter{Read: read, req: req, selected: selected, lastOfTrace: map[string]string{"": ""}}
-	f.view = record.WithFacts(read.State.Graph)
+	f.view = recorded.WithFacts(read.State.Graph)
 	f.Scope.View = f.view
 	err = cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession())
 	if err == nil {
@@ -95,14 +96,14 @@ func (f *filter) resolveTargets() error {
 	if err != nil {
 		return err
 	}
-	response, err := record.ResponseOfCall(f.Scope, f.req.CallId)
+	response, err := recorded.ResponseOfCall(f.Scope, f.req.CallId)
 	call := [2]string{"call", f.req.CallId}
 	if response != nil {
 		call = [2]string{"response", response.Id}
 	}
 	for _, target := range [][2]string{{"response", f.req.ResponseId}, call, {"run", runID}} {
 		if target[1] != "" {
-			f.keys = append(f.keys, record.ScoreKey(target[0], target[1]))
+			f.keys = append(f.keys, recorded.ScoreKey(target[0], target[1]))
 		}
 	}
 	return err
@@ -113,13 +114,13 @@ func (f *filter) resolveTrace() error {
 	if id == "" {
 		return nil
 	}
-	keys := [][]byte{record.ScoreKey("trace", id)}
-	for n, err := range (record.Trace{View: f.view, ID: id}).Responses() {
+	keys := [][]byte{recorded.ScoreKey("trace", id)}
+	for n, err := range (recorded.Trace{View: f.view, ID: id}).Responses() {
 		if err != nil {
 			return err
 		}
 		if stored.TraceOrTurnID(n.Node) == id { // a call that two traces report counts in the first
-			keys = append(keys, record.ScoreKey("response", n.Id))
+			keys = append(keys, recorded.ScoreKey("response", n.Id))
 		}
 	}
 	for _, key := range keys {
@@ -148,7 +149,7 @@ func (f *filter) resolveKey() error {
 	f.Scope = selection.NewScope(f.view, f.Scope.Masked, nil)
 	id, err := record.SessionOfKey(f.State, key)
 	if errors.Is(err, graph.NotFound) {
-		f.keys = append(f.keys, record.SessionScoresKey(f.State, key))
+		f.keys = append(f.keys, recorded.SessionScoresKey(f.State, key))
 		return nil
 	}
 	f.selected.SessionID = id
@@ -165,7 +166,7 @@ func (f *filter) resolveSession() error {
 	if found {
 		f.session = rec.Position
 	} else {
-		f.keys = append(f.keys, record.ScoreKey("session", id))
+		f.keys = append(f.keys, recorded.ScoreKey("session", id))
 	}
 	return err
 }
@@ -201,7 +202,7 @@ func (f *filter) lookupKey() []byte {
 	case f.session != 0 || len(f.selected.Metadata) > 0 || f.req.Name == "":
 		return nil
 	}
-	return record.ScoreKey("name", f.req.Name)
+	return recorded.ScoreKey("name", f.req.Name)
 }
 
 // ordersByTime reports whether the scores with a lookup key are listed by time. Archival and restores change positions, so
@@ -292,7 +293,7 @@ func (f *filter) hasFields(n stored.Node) bool {
 // responseOf returns the id of the response that a score is about, which for a trace is the last one, or "".
 func (f *filter) responseOf(s *pb.StoredScore) (string, error) {
 	if _, known := f.lastOfTrace[s.TraceId]; !known && s.ResponseId == "" {
-		last, err := record.Trace{View: f.view, ID: s.TraceId}.LastResponse()
+		last, err := recorded.Trace{View: f.view, ID: s.TraceId}.LastResponse()
 		if err != nil {
 			return "", err
 		}

@@ -8,6 +8,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -23,7 +24,7 @@ func OfResponse(v stored.View, id string) ([]*pb.StoredScore, error) { return un
 func OfRun(v stored.View, id string) ([]*pb.StoredScore, error) { return under(v, "run", id) }
 
 func under(v stored.View, field, value string) (all []*pb.StoredScore, err error) {
-	for n, err := range stored.Lookup(v, record.ScoreKey(field, value)) {
+	for n, err := range stored.Lookup(v, recorded.ScoreKey(field, value)) {
 		if err != nil {
 			return nil, err
 		}
@@ -50,11 +51,11 @@ func (s *Service) Get(ctx context.Context, req *pb.ScoreRequest) (*pb.Score, err
 	if _, err := p.Plan(); err != nil {
 		return nil, err
 	}
-	view := record.WithFacts(st.Graph)
+	view := recorded.WithFacts(st.Graph)
 	if len(versions) > 0 {
 		return presentWithKey(view, versions[0])
 	}
-	n, err := record.ArchivedScore(view, req.Id)
+	n, err := recorded.ArchivedScore(view, req.Id)
 	if n == nil || err != nil {
 		return nil, cmp.Or(err, notFound(req.Id))
 	}
@@ -65,7 +66,7 @@ func (s *Service) Get(ctx context.Context, req *pb.ScoreRequest) (*pb.Score, err
 func presentWithTarget(v *facts.View, n *pb.Node) (shown *pb.Score, err error) {
 	shown = present(n)
 	shown.ListedTraceId = shown.TraceId
-	shown.AwaitsRestoreOf, err = record.AwaitedRestore(v, n)
+	shown.AwaitsRestoreOf, err = recorded.AwaitedRestore(v, n)
 	if shown.AwaitsRestoreOf != "" {
 		shown.ExpiresAt = nil
 	}
@@ -129,7 +130,7 @@ func (f *filter) offer(page *txn.Page[*pb.Score], n stored.Node, place graph.Pla
 		return false, err
 	}
 	if shown.AwaitsRestoreOf != "" { // an id is listed once, with the value that usage counts
-		if earlier, err := record.ArchivedScore(f.view, shown.Id); err != nil || earlier != nil {
+		if earlier, err := recorded.ArchivedScore(f.view, shown.Id); err != nil || earlier != nil {
 			f.omitted = shown
 			return page.Skip(place), err
 		}

@@ -17,7 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -168,7 +168,7 @@ func present(n *pb.Node) *pb.Score {
 		ResponseId: s.ResponseId, CallId: s.CallId, TraceId: s.TraceId, SpanId: s.SpanId, RunId: s.RunId,
 		SessionId: cmp.Or(n.SessionId, cmp.Or(origin.GetSessionIds()...)), SessionKey: origin.GetMetadata()[stored.SessionKeyMetadata],
 		Environment: s.Environment, ConfigId: s.ConfigId, QueueId: s.QueueId, WrittenBy: s.WrittenBy, Archived: stored.IsArchived(n),
-		Timestamp: s.Timestamp, CreatedAt: s.CreatedAt, UpdatedAt: s.UpdatedAt, ExpiresAt: record.ScoreExpiry(n),
+		Timestamp: s.Timestamp, CreatedAt: s.CreatedAt, UpdatedAt: s.UpdatedAt, ExpiresAt: recorded.ScoreExpiry(n),
 	}
 	if s.Number != nil {
 		shown.Label = s.Label

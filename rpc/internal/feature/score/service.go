@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -121,7 +122,7 @@ func notFound(id string) error { return stored.NotFound("score", "Score", id) }
 // maxRetried bounds the newest waiting scores whose target Expire looks for.
 const maxRetried = 1000
 
-// Expire deletes the scores of a tenant that have waited for [record.ScoreTTL]. Recording attaches scores at once; this
+// Expire deletes the scores of a tenant that have waited for [recorded.ScoreTTL]. Recording attaches scores at once; this
 // also attaches those whose target was imported or restored, or whose node failed after it had recorded the target.
 func Expire(ctx context.Context, g Graph, now time.Time) error {
 	return AttachRestored(ctx, g, now, "")
@@ -148,7 +149,7 @@ func AttachRestored(ctx context.Context, g Graph, now time.Time, sessionID strin
 }
 
 func dueScores(st *txn.Snapshot, now time.Time) (due []graph.Position, err error) {
-	for at, err := range st.Graph.Lookup(0, record.WaitingScoresKey()) {
+	for at, err := range st.Graph.Lookup(0, recorded.WaitingScoresKey()) {
 		if err != nil {
 			return nil, err
 		}
@@ -157,8 +158,8 @@ func dueScores(st *txn.Snapshot, now time.Time) (due []graph.Position, err error
 		}
 		due = append(due, at)
 	}
-	for n, err := range stored.At(st.Graph, st.Graph.LookupBackward(record.WaitingScoresKey(), nil, 0)) {
-		if err != nil || now.Sub(n.CreatedAt.AsTime()) < record.ScoreTTL {
+	for n, err := range stored.At(st.Graph, st.Graph.LookupBackward(recorded.WaitingScoresKey(), nil, 0)) {
+		if err != nil || now.Sub(n.CreatedAt.AsTime()) < recorded.ScoreTTL {
 			return due, err
 		}
 		due = append(due, n.Record.Position)
@@ -169,7 +170,7 @@ func dueScores(st *txn.Snapshot, now time.Time) (due []graph.Position, err error
 // awaitingRestore returns the scores that wait for an archived session. Without an id it returns up to maxRetried of all
 // sessions, and others each minute, so that those of deleted archives expire.
 func awaitingRestore(st *txn.Snapshot, now time.Time, sessionID string) (all []graph.Position, err error) {
-	for at, err := range st.Graph.Lookup(0, record.RestoreScoresKey(sessionID)) {
+	for at, err := range st.Graph.Lookup(0, recorded.RestoreScoresKey(sessionID)) {
 		if err != nil {
 			return nil, err
 		}

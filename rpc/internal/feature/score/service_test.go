@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
@@ -131,7 +132,7 @@ func TestOnlyAScoreWithoutItsTargetExpires(t *testing.T) {
 	f.put(`"id": "run", "name": "n", "value": 1, "run_id": "r"`)
 	f.put(`"id": "call", "name": "n", "value": 1, "call_id": "c"`)
 	for _, want := range []string{"call run lost", "call run"} {
-		f.Now = f.Now.Add(record.ScoreTTL * 2 / 3)
+		f.Now = f.Now.Add(recorded.ScoreTTL * 2 / 3)
 		txntest.Must(0, score.Expire(t.Context(), f, f.Now))(t)
 		f.wantIDs("", want)
 	}

@@ -15,6 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -116,7 +117,7 @@ func commit(t *txn.Txn, puts []*put) error {
 		done := 0
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			planner, ids := record.NewScorePlanner(t, snap), map[string]bool{}
-			view := record.WithFacts(snap.Graph)
+			view := recorded.WithFacts(snap.Graph)
 			for done = 0; done < len(puts) && !planner.Full() && !ids[puts[done].id]; done++ {
 				ids[puts[done].id] = true
 				if err := puts[done].plan(planner, snap, view, done); err != nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -142,7 +142,7 @@ func (f *callFilter) addDocuments(documents map[graph.Position]bool, response gr
 	if err != nil || n.Node == nil {
 		return err
 	}
-	uses, err := record.Retrieved(f.view, n.Node)
+	uses, err := recorded.Retrieved(f.view, n.Node)
 	for _, use := range uses {
 		rec, found, err := f.view.NodeByID(use.NodeId)
 		if err != nil {
@@ -162,7 +162,7 @@ func traceSignal(view stored.View, query string) (signals []Signal, warnings []s
 	}
 	matches := map[graph.Position]float64{}
 	for _, spelling := range slices.Compact([]string{id, strings.ToLower(id)}) {
-		for n, err := range (record.Trace{View: view, ID: spelling}).Responses() {
+		for n, err := range (recorded.Trace{View: view, ID: spelling}).Responses() {
 			if err != nil {
 				return nil, nil, err
 			}

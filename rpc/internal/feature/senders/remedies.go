@@ -1,7 +1,7 @@
 package senders
 
 import (
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
@@ -20,11 +20,11 @@ var remedies = []struct{ reason, text string }{
 	{tally.Rejected, "invalid, refused by a plugin, or of an erased session; the reply that the sender got names the cause"},
 	{tally.NotUnderstood, "send the messages as gen_ai.input.messages and gen_ai.output.messages, " +
 		"or as the provider's own request and reply in JSON"},
-	{tally.LikelyDuplicate, record.DuplicateRemedy},
-	{record.OtherSessionReason, "these calls were stored without their session key or user, and could not move; set both on the model spans"},
-	{record.SecondUserReason, "filters and usage attribute a session to its first user; give each user a session key of their own"},
-	{record.OtherLabelReason, "a call keeps its first environment and release; set them when you create the trace"},
-	{record.HeldReason, "a legal hold kept these reports from changing stored records; send them again after its release"},
+	{tally.LikelyDuplicate, recorded.DuplicateRemedy},
+	{recorded.OtherSessionReason, "these calls were stored without their session key or user, and could not move; set both on the model spans"},
+	{recorded.SecondUserReason, "filters and usage attribute a session to its first user; give each user a session key of their own"},
+	{recorded.OtherLabelReason, "a call keeps its first environment and release; set them when you create the trace"},
+	{recorded.HeldReason, "a legal hold kept these reports from changing stored records; send them again after its release"},
 	{withoutUser, "erasing a user will miss these calls; set user.id on the span or an ancestor, or user_id in the session's " +
 		"metadata, or name your own attribute with memory-graph alias set"},
 	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage"},
@@ -35,11 +35,11 @@ var remedies = []struct{ reason, text string }{
 	{"incomplete", "the model saw more than the span has; let the instrumentation capture all content"},
 	{tally.Tokens, "a token count is unknown or does not add up; send the provider's usage unchanged"},
 	{"refused", "a plugin refused a text, or a part could not wait for its trace; the reply that the sender got names the cause"},
-	{record.AwaitsRestoreReason, "tokens or scores arrived for archived calls; restore their sessions, or raise --archive-after"},
-	{record.ImportedReason, "masked or deleted messages of an imported session were sent again, and may be stored twice; no change is needed"},
+	{recorded.AwaitsRestoreReason, "tokens or scores arrived for archived calls; restore their sessions, or raise --archive-after"},
+	{recorded.ImportedReason, "masked or deleted messages of an imported session were sent again, and may be stored twice; no change is needed"},
 	{"credential", "a credential was dropped; remove it from the attributes"},
 	{tally.Merged, "another instrumentation reports these calls too, and each counts once; no change is needed"},
-	{record.ArchivedReason, "calls of archived sessions were sent again, and each counts once; no change is needed"},
+	{recorded.ArchivedReason, "calls of archived sessions were sent again, and each counts once; no change is needed"},
 	{tally.IgnoredLogs, "log records of no prompt, model call or tool run are not stored; send them elsewhere if you need them"},
 	{tally.MetricPoints, "metrics are not stored; set OTEL_METRICS_EXPORTER=none, or send them elsewhere"},
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -41,7 +41,7 @@ func mayBeDerived(st *txn.Snapshot, spanID string) bool {
 	if st.System().FeatureLevel < indexLevel || len(spanID) > graph.MaxIDBytes {
 		return false
 	}
-	_, found, err := record.WithFacts(st.Graph).NodeByID(spanID)
+	_, found, err := recorded.WithFacts(st.Graph).NodeByID(spanID)
 	return found || err != nil || spanID == ""
 }
 
@@ -53,7 +53,7 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 	isDerived := n.Type != stored.SpanType
 	if isDerived {
 		span.NodeIds = []string{n.Id}
-	} else if span.NodeIds, span.ResponseId, err = (record.Trace{View: p.view(), ID: s.TraceId}).NodesOf(s); err != nil {
+	} else if span.NodeIds, span.ResponseId, err = (recorded.Trace{View: p.view(), ID: s.TraceId}).NodesOf(s); err != nil {
 		return err
 	}
 	if n.Type == stored.ResponseType {
@@ -87,7 +87,7 @@ func (p *page) repeatsCall(s *pb.StoredSpan, call *pb.ModelCall) (bool, error) {
 	if call.GetSpanId() == s.SpanId {
 		return false, nil
 	}
-	first, err := record.Trace{View: p.view(), ID: s.TraceId}.Span(call.GetSpanId())
+	first, err := recorded.Trace{View: p.view(), ID: s.TraceId}.Span(call.GetSpanId())
 	return stored.Span(first).GetKind() == "llm", err
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -79,7 +79,7 @@ func checkList(req *pb.ListSpansRequest) (byTime bool, err error) {
 
 // findSpan returns the newest observation with an id, or else the derived span, or nil.
 func (s *Service) findSpan(ctx context.Context, st *txn.Snapshot, id string) (span *pb.Span, err error) {
-	for n, err := range stored.Lookup(record.WithFacts(st.Graph), record.ObservationKey(id)) {
+	for n, err := range stored.Lookup(recorded.WithFacts(st.Graph), recorded.ObservationKey(id)) {
 		if err != nil {
 			return nil, err
 		}

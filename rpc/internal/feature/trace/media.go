@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -82,7 +83,7 @@ func (s *Service) GetMedia(ctx context.Context, req *pb.GetMediaRequest) (*pb.Me
 }
 
 func readMedia(ctx context.Context, st *txn.Snapshot, id string) (*pb.Media, error) {
-	m, err := record.ReadMedia(st.Graph, id)
+	m, err := recorded.ReadMedia(st.Graph, id)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -78,7 +78,7 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 		return nil, err
 	}
 	return p.get(req, span, func(id string, after *graph.Place) iter.Seq2[stored.Node, error] {
-		return record.SpansWithFacts(p.view(), st.Graph, id, after)
+		return recorded.SpansWithFacts(p.view(), st.Graph, id, after)
 	})
 }
 
@@ -99,7 +99,7 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 	}
 	p.size = int(req.PageSize)
 	p.reply = &pb.Trace{TraceId: id}
-	p.reply.Incomplete, err = record.Trace{View: p.view(), ID: id}.Incomplete()
+	p.reply.Incomplete, err = recorded.Trace{View: p.view(), ID: id}.Incomplete()
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (p *page) get(req *pb.GetTraceRequest, span *pb.Node, source spanSource) (*
 func find(v stored.View, traceID, spanID string) (*pb.Node, error) {
 	missing := stored.NotFound("trace", "Trace", traceID)
 	for _, id := range slices.Compact([]string{traceID, strings.ToLower(traceID)}) {
-		t := record.Trace{View: v, ID: id}
+		t := recorded.Trace{View: v, ID: id}
 		for _, wanted := range slices.Compact([]string{spanID, strings.ToLower(spanID)}) {
 			for n, err := range t.Spans(wanted) {
 				return n.Node, err
@@ -154,7 +154,7 @@ type page struct {
 
 func (p *page) view() *facts.View {
 	if p.facts == nil {
-		p.facts = record.WithFacts(p.state.Graph)
+		p.facts = recorded.WithFacts(p.state.Graph)
 	}
 	return p.facts
 }
@@ -182,7 +182,7 @@ func (p *page) summarize(n *pb.Node) {
 	if r.SessionId == "" || s.Kind == "llm" && !p.hasCall {
 		r.SessionId, p.hasCall = n.SessionId, s.Kind == "llm"
 	}
-	labels := record.Labels{Environment: r.Environment, Release: r.Release, Tags: r.Tags}.Or(record.LabelsOf(s.Labels))
+	labels := recorded.Labels{Environment: r.Environment, Release: r.Release, Tags: r.Tags}.Or(recorded.LabelsOf(s.Labels))
 	r.Environment, r.Release, r.Tags = labels.Environment, labels.Release, labels.Tags
 }
 
@@ -204,7 +204,7 @@ func (p *page) add(n stored.Node) error {
 	p.reply.Spans = append(p.reply.Spans, span)
 	if span.Archived {
 		p.reply.Archived = true
-		p.reply.Warnings = record.AddRestoreHint(p.reply.Warnings, span.SessionId)
+		p.reply.Warnings = recorded.AddRestoreHint(p.reply.Warnings, span.SessionId)
 	}
 	p.last = graph.Place{Time: span.StartTime.AsTime().UnixNano(), Position: n.Record.Position}
 	return txn.CallOf(p.ctx).ReserveReply(p.bytes)

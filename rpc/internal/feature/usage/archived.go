@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -34,7 +34,7 @@ func applyWithFacts(tx *derived.Tx, changes []derived.Change, newStep func(graph
 	if err := newStep(tx.View).run(live); err != nil {
 		return err
 	}
-	view := record.WithFacts(tx.View.(stored.View))
+	view := recorded.WithFacts(tx.View.(stored.View))
 	view.OnlyArchived = true
 	for i, c := range blocks {
 		more, err := expand(view, c)
@@ -131,8 +131,8 @@ func (r *Reader) warnings(ctx context.Context, sessionID string, metadata select
 		"vault; the job `archival` reads them once the cluster is at feature level 4"), err
 }
 
-// ArchivedModel is a [record.Annotator]. It keeps the model that a response without a recording takes from its prompt.
-func ArchivedModel(v graph.View) record.Annotator {
+// ArchivedModel is a [recorded.Annotator]. It keeps the model that a response without a recording takes from its prompt.
+func ArchivedModel(v graph.View) recorded.Annotator {
 	d := newDeriver(v)
 	return func(n stored.Node, kept *pb.Node) error {
 		if r := kept.GetResponse(); r.GetMetadata() != nil && n.Recording == nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -107,7 +107,7 @@ func (s *callFilter) callMetadataOf(e *entry) (subject.Resolved, error) {
 func (s *callFilter) findScope(ctx context.Context) error {
 	if id := s.req.TraceId; id != "" {
 		s.scoped, s.traced = true, map[graph.Position]bool{}
-		for n, err := range stored.Lookup(s.View.(stored.View), record.TraceMark(id)) {
+		for n, err := range stored.Lookup(s.View.(stored.View), recorded.TraceMark(id)) {
 			if err != nil {
 				return err
 			}

@@ -7,7 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -86,7 +86,7 @@ func (d *deriver) responseOf(t scoreTarget) (last stored.Node) {
 	if t.responseID != "" {
 		consider(stored.Decode(d.view.NodeByID(t.responseID)))
 	} else if t.traceID != "" {
-		record.Trace{View: d.view.(stored.View), ID: t.traceID}.Responses()(consider)
+		recorded.Trace{View: d.view.(stored.View), ID: t.traceID}.Responses()(consider)
 	}
 	return last
 }

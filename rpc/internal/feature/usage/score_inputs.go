@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
@@ -99,7 +99,7 @@ func (s *step) hasRows(kind byte, prefix []byte) (found bool) {
 func (s *step) markTarget(t scoreTarget) {
 	if t.traceID != "" {
 		if s.hasRows(kindInputs, sessionKey(t.session)) {
-			for n, err := range (record.Trace{View: s.view.(stored.View), ID: t.traceID}).Responses() {
+			for n, err := range (recorded.Trace{View: s.view.(stored.View), ID: t.traceID}).Responses() {
 				s.ok(err)
 				s.inputs.mark(n.Record.Session, n.Record.Position)
 			}

@@ -12,7 +12,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -61,7 +61,7 @@ func (u *Service) ReadLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader)
 		return err
 	}
 	return fn(st, &Reader{
-		View: record.WithFacts(st.Graph), live: st.Graph, state: st, Rows: rows.Tx, MetadataKeys: u.MetadataKeys, Prices: prices,
+		View: recorded.WithFacts(st.Graph), live: st.Graph, state: st, Rows: rows.Tx, MetadataKeys: u.MetadataKeys, Prices: prices,
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -164,7 +164,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	lastCall, _ := d.node(row.lastCall)
 	if row.isSpan && !stored.HasAnswer(lastCall) {
 		// A call that two instrumentations report counts in one trace, but may be the answer of both.
-		shared, err := record.Trace{View: l.View.(stored.View), ID: stored.TraceID(root)}.LastResponse()
+		shared, err := recorded.Trace{View: l.View.(stored.View), ID: stored.TraceID(root)}.LastResponse()
 		if err != nil {
 			return nil, err
 		}
@@ -182,7 +182,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 		Archived: stored.IsArchived(root) || stored.IsArchived(lastCall),
 	}
-	t.Incomplete, err = record.Trace{View: l.View.(stored.View), ID: t.TraceId}.Incomplete()
+	t.Incomplete, err = recorded.Trace{View: l.View.(stored.View), ID: t.TraceId}.Incomplete()
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -27,7 +27,7 @@ func (s *step) unlistedTerms(n *pb.Node, metadata subject.Resolved) (terms []ter
 	if holdsNoCalls(n) {
 		return nil
 	}
-	if record.ContinuedSession(n) != "" {
+	if recorded.ContinuedSession(n) != "" {
 		terms = append(terms, continuesTerm)
 	}
 	_, digests, err := subject.Entries(s.view, n)
@@ -41,7 +41,7 @@ func (s *step) unlistedTerms(n *pb.Node, metadata subject.Resolved) (terms []ter
 // holdsNoCalls reports whether the server created a session for shared spans or for checkpoints.
 func holdsNoCalls(n *pb.Node) bool {
 	rollover := n.GetRecording().GetRollover()
-	return record.HoldsSharedSpans(n) || rollover != nil && rollover.Day == ""
+	return recorded.HoldsSharedSpans(n) || rollover != nil && rollover.Day == ""
 }
 
 // Causes selects the unlisted sessions that a read warns of.
@@ -132,7 +132,7 @@ func (r *Reader) matchingOnlyAsSent(s *pb.Session, wanted selection.Metadata) (*
 
 // unnamedPredecessor returns the session that another continues, if it was archived without a user, or nil.
 func (r *Reader) unnamedPredecessor(s *pb.Session) (*pb.Session, error) {
-	n, err := stored.Decode(r.View.NodeByID(s.Metadata[record.PreviousSessionMetadata]))
+	n, err := stored.Decode(r.View.NodeByID(s.Metadata[recorded.PreviousSessionMetadata]))
 	if err != nil || n.GetSession() == nil || holdsNoCalls(n.Node) {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -114,7 +115,7 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 	}
 	err := store.View(func(snap *txn.Snapshot) error {
 		for id, l := range byTrace {
-			if err := r.loadTimeline(record.Trace{View: snap.Graph, ID: id}, l); err != nil {
+			if err := r.loadTimeline(recorded.Trace{View: snap.Graph, ID: id}, l); err != nil {
 				return err
 			}
 		}
@@ -133,7 +134,7 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 
 // loadTimeline adds what is stored to the request's own timeline. It amends the calls that arrived before their prompt or
 // their host.
-func (r *Request) loadTimeline(t record.Trace, l *timeline) error {
+func (r *Request) loadTimeline(t recorded.Trace, l *timeline) error {
 	hasNewTurn := len(l.turns) > 0
 	hasNewHost := slices.ContainsFunc(l.turns, func(own turn) bool { return own.host != "" })
 	calls, err := l.load(t, t.Below(""), true)
@@ -160,7 +161,7 @@ func (r *Request) loadTimeline(t record.Trace, l *timeline) error {
 }
 
 // load adds the latest of some spans, either the roots or the others, and returns those of calls that answer the user.
-func (l *timeline) load(t record.Trace, spans iter.Seq2[stored.Node, error], roots bool) (calls []*pb.StoredSpan, _ error) {
+func (l *timeline) load(t recorded.Trace, spans iter.Seq2[stored.Node, error], roots bool) (calls []*pb.StoredSpan, _ error) {
 	texts := stored.SpanReader{Read: stored.In(t.View)}
 	seen := 0
 	for n, err := range spans {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -40,8 +40,8 @@ func (s *span) documents() (all []*pb.Document) {
 		if d == nil {
 			continue
 		}
-		if len(all) == record.MaxDocuments {
-			s.warn(cutByServer, "the span has %d documents, and keeps %d", len(items), record.MaxDocuments)
+		if len(all) == recorded.MaxDocuments {
+			s.warn(cutByServer, "the span has %d documents, and keeps %d", len(items), recorded.MaxDocuments)
 			break
 		}
 		all = append(all, d)
@@ -77,9 +77,9 @@ func (s *span) document(item any) *pb.Document {
 		return nil
 	}
 	d.Score = s.score(firstValue(outer.value("score"), o.value("score"), metadata.value("score", "relevance_score")))
-	if max(len(d.Id), len(d.Source)) > record.MaxDocumentNameBytes || len(d.Text) > record.MaxPartBytes {
+	if max(len(d.Id), len(d.Source)) > recorded.MaxDocumentNameBytes || len(d.Text) > recorded.MaxPartBytes {
 		s.warn(cutByServer, "a document has an id, a source or a text that is too long")
-		d.Id, d.Source, d.Text = clip(d.Id, record.MaxDocumentNameBytes), clip(d.Source, record.MaxDocumentNameBytes), clip(d.Text, record.MaxPartBytes)
+		d.Id, d.Source, d.Text = clip(d.Id, recorded.MaxDocumentNameBytes), clip(d.Source, recorded.MaxDocumentNameBytes), clip(d.Text, recorded.MaxPartBytes)
 	}
 	return d
 }

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
@@ -174,7 +174,7 @@ func (r *Request) storeEvaluations(ctx context.Context, g Graph, store *txn.Txn)
 		}
 		if id := results[i].AwaitsRestoreOf; id != "" {
 			message := "a new or changed evaluation counts only after `memory-graph archive restore " + id + "`"
-			r.warn(e.spanID, &pb.Warning{Reason: record.AwaitsRestoreReason, Message: message}, true)
+			r.warn(e.spanID, &pb.Warning{Reason: recorded.AwaitsRestoreReason, Message: message}, true)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
@@ -67,7 +68,7 @@ func KeepWaitingSpans(store *txn.Txn, traceIDs ...string) error {
 			return nil
 		}
 		for _, id := range traceIDs {
-			exists, err := record.Trace{View: snap.Graph, ID: id}.Exists()
+			exists, err := recorded.Trace{View: snap.Graph, ID: id}.Exists()
 			if err != nil {
 				return err
 			}
@@ -117,7 +118,7 @@ func (r *Request) load(snap *txn.Snapshot, first bool) error {
 	}
 	for _, t := range r.order {
 		if t.keeps {
-			if err := t.loadLinks(record.Trace{View: snap.Graph, ID: t.id}); err != nil {
+			if err := t.loadLinks(recorded.Trace{View: snap.Graph, ID: t.id}); err != nil {
 				return err
 			}
 		}
@@ -130,7 +131,7 @@ func (r *Request) load(snap *txn.Snapshot, first bool) error {
 
 // warnOfArchivedCalls warns about each trace whose session key or user arrives after its calls were archived.
 func (r *Request) warnOfArchivedCalls(snap *txn.Snapshot) error {
-	archived := record.WithFacts(snap.Graph)
+	archived := recorded.WithFacts(snap.Graph)
 	for _, t := range r.order {
 		hasKey := slices.ContainsFunc(t.arrived.Links, func(l *link) bool { return l.Session != "" })
 		hasUser := slices.ContainsFunc(t.arrived.Links, func(l *link) bool { return l.User != "" })
@@ -140,7 +141,7 @@ func (r *Request) warnOfArchivedCalls(snap *txn.Snapshot) error {
 		}
 		if id != "" {
 			text := "a session key or user arrived after a call of its trace, which stays in the archived session " + id
-			r.warn(t.arrived.Links[0].Span, &pb.Warning{Reason: record.OtherSessionReason, Message: text}, true)
+			r.warn(t.arrived.Links[0].Span, &pb.Warning{Reason: recorded.OtherSessionReason, Message: text}, true)
 		}
 	}
 	return nil
@@ -151,7 +152,7 @@ func (r *round) separateUsers() error {
 	unattributed, err := record.SeparateUsers(r.store, r.amendments, r.shared)
 	for _, m := range unattributed {
 		text := "the trace has several users and the call names none; it stays with the user of session " + m.SessionID
-		r.warn(m.SpanID, &pb.Warning{Reason: record.OtherSessionReason, Message: text}, true)
+		r.warn(m.SpanID, &pb.Warning{Reason: recorded.OtherSessionReason, Message: text}, true)
 	}
 	return err
 }
@@ -164,7 +165,7 @@ func (r *Request) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err 
 	}
 	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *record.Span) bool { return s.Kind != "" })
 	if !t.keeps {
-		t.keeps, err = record.Trace{View: snap.Graph, ID: t.id}.Exists()
+		t.keeps, err = recorded.Trace{View: snap.Graph, ID: t.id}.Exists()
 	}
 	return t.keeps || len(t.own) == 0, err
 }
@@ -192,7 +193,7 @@ func (r *round) add(t *trace) {
 	}
 	r.warnOfDepth(t, now)
 	if t.ignoresKey {
-		r.warn(legacy.RootID(t.id), &pb.Warning{Reason: record.OtherSessionReason, Message: "the trace keeps its first session"}, true)
+		r.warn(legacy.RootID(t.id), &pb.Warning{Reason: recorded.OtherSessionReason, Message: "the trace keeps its first session"}, true)
 	}
 	assembled, amendments := t.derivedCalls(now)
 	r.assembled, r.amendments = append(r.assembled, assembled...), append(r.amendments, amendments...)
@@ -375,7 +376,7 @@ func (r *round) reportParts(spanID string, result record.Result) {
 		return
 	}
 	for _, w := range result.Warnings {
-		isWhole := w.Reason == record.SecondUserReason || w.Reason == record.ArchivedReason || w.Reason == record.ImportedReason
+		isWhole := w.Reason == recorded.SecondUserReason || w.Reason == recorded.ArchivedReason || w.Reason == recorded.ImportedReason
 		r.warn(spanID, w, !isWhole)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -67,8 +68,8 @@ func (s *span) keptKind(k kind) string {
 }
 
 // labels returns the environment, the release and the tags that a span states, with those of its resource if it is an AI span.
-func (s *span) labels(ai bool) record.Labels {
-	var l record.Labels
+func (s *span) labels(ai bool) recorded.Labels {
+	var l recorded.Labels
 	sources := []object{s.attributes}
 	if ai {
 		sources = append(sources, s.resource)
@@ -95,10 +96,10 @@ func (s *span) labels(ai bool) record.Labels {
 			}
 		}
 	}
-	if len(l.Tags) > record.MaxTags {
-		s.warn(cutByServer, "the span has %d tags, and a call keeps %d", len(l.Tags), record.MaxTags)
+	if len(l.Tags) > recorded.MaxTags {
+		s.warn(cutByServer, "the span has %d tags, and a call keeps %d", len(l.Tags), recorded.MaxTags)
 	}
-	return l.Or(record.Labels{})
+	return l.Or(recorded.Labels{})
 }
 
 // bare returns what is kept of any span.

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -20,7 +21,7 @@ import (
 const maxCallsWithoutContent = 16
 
 // loadLinks adds the kept spans that the request's parts inherit from, and those that inherit from its spans.
-func (t *trace) loadLinks(kept record.Trace) error {
+func (t *trace) loadLinks(kept recorded.Trace) error {
 	visited := map[string]bool{"": true}
 	for _, id := range t.concerned() {
 		if err := t.loadAncestors(kept, id, visited); err != nil {
@@ -79,7 +80,7 @@ func (t *trace) hasBareExecution() bool {
 	return slices.ContainsFunc(t.executions, bare) || slices.ContainsFunc(t.waiting, func(w waitingExecution) bool { return bare(w.Execution) })
 }
 
-func (t *trace) loadAncestors(kept record.Trace, id string, visited map[string]bool) error {
+func (t *trace) loadAncestors(kept recorded.Trace, id string, visited map[string]bool) error {
 	for depth := 0; depth < maxAncestors && !visited[id]; depth++ {
 		visited[id] = true
 		if t.links[id] == nil || id == legacy.RootID(t.id) {
@@ -95,7 +96,7 @@ func (t *trace) loadAncestors(kept record.Trace, id string, visited map[string]b
 }
 
 // loadHeirs adds the spans below one, as far as they lack a part of its scope.
-func (t *trace) loadHeirs(kept record.Trace, id string, inherited scope, depth int) error {
+func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited scope, depth int) error {
 	if inherited.equal(scope{}) || depth == 0 {
 		return nil
 	}
@@ -134,7 +135,7 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 // linkOf returns the link of a kept span. Its session key and its user are known for as long as they wait.
 func (t *trace) linkOf(s *pb.StoredSpan) *link {
 	l := &link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
-	l.Agent, l.Labels = s.Agent, record.LabelsOf(s.Labels)
+	l.Agent, l.Labels = s.Agent, recorded.LabelsOf(s.Labels)
 	l.setOutcome(s.Warnings)
 	if s.EndTime != nil {
 		l.End = s.EndTime.AsTime()

@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -40,7 +41,7 @@ func (s *span) mayAnswer() bool {
 }
 
 // findAnswers sets the answers that the request's spans give to calls below them, or take from spans above them.
-func (t *trace) findAnswers(kept record.Trace) error {
+func (t *trace) findAnswers(kept recorded.Trace) error {
 	t.answers = nil
 	own := map[string]*record.Call{}
 	for _, c := range t.calls {
@@ -120,7 +121,7 @@ func (s *span) addToolCallIDs(c *record.Call) {
 }
 
 // content returns the span of a link with its attributes, or nil if it has no answer.
-func (l *link) content(kept record.Trace) (*span, error) {
+func (l *link) content(kept recorded.Trace) (*span, error) {
 	if l.source != nil || l.Failed {
 		return l.source, nil
 	}

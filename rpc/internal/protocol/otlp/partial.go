@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -120,7 +121,7 @@ func (r *Request) readPartial(p *partial, resource object) reading {
 	}
 	got := r.translate(s, p.span)
 	got.kept.Update, got.kept.NoContent, got.link.NoContent = update, false, false
-	if len(p.tags) <= record.MaxTags {
+	if len(p.tags) <= recorded.MaxTags {
 		delete(got.kept.Attributes, tagsKey) // its labels have the tags of all updates
 	}
 	if c := got.call; c != nil {

@@ -8,7 +8,7 @@ import (
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -80,7 +80,7 @@ func (c *counter) count(spanID, outcome string, items int) {
 	o.outcomes = append(o.outcomes, outcome)
 	var example *tally.Reference
 	if o.spanID != "" {
-		example = record.SpanReference(o.traceID, o.spanID)
+		example = recorded.SpanReference(o.traceID, o.spanID)
 		if !o.freeIDs && (!o.kept || outcome == tally.Rejected) {
 			example.TraceId, example.SpanId = o.traceID, o.spanID
 		}

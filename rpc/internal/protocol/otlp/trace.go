@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -23,9 +24,9 @@ type scope struct {
 	User    string `json:"user,omitempty"`
 	Agent   string `json:"agent,omitempty"`
 	// The tags are those of all the spans above.
-	Labels      record.Labels `json:"labels,omitzero"`
-	SessionRank rank          `json:"session_rank,omitempty"`
-	UserRank    rank          `json:"user_rank,omitempty"`
+	Labels      recorded.Labels `json:"labels,omitzero"`
+	SessionRank rank            `json:"session_rank,omitempty"`
+	UserRank    rank            `json:"user_rank,omitempty"`
 }
 
 func (s scope) or(other scope) scope {
@@ -60,7 +61,7 @@ func (s scope) without(own scope) scope {
 		s.User = unless(s.User, own.User)
 	}
 	s.Agent = unless(s.Agent, own.Agent)
-	s.Labels = record.Labels{
+	s.Labels = recorded.Labels{
 		Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags,
 	}
 	return s
@@ -71,7 +72,7 @@ func (s scope) apply(c *record.Call) {
 	c.SessionKey, c.Agent = cmp.Or(c.SessionKey, s.Session), cmp.Or(c.Agent, s.Agent)
 	c.Labels = c.Labels.Or(s.Labels)
 	if s.User != "" && c.SessionMetadata == nil {
-		c.SessionMetadata = map[string]string{record.UserMetadata: s.User}
+		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
 	}
 }
 
@@ -122,11 +123,11 @@ func (p parts) date() (oldest time.Time) {
 
 // TracesOfSubject returns the traces with a waiting span that would give its session a metadata entry.
 func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, err error) {
-	if value == "" || key != record.UserMetadata && key != record.SessionKeyMetadata {
+	if value == "" || key != recorded.UserMetadata && key != recorded.SessionKeyMetadata {
 		return nil, nil
 	}
 	names := func(l *link) bool {
-		return key == record.UserMetadata && l.User == value || key == record.SessionKeyMetadata && l.Session == value
+		return key == recorded.UserMetadata && l.User == value || key == recorded.SessionKeyMetadata && l.Session == value
 	}
 	err = record.EachPending(st, func(pending *record.Pending) {
 		var p parts
@@ -232,7 +233,7 @@ func (t tree) place(c *record.Call) *record.Call {
 		if c.SessionKey == own.Session {
 			c.SessionKey = ""
 		}
-		if own.User != "" && c.SessionMetadata[record.UserMetadata] == own.User {
+		if own.User != "" && c.SessionMetadata[recorded.UserMetadata] == own.User {
 			c.SessionMetadata = nil
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // The reasons of warnings. They are the values of a metric's label, and docs/OTLP.md lists them.
@@ -17,7 +17,7 @@ const (
 	// cutBySender: the SDK dropped or shortened attributes.
 	cutBySender = "cut_by_sender"
 	// cutByServer: a value exceeded a limit of this server.
-	cutByServer = record.CutReason
+	cutByServer = recorded.CutReason
 	// tokens: a count fits nowhere, or the counts do not add up to their total.
 	tokens = "tokens"
 	// incomplete: the model saw something that the span does not have.
@@ -34,9 +34,9 @@ const (
 func Reasons() []string {
 	return []string{
 		unreadable, cutBySender, cutByServer, tokens, incomplete, refused, credential, noAnswer,
-		record.ImportedReason,
-		record.DuplicateReason, record.HeldReason, record.OtherSessionReason, record.SecondUserReason, record.ArchivedReason,
-		record.AwaitsRestoreReason, record.OtherLabelReason,
+		recorded.ImportedReason,
+		recorded.DuplicateReason, recorded.HeldReason, recorded.OtherSessionReason, recorded.SecondUserReason, recorded.ArchivedReason,
+		recorded.AwaitsRestoreReason, recorded.OtherLabelReason,
 	}
 }
 

@@ -1,4 +1,4 @@
-package record
+package recorded
 
 import (
 	"iter"
@@ -18,21 +18,21 @@ type Trace struct {
 
 // Exists reports whether a session has a span, a call or a file of the trace.
 func (t Trace) Exists() (bool, error) {
-	n, err := first(stored.Lookup(t.View, TraceMark(t.ID)))
+	n, err := stored.First(stored.Lookup(t.View, TraceMark(t.ID)))
 	return n != nil, err
 }
 
 // Span returns the node of a span, or nil.
 func (t Trace) Span(id string) (*pb.Node, error) {
-	return first(stored.Lookup(t.View, keptKey(t.ID, id)))
+	return stored.First(stored.Lookup(t.View, SpanKey(t.ID, id)))
 }
 
 // Spans yields the spans with an id, or all spans if it is empty.
 func (t Trace) Spans(id string) iter.Seq2[stored.Node, error] {
 	if id == "" {
-		return stored.Lookup(t.View, spansKey(t.ID))
+		return stored.Lookup(t.View, TraceSpansKey(t.ID))
 	}
-	return stored.Lookup(t.View, keptKey(t.ID, id))
+	return stored.Lookup(t.View, SpanKey(t.ID, id))
 }
 
 // SpansByStart yields the spans of a trace by their start and then their arrival, after a place unless that is nil. A
@@ -58,7 +58,7 @@ func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[s
 
 func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
 	s := stored.Span(span.Node)
-	for at, err := range v.Lookup(0, keptKey(s.TraceId, s.SpanId)) {
+	for at, err := range v.Lookup(0, SpanKey(s.TraceId, s.SpanId)) {
 		if err != nil || at == span.Record.Position {
 			return err == nil, err
 		}
@@ -71,7 +71,7 @@ func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
 
 // Below yields the spans directly below one, or the roots if its id is empty.
 func (t Trace) Below(id string) iter.Seq2[stored.Node, error] {
-	return stored.Lookup(t.View, belowKey(t.ID, id))
+	return stored.Lookup(t.View, BelowKey(t.ID, id))
 }
 
 // CallsWithoutContent yields the model spans that carry no messages.
@@ -82,7 +82,7 @@ func (t Trace) CallsWithoutContent() iter.Seq2[stored.Node, error] {
 // Responses yields the responses of the calls. The trace may be a turn.
 func (t Trace) Responses() iter.Seq2[stored.Node, error] {
 	return func(yield func(stored.Node, error) bool) {
-		for n, err := range stored.Lookup(t.View, traceKey(t.ID)) {
+		for n, err := range stored.Lookup(t.View, TraceKey(t.ID)) {
 			if !yield(n, err) || err != nil {
 				return
 			}
@@ -124,7 +124,7 @@ func (t Trace) turnCandidates(yield func(graph.Position, error) bool) {
 func (t Trace) LastResponse() (last *pb.Node, err error) {
 	seen := 0
 	for n, err := range t.Responses() {
-		if err != nil || seen == maxTraceResponses {
+		if err != nil || seen == MaxTraceResponses {
 			return last, err
 		}
 		if last == nil || graph.Time(n.Node) > graph.Time(last) {
@@ -141,7 +141,7 @@ func (t Trace) lastCall() (*pb.Node, error) {
 	if n != nil || err != nil {
 		return n, err
 	}
-	span, err := first(t.Spans(""))
+	span, err := stored.First(t.Spans(""))
 	if span == nil {
 		return nil, err
 	}
@@ -153,8 +153,8 @@ func (t Trace) lastCall() (*pb.Node, error) {
 
 // NodesOf returns the ids of the nodes that a span became, and among them that of its first response.
 func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err error) {
-	for choice := 0; s.Kind == "llm" && choice < maxOutputs; choice++ {
-		n, err := first(stored.Lookup(t.View, choiceKey(t.ID, s.SpanId, choice)))
+	for choice := 0; s.Kind == "llm" && choice < MaxOutputs; choice++ {
+		n, err := stored.First(stored.Lookup(t.View, ChoiceKey(t.ID, s.SpanId, choice)))
 		if err != nil {
 			return nil, "", err
 		}
@@ -168,7 +168,7 @@ func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err e
 	}
 	if s.Kind == "tool" {
 		var tool *pb.Node
-		tool, err = first(stored.Lookup(t.View, executionKey(t.ID, s.SpanId)))
+		tool, err = stored.First(stored.Lookup(t.View, ExecutionKey(t.ID, s.SpanId)))
 		ids = append(ids, tool.GetId())
 	}
 	for _, use := range s.Documents {
@@ -177,14 +177,10 @@ func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err e
 	return slices.DeleteFunc(ids, func(id string) bool { return id == "" }), responseID, err
 }
 
-func executionKey(traceID, spanID string) []byte {
-	return stored.PlainKey("execution", traceID, spanID)
+// Incomplete reports whether a request has stored only some of what it has of the trace.
+func (t Trace) Incomplete() (bool, error) {
+	n, err := stored.First(stored.Lookup(t.View, IncompleteKey(t.ID)))
+	return n != nil, err
 }
 
-// first returns the first of some nodes, or nil.
-func first(nodes iter.Seq2[stored.Node, error]) (*pb.Node, error) {
-	for n, err := range nodes {
-		return n.Node, err
-	}
-	return nil, nil
-}
+const MaxTraceResponses = 1000

@@ -1,4 +1,4 @@
-package record
+package recorded
 
 // This file infers the context of an imported answer: the branch of its conversation that leads to it. Nothing is stored
 // for that, so it also holds for what earlier releases imported.
@@ -24,9 +24,9 @@ var branchingFormats = []string{
 func (c *Context) infer(format string) {
 	c.Inferred = true
 	c.entries = nil
-	response, err := stored.Decode(c.view.NodeByID(c.Response.Id))
-	c.ok(err)
-	prompts := c.adjacent(response, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, false)
+	response, err := stored.Decode(c.View.NodeByID(c.Response.Id))
+	c.OK(err)
+	prompts := adjacent(c.Cache, response, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, false)
 	visited := map[string]bool{}
 	for next := response; len(prompts) > 0 && !visited[prompts[0].Id] && len(c.entries) < MaxMessages; {
 		prompt := prompts[0]
@@ -35,23 +35,23 @@ func (c *Context) infer(format string) {
 		slices.Reverse(turn)
 		c.entries = append(c.entries, turn...)
 		next = prompt
-		prompts = c.adjacent(prompt, pb.EdgeType_EDGE_TYPE_FOLLOWS, false)
+		prompts = adjacent(c.Cache, prompt, pb.EdgeType_EDGE_TYPE_FOLLOWS, false)
 	}
 	c.entries = c.entries[:min(len(c.entries), MaxMessages)]
 	slices.Reverse(c.entries)
 }
 
 // adjacent returns the other ends of a node's edges, in the order of the edges.
-func (r *reader) adjacent(n stored.Node, t pb.EdgeType, incoming bool) (others []stored.Node) {
-	for e, err := range r.view.Edges(graph.EdgeWalk{Node: n.Record.Position, Type: t, Incoming: incoming}) {
-		if !r.ok(err) {
+func adjacent(r *stored.Cache, n stored.Node, t pb.EdgeType, incoming bool) (others []stored.Node) {
+	for e, err := range r.View.Edges(graph.EdgeWalk{Node: n.Record.Position, Type: t, Incoming: incoming}) {
+		if !r.OK(err) {
 			return nil
 		}
 		at := e.To
 		if incoming {
 			at = e.From
 		}
-		if other, err := stored.Decode(r.view.NodeAt(at)); r.ok(err) && other.Node != nil {
+		if other, err := stored.Decode(r.View.NodeAt(at)); r.OK(err) && other.Node != nil {
 			others = append(others, other)
 		}
 	}
@@ -60,7 +60,7 @@ func (r *reader) adjacent(n stored.Node, t pb.EdgeType, incoming bool) (others [
 
 // answersBefore returns the answers to a prompt that lead to next, which is one of them or the following prompt.
 func (c *Context) answersBefore(prompt, next stored.Node, branches bool) (kept []stored.Node) {
-	all := c.adjacent(prompt, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, true)
+	all := adjacent(c.Cache, prompt, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, true)
 	// A tree is imported depth first, so a branch comes after its answer and before the next alternative.
 	answers := slices.DeleteFunc(slices.Clone(all), func(a stored.Node) bool { return a.Record.Position > next.Record.Position })
 	if len(answers) == 0 { // a benchmark has all questions first, and then the answers of each model
@@ -71,7 +71,7 @@ func (c *Context) answersBefore(prompt, next stored.Node, branches bool) (kept [
 	for i, answer := range answers {
 		// The metadata `source` names one of several answers that a file has side by side.
 		mayBeReplaced := i+1 < len(answers) && (branches || answer.GetResponse().GetMetadata().GetCustom()["source"] != "")
-		isReplaced := mayBeReplaced && len(c.toolsOf(answer))+len(c.toolsOf(answers[i+1])) == 0
+		isReplaced := mayBeReplaced && len(toolsOf(c.Cache, answer))+len(toolsOf(c.Cache, answers[i+1])) == 0
 		if !isReplaced && answer.Id != next.Id {
 			kept = append(kept, answer)
 		}
@@ -79,13 +79,13 @@ func (c *Context) answersBefore(prompt, next stored.Node, branches bool) (kept [
 	return kept
 }
 
-func (r *reader) toolsOf(response stored.Node) []stored.Node {
-	return r.adjacent(response, pb.EdgeType_EDGE_TYPE_INVOKES, false)
+func toolsOf(r *stored.Cache, response stored.Node) []stored.Node {
+	return adjacent(r, response, pb.EdgeType_EDGE_TYPE_INVOKES, false)
 }
 
 // turnEntries returns the entries of a prompt with its system messages, and of some answers with their tool results.
 func (c *Context) turnEntries(prompt stored.Node, answers []stored.Node) (entries []*pb.ContextEntry) {
-	for _, template := range c.adjacent(prompt, pb.EdgeType_EDGE_TYPE_INSTANTIATES, false) {
+	for _, template := range adjacent(c.Cache, prompt, pb.EdgeType_EDGE_TYPE_INSTANTIATES, false) {
 		if strings.HasPrefix(template.GetTemplate().GetName(), "system-") {
 			entries = append(entries, &pb.ContextEntry{Role: string(message.System), NodeId: template.Id})
 		}
@@ -94,7 +94,7 @@ func (c *Context) turnEntries(prompt stored.Node, answers []stored.Node) (entrie
 		entries = append(entries, &pb.ContextEntry{Role: string(message.User), NodeId: prompt.Id})
 	}
 	for _, answer := range answers {
-		tools := c.toolsOf(answer)
+		tools := toolsOf(c.Cache, answer)
 		if answer.GetResponse().GetContent() != "" || len(tools) > 0 {
 			entries = append(entries, &pb.ContextEntry{Role: string(message.Assistant), NodeId: answer.Id})
 		}
@@ -115,19 +115,19 @@ func importedCallID(tool stored.Node) string {
 
 // message is item, with what an import keeps in other places than a recorded call does.
 func (c *Context) message(e *pb.ContextEntry) Item {
-	it := c.item(e)
+	it := ItemOf(c.Cache, e)
 	if !c.Inferred {
 		return it
 	}
-	n, err := stored.Decode(c.view.NodeByID(e.NodeId))
+	n, err := stored.Decode(c.View.NodeByID(e.NodeId))
 	switch {
-	case !c.ok(err):
+	case !c.OK(err):
 	case n.GetTemplate() != nil:
 		it.Parts = message.NewText(it.Role, n.GetTemplate().TemplateText).Parts
 	case n.GetResponse() != nil && it.ToolCalls == nil:
-		for _, tool := range c.toolsOf(n) {
+		for _, tool := range toolsOf(c.Cache, n) {
 			it.ToolCalls = append(it.ToolCalls, message.ToolCall{
-				ID: importedCallID(tool), Name: tool.GetToolInvocation().GetToolName(), Arguments: c.text(tool.Node, parametersField),
+				ID: importedCallID(tool), Name: tool.GetToolInvocation().GetToolName(), Arguments: c.Text(tool.Node, stored.ParametersField),
 			})
 		}
 	}

@@ -1,4 +1,4 @@
-package record
+package recorded
 
 // This file reads a context in pages. An entry names only the one before it, so a page is read backward from a later
 // entry. Its token carries waypoints: ids of later entries, at distances that double. Reading n messages in pages then
@@ -35,15 +35,15 @@ func (c *Context) load(first, end int) {
 // a merge of sessions may have replaced some.
 func (c *Context) loadRun(first, end, last int, id string) {
 	for i, waypoint := range c.waypoints {
-		if end-1 <= i && i < last && stored.Entry(c.node(waypoint)) != nil {
+		if end-1 <= i && i < last && stored.Entry(c.Node(waypoint)) != nil {
 			last, id = i, waypoint
 		}
 	}
-	for i := last; i >= first && c.err == nil; i-- {
+	for i := last; i >= first && c.Err == nil; i-- {
 		if i%waypointSpacing == waypointSpacing-1 {
 			c.reached[i] = id
 		}
-		c.entries[i] = stored.Entry(c.read(c.view.NodeByID(id)))
+		c.entries[i] = stored.Entry(c.Decode(c.View.NodeByID(id)))
 		id = c.entries[i].GetParentId()
 	}
 }

@@ -1,27 +1,18 @@
-package record
+package recorded
 
 import (
 	"encoding/json"
-	"slices"
-	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-const (
-	contentField    = "content"
-	parametersField = "parameters"
-	resultField     = "result"
-	partsField      = stored.PartsField
-)
-
-// A layout is what a message has besides the text in its node. Its JSON is the attachment "parts".
-type layout struct {
+// A Layout is what a message has besides the text in its node. Its JSON is the attachment "parts".
+type Layout struct {
 	Parts    []layoutPart `json:"parts,omitempty"`
 	Handoffs []handoff    `json:"handoffs,omitempty"`
-	screened *message.Screened
+	Screened *message.Screened
 }
 
 // A layoutPart of kind text has only the Length of its share of the node's text, so the text is stored once.
@@ -36,16 +27,16 @@ type handoff struct {
 	Index int `json:"index"`
 }
 
-// layoutOf returns the layout of a message, or nil if its text says everything.
-func layoutOf(m message.Message) *layout {
-	l := &layout{screened: m.Screened}
+// LayoutOf returns the layout of a message, or nil if its text says everything.
+func LayoutOf(m message.Message) *Layout {
+	l := &Layout{Screened: m.Screened}
 	for i, c := range m.ToolCalls {
 		if c.Handoff != "" {
 			l.Handoffs = append(l.Handoffs, handoff{c, i})
 		}
 	}
 	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && !m.Role.IsPrompt()
-	if onlyText && len(l.Handoffs) == 0 && l.screened == nil {
+	if onlyText && len(l.Handoffs) == 0 && l.Screened == nil {
 		return nil
 	}
 	for _, p := range m.Parts {
@@ -58,7 +49,7 @@ func layoutOf(m message.Message) *layout {
 	return l
 }
 
-func (l *layout) encode() string {
+func (l *Layout) Encode() string {
 	if l == nil {
 		return ""
 	}
@@ -67,7 +58,7 @@ func (l *layout) encode() string {
 
 // parts puts the text of a node back into its parts. If the text was changed so that the lengths no longer fit, the
 // first text part gets all of it.
-func (l *layout) parts(text string) []message.Part {
+func (l *Layout) parts(text string) []message.Part {
 	var pieces []string
 	rest, fits := text+"\n", true
 	for _, p := range l.Parts {
@@ -95,39 +86,11 @@ func (l *layout) parts(text string) []message.Part {
 	return parts
 }
 
-// promptText returns the content of a message's prompt, which must not be empty: its text, or what kinds of parts it has.
-func promptText(m message.Message) string {
-	if text := m.Text(); text != "" {
-		return text
-	}
-	var kinds []string
-	for _, p := range m.Parts {
-		if !slices.Contains(kinds, string(p.Kind)) {
-			kinds = append(kinds, string(p.Kind))
-		}
-	}
-	if len(kinds) == 0 {
-		return "[empty]"
-	}
-	return "[" + strings.Join(kinds, ", ") + "]"
-}
-
-func dropAttachment(n *pb.Node, field string) {
-	n.Recording.Attachments = slices.DeleteFunc(n.Recording.Attachments, func(a *pb.Attachment) bool { return a.Field == field })
-}
-
-// text returns the whole of a node's text.
-func (r *reader) text(n *pb.Node, field string) string {
-	text, err := stored.In(r.view).Text(n, field)
-	r.ok(err)
-	return text
-}
-
-// layout returns the layout of a stored node, or nil.
-func (r *reader) layout(n *pb.Node) *layout {
-	l := &layout{}
-	text, err := stored.In(r.view).Attachment(n, partsField)
-	if !r.ok(err) || text == "" || json.Unmarshal([]byte(text), l) != nil {
+// readLayout returns the layout of a stored node, or nil.
+func readLayout(r *stored.Cache, n *pb.Node) *Layout {
+	l := &Layout{}
+	text, err := stored.In(r.View).Attachment(n, stored.PartsField)
+	if !r.OK(err) || text == "" || json.Unmarshal([]byte(text), l) != nil {
 		return nil
 	}
 	return l

@@ -1,4 +1,4 @@
-package record
+package recorded
 
 // This file lists what the nodes and edges of an archived session keep. A field that it does not name is only in the archive.
 
@@ -27,9 +27,9 @@ const (
 var (
 	keptAttributes = []string{
 		"user.id", "session.id", "langfuse.user.id", "langfuse.session.id", "langfuse.trace.name", "langfuse.trace.public",
-		"langfuse.environment", "langfuse.release", "langfuse.version", observation + "type", observation + "level",
-		observation + "prompt.name", observation + "prompt.version", observation + "model.name", observation + "usage_details",
-		observation + "cost_details", observation + "completion_start_time",
+		"langfuse.environment", "langfuse.release", "langfuse.version", ObservationPrefix + "type", ObservationPrefix + "level",
+		ObservationPrefix + "prompt.name", ObservationPrefix + "prompt.version", ObservationPrefix + "model.name", ObservationPrefix + "usage_details",
+		ObservationPrefix + "cost_details", ObservationPrefix + "completion_start_time",
 	}
 	keptProperties = []string{"context_type", "relevance_score", "chunk_id", "template_version", "priority"}
 )
@@ -39,7 +39,7 @@ func only(entries map[string]string, keys ...string) map[string]string {
 	kept := map[string]string{}
 	for _, key := range keys {
 		if value, ok := entries[key]; ok {
-			kept[key] = clip(value, MaxDocumentNameBytes)
+			kept[key] = Clip(value, MaxDocumentNameBytes)
 		}
 	}
 	return kept
@@ -49,32 +49,32 @@ func keptError(text string) string { return fmt.Sprintf("%.*s", keptErrorRunes, 
 
 func keptDigest(digest []byte) []byte { return digest[:min(len(digest), keptDigestBytes)] }
 
-// keptNode returns the facts of a node, without lookup keys.
-func keptNode(n *pb.Node) *pb.Node {
+// KeptNode returns the facts of a node, without lookup keys.
+func KeptNode(n *pb.Node) *pb.Node {
 	r := cmp.Or(n.Recording, &pb.Recording{})
 	kept := &pb.Node{Id: n.Id, Type: n.Type, CreatedAt: n.CreatedAt, Recording: &pb.Recording{
 		Archived: &pb.ArchivedNode{}, Unstated: r.Unstated, Changed: r.Changed, Refused: r.Refused, Inferred: r.Inferred,
 		ToolInvocationIds: r.ToolInvocationIds, TraceId: r.TraceId, SpanId: r.SpanId, Role: r.Role, Name: r.Name,
-		Document: r.Document, Recalled: r.Recalled, Call: keptCall(r.Call),
+		Document: r.Document, Recalled: r.Recalled, Call: KeptCall(r.Call),
 	}}
 	switch n.Type {
-	case promptType:
+	case stored.PromptType:
 		p := n.GetPrompt()
 		kept.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{Timestamp: p.Timestamp, Metadata: &pb.PromptMetadata{
 			Model: p.Metadata.GetModel(), Custom: only(p.Metadata.GetCustom(), stored.NameMetadata, "synthetic"),
 		}}}
-	case responseType:
+	case stored.ResponseType:
 		kept.NodeData = &pb.Node_Response{Response: keptResponse(n)}
 		if n.GetResponse().Content == "" { // see stored.HasAnswer
-			kept.Recording.Unstated = append(slices.Clip(r.Unstated), contentField)
+			kept.Recording.Unstated = append(slices.Clip(r.Unstated), stored.ContentField)
 		}
-	case toolType:
+	case stored.ToolType:
 		t := n.GetToolInvocation()
 		kept.NodeData = &pb.Node_ToolInvocation{ToolInvocation: &pb.ToolInvocationNode{
 			ResponseId: t.ResponseId, ToolName: t.ToolName, Status: t.Status, DurationMs: t.DurationMs, Timestamp: t.Timestamp,
 			Error: new(keptError(t.GetError())),
 		}}
-	case entryType:
+	case stored.EntryType:
 		kept.Recording.Entry = &pb.ContextEntry{ParentId: r.Entry.ParentId, NodeId: r.Entry.NodeId, Role: r.Entry.Role}
 	case stored.SpanType:
 		kept.Recording.Span = keptSpan(r.Span)
@@ -98,7 +98,7 @@ func keptResponse(n *pb.Node) *pb.ResponseNode {
 	return kept
 }
 
-func keptCall(c *pb.ModelCall) *pb.ModelCall {
+func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 	if c == nil {
 		return nil
 	}
@@ -138,6 +138,6 @@ func keptScore(s *pb.StoredScore) *pb.StoredScore {
 	return kept
 }
 
-func keptEdge(e *pb.Edge) *pb.Edge {
+func KeptEdge(e *pb.Edge) *pb.Edge {
 	return &pb.Edge{Type: e.Type, FromNodeId: e.FromNodeId, ToNodeId: e.ToNodeId, Properties: only(e.Properties, keptProperties...)}
 }

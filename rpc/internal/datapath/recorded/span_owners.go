@@ -1,4 +1,4 @@
-package record
+package recorded
 
 // This file decides whose the spans of a trace are.
 
@@ -58,7 +58,7 @@ func SpanOwners(members []Member, partyOf func(sessionID string) string) map[str
 		if m.Type == stored.SpanType {
 			parents[m.SpanID] = m.ParentSpanID
 		}
-		isCall[m.SpanID] = isCall[m.SpanID] || m.Type == responseType
+		isCall[m.SpanID] = isCall[m.SpanID] || m.Type == stored.ResponseType
 	}
 	with := func(sessions []string, id string) []string {
 		if id == "" || len(sessions) == 2 || len(sessions) == 1 && partyOf(sessions[0]) == partyOf(id) {
@@ -69,7 +69,7 @@ func SpanOwners(members []Member, partyOf func(sessionID string) string) map[str
 	below := map[string][]string{} // the empty id stands for the trace
 	var unplaced []string          // the calls without a span, which may be below any
 	for _, m := range members {
-		if m.Type != responseType && !m.Scoped || partyOf(m.SessionID) == "" {
+		if m.Type != stored.ResponseType && !m.Scoped || partyOf(m.SessionID) == "" {
 			continue
 		}
 		if m.SpanID == "" {

@@ -1,0 +1,83 @@
+package recorded
+
+import (
+	"encoding/binary"
+	"slices"
+	"strconv"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+func CallKey(id string, choice int) []byte { return stored.PlainKey("call", id, strconv.Itoa(choice)) }
+
+func TraceKey(id string) []byte { return stored.PlainKey("trace", id) }
+
+func ChoiceKey(traceID, spanID string, choice int) []byte {
+	return stored.PlainKey("span", traceID, spanID, strconv.Itoa(choice))
+}
+
+// IncompleteKey derives from the key of a trace's spans, so that the deletion of their session finds the marks.
+func IncompleteKey(traceID string) []byte { return graph.PendingKey(TraceSpansKey(traceID)) }
+
+// AnyIncompleteKey is a key of every mark. It saves a lookup for each trace while there is none.
+func AnyIncompleteKey() []byte { return stored.PlainKey("incomplete traces") }
+
+// SpanKeys returns the lookup keys of a span.
+func SpanKeys(s *pb.StoredSpan) [][]byte {
+	keys := [][]byte{
+		SpanKey(s.TraceId, s.SpanId), TraceSpansKey(s.TraceId), BelowKey(s.TraceId, s.ParentSpanId),
+		startKey(s.TraceId, s.StartTime.AsTime().UnixNano()),
+	}
+	if len(s.Documents) > 0 {
+		keys = append(keys, retrievalsKey(s.TraceId))
+	}
+	if s.FieldTimes != nil || s.Attributes[ObservationPrefix+"type"] != "" {
+		keys = append(keys, ObservationKey(s.SpanId))
+	}
+	if s.NoContent {
+		keys = append(keys, noContentKey(s.TraceId))
+	}
+	return keys
+}
+
+func SpanKey(traceID, spanID string) []byte { return stored.PlainKey("kept span", traceID, spanID) }
+
+// TraceSpansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
+func TraceSpansKey(traceID string) []byte {
+	return slices.Concat(TraceMark(traceID), stored.PlainKey("spans", traceID)[:graph.LookupKeyBytes-MarkBytes])
+}
+
+// startPrefixBytes is the length of the prefix that the start keys of a trace share. Readers compare the trace id too.
+const startPrefixBytes = 8
+
+// startKey sorts the spans of a trace by descending start.
+func startKey(traceID string, start int64) []byte {
+	prefix := stored.PlainKey("spans by start", traceID)[:startPrefixBytes]
+	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
+}
+
+func BelowKey(traceID, parentID string) []byte {
+	return stored.PlainKey("spans below", traceID, parentID)
+}
+
+func retrievalsKey(traceID string) []byte { return stored.PlainKey("retrievals", traceID) }
+
+func noContentKey(traceID string) []byte { return stored.PlainKey("calls without content", traceID) }
+
+// SpanReference refers to a kept span without its ids, which a Langfuse client may choose freely.
+func SpanReference(traceID, spanID string) *tally.Reference {
+	return &tally.Reference{SpanKey: SpanKey(traceID, spanID)}
+}
+
+func ExecutionKey(traceID, spanID string) []byte {
+	return stored.PlainKey("execution", traceID, spanID)
+}
+
+// ObservationPrefix begins the attributes of Langfuse's convention, the only one with updates.
+const ObservationPrefix = "langfuse.observation."
+
+// ObservationKey returns the lookup key of the spans with an id that a Langfuse SDK sent. Its API names them without their trace.
+func ObservationKey(spanID string) []byte { return stored.PlainKey("observation", spanID) }

@@ -1,0 +1,68 @@
+package recorded
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// MediaKey finds the last piece of each copy of a file. That is written last, so the copy is complete.
+func MediaKey(id string) []byte { return stored.PlainKey("media", id) }
+
+// PieceKey finds a piece in every session, because a merge or an import changes the session of a node.
+func PieceKey(id string, index uint32) []byte {
+	return stored.PlainKey("media piece", id, strconv.Itoa(int(index)))
+}
+
+// TraceMediaKey begins with the mark of the trace, like [TraceSpansKey].
+func TraceMediaKey(traceID string) []byte {
+	return slices.Concat(TraceMark(traceID), stored.PlainKey("media of", traceID)[:graph.LookupKeyBytes-MarkBytes])
+}
+
+// maxMediaCopies is how many of the newest copies of a file are searched for one in a given session.
+const maxMediaCopies = 64
+
+// FindPiece returns the node with a lookup key in a session, or nil. It decodes no other.
+func FindPiece(v stored.View, key []byte, session graph.Position) (*pb.Node, error) {
+	seen := 0
+	for at, err := range v.Lookup(0, key) {
+		if err != nil || seen == maxMediaCopies {
+			return nil, err
+		}
+		seen++
+		if rec, found, err := v.NodeAt(at); err != nil || found && rec.Session == session {
+			n, err := stored.Decode(rec, found, err)
+			return n.Node, err
+		}
+	}
+	return nil, nil
+}
+
+// ReadMedia returns the newest complete copy of a file.
+func ReadMedia(v stored.View, id string) (*pb.Media, error) {
+copies:
+	for last, err := range stored.Lookup(v, MediaKey(id)) {
+		if err != nil {
+			return nil, err
+		}
+		piece := last.GetRecording().GetMedia()
+		m := &pb.Media{MediaId: id, ContentType: piece.GetContentType(), CreatedAt: last.CreatedAt}
+		for i := range piece.GetIndex() {
+			n, err := FindPiece(v, PieceKey(id, i), last.Record.Session)
+			if err != nil {
+				return nil, err
+			}
+			if n == nil || len(m.Data) > graph.MaxCallBytes {
+				continue copies
+			}
+			m.Data = append(m.Data, n.GetRecording().GetMedia().GetData()...)
+		}
+		m.Data = append(m.Data, piece.GetData()...)
+		m.Size = int64(len(m.Data))
+		return m, nil
+	}
+	return nil, stored.NotFound("media", "Media", id)
+}

@@ -1,0 +1,23 @@
+package stored
+
+import (
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func HasKey(n *pb.Node, key []byte) bool {
+	return ContainsKey(n.GetRecording().GetKeys(), key) || ContainsKey(n.GetRecording().GetSessionKeys(), key)
+}
+
+func ContainsKey(keys [][]byte, key []byte) bool {
+	return slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) })
+}
+
+// AddKey gives a node a lookup key, unless it has it or has no space for it.
+func AddKey(n *pb.Node, key []byte) {
+	if r := n.Recording; key != nil && !HasKey(n, key) && len(r.Keys) < graph.MaxLookupKeys {
+		r.Keys = append(r.Keys, key)
+	}
+}
