@@ -8,7 +8,7 @@ import (
 )
 
 // FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
-// Levels 1 to 3 are released and frozen. testdata/levels/4.txt lists what level 4 adds.
+// Levels 1 to 4 are released and frozen (testdata/levels). The first addition raises it to 5.
 const FeatureLevel = 4
 
 // isProbe and probe belong to the simulated next release of the upgrade tests (level_next.go). This one has no probe.

@@ -22,8 +22,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// unguardedMetrics are those that vary with the Go release or the operating system.
-var unguardedMetrics = regexp.MustCompile(`^(go_|process_)`)
+// unguardedMetrics are those that vary with the Go release or the operating system, and one that the gossip library
+// first reports after 30 seconds.
+var unguardedMetrics = regexp.MustCompile(`^(go_|process_|memory_graph_memberlist_queue_broadcasts$)`)
 
 // observeMetrics lists the name, type and label names of every metric. Many appear only after their first measurement,
 // so it runs a cluster with every feature enabled and exercises it.
@@ -84,6 +85,7 @@ func startUsedNode(t *testing.T, p program) string {
 	a := api{address: node.Address()}
 	p.at(a.address).run(t, "price", "set", "m-1", "2", "8")
 	recordCall(t, a, "ada", 2)
+	a.post(t, "/v1/calls", `{"model": "unpriced", "input": "Is it raining?", "output": "No."}`)
 	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "helpful", "value": 1}`)
 	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "tone", "value": "kind"}`)
 	a.post(t, "/v1/memories/extract", `{"session_key": "chat-ada", "namespace": ["facts"]}`)

@@ -24,7 +24,8 @@ var apiRoutes = []string{
 	"GET /ui/", "GET /ui/signin", "GET /ui/sessions", "GET /ui/search", "GET /ui/memories", "GET /ui/usage",
 	"GET /ui/cluster", "GET /ui/audit", "GET /ui/tenants", "GET /ui/t/default/sessions",
 	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
-	"GET /ui/datasets", "GET /ui/dataset-runs",
+	"GET /ui/datasets", "GET /ui/dataset-runs", "GET /ui/health", "GET /ui/changes", "GET /ui/traces", "GET /ui/review",
+	"GET /ui/senders", "POST /v1/metrics",
 }
 
 // langfuseRoutes are those below /api/public.
