@@ -46,7 +46,7 @@ func TestWriteFixtures(t *testing.T) {
 func recordNode(t *testing.T, p program, f fixture) {
 	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
 	must(t, os.Mkdir(f.dir+"/vault", 0o700))
-	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), embeddingArgs(t, true), extractionArgs(t))...)
+	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), expiryArgs, embeddingArgs(t, true), extractionArgs(t))...)
 	client := p.at(node.Address())
 	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
 
@@ -57,7 +57,8 @@ func recordNode(t *testing.T, p program, f fixture) {
 	awaitVector(t, application, "ada")
 	client.run(t, "price", "set", "m-1", "2", "8")
 	recordPriceTiers(t, client)
-	paths := shop{t, application, "ada"}.record()
+	paths := slices.Concat(recordDeskSettings(t, client), shop{t, application, "ada"}.record())
+	expireSession(t, client, "At noon.")
 	populate(t, node.Address(), "erased")
 	shop{t, application, "erased"}.recordSession()
 	recordUser(t, application, "erased")
@@ -90,6 +91,7 @@ func recordNode(t *testing.T, p program, f fixture) {
 	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), gets(paths), []string{
 		"archive show " + archived.session + " -o json", "archive list --held -o json", "archive policy list -o json",
 		"erase list -o json", "price list -o json", "usage --session chat-ada -o json",
+		"GET " + expiredUsage, "GET /v1/calls?session_key=shop-archived",
 	})...)
 	must(t, node.Kill())
 	if applied, logged := progress(t, p, node); applied == 0 || applied >= logged {
@@ -117,7 +119,7 @@ func recordCluster(t *testing.T, p program, f fixture) {
 	must(t, c.Found(bounded(t)))
 	first := populate(t, c.Nodes[0].Address(), "first")
 	recordPriceTiers(t, p.at(c.Addresses()...))
-	paths := shop{t, api{address: c.Nodes[0].Address()}, "ada"}.record()
+	paths := slices.Concat(recordDeskSettings(t, p.at(c.Addresses()...)), shop{t, api{address: c.Nodes[0].Address()}, "ada"}.record())
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, node := range c.Nodes[:2] {
 		_, err := c.Snapshot(t.Context(), node)
@@ -147,7 +149,7 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	recordUser(t, tenant, "ada")
 	admin := operator.with("MEMORY_GRAPH_API_KEY=" + tenant.key)
 	recordPriceTiers(t, admin)
-	paths := shop{t, tenant, "ada"}.record()
+	paths := slices.Concat(recordDeskSettings(t, admin), shop{t, tenant, "ada"}.record())
 	awaitVector(t, tenant, "ada")
 	operator.run(t, "cluster", "snapshot")
 	backup()

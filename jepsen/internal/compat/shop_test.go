@@ -57,9 +57,10 @@ func (s shop) sendSpan(id, parent string, second int, pairs ...string) {
 		s.span(id, parent).ids(), parent, second, start, start+1, s.expand(attributes(pairs))))
 }
 
-// record stores every kind of record of level 3, and returns the paths that read them. The server needs extractionArgs.
+// record stores every kind of record of levels 3 and 4, and returns the paths that read them. The server needs
+// extractionArgs and recordDeskSettings.
 func (s shop) record() []string {
-	return slices.Concat(s.recordPrompt(), s.recordSession(), s.recordDataset(), s.recordQuarantine(), s.recordEvents())
+	return slices.Concat(s.recordPrompt(), s.recordSession(), s.recordDataset(), s.recordQuarantine(), s.recordEvents(), s.recordDesk())
 }
 
 func (s shop) paths(text string) []string { return strings.Fields(s.expand(text)) }
@@ -201,8 +202,8 @@ func (s shop) erase() {
 // expectEveryNodeType fails the recording of a fixture whose export lacks a hidden type of node.
 func expectEveryNodeType(t *testing.T, export string) {
 	const firstHidden = 100
-	// No export has the first two, and chunks are in pieces/.
-	elsewhere := []string{"NODE_TYPE_PENDING", "NODE_TYPE_EXTRACTION_BUDGET", "NODE_TYPE_CHUNK"}
+	// No export has the first three, and chunks are in pieces/.
+	elsewhere := []string{"NODE_TYPE_PENDING", "NODE_TYPE_EXTRACTION_BUDGET", "NODE_TYPE_ARCHIVED_FACTS", "NODE_TYPE_CHUNK"}
 	for name, number := range pb.NodeType_value {
 		if number >= firstHidden && !slices.Contains(elsewhere, name) && !strings.Contains(export, `"`+name+`"`) {
 			t.Errorf("the fixture has no %s", name)

@@ -27,14 +27,15 @@ def serve(release: str, data: str, directory: Path) -> Iterator[str]:
         yield address
 
 
-@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9"])
+@pytest.fixture(scope="module", params=["6c8e0beb", "c65036f9", "3b05c07a"])
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with serve(request.param, "node", tmp_path_factory.mktemp("released")) as address:
         yield address
 
 
-def test_texts_in_pieces_are_read(tmp_path: Path) -> None:
-    with serve("c65036f9", "pieces", tmp_path) as address:
+@pytest.mark.parametrize("release", ["c65036f9", "3b05c07a"])
+def test_texts_in_pieces_are_read(release: str, tmp_path: Path) -> None:
+    with serve(release, "pieces", tmp_path) as address:
         items = asyncio.run(MemoryGraphSession("large", address).get_items())
         messages = Client(address).get_context("large")["messages"]
     assert items == messages == [{"role": "user", "content": "東京. " * 150_000}]
