@@ -12,7 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/packing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -44,7 +44,7 @@ func (a Archives) packFacts(ctx context.Context, sessionID string, source stored
 	if source == nil {
 		source = st.Graph
 	}
-	return record.PackFacts(st, source, sessionID,
+	return packing.PackFacts(st, source, sessionID,
 		usage.ArchivedModel(source), promptcache.NewAnalyzer(source, nil).KeepCause, dataset.ArchivedResults(ctx, st, source))
 }
 

@@ -15,7 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
@@ -193,7 +193,7 @@ func (a *archiveService) discountRepeats(ctx context.Context, restored *pb.Sessi
 	if err != nil {
 		return err
 	}
-	if err := record.DiscountRepeats(t, restored.SessionId, graph.Revision(archivedAt)); err != nil {
+	if err := dedup.DiscountRepeats(t, restored.SessionId, graph.Revision(archivedAt)); err != nil {
 		return err
 	}
 	return score.AttachRestored(ctx, a.engine, a.cfg.Clock(), restored.SessionId)

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -86,11 +87,11 @@ func BenchmarkResentConversation(b *testing.B) {
 				for i := range 200 {
 					history = append(history, next(message.User, 290), next(message.Assistant, 798))
 					last := len(history) - 1
-					call := &record.Call{
+					call := &request.Call{
 						SessionKey: "k", CallID: fmt.Sprint("chatcmpl-", i), Model: "gpt-4o", Input: history[:last], Output: history[last:],
 						Usage: &message.Usage{Prompt: int64(distinct / 4), Completion: 200},
 					}
-					if _, err := r.Record(b.Context(), record.Batch{Calls: []*record.Call{call}}); err != nil {
+					if _, err := r.Record(b.Context(), record.Batch{Calls: []*request.Call{call}}); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -146,7 +147,7 @@ func BenchmarkRecordBatch(b *testing.B) {
 				message.NewText(message.Assistant, text(120)), message.NewText(message.User, text(80)), message.NewText(message.Assistant, text(120)),
 			}
 			for _, n := range []int{2, 5, 7} {
-				batch.Calls = append(batch.Calls, &record.Call{
+				batch.Calls = append(batch.Calls, &request.Call{
 					SessionKey: key, CallID: txn.NewID(), TraceID: txn.NewID(), SpanID: "1", Model: "gpt-4o", Input: all[:n], Output: all[n : n+1], Usage: &message.Usage{Prompt: 100},
 				})
 			}

@@ -21,6 +21,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -366,7 +367,7 @@ func TestPartialReportsCompleteOneResponse(t *testing.T) {
 		return []message.Message{message.NewText(role, s)}
 	}
 	output := []message.Message{{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "c1", Name: "find"}, {ID: "c2", Name: "transfer", Handoff: "cabin"}}}}
-	reports := []*record.Call{
+	reports := []*request.Call{
 		{TraceID: "t", SpanID: "s", CallID: "id", Usage: &message.Usage{Prompt: 7}, Model: "m"},
 		{TraceID: "t", SpanID: "s", Input: text(message.User, "q")},
 		{TraceID: "t", SpanID: "s", Output: output, Agent: "desk"},
@@ -375,7 +376,7 @@ func TestPartialReportsCompleteOneResponse(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2, 3}, {3, 2, 1, 0}, {2, 3, 0, 1}, {1, 3, 2, 0}} {
 		for _, size := range []int{1, 4} {
 			r := start(t)
-			execution := record.Batch{Executions: []*record.Execution{{TraceID: "t", SpanID: "x", Name: "find", Result: new("found")}}}
+			execution := record.Batch{Executions: []*request.Execution{{TraceID: "t", SpanID: "x", Name: "find", Result: new("found")}}}
 			run := func(b record.Batch) record.Results {
 				return must[record.Results](t)(recorder{r.server}.Record(t.Context(), b))
 			}
@@ -383,7 +384,7 @@ func TestPartialReportsCompleteOneResponse(t *testing.T) {
 				t.Errorf("an execution before its call: %+v", early)
 			}
 			for some := range slices.Chunk(order, size) {
-				b := record.Batch{Calls: []*record.Call{{}}}
+				b := record.Batch{Calls: []*request.Call{{}}}
 				for _, i := range some {
 					b.Calls = append(b.Calls, reports[i])
 				}

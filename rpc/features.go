@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
@@ -69,7 +70,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	if r := s.cfg.Registry; r != nil {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
-	cache := record.NewCache(cmp.Or(s.cfg.CallCacheBytes, record.DefaultCacheBytes))
+	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
 	calls := &record.Service{Graph: e, Cache: cache, CallError: callError}
 	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: calls, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
@@ -91,7 +92,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	s.registerOTLP(services, cache)
 }
 
-func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *record.Cache) {
+func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *request.Cache) {
 	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings(), Senders: s.cfg.Senders.table}
 	tracecollector.RegisterTraceServiceServer(services, dataset.SpanRuns{
 		TraceServiceServer: &otlp.TraceService{Graph: s.engine, Options: options, Cache: cache},

@@ -26,6 +26,8 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -127,7 +129,7 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 	r := start(t)
 	first, second, keyed := r.turn("", "one", "a:1"), r.turn("", "two", "a:2"), r.turn("k", "three", "a:3")
 	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
-	for _, m := range []record.Merge{
+	for _, m := range []routing.Merge{
 		{From: second.SessionId, Into: keyed.SessionId},
 		{From: first.SessionId, Into: second.SessionId, Anchor: second.ResponseId},
 	} {
@@ -153,7 +155,7 @@ func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
 		t.Fatalf("%d invocations before the merge, want 3", copies)
 	}
 	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
-	if err := record.MergeSessions(store, record.Merge{From: from, Into: into}); err != nil {
+	if err := record.MergeSessions(store, routing.Merge{From: from, Into: into}); err != nil {
 		t.Fatal(err)
 	}
 	r.wantCounts(1, 1, 3, 1)
@@ -168,8 +170,8 @@ func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
 	r.turn("k", "question", "a:answer")
 	r.ingest(spans(testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN"})))
 	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "moving", nil))
-	move := &record.Span{StoredSpan: r.nodesOf(stored.SpanType)[0].Recording.Span, SessionKey: "k", Move: true}
-	merge := must[record.Results](t)(record.Run(store, record.Batch{Spans: []*record.Span{move}})).Spans[0].Merge
+	move := &request.Span{StoredSpan: r.nodesOf(stored.SpanType)[0].Recording.Span, SessionKey: "k", Move: true}
+	merge := must[record.Results](t)(record.Run(store, record.Batch{Spans: []*request.Span{move}})).Spans[0].Merge
 	if merge == nil {
 		t.Fatal("the move asks for no merge")
 	}

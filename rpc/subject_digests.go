@@ -14,10 +14,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
@@ -226,7 +226,7 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 		}
 		op.SubjectDigests[cmp.Or(session.Id, n.Id)] = []byte(subject.WithUsers(string(st.Digester().Imported(session, lost, thread)), users))
 		if thread != "" {
-			return record.AdoptThread(st, n, thread)
+			return checkpoint.AdoptThread(st, n, thread)
 		}
 	}
 	return nil

@@ -21,14 +21,16 @@ import (
 
 // A Digester computes keyed digests. It is not safe for concurrent use.
 type Digester struct {
-	mac hash.Hash
-	buf []byte
+	// Secret is the key of the digests.
+	Secret []byte
+	mac    hash.Hash
+	buf    []byte
 }
 
 // SecretOf returns a tenant's secret for the digests of calls.
 func SecretOf(tenant subject.Digester) []byte { return tenant.Sum("calls") }
 
-func New(key []byte) *Digester { return &Digester{mac: hmac.New(sha256.New, key)} }
+func New(key []byte) *Digester { return &Digester{Secret: key, mac: hmac.New(sha256.New, key)} }
 
 // Sum returns the keyed digest of a list of strings. It is for anything that a plugin may mask or a user delete.
 func (d *Digester) Sum(fields ...string) []byte {

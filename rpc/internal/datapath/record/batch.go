@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
@@ -19,9 +20,9 @@ import (
 
 // A batchCall is one call of a RecordCalls request.
 type batchCall struct {
-	call *Call
+	call *request.Call
 	// span is set for an embedding call.
-	span   *Span
+	span   *request.Span
 	result Result
 }
 
@@ -75,21 +76,21 @@ func reserveBatch(ctx context.Context, calls []*pb.RecordCallRequest) error {
 			bytes += len(text)
 		}
 	}
-	if values > maxTextValues {
+	if values > request.MaxTextValues {
 		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE",
-			Message: fmt.Sprintf("the JSON has more than %d values: split the request", maxTextValues)}
+			Message: fmt.Sprintf("the JSON has more than %d values: split the request", request.MaxTextValues)}
 	}
-	return txn.CallOf(ctx).ReserveReply(bytes + values*bytesPerValue)
+	return txn.CallOf(ctx).ReserveReply(bytes + values*request.BytesPerValue)
 }
 
-// readBatch translates the calls. outline stands for the request, like that of [Recognizer.readRequest].
+// readBatch translates the calls. outline stands for the request, like that of [Recognizer.ReadRequest].
 func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest) (calls []*batchCall, outline *pb.RecordCallsRequest) {
 	outline = &pb.RecordCallsRequest{StopOnError: req.StopOnError}
 	recognizer := s.Cache.For(tenant)
 	for _, one := range req.Calls {
-		read := recognizer.readRequest
+		read := recognizer.ReadRequest
 		if one.Continuation != nil {
-			read = recognizer.readContinuation
+			read = recognizer.ReadContinuation
 		}
 		call, short, err := read(ctx, one)
 		calls = append(calls, &batchCall{call: call, result: Result{Err: err}})
@@ -107,7 +108,7 @@ func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *p
 		id := hex.EncodeToString(tenant.Sum("embedding", string(digest), strconv.Itoa(i)))
 		c.call.TraceID = cmp.Or(c.call.TraceID, id[:32])
 		c.call.SpanID = cmp.Or(c.call.SpanID, id[:16])
-		c.span, c.result.Err = embeddingSpan(c.call)
+		c.span, c.result.Err = request.EmbeddingSpan(c.call)
 	}
 	return calls, outline
 }

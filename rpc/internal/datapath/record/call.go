@@ -1,182 +1,160 @@
 package record
 
 import (
-	"time"
+	"cmp"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/matching"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/toolcalls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
-// A Batch is calls and tool executions in any order, of any sessions. The executions are matched after the calls.
-type Batch struct {
-	Calls      []*Call
-	Executions []*Execution
-	// Spans are planned last, in their order.
-	Spans []*Span
-	// NeedsMore, if set, reports whether the caller has more to commit for an item, whose trace is incomplete until then.
-	// index counts through the calls, the executions and the spans.
-	NeedsMore func(traceID string, index int, r Result) bool
-	// sequence, if not nil, sets the order of all items instead.
-	sequence *sequence
+// call plans a call: it finds the earlier reports, chooses the session, and stores what is new. It returns an error, and
+// plans nothing, if the call is refused.
+func (p *planner) call(reported *request.Call, result *Result) error {
+	d := p.draft
+	c, err := prepare(d, reported)
+	if err != nil {
+		return err
+	}
+	if c.Amendment && (dedup.FindCall(d, c, nil) == nil || routing.IsMisplaced(d, c)) {
+		result.warnIfInOtherSession(d, c, d.Newest(c.ChoiceKey(c.SpanID)))
+		return nil
+	}
+	replies, executions := splitOutput(c.Call)
+	if len(replies) > 0 {
+		c.SelectReply(d.Digests(), replies, 0)
+	}
+	session, report, err := p.locate(c, result)
+	if err != nil {
+		return err
+	}
+	w := &callWriter{
+		draft:    d,
+		session:  session,
+		report:   report,
+		notes:    &result.Notes,
+		tree:     matching.TreeOf(d, session),
+		plugins:  screening.For(d, &result.Notes),
+		tools:    toolcalls.NewWriter(d, &result.Notes),
+		settings: p.settings,
+	}
+	response, err := w.write(c, replies, executions)
+	if err != nil {
+		return err
+	}
+	result.describe(response, report)
+	result.ContinuationToken = request.ContinuationToken(d, c, response)
+	result.warnIfInOtherSession(d, c, response)
+	if c.UsageProblem != "" {
+		result.Warn(tally.Tokens, recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8))
+	}
+	countCall(d, c.Call, report, result.NodeID)
+	return nil
 }
 
-// Results has one entry for each call, execution and span of a batch.
-type Results struct {
-	Calls, Executions, Spans []Result
-	// Marks show the traces that need more as incomplete. The caller removes them with [UpdatePending].
-	Marks []*Pending
+// prepare completes a call with what its request refers to, validates it, and takes its digests.
+func prepare(d *txn.Draft, c *request.Call) (_ *request.Prepared, err error) {
+	c = request.Expand(d, c)
+	if c == nil {
+		return nil, request.ErrContinuationUnknown()
+	}
+	if c.Update != nil {
+		c, err = completeUpdate(d, c)
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := c.Validate(d.Snap.Now); err != nil {
+		return nil, err
+	}
+	return request.Prepare(d, c), nil
 }
 
-// A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
-// TraceID and SpanID, completes it. Strings must be valid UTF-8.
-type Call struct {
-	// SessionKey or SessionID selects the session. With neither, the call joins one by its ids, trace or history.
-	SessionKey, SessionID string
-	SessionMetadata       map[string]string
-	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
-	CallID, PreviousCallID string
-	// TraceID and SpanID are in hex.
-	Service, TraceID, SpanID string
-	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
-	ParentSpanID string
-	// Reporter names the instrumentation. Reports without common ids are merged only if both have one, and those differ.
-	Reporter string
-	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
-	SharedSpan bool
-	// Amendment marks a report that only completes a known call, and is otherwise ignored.
-	Amendment bool
-	// Update, if not nil, lets the report replace what earlier ones said. The batch must have its span too.
-	Update *Update
-	// Aside marks a call that the server makes about the session with SessionID, and that needs a CallID. It is no part of the
-	// conversation: its input is stored as hidden messages, and its response has no prompt.
-	Aside bool
-	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
-	IgnoreTrace bool
-	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
-	Instrumentation string
-	// SeveralUsers says that the trace names more than one user. [SeparateUsers] must follow the batch.
-	SeveralUsers bool
-	// Assembled marks an input that was put together from log records, of which some may still be missing.
-	Assembled bool
-	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
-	Input, Output []message.Message
-	// Usage is nil if the report has none. Of several reports the highest counts are kept.
-	Usage               *message.Usage
-	Model, FinishReason string
-	Error               string
-	// Start and End are zero if unknown.
-	Start, End time.Time
-	Agent      string
-	Template   *Template
-	// Tools and Parameters are decoded JSON.
-	Tools      []any
-	Parameters map[string]any
-	// Metadata becomes custom metadata of the response.
-	Metadata  map[string]string
-	MemoryIDs []string
-	// Executions are runs of the tools that this call's input or output names.
-	Executions []*Execution
-	// usageProblem describes the token counts that Usage does not account for.
-	usageProblem string
-	// Incomplete marks an input that lacks something that the model saw.
-	Incomplete bool
-
-	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
-	Labels    recorded.Labels
-	Documents []*pb.Document
-	// FirstToken is the time from Start to the first token, 0 if unknown.
-	FirstToken time.Duration
-	// PromptName and PromptVersion name a managed prompt.
-	PromptName, PromptVersion string
-	// Cost is what the application says that the call cost in USD, or nil.
-	Cost        *float64
-	ServiceTier string
-	sent        *pb.SentRequest
-
-	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour. They
-	// are stored from feature level 4 on.
-	Host       string
-	HourWrites int64
-
-	// resent stands for the part of the request that was recognized. Input lacks its messages.
-	resent resent
-	// shortened is set if the request left out the input of an earlier call.
-	shortened *shortened
-	// matchAll matches the input from its first message. Tests compare the result with that of resuming.
-	matchAll bool
+// splitOutput returns the alternative replies of a call, and its executions with those of the tools that the provider ran.
+func splitOutput(c *request.Call) (replies []message.Message, executions []*request.Execution) {
+	executions = slices.Clone(c.Executions)
+	for _, m := range c.Output {
+		if m.Role == message.Assistant {
+			replies = append(replies, m)
+			continue
+		}
+		executions = append(executions, &request.Execution{
+			ToolCallID: m.ToolCallID, Name: m.Name, Result: new(m.Text()), Failed: m.IsError, Echo: true,
+		})
+	}
+	return replies, executions
 }
 
-// A Template is an existing template (ID), or one that is created on first use.
-type Template struct {
-	ID, Name, Version, Text string
-	Variables               map[string]string
+// locate returns the session of a call, and how the call relates to the stored ones. An error refuses the call.
+func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *dedup.Report, error) {
+	d := p.draft
+	if c.Aside {
+		return locateAside(d, c)
+	}
+	if err := result.checkErased(d, c); err != nil {
+		return nil, nil, err
+	}
+	named, err := routing.Named(d, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	report := dedup.Find(d, c, named, p.isContended)
+	if id := report.LikelyDuplicateOf; id != "" {
+		result.Warnings = append(result.Warnings, recorded.DuplicateWarning(id))
+	}
+	route, err := routing.Call(d, &result.Notes, c, named, report.Known)
+	result.Merge = route.Merge
+	return route.Session, report, err
 }
 
-// An Execution is one run of a tool. It completes the invocation with the same ToolCallID or, if either lacks one, the
-// first of that Name that has no execution yet, preferring equal Arguments.
-type Execution struct {
-	// TraceID and SessionKey say where to look: among the responses of the trace, then the latest of the session.
-	// An execution within a Call needs neither.
-	SessionKey, TraceID, SpanID string
-	ToolCallID, Name, Arguments string
-	// User, if not empty, excludes the responses of other users in the trace.
-	User string `json:"-"`
-	// Result is nil if unknown. A result in a later call's input replaces it, because that is what the model saw.
-	Result     *string
-	Failed     bool
-	Error      string
-	Start, End time.Time
-	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
-	Echo bool `json:",omitempty"`
-	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
-	Create bool
-	// Streamed marks a run that may begin, and even end, before its call does. Create then takes the first response after
-	// Requested, when that call was sent, or the response nearest to Start if Requested is zero.
-	Streamed  bool      `json:",omitempty"`
-	Requested time.Time `json:",omitzero"`
+// locateAside is [planner.locate] for a call that the server makes about a session. A closed session gets no successor.
+func locateAside(d *txn.Draft, c *request.Prepared) (*txn.Session, *dedup.Report, error) {
+	session := d.Session(c.SessionID)
+	if session == nil || !session.Guarded {
+		return nil, nil, cmp.Or(d.Err, stored.NotFound("session", "Session", c.SessionID))
+	}
+	return session, &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}, nil
 }
 
-// Result is what became of one call, execution or span.
-type Result struct {
-	// Err refuses this item alone, and would do so again. Nothing of it was stored.
-	Err       error
-	SessionID string
-	// NodeID is the response, the tool invocation or the span. It is empty for an execution that matches nothing yet.
-	NodeID            string
-	PromptID          string
-	ToolInvocationIDs []string
-	// ContinuationToken lets a later call leave out the input of this one. It may be empty.
-	ContinuationToken string
-	// Refused lists the parts that plugins refused.
-	Refused []Refusal
-	// Warnings say what was accepted, but not stored as it was sent.
-	Warnings []*pb.Warning
-	// Merged is true if the report joined a call that another reporter had reported. It is false when it is sent again.
-	Merged bool
-	// LikelyDuplicateOf is a response that is probably the same call, but could not be merged with this one.
-	LikelyDuplicateOf string
-	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
-	Merge *Merge
-	// hasOtherReports is true if the response has reports of several reporters.
-	hasOtherReports bool
-	// checked is the call as the plan compared it with the erased subjects, if it has session metadata.
-	checked *call
-	// unguarded is the call, if some of its evidence was no condition of the plan.
-	unguarded *call
-	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
-	// lacked it, is in this session.
-	erasedSessionID string
-	// erasedResponseID takes its place if the session is another user's.
-	erasedResponseID string
+// describe sets what a call has become.
+func (r *Result) describe(response *pb.Node, report *dedup.Report) {
+	r.SessionID = response.GetSessionId()
+	r.NodeID = response.GetId()
+	r.PromptID = response.GetResponse().GetPromptId()
+	r.ToolInvocationIDs = response.GetRecording().GetToolInvocationIds()
+	r.hasOtherReports = len(stored.Call(response).GetReports()) > 1
+	r.Merged = report.Merged
+	r.LikelyDuplicateOf = report.LikelyDuplicateOf
+	if report.Unguarded {
+		r.unguarded = report
+	}
 }
 
-// A Refusal is a plugin's refusal of a part of a call.
-type Refusal struct{ Field, Reason string }
-
-// A Merge names a session without a key, and the session that it belongs to.
-type Merge struct {
-	From, Into string
-	// Anchor, if not empty, is a node of Into. It leads to the session that a concurrent merge has moved Into to.
-	Anchor string
+// warnIfInOtherSession warns if the response of a call, which may be nil, stays in a session without the call's key.
+func (r *Result) warnIfInOtherSession(d *txn.Draft, c *request.Prepared, response *pb.Node) {
+	if response == nil || c.SessionKey == "" || c.SessionID != "" || c.SeveralUsers { // SeparateUsers follows
+		return
+	}
+	if response.GetRecording().GetInferred() { // the call counts in its archived session
+		return
+	}
+	merges := c.Reporter != request.RecordCallReporter || r.hasOtherReports // see joinSessions
+	if m := r.Merge; m != nil && merges {
+		if _, _, ok := routing.Mergeable(d, *m); ok {
+			return
+		}
+	}
+	if !routing.HasSessionKey(d, d.Session(response.SessionId), c) {
+		r.Warn(recorded.OtherSessionReason, "the session key arrived after the call, which stays in session "+response.SessionId)
+	}
 }

@@ -47,20 +47,16 @@ func (c *contention) warnOfRaces(t *txn.Txn, results []Result) error {
 		return nil
 	}
 	return t.View(func(snap *txn.Snapshot) error {
-		p := newPlanner(t, snap)
+		d := txn.NewDraft(t, snap)
 		for i := range results {
 			r := &results[i]
 			if r.Err != nil || r.unguarded == nil || r.LikelyDuplicateOf != "" {
 				continue
 			}
-			response := p.Node(r.NodeID)
-			if len(response.GetRecording().GetCall().GetReports()) != 1 {
-				continue
-			}
-			if best := p.bestMatch(r.unguarded, response, p.session(r.SessionID)); best.verdict != differentCalls {
-				r.Warnings = append(r.Warnings, recorded.DuplicateWarning(best.response.Id))
+			if other := r.unguarded.FindRacing(d, d.Node(r.NodeID)); other != nil {
+				r.Warnings = append(r.Warnings, recorded.DuplicateWarning(other.Id))
 			}
 		}
-		return p.Err
+		return d.Err
 	})
 }

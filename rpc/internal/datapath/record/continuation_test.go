@@ -11,7 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
@@ -90,7 +90,7 @@ func TestAShortenedCallStoresWhatTheWholeOneDoes(t *testing.T) {
 			var writes, contexts [2][]string
 			for shorten := range 2 {
 				r, earlier := start(t), []*sentCall{}
-				r.service.Cache = []*record.Cache{record.NewCache(1 << 20), record.NewCache(8 << 10), nil}[seed%3]
+				r.service.Cache = []*request.Cache{request.NewCache(1 << 20), request.NewCache(8 << 10), nil}[seed%3]
 				for i, call := range traffic(seed) {
 					s := takeApart(call)
 					// The replies to the latest calls are sometimes still in flight.
@@ -119,7 +119,7 @@ func TestAShortenedCallReadsWhatIsNewInIt(t *testing.T) {
 	var allocations []float64
 	for _, messages := range []int{10, 1000} {
 		r := start(t)
-		r.service.Cache = record.NewCache(1 << 20)
+		r.service.Cache = request.NewCache(1 << 20)
 		var calls []*sentCall
 		for i := range 7 {
 			calls = append(calls, takeApart(agentCall(messages+2*i)))

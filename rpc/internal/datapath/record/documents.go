@@ -1,10 +1,8 @@
 package record
 
-// This file stores retrieved documents, once in each session, and finds those of a call.
+// This file stores retrieved documents, once in each session.
 
 import (
-	"fmt"
-	"math"
 	"strconv"
 	"time"
 
@@ -12,100 +10,87 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-func (v *validator) documents(all []*pb.Document) {
-	v.count("documents", len(all), recorded.MaxDocuments)
-	for i, d := range all {
-		path := fmt.Sprintf("documents[%d].", i)
-		if d.GetId()+d.GetSource() == "" && d.GetText() == "" {
-			v.fail(path+"text", "or an id or a source is required")
-		}
-		if score := d.GetScore(); math.IsNaN(score) || math.IsInf(score, 0) {
-			v.fail(path+"score", "is not finite")
-		}
-		v.text(path+"id", d.GetId(), recorded.MaxDocumentNameBytes)
-		v.text(path+"source", d.GetSource(), recorded.MaxDocumentNameBytes)
-		v.text(path+"text", d.GetText(), recorded.MaxPartBytes)
-	}
-}
-
-// storeDocuments plans the documents that the current session lacks. It leaves out those that a plugin refuses.
-func (p *planner) storeDocuments(all []*pb.Document, retrieved time.Time) (uses []*pb.DocumentUse) {
-	for i, d := range all {
-		digest := p.Sum("document", d.Id, d.Source, d.Text)
-		n := p.knownDocument(digest, retrieved)
+// storeDocuments plans the documents that the session lacks. It leaves out those that a plugin refuses.
+func storeDocuments(d *txn.Draft, session *txn.Session, notes *request.Notes, all []*pb.Document, retrieved time.Time) (uses []*pb.DocumentUse) {
+	for i, doc := range all {
+		digest := d.Digests().Sum("document", doc.Id, doc.Source, doc.Text)
+		n := knownDocument(d, session, digest, retrieved)
 		if n == nil {
-			n = p.newNode(stored.DocumentType)
-			n.Recording.Text, n.Recording.Keys = d.Text, [][]byte{digest, recorded.DocumentKey(p.current.ID, digest)}
-			n.Recording.Document = &pb.StoredDocument{Id: d.Id, Source: d.Source, RetrievedAt: stored.Timestamp(retrieved)}
-			for _, field := range [][2]string{{"source", d.Source}, {"id", d.Id}, {"text", d.Text}} {
+			n = txn.NewNode(session.ID, stored.DocumentType)
+			n.Recording.Text, n.Recording.Keys = doc.Text, [][]byte{digest, recorded.DocumentKey(session.ID, digest)}
+			n.Recording.Document = &pb.StoredDocument{Id: doc.Id, Source: doc.Source, RetrievedAt: stored.Timestamp(retrieved)}
+			for _, field := range [][2]string{{"source", doc.Source}, {"id", doc.Id}, {"text", doc.Text}} {
 				if field[1] != "" {
-					stored.AddKey(n, p.Sum("document "+field[0], field[1]))
+					stored.AddKey(n, d.Digests().Sum("document "+field[0], field[1]))
 				}
 			}
-			if !p.screen(n, nil, "documents["+strconv.Itoa(i)+"]") {
+			if !screening.For(d, notes).Node(n, nil, "documents["+strconv.Itoa(i)+"]") {
 				continue
 			}
-			p.put(n, "")
+			d.Put(n, "")
 		}
-		uses = append(uses, &pb.DocumentUse{NodeId: n.Id, Score: d.Score})
+		uses = append(uses, &pb.DocumentUse{NodeId: n.Id, Score: doc.Score})
 	}
 	return uses
 }
 
-// knownDocument returns the document of the current session with a digest, or nil, and notes an earlier retrieval of it.
-func (p *planner) knownDocument(digest []byte, retrieved time.Time) *pb.Node {
-	known := p.newest(recorded.DocumentKey(p.current.ID, digest))
-	if n := p.editIfEarlier(known, retrieved); n != nil {
-		p.put(n, "")
+// knownDocument returns the document of the session with a digest, or nil, and notes an earlier retrieval of it.
+func knownDocument(d *txn.Draft, session *txn.Session, digest []byte, retrieved time.Time) *pb.Node {
+	known := d.Newest(recorded.DocumentKey(session.ID, digest))
+	if n := editIfEarlier(d, known, retrieved); n != nil {
+		d.Put(n, "")
 	}
 	return known
 }
 
 // editIfEarlier returns a version of a document that was retrieved at a time, or nil if it was retrieved no later.
-func (p *planner) editIfEarlier(document *pb.Node, retrieved time.Time) *pb.Node {
+func editIfEarlier(d *txn.Draft, document *pb.Node, retrieved time.Time) *pb.Node {
 	if document == nil || !retrieved.Before(recorded.RetrievedAt(document)) {
 		return nil
 	}
-	n := p.edit(document)
+	n := d.Edit(document)
 	if n != nil {
 		n.Recording.Document.RetrievedAt = stored.Timestamp(retrieved)
 	}
 	return n
 }
 
-// copyDocument returns the id that a document of another session has in the current one, or "" if it is gone.
-func (p *planner) copyDocument(other *pb.Node) string {
+// copyDocument returns the id that a document of another session has in this one, or "" if it is gone.
+func copyDocument(d *txn.Draft, session *txn.Session, other *pb.Node) string {
 	if other.GetType() != stored.DocumentType || len(other.Recording.Keys) < 2 {
 		return ""
 	}
 	digest := other.Recording.Keys[0]
-	n := p.knownDocument(digest, recorded.RetrievedAt(other))
+	n := knownDocument(d, session, digest, recorded.RetrievedAt(other))
 	if n == nil {
-		n = p.newNode(stored.DocumentType)
+		n = txn.NewNode(session.ID, stored.DocumentType)
 		n.Recording = proto.CloneOf(other.Recording)
-		n.Recording.Text, n.Recording.Attachments = p.Text(other, stored.ContentField), nil
-		n.Recording.Keys[1] = recorded.DocumentKey(p.current.ID, digest)
-		p.put(n, "")
+		n.Recording.Text, n.Recording.Attachments = d.Text(other, stored.ContentField), nil
+		n.Recording.Keys[1] = recorded.DocumentKey(session.ID, digest)
+		d.Put(n, "")
 	}
 	return n.Id
 }
 
-// deleteUnusedDocuments deletes those of some documents that no span or call of the current session refers to.
-func (p *planner) deleteUnusedDocuments(candidates []*pb.DocumentUse) {
+// deleteUnusedDocuments deletes those of some documents that no span or call of the session refers to.
+func deleteUnusedDocuments(d *txn.Draft, session *txn.Session, candidates []*pb.DocumentUse) {
 	unused := map[string]bool{}
 	for _, use := range candidates {
-		unused[use.NodeId] = p.Node(use.NodeId) != nil
+		unused[use.NodeId] = d.Node(use.NodeId) != nil
 	}
 	for _, t := range []pb.NodeType{stored.SpanType, stored.ResponseType} {
-		for n, err := range stored.Walk(p.View, graph.Walk{Session: p.current.position, Type: t}) {
-			if !p.OK(err) || len(unused) == 0 {
+		for n, err := range stored.Walk(d.View, graph.Walk{Session: session.Position, Type: t}) {
+			if !d.OK(err) || len(unused) == 0 {
 				return
 			}
-			if planned, changed := p.Nodes[n.Id]; !changed || planned != nil {
+			if planned, changed := d.Nodes[n.Id]; !changed || planned != nil {
 				for _, use := range recorded.DocumentUses(n.Node) {
 					delete(unused, use.NodeId)
 				}
@@ -114,7 +99,7 @@ func (p *planner) deleteUnusedDocuments(candidates []*pb.DocumentUse) {
 	}
 	for _, use := range candidates {
 		if unused[use.NodeId] {
-			p.delete(use.NodeId)
+			d.Delete(use.NodeId)
 		}
 	}
 }
@@ -124,14 +109,14 @@ func (m *merger) mergeDocument(n *pb.Node) {
 	if len(n.Recording.Keys) < 2 {
 		return
 	}
-	key := recorded.DocumentKey(m.current.ID, n.Recording.Keys[0])
-	known := m.newest(key)
+	key := recorded.DocumentKey(m.into.ID, n.Recording.Keys[0])
+	known := m.draft.Newest(key)
 	if known == nil {
 		m.version(n).Recording.Keys[1] = key
 		return
 	}
 	m.successor[n.Id] = known.Id
-	if earlier := m.editIfEarlier(known, recorded.RetrievedAt(n)); earlier != nil {
+	if earlier := editIfEarlier(m.draft, known, recorded.RetrievedAt(n)); earlier != nil {
 		m.edited[known.Id] = earlier
 	}
 }

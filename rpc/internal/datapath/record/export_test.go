@@ -14,7 +14,7 @@ func Plain(g Graph) *Service { return &Service{Graph: g, matchAll: true} }
 // that were recognized.
 func (s *Service) Cost(ctx context.Context, req *pb.RecordCallRequest) (reads, recognized int, err error) {
 	tenant, _ := s.Graph.Digester(ctx)
-	c, _, err := s.Cache.For(tenant).readRequest(ctx, req)
+	c, _, err := s.Cache.For(tenant).ReadRequest(ctx, req)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -24,19 +24,9 @@ func (s *Service) Cost(ctx context.Context, req *pb.RecordCallRequest) (reads, r
 	}
 	err = t.View(func(snap *txn.Snapshot) error {
 		p := newPlanner(t, snap)
-		err := p.call(c)
-		reads = len(p.Nodes) - len(p.pending) + len(p.reads)
+		err := p.call(c, &Result{})
+		reads = p.draft.Reads()
 		return err
 	})
-	return reads, c.inputLength() - len(c.Input), err
-}
-
-// Bytes returns the estimated memory of what the cache holds.
-func (c *Cache) Bytes() (n int) {
-	for _, pieces := range []map[Hash]*piece{c.young, c.old} {
-		for _, p := range pieces {
-			n += p.bytes()
-		}
-	}
-	return n
+	return reads, c.InputLength() - len(c.Input), err
 }

@@ -25,8 +25,11 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 	if len(results) == 1 && b.NeedsMore == nil {
 		return nil
 	}
-	isAtomic := p.keepTogether()
-	if p.snap.System().FeatureLevel < incompleteLevel {
+	isAtomic := fitsOneCommand(p.draft)
+	if isAtomic {
+		p.draft.KeepTogether()
+	}
+	if p.draft.Snap.System().FeatureLevel < incompleteLevel {
 		return nil
 	}
 	var creates []*txn.Step
@@ -38,7 +41,7 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 		needsMore := b.NeedsMore != nil && slices.ContainsFunc(part.items, func(it *item) bool {
 			return b.NeedsMore(part.traceID, it.index, results[it.index])
 		})
-		ids := p.incompleteMarks(part.part)
+		ids := incompleteMarks(p.draft, part.part)
 		if ids == nil && part.wrote && (!isPlanned || needsMore || !isAtomic && len(part.items) > 1) {
 			if n := part.newMark(); n != nil {
 				creates = append(creates, &txn.Step{RecordWrite: txn.Create(n)})
@@ -51,11 +54,11 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 			kept = append(kept, &Pending{TraceID: part.traceID, ids: ids})
 		default:
 			for _, id := range ids {
-				p.writes = append(p.writes, &txn.Step{RecordWrite: txn.Delete(id), Continued: true})
+				p.draft.Append(txn.Delete(id)).Continued = true
 			}
 		}
 	}
-	p.writes = append(creates, p.writes...)
+	p.draft.Steps = append(creates, p.draft.Steps...)
 	return kept
 }
 
@@ -75,13 +78,13 @@ func (t *part) newMark() *pb.Node {
 }
 
 // incompleteMarks returns the ids of the stored marks that name an item of a part.
-func (p *planner) incompleteMarks(t *part) (ids []string) {
-	if len(p.positions(0, recorded.AnyIncompleteKey(), 1)) == 0 {
+func incompleteMarks(d *txn.Draft, t *part) (ids []string) {
+	if len(d.Positions(0, recorded.AnyIncompleteKey(), 1)) == 0 {
 		return nil
 	}
 	byDigest := map[string][]string{}
-	for _, at := range p.positions(0, recorded.IncompleteKey(t.traceID), MaxPendingOfTrace) {
-		if n := p.NodeAt(at); n != nil {
+	for _, at := range d.Positions(0, recorded.IncompleteKey(t.traceID), MaxPendingOfTrace) {
+		if n := d.NodeAt(at); n != nil {
 			digest := string(n.GetRecording().GetPending())
 			byDigest[digest] = append(byDigest[digest], n.Id)
 		}
@@ -97,13 +100,6 @@ func (p *planner) incompleteMarks(t *part) (ids []string) {
 // maxAtomicBytes leaves a command the space for its marks and for the framing of chunks.
 const maxAtomicBytes = txn.MaxCommandBytes - 512<<10
 
-// keepTogether puts all writes into one command, or returns false if they do not fit.
-func (p *planner) keepTogether() bool {
-	if p.conditionBytes()+stepBytes(p.writes) > maxAtomicBytes || len(p.writes)*writeBytes > maxAtomicBytes {
-		return false
-	}
-	for _, w := range p.writes {
-		w.Continued = true
-	}
-	return true
+func fitsOneCommand(d *txn.Draft) bool {
+	return d.ConditionBytes()+txn.StepBytes(d.Steps) <= maxAtomicBytes && len(d.Steps)*writeBytes <= maxAtomicBytes
 }

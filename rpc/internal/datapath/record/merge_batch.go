@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -16,16 +17,16 @@ import (
 // MergeSessions moves sessions without a key into those that they belong to, each atomically. Messages that both have
 // become one. It skips a merge if either session is gone, closed or held. A session that is too large to move takes the
 // key and the metadata of the other instead.
-func MergeSessions(t *txn.Txn, merges ...Merge) error {
+func MergeSessions(t *txn.Txn, merges ...routing.Merge) error {
 	merges = resolveMerges(merges)
-	if err := commitMerges(t, merges, (*planner).moveSessions); err != nil {
+	if err := commitMerges(t, merges, moveSessions); err != nil {
 		return err
 	}
-	return commitMerges(t, merges, (*planner).adoptKeys)
+	return commitMerges(t, merges, adoptKeys)
 }
 
 // resolveMerges returns the merges without repeats, each with the sessions that the earlier ones leave.
-func resolveMerges(merges []Merge) (resolved []Merge) {
+func resolveMerges(merges []routing.Merge) (resolved []routing.Merge) {
 	movedTo := map[string]string{}
 	current := func(id string) string {
 		for movedTo[id] != "" {
@@ -45,13 +46,13 @@ func resolveMerges(merges []Merge) (resolved []Merge) {
 }
 
 // commitMerges commits plans until all merges are handled. plan returns how many it has handled, at least one.
-func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) error {
+func commitMerges(t *txn.Txn, merges []routing.Merge, plan func(*txn.Draft, []routing.Merge) int) error {
 	for len(merges) > 0 {
 		done := 0
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
-			p := newPlanner(t, snap)
-			done = plan(p, merges)
-			return p.plan(), p.Err
+			d := txn.NewDraft(t, snap)
+			done = plan(d, merges)
+			return d.Plan(), d.Err
 		})
 		isRefused := txn.HasReason(err, graph.ReasonNotRearranged, graph.ReasonHeld)
 		if err != nil && !isRefused {
@@ -69,18 +70,9 @@ func commitMerges(t *txn.Txn, merges []Merge, plan func(*planner, []Merge) int) 
 	return nil
 }
 
-// mergeable returns the sessions of a merge, and whether it may be made.
-func (p *planner) mergeable(m Merge) (from, into *session, ok bool) {
-	from, into = p.session(m.From), p.session(m.Into)
-	if from != nil && into == nil && m.Anchor != "" {
-		into = p.session(p.Node(m.Anchor).GetSessionId())
-	}
-	return from, into, from != into && from.rearrangeable() && into.rearrangeable() && !p.isKeyed(from.ID) && !p.haveOtherUsers(from, into)
-}
-
 // moveSessions plans the first merges, as many as one command can hold.
-func (p *planner) moveSessions(merges []Merge) (done int) {
-	defer p.requireOneCommand()
+func moveSessions(d *txn.Draft, merges []routing.Merge) (done int) {
+	defer d.RequireOneCommand()
 	// The members and the files of a session are read from the store, which lacks those that this plan moves.
 	grown, hasNewFile := map[string]bool{}, map[string]bool{}
 	moved, bytes := 0, 0
@@ -88,23 +80,22 @@ func (p *planner) moveSessions(merges []Merge) (done int) {
 		if grown[m.From] || hasNewFile[m.Into] || moved >= graph.MaxMergedNodes {
 			return i
 		}
-		from, into, ok := p.mergeable(m)
+		from, into, ok := routing.Mergeable(d, m)
 		if !ok {
 			continue
 		}
 		if into.ID != m.Into && i > 0 { // resolveMerges did not know this session, so the merge gets a plan of its own
 			return i
 		}
-		members, ok := p.members(from, 0, graph.MaxMergedNodes)
+		members, ok := d.Members(from, 0, graph.MaxMergedNodes)
 		if !ok {
 			continue
 		}
-		before := len(p.writes)
-		p.current = into
-		p.merge(from, members)
-		bytes += stepBytes(p.writes[before:])
+		before := len(d.Steps)
+		merge(d, into, from, members)
+		bytes += txn.StepBytes(d.Steps[before:])
 		if bytes > maxPlanBytes && before > 0 {
-			p.writes = p.writes[:before]
+			d.Steps = d.Steps[:before]
 			return i
 		}
 		if bytes > planBytes || into.ID != m.Into {
@@ -120,26 +111,25 @@ func (p *planner) moveSessions(merges []Merge) (done int) {
 // showMerged makes the later merges of the plan see the result of this one.
 func (m *merger) showMerged(members []*pb.Node) {
 	for id := range m.successor {
-		m.Nodes[id] = nil
+		m.draft.Nodes[id] = nil
 	}
 	for _, member := range members {
-		if n := proto.CloneOf(m.Nodes[member.Id]); n != nil {
-			n.SessionId = m.current.ID
-			m.remember(n)
+		if n := proto.CloneOf(m.draft.Nodes[member.Id]); n != nil {
+			n.SessionId = m.into.ID
+			m.draft.Remember(n)
 		}
 	}
-	clear(m.pending) // a later change must follow the next move, so it cannot be folded into these writes
+	m.draft.Seal() // a later change must follow the next move, so it cannot be folded into these writes
 }
 
 // adoptKeys gives the sessions that were not moved the key and the metadata of the other.
-func (p *planner) adoptKeys(merges []Merge) (done int) {
+func adoptKeys(d *txn.Draft, merges []routing.Merge) (done int) {
 	for _, m := range merges {
-		if from, into, ok := p.mergeable(m); ok && p.isKeyed(into.ID) {
-			p.current = from
-			n := p.edit(p.Node(from.ID))
-			n.Recording.SessionKeys = p.Node(into.ID).Recording.SessionKeys
-			p.put(n, "").SubjectDigests = []byte(from.subjects)
-			p.mergeMetadata(into)
+		if from, into, ok := routing.Mergeable(d, m); ok && d.IsKeyed(into.ID) {
+			n := d.Edit(d.Node(from.ID))
+			n.Recording.SessionKeys = d.Node(into.ID).Recording.SessionKeys
+			d.PutSession(from, n)
+			mergeMetadata(d, from, into)
 		}
 	}
 	return len(merges)

@@ -13,6 +13,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -52,20 +55,20 @@ type Pending struct {
 	ids []string
 }
 
-func (p *planner) sealer() cipher.AEAD {
-	key := sha256.Sum256(slices.Concat([]byte("pending"), p.key))
+func sealer(d *txn.Draft) cipher.AEAD {
+	key := sha256.Sum256(slices.Concat([]byte("pending"), d.Digests().Secret))
 	block, _ := aes.NewCipher(key[:])              // the key has a valid length
 	aead, _ := cipher.NewGCMWithRandomNonce(block) // the block is AES
 	return aead
 }
 
 // pendingOf returns the pending nodes of a trace, oldest first, and their size.
-func (p *planner) pendingOf(traceID string) (nodes []*pb.Node, bytes int) {
-	for at, err := range p.snap.Graph.Lookup(0, graph.PendingKey(recorded.TraceKey(traceID))) {
-		if !p.OK(err) {
+func pendingOf(d *txn.Draft, traceID string) (nodes []*pb.Node, bytes int) {
+	for at, err := range d.Snap.Graph.Lookup(0, graph.PendingKey(recorded.TraceKey(traceID))) {
+		if !d.OK(err) {
 			break
 		}
-		if n := p.Decode(p.View.NodeAt(at)); n.GetType() == stored.PendingType {
+		if n := d.Decode(d.View.NodeAt(at)); n.GetType() == stored.PendingType {
 			nodes, bytes = append(nodes, n), bytes+len(n.Recording.Pending)
 		}
 	}
@@ -74,7 +77,7 @@ func (p *planner) pendingOf(traceID string) (nodes []*pb.Node, bytes int) {
 }
 
 // unseal joins pieces, which are in the order of their creation. Data is nil where pieces are missing.
-func (p *planner) unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
+func unseal(d *txn.Draft, aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
 	groups := map[string]*Pending{}
 	for _, n := range nodes {
 		piece := n.GetRecording().GetPending()
@@ -102,24 +105,24 @@ func LoadPending(snap *txn.Snapshot, traceIDs []string) (all []*Pending, err err
 	if count, err := snap.Graph.CountNodes(0, stored.PendingType); err != nil || count == 0 {
 		return nil, err
 	}
-	p := newPlanner(nil, snap)
-	aead, total := p.sealer(), 0
+	d := snap.Draft()
+	aead, total := sealer(d), 0
 	for _, id := range traceIDs {
-		nodes, bytes := p.pendingOf(id)
+		nodes, bytes := pendingOf(d, id)
 		total += bytes
 		if total > maxLoadedBytes {
 			return nil, &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 				"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)}
 		}
-		all = append(all, p.unseal(aead, nodes)...)
+		all = append(all, unseal(d, aead, nodes)...)
 	}
-	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), p.Err
+	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), d.Err
 }
 
 // ExpiredPending returns some of what has waited for PendingTTL, oldest first.
 func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
-	err = runPlan(t, func(p *planner) {
-		for some := range p.pendingUntil(p.snap.Now.Add(-PendingTTL).UnixNano()) {
+	err = txn.RunDraft(t, func(d *txn.Draft) {
+		for some := range pendingUntil(d, d.Snap.Now.Add(-PendingTTL).UnixNano()) {
 			all = some
 			break
 		}
@@ -129,35 +132,35 @@ func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
 
 // EachPending visits all that waits in a tenant.
 func EachPending(snap *txn.Snapshot, visit func(*Pending)) error {
-	p := newPlanner(nil, snap)
-	for some := range p.pendingUntil(math.MaxInt64) {
+	d := snap.Draft()
+	for some := range pendingUntil(d, math.MaxInt64) {
 		for _, pending := range some {
 			visit(pending)
 		}
 	}
-	return p.Err
+	return d.Err
 }
 
 // pendingUntil yields what was stored up to a time, oldest first, in portions of bounded size.
-func (p *planner) pendingUntil(until int64) iter.Seq[[]*Pending] {
+func pendingUntil(d *txn.Draft, until int64) iter.Seq[[]*Pending] {
 	return func(yield func([]*Pending) bool) {
 		var nodes []*pb.Node
-		aead, bytes, last := p.sealer(), 0, int64(0)
-		for e, err := range p.View.Walk(graph.Walk{Type: stored.PendingType, OldestFirst: true}) {
-			if !p.OK(err) || e.Time > until {
+		aead, bytes, last := sealer(d), 0, int64(0)
+		for e, err := range d.View.Walk(graph.Walk{Type: stored.PendingType, OldestFirst: true}) {
+			if !d.OK(err) || e.Time > until {
 				break
 			}
 			if (len(nodes) >= pendingAtOnce || bytes > MaxPendingBytes) && e.Time != last { // the pieces of one command stay together
-				if !yield(p.unseal(aead, nodes)) {
+				if !yield(unseal(d, aead, nodes)) {
 					return
 				}
 				nodes, bytes = nil, 0
 			}
-			if n := p.Decode(p.View.NodeAt(e.Position)); n != nil && !stored.HasKey(n, recorded.AnyIncompleteKey()) {
+			if n := d.Decode(d.View.NodeAt(e.Position)); n != nil && !stored.HasKey(n, recorded.AnyIncompleteKey()) {
 				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
 			}
 		}
-		yield(p.unseal(aead, nodes))
+		yield(unseal(d, aead, nodes))
 	}
 }
 
@@ -166,80 +169,80 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
-	return runPlan(t, func(p *planner) {
-		total, err := p.View.CountNodes(0, stored.PendingType)
-		p.OK(err)
+	return txn.RunDraft(t, func(d *txn.Draft) {
+		total, err := d.View.CountNodes(0, stored.PendingType)
+		d.OK(err)
 		type usage struct{ nodes, bytes int }
-		aead, used := p.sealer(), map[string]usage{}
+		aead, used := sealer(d), map[string]usage{}
 		for _, g := range add {
 			u, known := used[g.TraceID]
 			if !known && len(g.Data) > smallPendingBytes {
-				nodes, bytes := p.pendingOf(g.TraceID)
+				nodes, bytes := pendingOf(d, g.TraceID)
 				u = usage{len(nodes), bytes}
 			} else if !known {
-				u.nodes = len(p.positions(0, graph.PendingKey(recorded.TraceKey(g.TraceID)), 2*MaxPendingOfTrace))
+				u.nodes = len(d.Positions(0, graph.PendingKey(recorded.TraceKey(g.TraceID)), 2*MaxPendingOfTrace))
 			}
 			pieces, most := len(g.Data)/pieceBytes+1, MaxPendingOfTrace
 			if g.Scope {
 				most *= 2
 			}
-			switch erased := p.checkErasedTrace(g.TraceID, g.Date); {
-			case erased != nil && !g.Date.IsZero():
-				g.Err = erased
+			switch refusal := erased.CheckTrace(d, g.TraceID, g.Date); {
+			case refusal != nil && !g.Date.IsZero():
+				g.Err = refusal
 			case total >= MaxPendingOfTenant:
 				g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
 			case u.nodes+pieces > most || u.bytes+len(g.Data) > MaxPendingBytes:
 				g.Err = fmt.Errorf("its trace is at the limit of %d pending parts or %d bytes", MaxPendingOfTrace, MaxPendingBytes)
 			default:
-				p.putPending(aead, g)
+				putPending(d, aead, g)
 				u, total = usage{u.nodes + pieces, u.bytes + len(g.Data)}, total+int64(pieces)
 			}
 			used[g.TraceID] = u
 		}
 		for _, g := range remove { // last, because the mark of an incomplete trace must outlast the other writes
 			for _, id := range g.ids {
-				p.delete(id)
+				d.Delete(id)
 			}
 		}
-		for _, w := range p.writes {
+		for _, w := range d.Steps {
 			w.Continued = false
 		}
 	})
 }
 
-func (p *planner) putPending(aead cipher.AEAD, g *Pending) {
+func putPending(d *txn.Draft, aead cipher.AEAD, g *Pending) {
 	keys := [][]byte{graph.PendingKey(recorded.TraceKey(g.TraceID))}
 	for _, key := range g.SessionKeys[:min(len(g.SessionKeys), graph.MaxLookupKeys-1)] {
 		if key != "" {
-			keys = append(keys, graph.PendingKey(p.SessionKeys(key)[0]))
+			keys = append(keys, graph.PendingKey(d.Digests().SessionKeys(key)[0]))
 		}
 	}
 	group := stored.PlainKey("pieces", txn.NewID())
 	// #nosec G407 -- this AEAD generates a random nonce
 	sealed := aead.Seal(nil, nil, append(stored.AppendFields(nil, []string{g.TraceID}), g.Data...), nil)
 	for piece := range slices.Chunk(sealed, pieceBytes) {
-		p.put(&pb.Node{Id: txn.NewID(), Type: stored.PendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
+		d.Put(&pb.Node{Id: txn.NewID(), Type: stored.PendingType, Recording: &pb.Recording{Keys: keys, Pending: slices.Concat(group, piece)}}, "")
 	}
 }
 
 // ScreenPending passes the texts of messages and executions that are about to wait to the plugins, and changes them in
 // place. A message keeps its digest, so that it still matches. A refused text is dropped.
-func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*Execution) error {
+func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
 	if !t.HasPlugins() || len(messages)+len(executions) == 0 {
 		return nil
 	}
-	return runPlan(t, func(p *planner) {
+	return txn.RunDraft(t, func(d *txn.Draft) {
 		owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
 		var changed, refused bool
 		screen := func(text *string) {
 			before := *text
-			if !p.screenText(owner, "pending", "pending", text) {
+			if !screening.For(d, &request.Notes{}).Text(owner, "pending", "pending", text) {
 				*text, refused = "", true
 			}
 			changed = changed || *text != before
 		}
 		for _, m := range messages {
-			digest := p.Message(*m)
+			digest := d.Digests().Message(*m)
 			changed, refused = false, false
 			screen(&m.Name)
 			for i := range m.Parts {

@@ -11,10 +11,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -25,36 +26,28 @@ type newMessage struct {
 	nodeID string
 }
 
-// noteNew keeps a message for linkRecalled. A model cannot recall its own reply.
-func (p *planner) noteNew(m message.Message, nodeID string) {
-	if p.pending[nodeID] != nil && m.Role != message.Assistant && m.Role != keyed.ToolsRole && m.Role != keyed.ParametersRole {
-		p.newMessages = append(p.newMessages, newMessage{m, nodeID})
-	}
-}
-
 // A linker finds the memories in the new messages of a call.
 type linker struct {
-	*planner
-	c *call
+	draft   *txn.Draft
+	session *txn.Session
+	c       *request.Prepared
 	// read has the items that the call's conversation has read, by the digest of a fingerprint, newest first.
 	read         map[string][][]readItem
 	fingerprints []fingerprint
 }
 
 // linkRecalled gives the new messages of a call their links.
-func (p *planner) linkRecalled(c *call) {
-	messages := p.newMessages
-	p.newMessages = nil
-	if len(messages) == 0 || !p.keepsTraces() {
+func linkRecalled(d *txn.Draft, session *txn.Session, c *request.Prepared, messages []newMessage) {
+	if len(messages) == 0 || !d.KeepsTraces() {
 		return
 	}
-	l := &linker{planner: p, c: c}
+	l := &linker{draft: d, session: session, c: c}
 	l.loadReads()
 	for _, m := range messages {
 		if links := l.linksOf(m); len(links) > 0 {
-			if n := p.edit(p.Node(m.nodeID)); n != nil {
+			if n := d.Edit(d.Node(m.nodeID)); n != nil {
 				n.Recording.Recalled = links
-				p.put(n, "")
+				d.Put(n, "")
 			}
 		}
 	}
@@ -63,16 +56,16 @@ func (p *planner) linkRecalled(c *call) {
 // loadReads loads what the conversation has read. A memory that was put after the call may quote its input, but was not
 // recalled for it.
 func (l *linker) loadReads() {
-	keys := l.c.sessionKeys
+	keys := l.c.SessionKeys
 	if len(keys) == 0 {
-		keys = l.Node(l.current.ID).GetRecording().GetSessionKeys()
+		keys = l.draft.Node(l.session.ID).GetRecording().GetSessionKeys()
 	}
 	if len(keys) == 0 {
 		return
 	}
-	end := stored.FirstTime(l.c.End, l.snap.Now).UnixNano()
+	end := stored.FirstTime(l.c.End, l.draft.Snap.Now).UnixNano()
 	l.read = map[string][][]readItem{}
-	for _, r := range l.receipts(readsName(keys[0])) {
+	for _, r := range receipts(l.draft, readsName(keys[0])) {
 		for _, item := range r.Items {
 			for _, f := range item.Fingerprints {
 				if item.Version <= end {
@@ -87,7 +80,7 @@ func (l *linker) loadReads() {
 // linksOf returns the links of a message. Passages are located in the stored text. If plugins changed that, the text as
 // it was sent may show further memories, whose passages are then unknown.
 func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
-	n := l.Node(m.nodeID)
+	n := l.draft.Node(m.nodeID)
 	text := graph.TextField(n, recorded.StoredTextField(n))
 	if text == nil {
 		return nil
@@ -106,7 +99,7 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 	links = slices.DeleteFunc(links, func(link *pb.RecalledPassage) bool {
 		repeated := seen[link.NodeId]
 		seen[link.NodeId] = true
-		return repeated || l.Node(link.NodeId) == nil
+		return repeated || l.draft.Node(link.NodeId) == nil
 	})
 	return links[:min(len(links), recorded.MaxMemoryIDs)]
 }
@@ -124,18 +117,18 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 	blocks := f.blocks()
 	for _, block := range blocks {
 		var reads [][]readItem
-		for _, r := range l.receipts(blockName(l.Digester, f.text[block.Start:block.End])) {
+		for _, r := range receipts(l.draft, blockName(l.draft.Digests(), f.text[block.Start:block.End])) {
 			reads = append(reads, r.Items)
 		}
 		if len(reads) == 0 {
-			l.OK(l.txn.RequireDeferred())
+			l.draft.OK(l.draft.Txn.RequireDeferred())
 		}
 		for _, item := range l.choose(reads) {
 			add(item, recorded.ByteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
 		}
 	}
 	seen := map[string]bool{}
-	for digest, at := range findPassages(l.Digester, f, l.fingerprints) {
+	for digest, at := range findPassages(l.draft.Digests(), f, l.fingerprints) {
 		if seen[digest] || slices.ContainsFunc(blocks, func(b recorded.ByteRange) bool { return b.Start <= at.Start && at.Start < b.End }) {
 			continue
 		}
@@ -161,7 +154,7 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 	f := fold(text)
 	matches := listedID.FindAllStringSubmatchIndex(f.text, recorded.MaxMemoryIDs)
 	for i, match := range matches {
-		memory := stored.Memory(l.Node(f.text[match[2]:match[3]]))
+		memory := stored.Memory(l.draft.Node(f.text[match[2]:match[3]]))
 		value, end := graph.MemoryValue(memory), len(f.text)
 		value = fold(value[:min(len(value), maxPassageBytes)]).text
 		if i+1 < len(matches) {
@@ -211,19 +204,19 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 
 // owner reports whether one of some items names the call's user, and whether one names another under the same key.
 func (l *linker) owner(items []readItem) (mine, foreign bool) {
-	lookup, session := l.snap.NewLookup(), l.Node(l.current.ID).GetSession().GetMetadata()
+	lookup, session := l.draft.Snap.NewLookup(), l.draft.Node(l.session.ID).GetSession().GetMetadata()
 	for _, key := range subject.UserKeys() {
 		user := cmp.Or(l.c.SessionMetadata[key], session[key])
 		if user == "" || mask.In(user) {
 			continue
 		}
 		for _, item := range items {
-			n := l.Node(item.ID)
+			n := l.draft.Node(item.ID)
 			if n.GetSessionId() != "" {
-				n = l.Node(n.SessionId)
+				n = l.draft.Node(n.SessionId)
 			}
-			metadata, err := lookup.Resolve(l.View, n)
-			l.OK(err)
+			metadata, err := lookup.Resolve(l.draft.View, n)
+			l.draft.OK(err)
 			names := func(key string) bool { return lookup.Has(metadata, map[string]string{key: user}) }
 			mine = mine || slices.ContainsFunc(subject.UserKeys(), names) || slices.Contains(stored.Memory(n).GetNamespace(), user)
 			foreign = foreign || metadata[key] != "" && !names(key)

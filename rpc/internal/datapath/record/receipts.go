@@ -60,22 +60,22 @@ func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
 		}
 	}
 	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
-		p := newPlanner(t, snap)
-		name := blockName(p.Digester, block.text)
+		d := txn.NewDraft(t, snap)
+		name := blockName(d.Digests(), block.text)
 		var fresh, differs bool
-		for _, r := range p.receipts(name) {
+		for _, r := range receipts(d, name) {
 			same := slices.EqualFunc(r.Items, items, sameVersion)
 			fresh = fresh || same && r.fresh
 			differs = differs || !same
 		}
 		if !fresh {
-			p.putReceipt(name, "", items)
+			putReceipt(d, name, "", items)
 		}
-		plan := p.plan()
+		plan := d.Plan()
 		if !differs { // otherwise a call would find the other receipt, and not wait for this one
 			plan.DeferAs = fmt.Sprint(name, items)
 		}
-		return plan, p.Err
+		return plan, d.Err
 	})
 	return err
 }
@@ -97,9 +97,9 @@ func itemTexts(block string) (all []recorded.ByteRange) {
 
 // NoteReads stores the receipt of memories that a conversation has read. Below feature level 3 it does nothing.
 func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
-	return runPlan(t, func(p *planner) {
-		name, noted := readsName(p.SessionKeys(sessionKey)[0]), map[string]int64{}
-		for _, r := range p.receipts(name) {
+	return txn.RunDraft(t, func(d *txn.Draft) {
+		name, noted := readsName(d.Digests().SessionKeys(sessionKey)[0]), map[string]int64{}
+		for _, r := range receipts(d, name) {
 			for _, item := range r.Items {
 				if r.fresh {
 					noted[item.ID] = max(noted[item.ID], item.Version)
@@ -112,12 +112,12 @@ func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 			if noted[item.ID] == item.Version {
 				continue
 			}
-			item.Fingerprints = fingerprints(p.Digester, graph.MemoryValue(m), mainString(m.Json))
+			item.Fingerprints = fingerprints(d.Digests(), graph.MemoryValue(m), mainString(m.Json))
 			if len(item.Fingerprints) > 0 {
 				items = append(items, item)
 			}
 		}
-		p.putReceipt(name, sessionKey, items)
+		putReceipt(d, name, sessionKey, items)
 	})
 }
 
@@ -150,29 +150,29 @@ func mainString(text string) (best string) {
 }
 
 // putReceipt plans a receipt. It leaves half of a tenant's pending nodes to traces, which lose data without them.
-func (p *planner) putReceipt(name, sessionKey string, items []readItem) {
-	if len(items) == 0 || !p.keepsTraces() {
+func putReceipt(d *txn.Draft, name, sessionKey string, items []readItem) {
+	if len(items) == 0 || !d.KeepsTraces() {
 		return
 	}
-	total, err := p.View.CountNodes(0, stored.PendingType)
-	if p.OK(err) && total >= MaxPendingOfTenant/2 {
-		p.OK(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
+	total, err := d.View.CountNodes(0, stored.PendingType)
+	if d.OK(err) && total >= MaxPendingOfTenant/2 {
+		d.OK(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
 	}
 	data, err := json.Marshal(receipt{Items: items})
-	if p.OK(err) {
-		p.putPending(p.sealer(), &Pending{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
+	if d.OK(err) {
+		putPending(d, sealer(d), &Pending{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
 	}
 }
 
 // receipts returns the newest receipts with a name, newest first. Each is one node, because it has few items.
-func (p *planner) receipts(name string) (all []receipt) {
-	for _, at := range p.positions(0, graph.PendingKey(recorded.TraceKey(name)), maxReceipts) {
-		n := p.NodeAt(at)
+func receipts(d *txn.Draft, name string) (all []receipt) {
+	for _, at := range d.Positions(0, graph.PendingKey(recorded.TraceKey(name)), maxReceipts) {
+		n := d.NodeAt(at)
 		if n.GetType() != stored.PendingType {
 			continue
 		}
-		r := receipt{fresh: p.snap.Now.Sub(p.timeOf(n)) < PendingTTL/2}
-		if json.Unmarshal(p.unseal(p.sealer(), []*pb.Node{n})[0].Data, &r) == nil {
+		r := receipt{fresh: d.Snap.Now.Sub(d.TimeOf(n)) < PendingTTL/2}
+		if json.Unmarshal(unseal(d, sealer(d), []*pb.Node{n})[0].Data, &r) == nil {
 			all = append(all, r)
 		}
 	}

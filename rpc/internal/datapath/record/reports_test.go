@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -17,11 +18,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-type change = func(*record.Call)
+type change = func(*request.Call)
 
 // report returns the span of a call. The first letter of its id is its reporter.
-func report(id string, changes ...change) *record.Call {
-	c := &record.Call{Reporter: id[:1], TraceID: "t", SpanID: id, ParentSpanID: "root", Model: "gpt-4o"}
+func report(id string, changes ...change) *request.Call {
+	c := &request.Call{Reporter: id[:1], TraceID: "t", SpanID: id, ParentSpanID: "root", Model: "gpt-4o"}
 	for _, apply := range append([]change{during(0, 1000), asks("When?"), answers("At noon."), counts(20, 3)}, changes...) {
 		apply(c)
 	}
@@ -30,48 +31,48 @@ func report(id string, changes ...change) *record.Call {
 
 func during(startMs, endMs int64) change {
 	const origin = 1_772_366_399_000 // a second before a new time bucket, and before the clock of the graph
-	return func(c *record.Call) { c.Start, c.End = time.UnixMilli(origin+startMs), time.UnixMilli(origin+endMs) }
+	return func(c *request.Call) { c.Start, c.End = time.UnixMilli(origin+startMs), time.UnixMilli(origin+endMs) }
 }
 
 func asks(text string) change {
-	return func(c *record.Call) { c.Input = []message.Message{message.NewText(message.User, text)} }
+	return func(c *request.Call) { c.Input = []message.Message{message.NewText(message.User, text)} }
 }
 
 func answers(text string) change {
-	return func(c *record.Call) { c.Output = []message.Message{message.NewText(message.Assistant, text)} }
+	return func(c *request.Call) { c.Output = []message.Message{message.NewText(message.Assistant, text)} }
 }
 
 func counts(prompt, completion int64) change {
-	return func(c *record.Call) { c.Usage = &message.Usage{Prompt: prompt, Completion: completion} }
+	return func(c *request.Call) { c.Usage = &message.Usage{Prompt: prompt, Completion: completion} }
 }
 
 func by(key, user string) change {
-	return func(c *record.Call) { c.SessionMetadata = map[string]string{key: user} }
+	return func(c *request.Call) { c.SessionMetadata = map[string]string{key: user} }
 }
 
-func keyed(key string) change    { return func(c *record.Call) { c.SessionKey = key } }
-func below(span string) change   { return func(c *record.Call) { c.ParentSpanID = span } }
-func withID(id string) change    { return func(c *record.Call) { c.CallID = id } }
-func ofModel(name string) change { return func(c *record.Call) { c.Model = name } }
-func ownTrace(c *record.Call)    { c.TraceID = c.SpanID }
-func noTokens(c *record.Call)    { c.Usage = nil }
-func noContent(c *record.Call)   { c.Input, c.Output = nil, nil }
-func undated(c *record.Call)     { c.Start, c.End = time.Time{}, time.Time{} }
-func twoChoices(c *record.Call) {
+func keyed(key string) change    { return func(c *request.Call) { c.SessionKey = key } }
+func below(span string) change   { return func(c *request.Call) { c.ParentSpanID = span } }
+func withID(id string) change    { return func(c *request.Call) { c.CallID = id } }
+func ofModel(name string) change { return func(c *request.Call) { c.Model = name } }
+func ownTrace(c *request.Call)   { c.TraceID = c.SpanID }
+func noTokens(c *request.Call)   { c.Usage = nil }
+func noContent(c *request.Call)  { c.Input, c.Output = nil, nil }
+func undated(c *request.Call)    { c.Start, c.End = time.Time{}, time.Time{} }
+func twoChoices(c *request.Call) {
 	c.Output = append(c.Output, message.NewText(message.Assistant, "At one."))
 }
 
-func fails(c *record.Call) {
+func fails(c *request.Call) {
 	c.Error = "429 from " + c.Reporter
 	c.Output, c.Usage = nil, nil
 }
 
-func wrapped(c *record.Call) {
+func wrapped(c *request.Call) {
 	c.Reporter = "RecordCall"
 	c.TraceID, c.SpanID, c.ParentSpanID = "", "", ""
 }
 
-func (r *rig) run(calls ...*record.Call) []record.Result {
+func (r *rig) run(calls ...*request.Call) []record.Result {
 	r.t.Helper()
 	t := txntest.Must(r.Begin(r.t.Context(), "", nil))(r.t)
 	results := txntest.Must(record.Run(t, record.Batch{Calls: calls}))(r.t).Calls
@@ -82,7 +83,7 @@ func (r *rig) run(calls ...*record.Call) []record.Result {
 }
 
 // wantResponses sends reports in random orders and batches, and then again.
-func wantResponses(t *testing.T, want int, warned bool, cases map[string][]*record.Call) {
+func wantResponses(t *testing.T, want int, warned bool, cases map[string][]*request.Call) {
 	for name, calls := range cases {
 		for seed := range 2 * len(calls) * (len(calls) - 1) {
 			t.Run(fmt.Sprint(name, " seed ", seed), func(t *testing.T) {
@@ -111,7 +112,7 @@ func wantResponses(t *testing.T, want int, warned bool, cases map[string][]*reco
 
 func TestTwoReportsOfOneCallAreOneCall(t *testing.T) {
 	inner, garbled := during(100, 990), answers(`{"generations": ["At noon."]}`)
-	wantResponses(t, 1, false, map[string][]*record.Call{
+	wantResponses(t, 1, false, map[string][]*request.Call{
 		"siblings":           {report("a"), report("b", inner, ofModel("openai/gpt-4o-2024-08-06"))},
 		"a late ancestor":    {report("a", during(0, 60_000)), report("b", inner, below("chain"))},
 		"distant ends":       {report("a", wrapped, during(-60_000, 60_000)), report("b", inner)},
@@ -132,7 +133,7 @@ func TestTwoReportsOfOneCallAreOneCall(t *testing.T) {
 
 func TestRealRepeatsStayApart(t *testing.T) {
 	first, second := during(0, 400), during(401, 1000)
-	wantResponses(t, 2, false, map[string][]*record.Call{
+	wantResponses(t, 2, false, map[string][]*request.Call{
 		"one reporter":      {report("a1"), report("a2")},
 		"in a row":          {report("a", first), report("b", second)},
 		"a later request":   {report("a"), report("b", ownTrace, during(30_000, 31_000))},
@@ -152,7 +153,7 @@ func TestRealRepeatsStayApart(t *testing.T) {
 }
 
 func TestALikelyDuplicateIsReported(t *testing.T) {
-	wantResponses(t, 2, true, map[string][]*record.Call{
+	wantResponses(t, 2, true, map[string][]*request.Call{
 		"two session keys":   {report("a", keyed("k")), report("b", wrapped, keyed("other"))},
 		"two models":         {report("a"), report("b", ofModel("gpt-4o-mini"))},
 		"two answers":        {report("a"), report("b", answers("At one."))},
@@ -184,7 +185,7 @@ func TestAWrappedCallTakesItsSpanIntoItsSession(t *testing.T) {
 
 func TestACallThatArrivesInPartsIsMerged(t *testing.T) {
 	r := start(t)
-	r.run(report("a", keyed("k"), noTokens, func(c *record.Call) {
+	r.run(report("a", keyed("k"), noTokens, func(c *request.Call) {
 		c.Reporter = "" // as in log records
 		c.Output = nil
 	}))
@@ -223,7 +224,7 @@ func (l interleaved) Propose(ctx context.Context, command []byte) (fsm.Result, e
 
 func TestConcurrentReportsAreMerged(t *testing.T) {
 	for earlier := range 2 {
-		for _, pair := range [][]*record.Call{{report("a"), report("b", wrapped)}, {report("b", wrapped), report("a")}} {
+		for _, pair := range [][]*request.Call{{report("a"), report("b", wrapped)}, {report("b", wrapped), report("a")}} {
 			r := start(t)
 			for range earlier {
 				r.run(report("a0", ownTrace, during(-900, -100)))
@@ -241,8 +242,8 @@ func TestConcurrentReportsAreMerged(t *testing.T) {
 }
 
 // raceBatch stores 64 unrelated calls, and a rival just before each of their proposals. It returns how many those were.
-func (r *rig) raceBatch(rival func(n int64) *record.Call) (results []record.Result, proposals int64) {
-	var calls []*record.Call
+func (r *rig) raceBatch(rival func(n int64) *request.Call) (results []record.Result, proposals int64) {
+	var calls []*request.Call
 	for i := range int64(64) {
 		id := fmt.Sprint("a", i)
 		calls = append(calls, report(id, ownTrace, keyed(id), asks("Is it "+id), answers("It is "+id), counts(100+i, 30)))
@@ -262,7 +263,7 @@ func (r *rig) raceBatch(rival func(n int64) *record.Call) (results []record.Resu
 
 func TestABatchCommitsBesideCallsWithEqualTokens(t *testing.T) {
 	r := start(t)
-	_, proposals := r.raceBatch(func(n int64) *record.Call {
+	_, proposals := r.raceBatch(func(n int64) *request.Call {
 		return report(fmt.Sprint("b", n), ownTrace, asks(fmt.Sprint("Why ", n)), counts(100+n%64, 30))
 	})
 	if stored := r.Count(stored.ResponseType); proposals != 2 || stored != 66 {
@@ -272,7 +273,7 @@ func TestABatchCommitsBesideCallsWithEqualTokens(t *testing.T) {
 
 func TestAContendedBatchShrinksAndStillMerges(t *testing.T) {
 	r := start(t)
-	_, proposals := r.raceBatch(func(n int64) *record.Call {
+	_, proposals := r.raceBatch(func(n int64) *request.Call {
 		i := 63 - n*5%64
 		return report("b", wrapped, asks(fmt.Sprint("Is it a", i)), answers(fmt.Sprint("It is a", i)), counts(100+i, 30))
 	})
@@ -282,7 +283,7 @@ func TestAContendedBatchShrinksAndStillMerges(t *testing.T) {
 }
 
 func TestAContendedBatchWarnsOfAReportThatItMissed(t *testing.T) {
-	results, _ := start(t).raceBatch(func(n int64) *record.Call {
+	results, _ := start(t).raceBatch(func(n int64) *request.Call {
 		return report("b", wrapped, noContent, withID(fmt.Sprint(n)), counts(100+n, 30))
 	})
 	if got := results[1].Warnings; !results[0].Merged || len(got) != 1 || got[0].Reason != recorded.DuplicateReason {
@@ -297,7 +298,7 @@ func TestACrosswisePairWarnsWhenItsRootArrives(t *testing.T) {
 	} {
 		r := start(t)
 		r.run(report("a"), report("b", wrapped, scopes[0]))
-		root := &record.Call{Amendment: true, TraceID: "t", SpanID: "a"}
+		root := &request.Call{Amendment: true, TraceID: "t", SpanID: "a"}
 		scopes[1](root)
 		if got := r.run(root)[0].Warnings; len(got) != 1 || got[0].Reason != reason {
 			t.Errorf("got the warnings %v, want %s", got, reason)

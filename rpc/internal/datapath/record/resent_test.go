@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -207,7 +208,7 @@ func asValues(t testing.TB, call obj) *pb.RecordCallRequest {
 }
 
 // recordAll returns the writes of some calls, and their contexts. A resumed context may have more runs, so those are left out.
-func recordAll(t *testing.T, calls []*pb.RecordCallRequest, cache *record.Cache, withSent bool) (writes, contexts []string) {
+func recordAll(t *testing.T, calls []*pb.RecordCallRequest, cache *request.Cache, withSent bool) (writes, contexts []string) {
 	r := start(t)
 	r.service.Cache = cache
 	if cache == nil {
@@ -243,7 +244,7 @@ func TestTheFastPathStoresWhatThePlainOneDoes(t *testing.T) {
 			}
 			compare := func(plain, fast []*pb.RecordCallRequest, cacheBytes int, withSent bool) {
 				wantWrites, wantContexts := recordAll(t, plain, nil, withSent)
-				writes, contexts := recordAll(t, fast, record.NewCache(cacheBytes), withSent)
+				writes, contexts := recordAll(t, fast, request.NewCache(cacheBytes), withSent)
 				for i := range max(len(writes), len(wantWrites)) {
 					if i == len(writes) || i == len(wantWrites) || writes[i] != wantWrites[i] {
 						t.Fatalf("write %d differs (-plain +fast):\n%s", i, gocmp.Diff(wantWrites[i:min(i+2, len(wantWrites))], writes[i:min(i+2, len(writes))]))
@@ -278,7 +279,7 @@ func TestAContinuedCallCostsWhatIsNewInIt(t *testing.T) {
 		var allocations []float64
 		for _, messages := range []int{10, 1000} {
 			r := start(t)
-			r.service.Cache = record.NewCache(1 << 20)
+			r.service.Cache = request.NewCache(1 << 20)
 			var calls []*pb.RecordCallRequest
 			for i := range runs + 3 {
 				calls = append(calls, form(t, agentCall(messages+2*i)))
@@ -308,7 +309,7 @@ func (atLevel2) FeatureLevel() uint32 { return 2 }
 
 func TestARetryTakesEffectOnceInAnyFormAndAtAnyLevel(t *testing.T) {
 	r := start(t)
-	warm := &record.Service{Graph: r.Graph, Cache: record.NewCache(1 << 20)}
+	warm := &record.Service{Graph: r.Graph, Cache: request.NewCache(1 << 20)}
 	services := []*record.Service{warm, {Graph: r.Graph}, {Graph: atLevel2{r.Graph}}}
 	forms := []func(testing.TB, obj) *pb.RecordCallRequest{asText, asValues}
 	for first := range len(services) * len(forms) {
@@ -332,16 +333,16 @@ func TestARetryTakesEffectOnceInAnyFormAndAtAnyLevel(t *testing.T) {
 
 func TestTheCacheIsBoundedAndPerTenant(t *testing.T) {
 	const limit = 64 << 10
-	r, cache := start(t), record.NewCache(limit)
+	r, cache := start(t), request.NewCache(limit)
 	r.service.Cache = cache
 	for i := range 20 {
 		call := agentCall(100)
 		call["input"].(obj)["messages"].([]any)[1] = obj{"role": "user", "content": fmt.Sprint("begin ", i)}
 		tenant := graph.Tenant(i + 2)
 		known := func(tenant graph.Tenant) int {
-			hashes := []record.Hash{}
+			hashes := []request.Hash{}
 			for _, m := range call["input"].(obj)["messages"].([]any)[1:] {
-				hashes = append(hashes, record.HashOf(graph.Encode(callRequest(t, obj{"input": m}).Input)))
+				hashes = append(hashes, request.HashOf(graph.Encode(callRequest(t, obj{"input": m}).Input)))
 			}
 			return cache.For(subject.Digester{Tenant: tenant}).History("values", hashes).Known
 		}
@@ -356,7 +357,7 @@ func TestTheCacheIsBoundedAndPerTenant(t *testing.T) {
 
 func TestAnErrorNamesItsPlaceInTheWholeInput(t *testing.T) {
 	r := start(t)
-	r.service.Cache = record.NewCache(1 << 20)
+	r.service.Cache = request.NewCache(1 << 20)
 	txntest.Must(r.service.RecordCall(t.Context(), asText(t, agentCall(10))))(t)
 	for field, change := range map[string][2]string{
 		"input.messages[11].role": {"\"content\": \"result 4\",\n   \"role\": \"tool\"", `"role": "unknown"`},

@@ -2,14 +2,11 @@ package record
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -37,12 +34,12 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 			parts, left = p.planItems(b, items, races.limit, results)
 			races.attempted = len(parts)
 			kept = p.markIncomplete(b, parts, results)
-			plan := p.plan()
+			plan := p.draft.Plan()
 			plan.Final = len(left) == 0
 			if len(results) == 1 {
 				plan.ResultID = results[0].NodeID
 			}
-			return plan, p.Err
+			return plan, p.draft.Err
 		})
 		if err != nil {
 			return Results{}, err
@@ -103,63 +100,68 @@ func (b Batch) order() []int {
 
 // compareCalls orders calls as they were probably made. A call then follows the one that it continues, and seldom has to
 // fill in a response that a later one implied.
-func compareCalls(a, b *Call) int {
-	length := func(c *Call) int {
+func compareCalls(a, b *request.Call) int {
+	length := func(c *request.Call) int {
 		if c.PreviousCallID != "" {
 			return recorded.MaxMessages + 1
 		}
-		return c.inputLength()
+		return c.InputLength()
 	}
 	return cmp.Or(a.Start.Compare(b.Start), cmp.Compare(length(a), length(b)))
 }
 
-// batchItem plans the item at an index of [Batch.order].
-func (p *planner) batchItem(b Batch, i int, result *Result) {
-	*result, p.result = Result{}, result
-	switch spans := len(b.Calls) + len(b.Executions); {
-	case i < len(b.Calls):
-		result.Err = p.call(b.Calls[i])
-	case i < spans:
-		result.Err = p.execution(b.Executions[i-len(b.Calls)])
-	default:
-		result.Err = p.span(b.Spans[i-spans])
+// innerSpansFirst changes an order of calls so that a model span precedes those above it. Log records may have
+// made a response for the inner span already, and the outer span finds that only through the inner one.
+func innerSpansFirst(calls []*request.Call, order []int) {
+	below := map[[2]string][]int{}
+	for _, i := range order {
+		if c := calls[i]; c.ParentSpanID != "" {
+			parent := [2]string{c.TraceID, c.ParentSpanID}
+			below[parent] = append(below[parent], i)
+		}
 	}
+	if len(below) == 0 {
+		return
+	}
+	sorted, seen := make([]int, 0, len(order)), make([]bool, len(calls))
+	var visit func([]int)
+	visit = func(indexes []int) {
+		for _, i := range indexes {
+			if seen[i] {
+				continue
+			}
+			seen[i] = true
+			span := [2]string{calls[i].TraceID, calls[i].SpanID}
+			inner := below[span]
+			delete(below, span)
+			visit(inner)
+			sorted = append(sorted, i)
+		}
+	}
+	visit(order)
+	copy(order, sorted)
 }
 
-// plan returns what has been planned, with what was read as its conditions.
-func (p *planner) plan() *txn.Plan {
-	plan := &txn.Plan{Steps: p.writes}
-	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
-		plan.Keys = append(plan.Keys, &logpb.KeyCondition{Key: []byte(key), Newest: uint64(p.keys[key])})
+// joinSessions moves each RecordCall that completed a span without a session key into the session that it names.
+func (b Batch) joinSessions(t *txn.Txn, results []Result) error {
+	for i, c := range b.Calls {
+		result := &results[i]
+		if c.Reporter != request.RecordCallReporter || result.Merge == nil || !result.hasOtherReports {
+			continue
+		}
+		if err := MergeSessions(t, *result.Merge); err != nil {
+			return err
+		}
+		err := t.View(func(snap *txn.Snapshot) error {
+			n, err := stored.Decode(snap.Graph.NodeByID(result.NodeID))
+			result.SessionID = n.GetSessionId()
+			result.PromptID = n.GetResponse().GetPromptId()
+			result.ToolInvocationIDs = n.GetRecording().GetToolInvocationIds()
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(p.sessions)) {
-		plan.Sessions = append(plan.Sessions, &p.sessions[id].Guard)
-	}
-	return plan
-}
-
-// conditionBytes returns an upper bound of the size of the plan's conditions.
-func (p *planner) conditionBytes() int {
-	return nodeOverhead*len(p.sessions) + 2*graph.LookupKeyBytes*len(p.keys)
-}
-
-// stepBytes returns the size of some writes in a command.
-func stepBytes(steps []*txn.Step) (size int) {
-	for _, s := range steps {
-		size += proto.Size(s.RecordWrite) + len(s.Parts) + txn.EntryOverhead
-	}
-	return size
-}
-
-// runPlan commits a plan that is no part of a batch. It does nothing if apply refuses to change the sessions.
-func runPlan(t *txn.Txn, plan func(*planner)) error {
-	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
-		p := newPlanner(t, snap)
-		plan(p)
-		return p.plan(), p.Err
-	})
-	if txn.HasReason(err, graph.ReasonNotRearranged, graph.ReasonHeld) {
-		return nil
-	}
-	return err
+	return nil
 }

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -21,30 +22,31 @@ import (
 // A ScorePlanner plans the writes of scores. The plan does not depend on other writes to their sessions, so a busy
 // session cannot starve a batch.
 type ScorePlanner struct {
-	reads *planner
-	plan  txn.Plan
+	draft *txn.Draft
 }
 
 // NewScorePlanner begins a plan.
 func NewScorePlanner(t *txn.Txn, snap *txn.Snapshot) *ScorePlanner {
-	return &ScorePlanner{reads: newPlanner(t, snap)}
+	return &ScorePlanner{draft: txn.NewDraft(t, snap)}
 }
 
 // Plan returns what has been planned, or the first error of a read.
 func (p *ScorePlanner) Plan() (*txn.Plan, error) {
-	p.plan.Keys, p.plan.Atomic = p.reads.plan().Keys, len(p.plan.Steps) > 0
-	return &p.plan, p.reads.Err
+	plan := p.draft.Plan()
+	plan.Sessions = nil
+	plan.Atomic = len(plan.Steps) > 0
+	return plan, p.draft.Err
 }
 
 // Full reports whether the plan should be committed before another score is added.
 func (p *ScorePlanner) Full() bool {
-	return p.reads.bytes >= planBytes || len(p.plan.Steps) >= planWrites/4 || p.reads.Err != nil
+	return p.draft.Bytes >= planBytes || len(p.draft.Steps) >= planWrites/4 || p.draft.Err != nil
 }
 
 // Versions returns the nodes of the score with an id, the latest first. There are several only after an import, or after
 // the restore of a session whose score was put again while it was archived.
 func (p *ScorePlanner) Versions(id string) []*pb.Node {
-	all := slices.Collect(p.reads.lookup(recorded.ScoreKey("id", id), maxCandidates))
+	all := slices.Collect(p.draft.Lookup(recorded.ScoreKey("id", id), txn.MaxCandidates))
 	all = slices.DeleteFunc(all, func(n *pb.Node) bool { return n.Type != stored.ScoreType })
 	slices.SortStableFunc(all, func(a, b *pb.Node) int {
 		return b.Recording.GetScore().UpdatedAt.AsTime().Compare(a.Recording.GetScore().UpdatedAt.AsTime())
@@ -55,11 +57,11 @@ func (p *ScorePlanner) Versions(id string) []*pb.Node {
 // Put plans a score in place of any with its id, or returns its refusal. It sets the node's id, session and lookup keys.
 // sessionKey is the target as it was sent, if that is a session key. A plan may put an id once.
 func (p *ScorePlanner) Put(n *pb.Node, sessionKey string) error {
-	s, sessionKeys := n.Recording.GetScore(), p.reads.SessionKeys(sessionKey)
+	s, sessionKeys := n.Recording.GetScore(), p.draft.Digests().SessionKeys(sessionKey)
 	if err := p.place(n, sessionKeys); err != nil {
 		return err
 	}
-	if err := p.reads.checkErasedTarget(n, sessionKeys); err != nil {
+	if err := erased.CheckScore(p.draft, n, sessionKeys); err != nil {
 		return err
 	}
 	return p.replace(p.Versions(s.Id), n)
@@ -68,20 +70,20 @@ func (p *ScorePlanner) Put(n *pb.Node, sessionKey string) error {
 // Delete plans the deletion of a score's node.
 func (p *ScorePlanner) Delete(n *pb.Node) {
 	p.requireUnchanged(n)
-	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: txn.Delete(n.Id)})
-	p.reads.Nodes[n.Id] = nil
+	p.draft.Append(txn.Delete(n.Id))
+	p.draft.Nodes[n.Id] = nil
 }
 
 func (p *ScorePlanner) requireUnchanged(n *pb.Node) {
-	rec, _, err := p.reads.View.NodeByID(n.Id)
-	p.reads.OK(err)
-	p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: n.Id, Digest: graph.NodeDigest(rec)})
+	rec, _, err := p.draft.View.NodeByID(n.Id)
+	p.draft.OK(err)
+	p.draft.RequireUnchanged(n.Id, rec)
 }
 
 // replace plans a placed score instead of its earlier versions. A node cannot change its session, so a move makes a new one.
 func (p *ScorePlanner) replace(versions []*pb.Node, n *pb.Node) error {
 	for _, old := range versions {
-		if s := p.reads.session(old.SessionId); s != nil && s.held {
+		if s := p.draft.Session(old.SessionId); s != nil && s.Held {
 			return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonHeld, Field: "id",
 				Message: "the score cannot be replaced: session " + s.ID + " is under a legal hold"}
 		}
@@ -98,18 +100,18 @@ func (p *ScorePlanner) replace(versions []*pb.Node, n *pb.Node) error {
 		}
 	}
 	if n.SessionId != "" {
-		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: n.SessionId})
+		p.draft.RequireNode(n.SessionId)
 	}
-	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: write})
-	p.reads.bytes += nodeOverhead + proto.Size(n)
+	p.draft.Append(write)
+	p.draft.Bytes += txn.NodeOverhead + proto.Size(n)
 	return nil
 }
 
 // find returns the newest node under the first of the keys that has one. The plan depends only on the keys without one.
 func (p *ScorePlanner) find(keys ...[]byte) *pb.Node {
 	for _, key := range keys {
-		if n := p.reads.newest(key); n != nil {
-			delete(p.reads.keys, string(key))
+		if n := p.draft.Newest(key); n != nil {
+			p.draft.ReleaseKey(key)
 			return n
 		}
 	}
@@ -117,13 +119,13 @@ func (p *ScorePlanner) find(keys ...[]byte) *pb.Node {
 }
 
 // target returns the session of a score's target, or nil, and the response if the target is one.
-func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session, response *pb.Node) {
+func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *txn.Session, response *pb.Node) {
 	s := r.GetScore()
-	response = p.reads.Node(s.ResponseId)
+	response = p.draft.Node(s.ResponseId)
 	switch {
 	case response != nil:
 	case s.SpanId != "":
-		response = p.reads.Node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
+		response = p.draft.Node(s.SpanId) // a call without a stored span is shown as a span with the id of its response
 		if response.GetResponse() == nil || stored.TraceOrTurnID(response) != s.TraceId {
 			response = p.find(recorded.ChoiceKey(s.TraceId, s.SpanId, 0))
 		}
@@ -132,27 +134,27 @@ func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *session
 	}
 	switch ids := r.GetOrigin().GetSessionIds(); {
 	case response != nil:
-		return p.reads.session(response.SessionId), response
+		return p.draft.Session(response.SessionId), response
 	case s.TraceId != "":
 		member := p.find(recorded.SpanKey(s.TraceId, s.SpanId), recorded.TraceKey(s.TraceId), recorded.TraceSpansKey(s.TraceId))
-		if turn := p.reads.Node(s.TraceId); turn.GetPrompt() != nil || turn.GetResponse() != nil {
+		if turn := p.draft.Node(s.TraceId); turn.GetPrompt() != nil || turn.GetResponse() != nil {
 			member = cmp.Or(member, turn)
 		}
-		return p.reads.session(member.GetSessionId()), nil
+		return p.draft.Session(member.GetSessionId()), nil
 	case len(ids) > 0:
-		return p.reads.session(ids[0]), nil
+		return p.draft.Session(ids[0]), nil
 	}
-	return p.reads.sessionByKey(sessionKeys), nil
+	return routing.ByKey(p.draft, sessionKeys), nil
 }
 
 func (p *ScorePlanner) hasArchivedVersion(id string) bool {
-	n, err := recorded.ArchivedScore(p.reads.archived(), id)
-	return p.reads.OK(err) && n != nil
+	n, err := recorded.ArchivedScore(recorded.FactsOf(p.draft), id)
+	return p.draft.OK(err) && n != nil
 }
 
 func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
-	id, err := recorded.AwaitedRestore(p.reads.archived(), score)
-	p.reads.OK(err)
+	id, err := recorded.AwaitedRestore(recorded.FactsOf(p.draft), score)
+	p.draft.OK(err)
 	return id
 }
 
@@ -207,7 +209,7 @@ func (p *ScorePlanner) attach(old *pb.Node) bool {
 	r, s := n.Recording, n.Recording.GetScore()
 	var sessionKeys [][]byte
 	for _, key := range r.GetOrigin().GetMetadata() { // its one entry is the session key
-		sessionKeys = append([][]byte{recorded.AwaitKey(r.Keys[len(r.Keys)-1])}, p.reads.SessionKeys(key)...)
+		sessionKeys = append([][]byte{recorded.AwaitKey(r.Keys[len(r.Keys)-1])}, p.draft.Digests().SessionKeys(key)...)
 	}
 	if p.place(n, sessionKeys) != nil || n.SessionId == old.SessionId && s.ResponseId == old.Recording.GetScore().ResponseId {
 		return false
@@ -224,7 +226,7 @@ func AttachScores(t *txn.Txn, scores []graph.Position) error {
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			p := NewScorePlanner(t, snap)
 			for done = 0; done < min(len(scores), planWrites) && !p.Full(); done++ {
-				n := p.reads.NodeAt(scores[done])
+				n := p.draft.NodeAt(scores[done])
 				if n.GetType() == stored.ScoreType && !p.attach(n) && recorded.ScoreExpired(n, snap.Now) && p.awaitedRestore(n) == "" {
 					p.Delete(n)
 				}
@@ -247,11 +249,11 @@ func (b Batch) attachScores(t *txn.Txn) error {
 		if count, err := snap.Graph.CountNodes(0, stored.ScoreType); err != nil || count == 0 {
 			return err
 		}
-		p := newPlanner(t, snap)
-		for key := range b.awaitKeys(p) {
-			scores = append(scores, p.positions(0, []byte(key), math.MaxInt)...)
+		d := txn.NewDraft(t, snap)
+		for key := range b.awaitKeys(d) {
+			scores = append(scores, d.Positions(0, []byte(key), math.MaxInt)...)
 		}
-		return p.Err
+		return d.Err
 	})
 	if err != nil {
 		return err
@@ -260,7 +262,7 @@ func (b Batch) attachScores(t *txn.Txn) error {
 }
 
 // awaitKeys returns the lookup keys of the scores that may await a batch.
-func (b Batch) awaitKeys(p *planner) map[string]bool {
+func (b Batch) awaitKeys(d *txn.Draft) map[string]bool {
 	keys := map[string]bool{}
 	add := func(traceID, spanID, sessionKey string) {
 		if traceID != "" {
@@ -268,7 +270,7 @@ func (b Batch) awaitKeys(p *planner) map[string]bool {
 			keys[string(recorded.AwaitKey(recorded.SpanKey(traceID, spanID)))] = true
 		}
 		if sessionKey != "" {
-			keys[string(recorded.AwaitKey(p.SessionKeys(sessionKey)[0]))] = true
+			keys[string(recorded.AwaitKey(d.Digests().SessionKeys(sessionKey)[0]))] = true
 		}
 	}
 	for _, c := range b.Calls {

@@ -87,35 +87,23 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 		for n, i := range order[:min(races.limit, len(order))] {
 			p.batchItem(b, i, &results[i])
 			planned = n + 1
-			p.seal()
-			if b.sequence.endsPlan(p) || t.HasPlugins() && time.Since(began) > planPluginTime {
+			p.draft.Seal()
+			if b.sequence.endsPlan(p.draft, &results[i]) || t.HasPlugins() && time.Since(began) > planPluginTime {
 				break
 			}
 		}
 		races.attempted = planned
-		aborted = p.Err != nil
-		return p.plan(), p.Err
+		aborted = p.draft.Err != nil
+		return p.draft.Plan(), p.draft.Err
 	})
 	return planned, aborted, err
 }
 
-// seal keeps later changes from being folded into the writes so far. Events, the properties of automatic edges and the
-// effect of a legal hold are then those of separate commits.
-func (p *planner) seal() {
-	if p.sealedParts == nil {
-		p.sealedParts = map[string]string{}
-	}
-	for id, w := range p.pending {
-		p.sealedParts[id] = w.Parts
-	}
-	clear(p.pending)
-}
-
 // endsPlan reports whether the item that was just planned must be the last of its plan.
-func (s *sequence) endsPlan(p *planner) bool {
-	full := p.bytes+p.conditionBytes() >= planBytes || len(p.writes) >= planWrites
-	changesSessions := p.result.Merge != nil || p.result.hasErasedReport() // after the commit
-	return full || changesSessions || p.Err != nil || s.stopOnError && p.result.Err != nil
+func (s *sequence) endsPlan(d *txn.Draft, last *Result) bool {
+	full := d.Bytes+d.ConditionBytes() >= planBytes || len(d.Steps) >= planWrites
+	changesSessions := last.Merge != nil || last.hasErasedReport() // after the commit
+	return full || changesSessions || d.Err != nil || s.stopOnError && last.Err != nil
 }
 
 // findStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not
@@ -126,11 +114,11 @@ func findStored(t *txn.Txn, b Batch) (Results, error) {
 		for i := range results {
 			p := newPlanner(t, snap)
 			p.batchItem(b, i, &results[i])
-			switch w := p.pending[results[i].NodeID]; {
-			case p.Err != nil && !b.sequence.isRefusal(p.Err):
-				return nil, p.Err
-			case p.Err != nil:
-				results[i].Err = p.Err
+			switch w := p.draft.StepOf(results[i].NodeID); {
+			case p.draft.Err != nil && !b.sequence.isRefusal(p.draft.Err):
+				return nil, p.draft.Err
+			case p.draft.Err != nil:
+				results[i].Err = p.draft.Err
 			case w != nil && w.GetCreate() != nil:
 				results[i].Err = &graph.Error{Kind: graph.NotFound,
 					Message: "the call was refused in the first request with this idempotency key, or was removed since"}

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -27,10 +28,10 @@ type Service struct {
 	graphgrpc.UnimplementedCallServiceServer
 	Graph Graph
 	// Cache may be nil.
-	Cache *Cache
+	Cache *request.Cache
 	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
 	CallError func(error) *pb.RecordCallError
-	// matchAll is that of every [Call].
+	// MatchAll is that of every [Call].
 	matchAll bool
 }
 
@@ -41,20 +42,20 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 		return nil, err
 	}
 	if req.GetContinuation() != nil {
-		call, decoded, err := s.Cache.For(tenant).readContinuation(ctx, req)
+		call, decoded, err := s.Cache.For(tenant).ReadContinuation(ctx, req)
 		if err != nil {
 			return nil, err
 		}
 		return s.record(ctx, call, decoded)
 	}
-	call, outline, err := s.Cache.For(tenant).readRequest(ctx, req)
+	call, outline, err := s.Cache.For(tenant).ReadRequest(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if req.GetEmbedding() {
 		return s.recordEmbedding(ctx, req, call)
 	}
-	call.matchAll = s.matchAll
+	call.MatchAll = s.matchAll
 	if txn.CallOf(ctx).IdempotencyKey == "" {
 		return s.record(ctx, call, nil)
 	}
@@ -65,7 +66,7 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 		if ofOutline {
 			return s.record(ctx, call, outline)
 		}
-		whole, err := decodeTexts(ctx, req)
+		whole, err := request.DecodeTexts(ctx, req)
 		if err != nil {
 			return nil, err
 		}
@@ -79,14 +80,14 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 }
 
 // record stores a call. req is what its fingerprint is taken of.
-func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*pb.RecordCallResponse, error) {
+func (s *Service) record(ctx context.Context, call *request.Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
 	if err == nil {
 		err = requireLevel(t, call, false)
 	}
 	var results Results
 	if err == nil && t.Replayed == nil {
-		results, err = Run(t, Batch{Calls: []*Call{call}})
+		results, err = Run(t, Batch{Calls: []*request.Call{call}})
 	}
 	switch {
 	case err != nil:
@@ -94,7 +95,7 @@ func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*p
 	case t.Replayed != nil:
 		reply := replayedCall(txn.FirstNode(*t.Replayed))
 		if s.Graph.FeatureLevel() >= txn.TraceLevel {
-			reply.ContinuationToken = replayedToken(call, txn.FirstNode(*t.Replayed))
+			reply.ContinuationToken = request.ReplayedToken(call, txn.FirstNode(*t.Replayed))
 		}
 		return reply, nil
 	}
@@ -102,7 +103,7 @@ func (s *Service) record(ctx context.Context, call *Call, req proto.Message) (*p
 }
 
 // requireLevel refuses a call that the feature level of the cluster cannot store.
-func requireLevel(t *txn.Txn, c *Call, embedding bool) error {
+func requireLevel(t *txn.Txn, c *request.Call, embedding bool) error {
 	switch {
 	case embedding:
 		return t.RequireLevel(txn.TraceLevel, "recording an embedding call")

@@ -12,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 const (
@@ -25,16 +26,9 @@ const (
 // basesKey finds the spans of a session that others may share text with.
 func basesKey(sessionID string) []byte { return stored.PlainKey("spans with state", sessionID) }
 
-func (p *planner) spanTexts() *stored.SpanReader {
-	if p.spans == nil {
-		p.spans = &stored.SpanReader{Read: func(id string) (*pb.Node, error) { return p.Node(id), nil }} // p keeps the error
-	}
-	return p.spans
-}
-
 // shareText replaces what a new span repeats by copies. Only the kinds that carry an agent's state take part, so
 // that a long tool result does not displace the bases.
-func (p *planner) shareText(n *pb.Node) {
+func shareText(d *txn.Draft, n *pb.Node) {
 	s := n.Recording.Span
 	text := stored.SpanText{Input: s.Input, Output: s.Output}
 	if s.Shared != nil || !slices.Contains([]string{"chain", "agent", "other"}, s.Kind) ||
@@ -44,13 +38,13 @@ func (p *planner) shareText(n *pb.Node) {
 	var rest stored.SpanText
 	var shared *pb.SharedText
 	tried := 0
-	for base := range p.lookup(basesKey(n.SessionId), maxBases) {
+	for base := range d.Lookup(basesKey(n.SessionId), maxBases) {
 		depth := stored.Span(base).GetShared().GetDepth() + 1
 		if tried == maxBases || depth > stored.MaxSharedDepth || shared != nil && rest.Len() < text.Len()/8 {
 			break
 		}
 		tried++
-		if baseText, whole, _ := p.spanTexts().Text(base); whole && base.SessionId == n.SessionId && stored.Span(base) != nil {
+		if baseText, whole, _ := d.SpanTexts().Text(base); whole && base.SessionId == n.SessionId && stored.Span(base) != nil {
 			if left, copies := text.Share(baseText); left.Len() < text.Len()*2/3 && (shared == nil || left.Len() < rest.Len()) {
 				rest, shared = left, copies
 				shared.BaseId, shared.Depth = base.Id, depth
@@ -69,13 +63,13 @@ func (p *planner) shareText(n *pb.Node) {
 	stored.AddKey(n, basesKey(n.SessionId))
 }
 
-// detachSharers gives the spans that are based on one their whole text, so that it can leave the current session.
-func (p *planner) detachSharers(base *pb.Node) {
-	for _, sharer := range slices.Collect(p.lookup(graph.SharersKey(base.Id), maxCandidates)) {
-		if n := p.edit(sharer); n != nil && n.SessionId == base.SessionId {
-			_, _ = p.spanTexts().Unshare(n) // p keeps the error
+// detachSharers gives the spans that are based on one their whole text, so that it can leave the session.
+func detachSharers(d *txn.Draft, base *pb.Node) {
+	for _, sharer := range slices.Collect(d.Lookup(graph.SharersKey(base.Id), txn.MaxCandidates)) {
+		if n := d.Edit(sharer); n != nil && n.SessionId == base.SessionId {
+			_, _ = d.SpanTexts().Unshare(n) // the draft keeps the error
 			n.Recording.Keys = append(recorded.SpanKeys(n.Recording.Span), basesKey(n.SessionId))
-			p.put(n, "")
+			d.Put(n, "")
 		}
 	}
 }

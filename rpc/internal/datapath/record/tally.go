@@ -4,39 +4,41 @@ package record
 
 import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
-// countCall counts the call that was just planned.
-func (p *planner) countCall(c *Call, isNew bool) {
+// countCall counts a planned call, whose response has an id.
+func countCall(d *txn.Draft, c *request.Call, report *dedup.Report, id string) {
 	sender := tally.Sender{Service: c.Service, Instrumentation: c.Instrumentation}
-	id := p.result.NodeID
-	if p.result.Merged {
-		p.countOnCommit(sender, tally.Merged, id)
-	} else if isNew {
-		p.countOnCommit(sender, tally.Recorded, id)
+	if report.Merged {
+		countOnCommit(d, sender, tally.Merged, id)
+	} else if report.Known == nil {
+		countOnCommit(d, sender, tally.Recorded, id)
 	}
-	if p.result.LikelyDuplicateOf != "" && !c.Amendment {
-		p.countOnCommit(sender, tally.LikelyDuplicate, id)
+	if report.LikelyDuplicateOf != "" && !c.Amendment {
+		countOnCommit(d, sender, tally.LikelyDuplicate, id)
 	}
-	if c.usageProblem != "" {
-		p.countOnCommit(sender, tally.Tokens, id)
+	if c.UsageProblem != "" {
+		countOnCommit(d, sender, tally.Tokens, id)
 	}
 }
 
 // countSpan counts a new span if it is an embedding or reranking call.
-func (p *planner) countSpan(s *Span, n *pb.Node) {
+func countSpan(d *txn.Draft, s *request.Span, n *pb.Node) {
 	if stored.Span(n).GetTokenUsage() != nil {
-		p.countOnCommit(s.Sender, tally.Recorded, n.Id)
+		countOnCommit(d, s.Sender, tally.Recorded, n.Id)
 	} else if s.TokenUsage != nil {
-		p.countOnCommit(s.Sender, tally.Merged, n.Id)
+		countOnCommit(d, s.Sender, tally.Merged, n.Id)
 	}
 }
 
 // countOnCommit counts an outcome when a node is written. A report that is sent again writes nothing.
-func (p *planner) countOnCommit(sender tally.Sender, outcome, nodeID string) {
-	if write := p.pending[nodeID]; write != nil {
-		write.OnCommit = append(write.OnCommit, func() { p.txn.Tally().AddCall(sender, outcome, nodeID) })
+func countOnCommit(d *txn.Draft, sender tally.Sender, outcome, nodeID string) {
+	if write := d.StepOf(nodeID); write != nil {
+		write.OnCommit = append(write.OnCommit, func() { d.Txn.Tally().AddCall(sender, outcome, nodeID) })
 	}
 }

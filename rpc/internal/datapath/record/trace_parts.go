@@ -96,16 +96,16 @@ type plannedPart struct {
 func (p *planner) planItems(b Batch, items []*item, maxParts int, results []Result) (parts []*plannedPart, left []*item) {
 	begun := map[*part]*plannedPart{}
 	target := planBytes
-	if len(items) > 1 && p.txn.IsSaturated() {
+	if len(items) > 1 && p.draft.Txn.IsSaturated() {
 		target = saturatedPlanBytes
 	}
 	expected := 0
 	isFull := false
 	for _, it := range items {
-		size := max(p.bytes, len(p.writes)*writeBytes)
+		size := max(p.draft.Bytes, len(p.draft.Steps)*writeBytes)
 		current := begun[it.part]
 		isFull = isFull || current == nil && (size+expected >= target || len(parts) == maxParts)
-		if p.Err != nil || size >= maxPlanBytes || current == nil && isFull {
+		if p.draft.Err != nil || size >= maxPlanBytes || current == nil && isFull {
 			left = append(left, it)
 			continue
 		}
@@ -117,11 +117,11 @@ func (p *planner) planItems(b Batch, items []*item, maxParts int, results []Resu
 				expected += later.bytes
 			}
 		}
-		before := p.bytes + len(p.writes)
+		before := p.draft.Bytes + len(p.draft.Steps)
 		p.batchItem(b, it.index, &results[it.index])
 		expected -= it.bytes
 		current.planned++
-		current.wrote = current.wrote || p.bytes+len(p.writes) > before
+		current.wrote = current.wrote || p.draft.Bytes+len(p.draft.Steps) > before
 	}
 	return parts, left
 }

@@ -153,3 +153,27 @@ func SpansWithFacts(v *facts.View, live *store.View, traceID string, after *grap
 
 // An Annotator adds to the facts of a node what a feature needs of its texts.
 type Annotator func(whole stored.Node, kept *pb.Node) error
+
+// UnscopedArchivedSession returns the session of a trace's archived call if it lacks a key or a user that has now
+// arrived, or else "".
+func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, hasKey, hasUser bool) (string, error) {
+	if !hasKey && !hasUser || !v.Any() {
+		return "", nil
+	}
+	n, err := stored.First(stored.At(v, v.LookupArchived(TraceKey(traceID))))
+	if n == nil {
+		return "", err
+	}
+	d := snap.Draft()
+	if hasKey && !d.IsKeyed(n.SessionId) || hasUser && len(d.UsersOf(n.SessionId)) == 0 {
+		return n.SessionId, d.Err
+	}
+	return "", d.Err
+}
+
+// FactsOf is [WithFacts] for the snapshot of a draft. All calls with one draft share the view's caches.
+func FactsOf(d *txn.Draft) *facts.View {
+	v := WithFacts(d.Facts)
+	d.Facts = v
+	return v
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // MediaKey finds the last piece of each copy of a file. That is written last, so the copy is complete.
@@ -65,4 +66,14 @@ copies:
 		return m, nil
 	}
 	return nil, stored.NotFound("media", "Media", id)
+}
+
+// StoredPiece returns the node in which the session has a piece of a file, or "".
+func StoredPiece(d *txn.Draft, session *txn.Session, id string, index uint32) (nodeID string) {
+	if session.Position == 0 {
+		return ""
+	}
+	n, err := FindPiece(d.Snap.Graph, PieceKey(id, index), session.Position)
+	d.OK(err)
+	return n.GetId()
 }

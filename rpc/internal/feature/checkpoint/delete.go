@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -18,7 +17,7 @@ import (
 func threadsToDelete(t *txn.Txn, req *pb.DeleteCheckpointsRequest) ([]string, error) {
 	switch {
 	case len(req.RunIds) == 0:
-		return []string{req.Thread}, record.CheckThread(req.Thread)
+		return []string{req.Thread}, checkThread(req.Thread)
 	case req.Thread != "" || req.KeepLatest:
 		return nil, graph.Invalidf("run_ids", "cannot be combined with thread or keep_latest")
 	case len(req.RunIds) > maxItems || slices.Contains(req.RunIds, ""):
@@ -61,7 +60,7 @@ func planDelete(snap *txn.Snapshot, name string, req *pb.DeleteCheckpointsReques
 	}
 	// This comes last, so that no run reads a checkpoint of the old generation together with the new one.
 	if len(t.Plan.Steps) > 0 && !req.KeepLatest && len(req.RunIds) == 0 {
-		t.Plan.Steps = append(t.Plan.Steps, t.EndGeneration())
+		t.Plan.Steps = append(t.Plan.Steps, t.endGeneration())
 	}
 	return t.Plan, t.err
 }

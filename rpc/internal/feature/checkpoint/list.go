@@ -12,7 +12,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -44,13 +43,13 @@ func list(snap *txn.Snapshot, rows *derived.Tx, req *pb.ListCheckpointsRequest) 
 			return nil, err
 		}
 	}
-	t, reply := newThreadView(snap, record.Thread{}), &pb.ListCheckpointsResponse{}
+	t, reply := newThreadView(snap, threadSession{}), &pb.ListCheckpointsResponse{}
 	if req.Thread != "" {
 		var err error
 		if t, err = openThread(snap, req.Thread); err != nil || t.sessionID == "" {
 			return reply, err
 		}
-		reply.Generation = record.Generation(t.Session)
+		reply.Generation = Generation(t.Session)
 	}
 	limit, bytes := int(cmp.Or(req.Limit, 100)), 0
 	for i, c := range t.selectCheckpoints(rows, req, after, limit+1) {

@@ -9,13 +9,12 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func checkPut(req *pb.PutCheckpointsRequest) error {
-	err := record.CheckThreadRequest(req)
+	err := checkThreadRequest(req)
 	if most := max(len(req.Records), len(req.Blobs)); most > maxItems {
 		return graph.Invalidf("records", "and blobs may each have %d entries, not %d", maxItems, most)
 	}
@@ -39,8 +38,8 @@ var errThreadDeleted = &graph.Error{
 }
 
 // planPut adds the writes of a valid request to the plan of its thread. The result is the session of the thread.
-func planPut(snap *txn.Snapshot, thread record.Thread, req *pb.PutCheckpointsRequest) (_ *txn.Plan, err error) {
-	if req.Generation != "" && req.Generation != record.Generation(thread.Session) {
+func planPut(snap *txn.Snapshot, thread threadSession, req *pb.PutCheckpointsRequest) (_ *txn.Plan, err error) {
+	if req.Generation != "" && req.Generation != Generation(thread.Session) {
 		return nil, errThreadDeleted
 	}
 	t := &threadWriter{threadView: newThreadView(snap, thread), name: req.Thread, present: map[string]bool{}, last: map[[3]string]*txn.Step{}}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -23,7 +22,7 @@ import (
 const moveBytes = 32 << 20
 
 // applyPolicy deletes the expired checkpoints of a thread, and moves the others out of a session that has calls.
-func (s *Service) applyPolicy(ctx context.Context, name string, thread record.Thread) error {
+func (s *Service) applyPolicy(ctx context.Context, name string, thread threadSession) error {
 	t, err := s.Graph.Begin(ctx, "applying a retention policy to checkpoints", nil)
 	if err == nil && thread.KeepDays > 0 {
 		err = inThread(t, name, func(snap *txn.Snapshot) (*txn.Plan, error) {
@@ -32,7 +31,7 @@ func (s *Service) applyPolicy(ctx context.Context, name string, thread record.Th
 	}
 	for more := thread.MustMove; more && err == nil; {
 		err = inThread(t, name, func(snap *txn.Snapshot) (*txn.Plan, error) {
-			from, to, err := record.MoveThread(t, snap, name)
+			from, to, err := moveThread(t, snap, name)
 			more = from.MustMove
 			if err != nil || !more {
 				return from.Plan, err
@@ -99,7 +98,7 @@ func (t threadView) moveFrom(from threadView) (done bool) {
 	for _, id := range slices.Sorted(maps.Keys(outdated)) {
 		t.add(txn.Delete(id))
 	}
-	t.Plan.Steps = append(t.Plan.Steps, from.HandOver(t.Thread)...)
+	t.Plan.Steps = append(t.Plan.Steps, from.handOver(t.threadSession)...)
 	for _, id := range originals {
 		from.add(txn.Delete(id))
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -36,10 +35,10 @@ func (s *Service) Put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 		return nil, err
 	}
 	t, err := s.Graph.Begin(ctx, "storing checkpoints", req)
-	var thread record.Thread
+	var thread threadSession
 	if err == nil && t.Replayed == nil {
 		err = inThread(t, req.Thread, func(snap *txn.Snapshot) (_ *txn.Plan, err error) {
-			if thread, err = record.RouteThread(t, snap, req); err != nil {
+			if thread, err = routeThread(t, snap, req); err != nil {
 				return nil, err
 			}
 			return planPut(snap, thread, req)
@@ -54,7 +53,7 @@ func (s *Service) Put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 	if t.Replayed != nil {
 		thread.Session = txn.FirstNode(*t.Replayed)
 	}
-	return &pb.PutCheckpointsResponse{SessionId: thread.Session.GetId(), Generation: record.Generation(thread.Session)}, nil
+	return &pb.PutCheckpointsResponse{SessionId: thread.Session.GetId(), Generation: Generation(thread.Session)}, nil
 }
 
 // Delete deletes checkpoints of a thread, or those of some runs.

@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -26,13 +25,13 @@ const maxItems = 1000
 // every change of a checkpoint moves the session's updated_at, on which the plan depends already.
 type threadView struct {
 	*reader
-	record.Thread
+	threadSession
 	// sessionID is empty for a thread without a session.
 	sessionID string
 }
 
-func newThreadView(snap *txn.Snapshot, thread record.Thread) threadView {
-	t := threadView{reader: &reader{view: snap.Graph}, Thread: thread}
+func newThreadView(snap *txn.Snapshot, thread threadSession) threadView {
+	t := threadView{reader: &reader{view: snap.Graph}, threadSession: thread}
 	if thread.Guard != nil {
 		t.sessionID = thread.Guard.ID
 	}
@@ -40,7 +39,7 @@ func newThreadView(snap *txn.Snapshot, thread record.Thread) threadView {
 }
 
 func openThread(snap *txn.Snapshot, name string) (threadView, error) {
-	thread, err := record.FindThread(snap, name)
+	thread, err := findThread(snap, name)
 	return newThreadView(snap, thread), err
 }
 

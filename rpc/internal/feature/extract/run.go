@@ -21,6 +21,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -280,7 +281,7 @@ func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) 
 
 // record stores the model call in the session. failure is why it has no usable answer, or nil.
 func (a *attempt) record(input string, start time.Time, answer answer, failure error) error {
-	call := &record.Call{
+	call := &request.Call{
 		Aside: true, SessionID: a.reply.SessionId, CallID: a.CallId, Service: stored.ExtractionService, Agent: stored.ExtractionService,
 		Input:     []message.Message{message.NewText(message.System, instructions), message.NewText(message.User, input)},
 		MemoryIDs: a.shown, Incomplete: len(a.shown) > 0,
@@ -297,7 +298,7 @@ func (a *attempt) record(input string, start time.Time, answer answer, failure e
 	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !isOutage(failure) {
 		call.Error += ": " + status.Text
 	}
-	results, err := record.Run(a.t, record.Batch{Calls: []*record.Call{call}})
+	results, err := record.Run(a.t, record.Batch{Calls: []*request.Call{call}})
 	if err != nil {
 		return err
 	}

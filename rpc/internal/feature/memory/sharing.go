@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -91,7 +91,7 @@ func (p *planner) withReader(id, sessionKey string) (none stored.Node) {
 	if !p.ok(err) || isMarked || slices.Contains(digests, thread) {
 		return none
 	}
-	readers, err := record.UsersOfKey(p.Snapshot, sessionKey)
+	readers, err := routing.UsersOfKey(p.Snapshot, sessionKey)
 	p.ok(err)
 	writers, o := d.Users(nil, digests), stored.EditOwnership(s.Node)
 	before := len(o.ReaderDigests)

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
@@ -57,7 +58,7 @@ func (f fixture) record(id string, template *pb.CallTemplate) *pb.Node {
 		f.Fatal(err)
 	}
 	req.Template = template
-	calls := &record.Service{Graph: f.g, Cache: record.NewCache(1 << 20)}
+	calls := &record.Service{Graph: f.g, Cache: request.NewCache(1 << 20)}
 	return f.node(txntest.Must(calls.RecordCall(f.Context(), req))(f).ResponseId)
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -147,7 +147,7 @@ func (f *filter) resolveKey() error {
 		return err
 	}
 	f.Scope = selection.NewScope(f.view, f.Scope.Masked, nil)
-	id, err := record.SessionOfKey(f.State, key)
+	id, err := routing.SessionOfKey(f.State, key)
 	if errors.Is(err, graph.NotFound) {
 		f.keys = append(f.keys, recorded.SessionScoresKey(f.State, key))
 		return nil

@@ -14,6 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -87,11 +88,11 @@ func TestSourcesFollowChangesAfterTheScore(t *testing.T) {
 	f.wantSources(all, "1/0")
 
 	earlier := timestamppb.New(f.Now.Add(-time.Hour))
-	retrieval := &record.Span{
+	retrieval := &request.Span{
 		StoredSpan: &pb.StoredSpan{TraceId: "t", SpanId: "s", Kind: "retriever", StartTime: earlier, EndTime: earlier},
 		Documents:  []*pb.Document{{Source: "late.md", Text: "Late."}}, SessionKey: "k",
 	}
-	txntest.Must(record.Run(txntest.Must(f.Begin(t.Context(), "recording", nil))(t), record.Batch{Spans: []*record.Span{retrieval}}))(t)
+	txntest.Must(record.Run(txntest.Must(f.Begin(t.Context(), "recording", nil))(t), record.Batch{Spans: []*request.Span{retrieval}}))(t)
 	f.wantSources(all, "1/0 late.md 1/0")
 
 	f.change(pb.NodeType_NODE_TYPE_PROMPT, func(n *pb.Node) *logpb.RecordWrite {

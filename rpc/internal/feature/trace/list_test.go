@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -28,13 +29,13 @@ func addTraces(t testing.TB, g *txntest.Graph, from, to int) {
 		var b record.Batch
 		for i := first; i < first+100; i++ {
 			id, key, at := fmt.Sprint(i), fmt.Sprint("chat ", i/10), time.Unix(int64(1+i), 0)
-			b.Calls = append(b.Calls, &record.Call{
+			b.Calls = append(b.Calls, &request.Call{
 				SessionKey: key, TraceID: id, SpanID: "llm", Model: "gpt-4o", Start: at, End: at, Usage: &message.Usage{Prompt: 100},
 				Input:  []message.Message{message.NewText(message.User, "question "+id)},
 				Output: []message.Message{message.NewText(message.Assistant, "answer "+id)},
 			})
 			for kind, parent := range map[string]string{"agent": "", "chain": "agent", "llm": "chain"} {
-				b.Spans = append(b.Spans, &record.Span{SessionKey: key, User: fmt.Sprint(i / 100), StoredSpan: &pb.StoredSpan{
+				b.Spans = append(b.Spans, &request.Span{SessionKey: key, User: fmt.Sprint(i / 100), StoredSpan: &pb.StoredSpan{
 					TraceId: id, SpanId: kind, ParentSpanId: parent, Kind: kind, StartTime: timestamppb.New(at), Failed: i%10 == 0,
 				}})
 			}
@@ -77,7 +78,7 @@ func TestASessionOfManyTracesIsListedWhole(t *testing.T) {
 	var b record.Batch
 	var got, want []string
 	for i := range 1200 {
-		span := &record.Span{SessionKey: "other", StoredSpan: &pb.StoredSpan{
+		span := &request.Span{SessionKey: "other", StoredSpan: &pb.StoredSpan{
 			TraceId: fmt.Sprint(i), SpanId: "root", Kind: "chain", StartTime: &timestamppb.Timestamp{Seconds: int64(1 + i/7)},
 		}}
 		if i%10 != 0 {
@@ -111,7 +112,7 @@ func TestIndexingASpanCostsTheSameInALongTrace(t *testing.T) {
 		var b record.Batch
 		for range count {
 			stored++
-			b.Spans = append(b.Spans, &record.Span{StoredSpan: &pb.StoredSpan{
+			b.Spans = append(b.Spans, &request.Span{StoredSpan: &pb.StoredSpan{
 				TraceId: "long", SpanId: fmt.Sprint(stored), Kind: "chain", StartTime: &timestamppb.Timestamp{Seconds: stored},
 				Labels: &pb.Labels{Tags: []string{fmt.Sprint("tag ", stored)}},
 			}})

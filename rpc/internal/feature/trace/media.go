@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -37,7 +36,7 @@ func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Me
 		})
 	}
 	if err == nil {
-		err = record.PutMedia(t, m, req)
+		err = putMedia(t, m, req)
 	}
 	if err == nil && req.TraceId != "" {
 		err = s.KeepWaitingSpans(t, req.TraceId)

@@ -10,16 +10,17 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 )
 
 // keep stores a trace whose spans start in the order of their ids, two at a time. The pairs arrive in reverse.
 func keep(t *testing.T, g *txntest.Graph, traceID string, count int) (ids []string) {
-	spans := make([]*record.Span, count)
+	spans := make([]*request.Span, count)
 	for i := range count {
 		ids = append(ids, fmt.Sprint(i))
-		spans[(count-1-i)^1] = &record.Span{StoredSpan: &pb.StoredSpan{
+		spans[(count-1-i)^1] = &request.Span{StoredSpan: &pb.StoredSpan{
 			TraceId: traceID, SpanId: ids[i], Kind: "chain", StartTime: timestamppb.New(time.Unix(int64(1+i/2), 0)),
 			Labels: &pb.Labels{Tags: []string{fmt.Sprint("from ", i/500*500)}},
 		}}

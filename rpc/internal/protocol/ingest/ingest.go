@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
@@ -44,7 +45,7 @@ func Traffic(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportR
 	if err != nil {
 		return err
 	}
-	var noCache *record.Cache // an import would evict the histories of live conversations
+	var noCache *request.Cache // an import would evict the histories of live conversations
 	r := recorder{e, t, noCache.For(tenant), done.Traffic}
 	o, err = o.For(t)
 	if err != nil {
@@ -64,7 +65,7 @@ func Traffic(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportR
 type recorder struct {
 	engine     *txn.Engine
 	txn        *txn.Txn
-	recognizer *record.Recognizer
+	recognizer *request.Recognizer
 	result     *pb.ImportTrafficResult
 }
 

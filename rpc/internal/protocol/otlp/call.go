@@ -5,25 +5,25 @@ import (
 	"maps"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // call returns the report of a model span. Each field comes from the first convention that has it.
-func (s *span) call() *record.Call {
+func (s *span) call() *request.Call {
 	a := s.attributes
 	s.bodies = map[string]any{}
-	request := readRequest(s.body(keysOf[rawRequest]...))
+	sent := readRequest(s.body(keysOf[rawRequest]...))
 	reply := readReply(s.body(keysOf[rawReply]...), a)
-	if !request.isData {
-		s.request = request.whole
+	if !sent.isData {
+		s.request = sent.whole
 	}
 	asked := s.requested()
-	c := &record.Call{
+	c := &request.Call{
 		Service: s.resource.name("service.name"), TraceID: s.traceID, SpanID: s.id, ParentSpanID: s.parentID, Start: s.start, End: s.end,
 		CallID: s.short("the response id", cmp.Or(s.text(responseID), reply.id)),
 		Model: s.short("the model", cmp.Or(
-			s.text(responseModel), reply.model, s.text(requestModel), asked.text(modelMembers...), request.whole.text(modelMembers...))),
+			s.text(responseModel), reply.model, s.text(requestModel), asked.text(modelMembers...), sent.whole.text(modelMembers...))),
 		FinishReason: cmp.Or(a.name(keysOf[finishReason]...), reply.finishReason),
 		Usage:        s.usage(reply), Template: s.template(), Metadata: s.metadata(), Cost: s.cost(reply), FirstToken: s.firstToken(),
 		Tools: s.tools(), Parameters: maps.Clone(asked),
@@ -42,10 +42,10 @@ func (s *span) call() *record.Call {
 	for _, key := range notParameters {
 		delete(c.Parameters, key)
 	}
-	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, request.whole.name("previous_response_id"))
-	c.PromptName, c.PromptVersion = s.managedPrompt(asked, request.whole)
+	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, sent.whole.name("previous_response_id"))
+	c.PromptName, c.PromptVersion = s.managedPrompt(asked, sent.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
-	s.readContent(c, request, reply)
+	s.readContent(c, sent, reply)
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)
 	c.HourWrites = s.hourWrites

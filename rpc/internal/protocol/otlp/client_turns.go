@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -154,7 +155,7 @@ func (r *Request) loadTimeline(t recorded.Trace, l *timeline) error {
 	for _, s := range calls {
 		end := s.EndTime.AsTime()
 		if in := l.turns.at(end); hasNewTurn && in.prompt+in.host != "" {
-			r.addCall(&record.Call{Amendment: true, TraceID: t.ID, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
+			r.addCall(&request.Call{Amendment: true, TraceID: t.ID, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
 		}
 	}
 	return nil
@@ -208,7 +209,7 @@ func (l *timeline) order() {
 	}
 }
 
-func (r *Request) addCall(c *record.Call) {
+func (r *Request) addCall(c *request.Call) {
 	t := r.trace(c.TraceID)
 	t.calls = append(t.calls, c)
 }
@@ -245,7 +246,7 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	}
 	r.addSpan(got)
 	if e.step == answerStep && e.text != "" && e.callSpanID != "" {
-		c := &record.Call{
+		c := &request.Call{
 			Service: e.sender.Service, Instrumentation: e.sender.Instrumentation, TraceID: e.traceID, SpanID: e.callSpanID, End: e.end,
 			CallID: e.attributes.name("request_id"), Model: e.attributes.name("model"), Incomplete: true,
 			Output: []message.Message{message.NewText(message.Assistant, e.text)},

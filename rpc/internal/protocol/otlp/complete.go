@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -63,7 +63,7 @@ func (s *span) keptAsText() {
 }
 
 // checkText judges an input that is one text without a role. isRequest says that it is the prompt of a provider's request.
-func (s *span) checkText(c *record.Call, text string, isRequest bool) {
+func (s *span) checkText(c *request.Call, text string, isRequest bool) {
 	// A token has at least one byte, and a chat template adds a few.
 	const framingTokens = 100
 	switch {
@@ -110,7 +110,7 @@ func wrapsMessages(input []message.Message) bool {
 }
 
 // checkInput marks an input that shows that something is missing from it.
-func (s *span) checkInput(c *record.Call, input []message.Message, isRaw bool) {
+func (s *span) checkInput(c *request.Call, input []message.Message, isRaw bool) {
 	if slices.ContainsFunc(input, message.Message.HasPlaceholder) {
 		s.lacks(incomplete, "the input has a placeholder for content that was hidden or is stored elsewhere")
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -73,7 +73,7 @@ func hasSubstance(m message.Message) bool { return hasContent(m) || len(m.ToolCa
 func hasContent(m message.Message) bool { return len(m.Parts) > 0 && m.Text() != redacted }
 
 // input returns the whole input of a call, or nil. It sets the call's tools if only the request body has them.
-func (s *span) input(c *record.Call, body requestBody, r reply) []message.Message {
+func (s *span) input(c *request.Call, body requestBody, r reply) []message.Message {
 	a := s.attributes
 	system := a.decoded("gen_ai.system_instructions")
 	if asList(system) == nil {
@@ -132,7 +132,7 @@ func (s *span) input(c *record.Call, body requestBody, r reply) []message.Messag
 }
 
 // parseInput is parse for an input, which may be one text. isRequest says that it is a member of a provider's request.
-func (s *span) parseInput(c *record.Call, what string, v any, isRequest bool) []message.Message {
+func (s *span) parseInput(c *request.Call, what string, v any, isRequest bool) []message.Message {
 	if list := asList(v); len(list) == 1 && asObject(list[0]) == nil && !isScalar(list[0]) {
 		v = list[0]
 	}
@@ -143,7 +143,7 @@ func (s *span) parseInput(c *record.Call, what string, v any, isRequest bool) []
 }
 
 // plainInput returns the input of a span that has no messages. isRaw says that it is the request body.
-func (s *span) plainInput(c *record.Call, body requestBody) (input []message.Message, isRaw bool) {
+func (s *span) plainInput(c *request.Call, body requestBody) (input []message.Message, isRaw bool) {
 	if prompt := s.attributes.decoded("gen_ai.prompt"); asObject(prompt) == nil {
 		input = s.parseInput(c, "gen_ai.prompt", prompt, false)
 	}
@@ -201,7 +201,7 @@ func (s *span) statedOutput(callID string) []message.Message {
 }
 
 // output returns the first reading of the output that lacks nothing, or else the fullest.
-func (s *span) output(c *record.Call, r reply) (best []message.Message) {
+func (s *span) output(c *request.Call, r reply) (best []message.Message) {
 	fromBody := func() []message.Message { return s.parse("the output", r.messages, message.Assistant) }
 	flattened := func() []message.Message {
 		messages := s.flattened("llm.output_messages.", "gen_ai.completion.", message.Assistant)

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -129,10 +129,10 @@ func newFragment(s *span, body any, repeats map[string]int) (*fragment, error) {
 
 // assemble returns the call that the fragments of a span describe, or nil if a choice may yet arrive. Its input
 // is left out while it is certain that a part of it is missing.
-func assemble(fragments []*fragment, hasEnded bool) *record.Call {
+func assemble(fragments []*fragment, hasEnded bool) *request.Call {
 	fragments = slices.Clone(fragments)
 	slices.SortStableFunc(fragments, func(a, b *fragment) int { return cmp.Or(cmp.Compare(a.Choice, b.Choice), a.Time.Compare(b.Time)) })
-	c := &record.Call{Assembled: true, SpanID: fragments[0].Span, Service: fragments[0].Service, Start: fragments[0].Time}
+	c := &request.Call{Assembled: true, SpanID: fragments[0].Span, Service: fragments[0].Service, Start: fragments[0].Time}
 	c.Instrumentation = fragments[0].Instrumentation
 	choices := int64(0)
 	for _, f := range fragments {

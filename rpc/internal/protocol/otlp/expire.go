@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -93,7 +94,7 @@ func recordExpired(store *txn.Txn, expired []*record.Pending, warn func(string))
 }
 
 // unansweredInputs returns an amendment with the waiting input of each of some spans that has no choice.
-func unansweredInputs(snap *txn.Snapshot, traceID string, spanIDs []string) (amendments []*record.Call, _ error) {
+func unansweredInputs(snap *txn.Snapshot, traceID string, spanIDs []string) (amendments []*request.Call, _ error) {
 	all, err := record.LoadPending(snap, []string{traceID})
 	t := newTrace(traceID)
 	for _, pending := range all {

@@ -8,6 +8,8 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -135,7 +137,7 @@ func (r *Request) warnOfArchivedCalls(snap *txn.Snapshot) error {
 	for _, t := range r.order {
 		hasKey := slices.ContainsFunc(t.arrived.Links, func(l *link) bool { return l.Session != "" })
 		hasUser := slices.ContainsFunc(t.arrived.Links, func(l *link) bool { return l.User != "" })
-		id, err := record.UnscopedArchivedSession(snap, archived, t.id, hasKey, hasUser)
+		id, err := recorded.UnscopedArchivedSession(snap, archived, t.id, hasKey, hasUser)
 		if err != nil {
 			return err
 		}
@@ -163,7 +165,7 @@ func (r *Request) decideKeeping(snap *txn.Snapshot, t *trace) (needed bool, err 
 	if t.id == "" || !r.keepsSpans {
 		return t.id != "", nil
 	}
-	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *record.Span) bool { return s.Kind != "" })
+	t.keeps = t.keeps || slices.ContainsFunc(t.spans, func(s *request.Span) bool { return s.Kind != "" })
 	if !t.keeps {
 		t.keeps, err = recorded.Trace{View: snap.Graph, ID: t.id}.Exists()
 	}
@@ -177,10 +179,10 @@ type round struct {
 	traces []*trace
 	// The calls are the request's own, those assembled from log records, and amendments. The executions are the request's
 	// own, and those that wait.
-	own, assembled, amendments []*record.Call
+	own, assembled, amendments []*request.Call
 	executions                 []waitingExecution
 	// spans are to be kept, and moves are kept spans that have gained a session key.
-	spans, moves []*record.Span
+	spans, moves []*request.Span
 	// shared has the traces whose spans may be above several users.
 	shared []string
 }
@@ -244,7 +246,7 @@ func (r *round) run() error {
 	var results record.Results
 	err := r.storeScopes()
 	if err == nil {
-		updates := slices.DeleteFunc(slices.Clone(r.own), func(c *record.Call) bool { return c.Update == nil || c.Input == nil })
+		updates := slices.DeleteFunc(slices.Clone(r.own), func(c *request.Call) bool { return c.Update == nil || c.Input == nil })
 		err = record.RetractInputs(r.store, append(updates, r.assembled...))
 	}
 	if err == nil && len(batch.Calls)+len(batch.Executions)+len(batch.Spans) > 0 {
@@ -354,7 +356,7 @@ func (r *round) reportSpans(results []record.Result) (unplaced map[string]bool) 
 }
 
 // report adds the outcome of a call to that of the request. The log records of a refused call do not wait.
-func (r *round) report(c *record.Call, result record.Result, own bool) {
+func (r *round) report(c *request.Call, result record.Result, own bool) {
 	r.reportParts(c.SpanID, result)
 	switch t := r.Request.traces[c.TraceID]; {
 	case result.Err == nil:
@@ -383,7 +385,7 @@ func (r *round) reportParts(spanID string, result record.Result) {
 
 // mergeSessions merges the sessions that turned out to be one, and reports whether there were any.
 func mergeSessions(store *txn.Txn, results []record.Result) (bool, error) {
-	var merges []record.Merge
+	var merges []routing.Merge
 	for _, result := range results {
 		if result.Merge == nil {
 			continue
@@ -402,7 +404,7 @@ func mergeSessions(store *txn.Txn, results []record.Result) (bool, error) {
 func (r *round) updatePending(results record.Results, unplaced map[string]bool) error {
 	var add []*record.Pending
 	remove := results.Marks
-	var unmatched []*record.Execution
+	var unmatched []*request.Execution
 	for i, result := range results.Executions {
 		r.reportParts(r.executions[i].SpanID, result)
 		switch e := r.executions[i]; {

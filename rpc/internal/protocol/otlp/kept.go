@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -103,8 +103,8 @@ func (s *span) labels(ai bool) recorded.Labels {
 }
 
 // bare returns what is kept of any span.
-func (l *link) bare(traceID string) *record.Span {
-	return &record.Span{StoredSpan: &pb.StoredSpan{
+func (l *link) bare(traceID string) *request.Span {
+	return &request.Span{StoredSpan: &pb.StoredSpan{
 		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
 		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
 	}}
@@ -118,7 +118,7 @@ func timestampOf(t time.Time) *timestamppb.Timestamp {
 }
 
 // kept returns what is kept of a span. c is its call, or nil.
-func (s *span) kept(l *link, c *record.Call, raw *tracepb.Span, withContent bool) *record.Span {
+func (s *span) kept(l *link, c *request.Call, raw *tracepb.Span, withContent bool) *request.Span {
 	kept := l.bare(s.traceID)
 	kept.OfCall = c != nil
 	switch l.Kind {

@@ -7,7 +7,7 @@ import (
 
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -36,7 +36,7 @@ func TestEvidenceDecidesTheKind(t *testing.T) {
 }
 
 // summarize describes all but the defaults of a call, and the reasons of its warnings.
-func summarize(s *span, c *record.Call) string {
+func summarize(s *span, c *request.Call) string {
 	var words []string
 	for i, list := range [][]message.Message{c.Input, c.Output} {
 		for _, m := range list {

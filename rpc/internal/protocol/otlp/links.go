@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
@@ -76,7 +76,7 @@ func (t *trace) concerned() []string {
 }
 
 func (t *trace) hasBareExecution() bool {
-	bare := func(e *record.Execution) bool { return e.Arguments == "" && e.Result == nil }
+	bare := func(e *request.Execution) bool { return e.Arguments == "" && e.Result == nil }
 	return slices.ContainsFunc(t.executions, bare) || slices.ContainsFunc(t.waiting, func(w waitingExecution) bool { return bare(w.Execution) })
 }
 
@@ -174,7 +174,7 @@ func (t *trace) newScopes() (links []*link) {
 }
 
 // placeSpans returns the spans to be kept, each with its scope. AI spans come first, because they give the trace its session.
-func (t *trace) placeSpans(now tree) []*record.Span {
+func (t *trace) placeSpans(now tree) []*request.Span {
 	first := t.scopeSpans()
 	for _, s := range t.spans {
 		own, inherited := t.links[s.SpanId], now.scopeOf(s.SpanId)
@@ -185,7 +185,7 @@ func (t *trace) placeSpans(now tree) []*record.Span {
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
 		s.SeveralUsers = now.users > 1
 	}
-	rank := func(s *record.Span) int {
+	rank := func(s *request.Span) int {
 		switch {
 		case s.OfCall:
 			return 0
@@ -194,19 +194,19 @@ func (t *trace) placeSpans(now tree) []*record.Span {
 		}
 		return 2
 	}
-	slices.SortStableFunc(t.spans, func(a, b *record.Span) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(t.spans, func(a, b *request.Span) int { return rank(a) - rank(b) })
 	return t.spans
 }
 
 // moves returns the kept spans that have gained a session key.
-func (t *trace) moves(now tree) (spans []*record.Span) {
+func (t *trace) moves(now tree) (spans []*request.Span) {
 	before, placed := newTree(t.before), map[string]bool{}
 	for _, s := range t.spans {
 		placed[s.SpanId] = true
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
 		if key := now.scopeOf(id).Session; key != "" && !placed[id] && !t.links[id].Call && key != before.scopeOf(id).Session {
-			spans = append(spans, &record.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: key, Move: true})
+			spans = append(spans, &request.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: key, Move: true})
 		}
 	}
 	return spans
@@ -220,7 +220,7 @@ func (t *trace) mayShareSpans(now tree) bool {
 	if now.users > before && (now.users <= fewUsers || bits.Len(uint(now.users)) > bits.Len(uint(before))) {
 		return true
 	}
-	return slices.ContainsFunc(t.spans, func(s *record.Span) bool {
+	return slices.ContainsFunc(t.spans, func(s *request.Span) bool {
 		return !s.OfCall && (s.ParentSpanId == "" || now.users <= fewUsers && (s.User == "" || s.ScopeSpanId != ""))
 	})
 }

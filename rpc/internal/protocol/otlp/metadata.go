@@ -10,14 +10,14 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-func (s *span) template() *record.Template {
+func (s *span) template() *request.Template {
 	a := s.attributes
-	t := &record.Template{Text: a.text("llm.prompt_template.template"), Variables: map[string]string{}}
+	t := &request.Template{Text: a.text("llm.prompt_template.template"), Variables: map[string]string{}}
 	if len(t.Text) > graph.MaxContentBytes {
 		s.warn(cutByServer, "the template was left out: it has more than %d bytes", graph.MaxContentBytes)
 	}

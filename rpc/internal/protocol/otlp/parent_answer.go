@@ -10,7 +10,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -43,7 +43,7 @@ func (s *span) mayAnswer() bool {
 // findAnswers sets the answers that the request's spans give to calls below them, or take from spans above them.
 func (t *trace) findAnswers(kept recorded.Trace) error {
 	t.answers = nil
-	own := map[string]*record.Call{}
+	own := map[string]*request.Call{}
 	for _, c := range t.calls {
 		own[c.SpanID] = c
 	}
@@ -91,7 +91,7 @@ func (t *trace) findAnswers(kept recorded.Trace) error {
 }
 
 // addAnswer gives an answer to the call of a link. own is that call if the request has it.
-func (t *trace) addAnswer(l *link, own *record.Call, answer []message.Message) {
+func (t *trace) addAnswer(l *link, own *request.Call, answer []message.Message) {
 	if len(answer) != 1 || answer[0].Role != message.Assistant {
 		return
 	}
@@ -99,9 +99,9 @@ func (t *trace) addAnswer(l *link, own *record.Call, answer []message.Message) {
 }
 
 // amend returns the report that completes the call of a link: own, or a new amendment if that is nil.
-func (t *trace) amend(l *link, own *record.Call) *record.Call {
+func (t *trace) amend(l *link, own *request.Call) *request.Call {
 	if own == nil {
-		own = &record.Call{Amendment: true, TraceID: t.id, SpanID: l.Span, End: l.End}
+		own = &request.Call{Amendment: true, TraceID: t.id, SpanID: l.Span, End: l.End}
 		t.answers = append(t.answers, own)
 	}
 	return own
@@ -109,7 +109,7 @@ func (t *trace) amend(l *link, own *record.Call) *record.Call {
 
 // addToolCallIDs completes the call above a span that repeats its reply. Without their ids, the tool calls would not match
 // their copies in the next input. c may be nil.
-func (s *span) addToolCallIDs(c *record.Call) {
+func (s *span) addToolCallIDs(c *request.Call) {
 	if c == nil || len(c.Output) != 1 || len(c.Output[0].ToolCalls) == 0 || c.Output[0].ToolCalls[0].ID != "" {
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
@@ -86,18 +87,18 @@ func (p *partial) add(raw *tracepb.Span) {
 	if p.id == legacy.RootID(p.traceID) { // every update of a trace has a start, and the first one counts
 		startAt = -at
 	}
-	if raw.Name != "" && p.claim(record.UpdatedName, at) {
+	if raw.Name != "" && p.claim(request.UpdatedName, at) {
 		p.span.Name = raw.Name
 	}
-	if raw.StartTimeUnixNano != 0 && p.claim(record.UpdatedStart, startAt) {
+	if raw.StartTimeUnixNano != 0 && p.claim(request.UpdatedStart, startAt) {
 		p.span.StartTimeUnixNano = raw.StartTimeUnixNano
 	}
-	if raw.EndTimeUnixNano != 0 && p.claim(record.UpdatedEnd, at) {
+	if raw.EndTimeUnixNano != 0 && p.claim(request.UpdatedEnd, at) {
 		p.span.EndTimeUnixNano = raw.EndTimeUnixNano
 	}
 	for _, kv := range raw.Attributes {
 		switch key, text := kv.GetKey(), kv.GetValue().GetStringValue(); {
-		case key == legacy.ParentKey && p.claim(record.UpdatedParent, at):
+		case key == legacy.ParentKey && p.claim(request.UpdatedParent, at):
 			p.parentID = text
 		case strings.HasPrefix(key, "langfuse.event."):
 		case key == tagsKey && asList(decoded(text)) != nil:
@@ -112,7 +113,7 @@ func (r *Request) readPartial(p *partial, resource object) reading {
 	p.span.Attributes = slices.Collect(maps.Values(p.attributes))
 	s := newSpan(p.span, resource)
 	s.traceID, s.id, s.partial = p.traceID, p.id, true
-	update := &record.Update{Times: p.times, RootID: legacy.RootID(p.traceID), FirstToken: s.attributes.text(firstTokenKey)}
+	update := &request.Update{Times: p.times, RootID: legacy.RootID(p.traceID), FirstToken: s.attributes.text(firstTokenKey)}
 	if p.id != update.RootID {
 		s.parentID = cmp.Or(p.parentID, update.RootID)
 	}
@@ -134,8 +135,8 @@ func (r *Request) readPartial(p *partial, resource object) reading {
 }
 
 // retryUpdate records a call again if a concurrent request has stored the input that it replaces.
-func (r *round) retryUpdate(c *record.Call, result *record.Result) error {
-	batch := record.Batch{Calls: []*record.Call{c}}
+func (r *round) retryUpdate(c *request.Call, result *record.Result) error {
+	batch := record.Batch{Calls: []*request.Call{c}}
 	for i := 0; i < maxRounds && errors.Is(result.Err, record.ErrInputKept); i++ {
 		if err := record.RetractInputs(r.store, batch.Calls); err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -63,7 +63,7 @@ type Request struct {
 	// definitions is shared by the spans.
 	definitions map[string]any
 	// recognizer is nil if every span is read whole.
-	recognizer  *record.Recognizer
+	recognizer  *request.Recognizer
 	evaluations []evaluation
 	// clientEvents become spans when the request is stored.
 	clientEvents []*clientEvent
@@ -139,7 +139,7 @@ func hexID(id []byte, size int) string {
 var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all zero")
 
 // FromTraces translates spans. recognizer may be nil. The error refuses the whole request.
-func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *record.Recognizer) (*Request, error) {
+func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *request.Recognizer) (*Request, error) {
 	r, items := &Request{traces: map[string]*trace{}, options: options, recognizer: recognizer}, 0
 	for _, resource := range req.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
@@ -176,9 +176,9 @@ type reading struct {
 	span      *span
 	kind      kind
 	link      *link
-	call      *record.Call
-	execution *record.Execution
-	kept      *record.Span
+	call      *request.Call
+	execution *request.Execution
+	kept      *request.Span
 	// ofCall counts the span's first warnings, which concern its call or its execution.
 	ofCall int
 }

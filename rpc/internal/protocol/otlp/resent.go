@@ -13,7 +13,7 @@ import (
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -30,7 +30,7 @@ type textCopy struct {
 type flattenedCopy struct {
 	prefix string
 	// hashes and roles are by the index of the message. instructions counts the system messages with which they begin.
-	hashes       []record.Hash
+	hashes       []request.Hash
 	roles        []string
 	instructions int
 }
@@ -45,11 +45,11 @@ type resentSpan struct {
 	// comparable is false if the input is also in a form whose turns cannot be told apart, or if its copies differ in length.
 	comparable bool
 	// definitions is the hash of the tool definitions outside the body.
-	definitions record.Hash
+	definitions request.Hash
 
-	history *record.History
+	history *request.History
 	// tools are those of the body, or nil.
-	tools *record.Tools
+	tools *request.Tools
 }
 
 // readSpan translates a span, and skips what is known of it.
@@ -74,8 +74,8 @@ func (r *Request) readSpan(raw *tracepb.Span, resource object) reading {
 	if v.tools != nil && !v.tools.Known && plain && got.span.toolTexts != nil && got.span.unread.object(v.body.key)["tools"] == nil {
 		v.tools.Learn()
 	}
-	whole := sync.OnceValues(func() (*record.Call, error) { return r.read(raw, resource).call, nil })
-	v.history.Complete(got.call, record.Reading{Split: v.body.Split, Tools: v.tools, Plain: plain, Whole: whole})
+	whole := sync.OnceValues(func() (*request.Call, error) { return r.read(raw, resource).call, nil })
+	v.history.Complete(got.call, request.Reading{Split: v.body.Split, Tools: v.tools, Plain: plain, Whole: whole})
 	return got
 }
 
@@ -99,7 +99,7 @@ func (r *Request) recognize(raw *tracepb.Span) *resentSpan {
 	}
 	if v.body.Split != nil && v.body.Member("tools") != nil {
 		tools := v.body.Member("tools")
-		v.tools = r.recognizer.Tools(record.HashOfText("span").Then(v.definitions).Then(record.HashOf(tools)), tools)
+		v.tools = r.recognizer.Tools(request.HashOfText("span").Then(v.definitions).Then(request.HashOf(tools)), tools)
 	}
 	return v
 }
@@ -156,7 +156,7 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 		return
 	}
 	for len(f.hashes) <= index {
-		f.hashes, f.roles = append(f.hashes, record.Hash{}), append(f.roles, "")
+		f.hashes, f.roles = append(f.hashes, request.Hash{}), append(f.roles, "")
 	}
 	f.hashes[index] = f.hashes[index].ThenAttribute(field, text.StringValue)
 	if field == "message.role" || field == "role" {
@@ -166,12 +166,12 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 
 // turns returns a hash of all copies of each turn, and a name for the set of copies. If there is a body, it has one hash
 // for each of its turns.
-func (v *resentSpan) turns() (turns []record.Hash, form string) {
-	var copies [][]record.Hash
+func (v *resentSpan) turns() (turns []request.Hash, form string) {
+	var copies [][]request.Hash
 	for _, text := range v.texts {
-		hashes := make([]record.Hash, len(text.Turns))
+		hashes := make([]request.Hash, len(text.Turns))
 		for i, turn := range text.Turns {
-			hashes[i] = record.HashOf(turn)
+			hashes[i] = request.HashOf(turn)
 		}
 		if text == v.body {
 			copies = slices.Insert(copies, 0, hashes)
@@ -184,7 +184,7 @@ func (v *resentSpan) turns() (turns []record.Hash, form string) {
 		for f.instructions < len(f.roles) && message.NamesInstruction(f.roles[f.instructions], "") {
 			f.instructions++
 		}
-		v.comparable = v.comparable && !slices.Contains(f.hashes, record.Hash{})
+		v.comparable = v.comparable && !slices.Contains(f.hashes, request.Hash{})
 		copies, form = append(copies, f.hashes[f.instructions:]), form+f.prefix
 	}
 	turns = copies[0]

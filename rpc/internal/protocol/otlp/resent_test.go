@@ -17,7 +17,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
@@ -25,7 +25,7 @@ import (
 type export = tracecollector.ExportTraceServiceRequest
 
 // ingestAll returns the writes and the replies of some requests.
-func ingestAll(t *testing.T, requests []*export, cache *record.Cache) []string {
+func ingestAll(t *testing.T, requests []*export, cache *request.Cache) []string {
 	g := txntest.New(t)
 	g.Now = g.Now.AddDate(1, 0, 0) // after the captures
 	service := &TraceService{Graph: g, Cache: cache}
@@ -47,7 +47,7 @@ func ingestAll(t *testing.T, requests []*export, cache *record.Cache) []string {
 
 // wantSameWithCache compares ingestion without a cache with that by a new cache, and by one that has seen everything.
 func wantSameWithCache(t *testing.T, requests []*export) {
-	want, cache := ingestAll(t, requests, nil), record.NewCache(1<<20)
+	want, cache := ingestAll(t, requests, nil), request.NewCache(1<<20)
 	for range 2 {
 		got := ingestAll(t, requests, cache)
 		for i := range max(len(got), len(want)) {
@@ -160,7 +160,7 @@ func TestAContinuedSpanCostsWhatIsNewInIt(t *testing.T) {
 	for convention := range 3 {
 		var allocations []float64
 		for _, messages := range []int{10, 1000} {
-			service := &TraceService{Graph: txntest.New(t), Cache: record.NewCache(1 << 20)}
+			service := &TraceService{Graph: txntest.New(t), Cache: request.NewCache(1 << 20)}
 			history := []chat{{"role": "system", "content": "Be brief."}, {"role": "user", "content": "hello"}}
 			var requests []*export
 			for len(requests) < runs+2 {

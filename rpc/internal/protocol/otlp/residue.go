@@ -13,7 +13,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
 
 // The attributes under which a span keeps its events, its links, and a status message that is not its error.
@@ -34,7 +34,7 @@ var (
 )
 
 // residue returns the attributes and the events of a span, without what its call or its documents hold.
-func (s *span) residue(raw *tracepb.Span, c *record.Call, documents []*pb.Document) object {
+func (s *span) residue(raw *tracepb.Span, c *request.Call, documents []*pb.Document) object {
 	a := maps.Clone(s.attributes)
 	var events []any
 	for _, e := range raw.GetEvents() {
@@ -133,7 +133,7 @@ func (t *textSet) has(text string) bool {
 	return t.texts[text]
 }
 
-func (t *textSet) addCall(c *record.Call) {
+func (t *textSet) addCall(c *request.Call) {
 	t.add(c.CallID, c.Model, c.Tools, c.Parameters)
 	for _, m := range slices.Concat(c.Input, c.Output) {
 		t.add(m.Name, m.ToolCallID, m.Text())

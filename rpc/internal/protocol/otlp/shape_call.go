@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // readContent sets the input and the output of a call, and what else only the shape of its values shows.
-func (s *span) readContent(c *record.Call, request requestBody, r reply) {
+func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	c.Output = s.output(c, r)
 	warnings, wasIncomplete := len(s.warnings), s.incomplete
 	c.Input = s.input(c, request, r)
@@ -66,7 +66,7 @@ func (e *evidence) extends(input []message.Message) bool {
 }
 
 // addFoundFacts gives a call the id, the model and the tokens that it lacks.
-func (s *span) addFoundFacts(c *record.Call) {
+func (s *span) addFoundFacts(c *request.Call) {
 	e := s.found
 	c.CallID = cmp.Or(c.CallID, s.short("the response id", e.reply.id))
 	c.FinishReason = cmp.Or(c.FinishReason, e.reply.finishReason)
@@ -83,7 +83,7 @@ func (s *span) addFoundFacts(c *record.Call) {
 	c.ServiceTier = cmp.Or(c.ServiceTier, s.serviceTier(e.reply, e.request))
 }
 
-func (s *span) useFoundInput(c *record.Call) {
+func (s *span) useFoundInput(c *request.Call) {
 	e := s.found
 	input := e.input
 	if input == nil {
@@ -105,7 +105,7 @@ func (s *span) useFoundInput(c *record.Call) {
 	s.checkInput(c, c.Input, false)
 }
 
-func (s *span) useFoundOutput(c *record.Call) {
+func (s *span) useFoundOutput(c *request.Call) {
 	e := s.found
 	switch isRaw := s.isRawText(c.Output); {
 	case isRaw && e.answer != nil && !e.isState:
@@ -130,7 +130,7 @@ func isOpaque(m message.Message) bool {
 }
 
 // checkAnswer warns about a call that succeeded, and whose span has its input but not its output.
-func (s *span) checkAnswer(c *record.Call) {
+func (s *span) checkAnswer(c *request.Call) {
 	if len(c.Output) > 0 || c.Input == nil || s.partial || s.failed || s.hidesContent() {
 		return
 	}
@@ -145,7 +145,7 @@ func (s *span) checkAnswer(c *record.Call) {
 }
 
 // checkSearch warns if the search by shape reached a limit before it found all of a call. c is nil if it found none.
-func (s *span) checkSearch(c *record.Call) {
+func (s *span) checkSearch(c *request.Call) {
 	if s.found == nil || !s.found.isCut || s.partial || c != nil && c.Input != nil && (s.failed || len(c.Output) > 0 && c.Usage != nil) {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -126,7 +126,7 @@ var shapes = map[string]struct{ span, want string }{
 func TestShapeDecidesWhatASpanIs(t *testing.T) {
 	for name, c := range shapes {
 		r := readText(c.span, Options{})
-		got := summarize(r.span, cmp.Or(r.call, &record.Call{}))
+		got := summarize(r.span, cmp.Or(r.call, &request.Call{}))
 		if r.call == nil {
 			got = strings.TrimSpace("no call " + got)
 		}

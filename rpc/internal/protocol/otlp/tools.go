@@ -8,14 +8,14 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // execution returns the run of a tool span, or nil if it is a hand-off or stands for several runs.
-func (s *span) execution() *record.Execution {
+func (s *span) execution() *request.Execution {
 	a := s.attributes
-	e := &record.Execution{
+	e := &request.Execution{
 		TraceID: s.traceID, SpanID: s.id, Start: s.start, End: s.end, Failed: s.failed, Error: s.errorText(),
 		Name:       s.short("the tool's name", s.text(toolName)),
 		ToolCallID: s.short("the tool call id", s.text(toolCallID)),
@@ -56,7 +56,7 @@ func (s *span) execution() *record.Execution {
 	if result != nil {
 		e.Result = new(resultText(result))
 	}
-	if record.HandoffTarget(e.Name, e.Arguments) != "" {
+	if request.HandoffTarget(e.Name, e.Arguments) != "" {
 		return nil
 	}
 	return e
@@ -95,7 +95,7 @@ const maxUnpairedResults = 32
 
 // unpairedResults returns, as executions, the tool results that end an input which lacks their tool calls. OpenLIT leaves
 // the calls out of the history, so only the id joins such a result with the output that asked for it.
-func unpairedResults(c *record.Call) (executions []*record.Execution) {
+func unpairedResults(c *request.Call) (executions []*request.Execution) {
 	if c.PreviousCallID != "" { // the provider has the calls, and so has the session
 		return nil
 	}
@@ -105,7 +105,7 @@ func unpairedResults(c *record.Call) (executions []*record.Execution) {
 		} else if m.Role != message.Tool {
 			break
 		} else if m.ToolCallID != "" && len(m.ToolCallID) <= graph.MaxNameBytes && len(executions) < maxUnpairedResults {
-			executions = append(executions, &record.Execution{TraceID: c.TraceID, SessionKey: c.SessionKey, ToolCallID: m.ToolCallID, Result: new(m.Text()), Failed: m.IsError, Echo: true})
+			executions = append(executions, &request.Execution{TraceID: c.TraceID, SessionKey: c.SessionKey, ToolCallID: m.ToolCallID, Result: new(m.Text()), Failed: m.IsError, Echo: true})
 		}
 	}
 	return executions

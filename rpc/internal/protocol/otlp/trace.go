@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
@@ -68,7 +69,7 @@ func (s scope) without(own scope) scope {
 }
 
 // apply gives a call what it lacks.
-func (s scope) apply(c *record.Call) {
+func (s scope) apply(c *request.Call) {
 	c.SessionKey, c.Agent = cmp.Or(c.SessionKey, s.Session), cmp.Or(c.Agent, s.Agent)
 	c.Labels = c.Labels.Or(s.Labels)
 	if s.User != "" && c.SessionMetadata == nil {
@@ -106,9 +107,9 @@ type parts struct {
 	// Links are spans that are not kept, because their trace has no AI span yet or the cluster is at feature level 2.
 	Links []*link `json:"links,omitempty"`
 	// Scopes are the links of the kept spans that first had a session key or a user.
-	Scopes    []*link           `json:"scopes,omitempty"`
-	Fragments []*fragment       `json:"fragments,omitempty"`
-	Execution *record.Execution `json:"execution,omitempty"`
+	Scopes    []*link            `json:"scopes,omitempty"`
+	Fragments []*fragment        `json:"fragments,omitempty"`
+	Execution *request.Execution `json:"execution,omitempty"`
 }
 
 // date returns the time of the oldest fragment, or the zero time.
@@ -228,7 +229,7 @@ func (t tree) isTooDeep(spanID string) bool {
 
 // place gives a call its scope. A trace may hold several conversations, so once it has a key, sharing the trace is no
 // longer evidence that a call without one belongs to that session.
-func (t tree) place(c *record.Call) *record.Call {
+func (t tree) place(c *request.Call) *request.Call {
 	if own := t.links[c.SpanID]; own != nil { // an ancestor may outrank what the span says
 		if c.SessionKey == own.Session {
 			c.SessionKey = ""
@@ -247,19 +248,19 @@ func (t tree) place(c *record.Call) *record.Call {
 type trace struct {
 	id string
 	// calls, executions and arrived are those of the request, until the first round has handled them.
-	calls      []*record.Call
-	executions []*record.Execution
+	calls      []*request.Call
+	executions []*request.Execution
 	arrived    parts
 	// own has the ids of the request's spans. spans are those that are not kept yet, with the links that waited for an AI span.
 	own   map[string]bool
-	spans []*record.Span
+	spans []*request.Span
 	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted held the links among spans.
 	keeps   bool
 	adopted []*record.Pending
 	// scopes has the scopes that wait.
 	scopes []*link
 	// answers are the amendments that give calls the output of their parents.
-	answers []*record.Call
+	answers []*request.Call
 
 	links     map[string]*link
 	fragments map[string][]*fragment
@@ -279,12 +280,12 @@ type trace struct {
 }
 
 type waitingExecution struct {
-	*record.Execution
+	*request.Execution
 	pending *record.Pending
 }
 
 // executionID identifies an execution in its trace. One that is taken from a call's input has no span.
-func executionID(e *record.Execution) string { return cmp.Or(e.SpanID, "call "+e.ToolCallID) }
+func executionID(e *request.Execution) string { return cmp.Or(e.SpanID, "call "+e.ToolCallID) }
 
 func newTrace(id string) *trace {
 	return &trace{
@@ -355,7 +356,7 @@ func (t *trace) begin() {
 }
 
 // derivedCalls returns the calls that new fragments make, and amendments to earlier calls whose scope has changed.
-func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
+func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
 	reported := map[string]bool{}
 	for _, c := range t.calls {
 		reported[c.SpanID] = true
@@ -371,7 +372,7 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
 	before := newTree(t.before)
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
 		if l := t.links[id]; l.Call && !reported[id] && !now.scopeOf(id).equal(before.scopeOf(id)) {
-			amendments = append(amendments, now.place(&record.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
+			amendments = append(amendments, now.place(&request.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
 		}
 	}
 	for _, c := range t.answers {
@@ -382,7 +383,7 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*record.Call) {
 
 // prepare completes an execution with what the trace says. If content is not captured, no call will ever name the tool,
 // so the execution does not wait for one.
-func (t *trace) prepare(e *record.Execution, now tree) *record.Execution {
+func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
 	e.SessionKey = cmp.Or(e.SessionKey, now.scopeOf(e.SpanID).Session)
 	if now.users > 1 {
 		e.User = now.scopeOf(e.SpanID).User

@@ -1,0 +1,138 @@
+package dedup
+
+import (
+	"slices"
+	"strconv"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// IdentityKeys returns the lookup keys of a call: that of its span and that of its id, each nil if it has none. A call
+// with neither is identified by all that it says.
+func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
+	if c.CallID != "" {
+		byID = recorded.CallKey(c.CallID, c.Choice)
+	}
+	choice := strconv.Itoa(c.Choice)
+	switch {
+	case c.SpanID != "":
+		exact = c.ChoiceKey(c.SpanID)
+	case c.CallID == "":
+		exact = d.Digests().Sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
+			string(c.InputDigest), string(c.OutputDigest), message.JSONText(c.Usage), stored.Timestamp(c.Start).AsTime().String(), stored.Timestamp(c.End).AsTime().String())
+	}
+	return exact, byID
+}
+
+// FindCall returns the response of an earlier report of a call, or nil. own is the session that the call names.
+func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
+	exact, byID := IdentityKeys(d, c)
+	onlyContent := c.CallID == "" && c.SpanID == "" && c.Keyless()
+	for i, key := range [][]byte{exact, byID} {
+		if key == nil {
+			continue
+		}
+		for n := range d.Lookup(key, txn.MaxCandidates) {
+			if onlyContent && routing.NamesOtherUser(d, n.SessionId, c) {
+				continue
+			}
+			if n.GetResponse() == nil || n.Recording.Call == nil || !routing.MayShare(d, c, own, n.SessionId) {
+				continue
+			}
+			consistent := !isOtherAttempt(c, n, i == 0) && (i == 0 && !hasOtherID(n, byID) || i == 1 && !contradicts(d, c, n))
+			if consistent || isResent(c, n) {
+				return n
+			}
+		}
+	}
+	return findNested(d, c, own)
+}
+
+// hasOtherID reports whether a response has a call id, and no report gave it the one with the lookup key byID. Calls can
+// share a span: a log record that is emitted when a stream ends has the id of the span around the call.
+func hasOtherID(response *pb.Node, byID []byte) bool {
+	return byID != nil && response.Recording.Call.CallId != "" && !stored.HasKey(response, byID)
+}
+
+// ChildKey returns the lookup key of the calls whose spans are directly below a span.
+func ChildKey(c *request.Prepared, spanID string) []byte {
+	return stored.PlainKey("child", c.TraceID, spanID, strconv.Itoa(c.Choice))
+}
+
+// findNested returns the response of the model span directly above or below the call's, if the two are one call: a
+// framework and the client library that it calls both report it, often without an id.
+func findNested(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
+	if c.SpanID == "" {
+		return nil
+	}
+	same := func(n *pb.Node) bool {
+		return n.GetResponse() != nil && n.Recording.Call != nil && routing.MayShare(d, c, own, n.SessionId) && agrees(c, n) &&
+			!isPairedElsewhere(c, n)
+	}
+	if c.ParentSpanID != "" {
+		if n := d.Newest(c.ChoiceKey(c.ParentSpanID)); same(n) && !stored.HasKey(n, ChildKey(c, c.ParentSpanID)) {
+			return n
+		}
+	}
+	for n := range d.Lookup(ChildKey(c, c.SpanID), txn.MaxCandidates) {
+		if same(n) {
+			return n
+		}
+	}
+	return nil
+}
+
+// agrees reports whether the response of a nested span may be that of the call. Libraries format one output differently
+// and some invent ids, so equal token counts are enough. A failed attempt is not the call that succeeded.
+func agrees(c *request.Prepared, response *pb.Node) bool {
+	stored, tokens := response.Recording.Call, response.GetResponse().GetTokenUsage()
+	if c.Update != nil && (c.OutputDigest == nil || stored.OutputDigest == nil) { // parts of two calls would always agree
+		return false
+	}
+	if c.Usage != nil && tokens.GetTotalTokens() > 0 {
+		return c.Usage.Prompt == tokens.PromptTokens && c.Usage.Completion == tokens.CompletionTokens ||
+			c.OutputDigest != nil && slices.Equal(c.OutputDigest, stored.OutputDigest) // one of the counts is an estimate
+	}
+	if c.OutputDigest != nil && stored.OutputDigest != nil {
+		return slices.Equal(c.OutputDigest, stored.OutputDigest)
+	}
+	return stored.Failed == (c.Error != "") && (c.CallID == "" || stored.CallId == "" || c.CallID == stored.CallId)
+}
+
+// isOtherAttempt reports whether a call and a response with its id, or with its span (sameSpan), are a failed attempt and
+// a retry that succeeded. Those are two calls.
+func isOtherAttempt(c *request.Prepared, response *pb.Node, sameSpan bool) bool {
+	stored := response.Recording.Call
+	failed := stored.Failed && stored.OutputDigest == nil && c.Error == "" && c.Reply != nil
+	fails := c.Error != "" && c.Reply == nil && !stored.Failed && stored.OutputDigest != nil
+	switch {
+	case sameSpan: // a report without an input only completes another
+		return (failed || fails) && c.SharedSpan && len(c.Turns) > 0 && stored.InputCount > 0
+	case c.SpanID == "" || c.SharedSpan:
+		return failed || fails
+	}
+	// A span that failed but has output tokens reports a call that the model answered, as when its output did not parse.
+	return failed && response.GetResponse().GetTokenUsage().GetCompletionTokens() == 0 || fails && (c.Usage == nil || c.Usage.Completion == 0)
+}
+
+// contradicts reports whether a response with the call's id is of another call. Some local model servers and mocks
+// reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
+func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
+	stored := response.Recording.Call
+	if stored.InputCount > 0 && len(c.Turns) > 0 && int(stored.InputCount) != len(c.Turns) {
+		return true
+	}
+	if s := d.Session(response.SessionId); s == nil || s.Foreign {
+		return s == nil
+	}
+	return Differ(stored.OutputDigest, c.OutputDigest) || c.SpanID+stored.SpanId == "" && Differ(stored.InputDigest, c.InputDigest)
+}
+
+// Differ reports whether two digests are known and unequal.
+func Differ(a, b []byte) bool { return a != nil && b != nil && !slices.Equal(a, b) }

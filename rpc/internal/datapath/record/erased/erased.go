@@ -1,0 +1,154 @@
+// Package erased refuses the reports of what was erased in the last 24 hours. An erasure leaves marks of the keys of its
+// sessions, of its subject, and of the ids of its sessions, calls and traces.
+//
+// The package only reads those marks.
+package erased
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// check refuses a report that has a key that was erased after its date. The zero date is before every erasure.
+func check(d *txn.Draft, key []byte, date time.Time, field, what string) error {
+	if possible, err := d.Txn.MayBeErased(); !d.OK(err) || !possible {
+		return nil
+	}
+	at, err := d.Snap.ErasedAt(key)
+	if !d.OK(err) || !date.Before(at) {
+		return nil
+	}
+	message := fmt.Sprintf("%s was erased at %s", what, at.UTC().Format(time.RFC3339))
+	if !date.IsZero() {
+		message += ", and the report is dated before that"
+	}
+	return &graph.Error{Kind: graph.Precondition, Reason: recorded.ReasonErased, Field: field, Message: message}
+}
+
+// CheckKey refuses a report that is dated before the erasure of its session key. One without a date is new.
+func CheckKey(d *txn.Draft, keys [][]byte, date time.Time) error {
+	if len(keys) == 0 || date.IsZero() {
+		return nil
+	}
+	const what = "the session with this key"
+	return cmp.Or(check(d, keys[0], date, "session_key", what), check(d, keys[1], date, "session_key", what))
+}
+
+func CheckTrace(d *txn.Draft, traceID string, date time.Time) error {
+	if traceID == "" {
+		return nil
+	}
+	return check(d, recorded.TraceMark(traceID), date, "trace_id", "a session of this trace")
+}
+
+// CheckSubject refuses a call that is dated before the erasure of a subject in its session metadata.
+func CheckSubject(d *txn.Draft, c *request.Prepared, date time.Time) error {
+	for key, value := range c.SessionMetadata {
+		if date.IsZero() {
+			break
+		}
+		if err := check(d, recorded.SubjectMark(d.Snap.Digester(), key, value), date, "session_metadata", "a subject of the session"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckCall refuses a call that an erasure would have removed, had it arrived in time. If an earlier report of
+// it was stored without the erased key or subject, it also returns that session.
+func CheckCall(d *txn.Draft, c *request.Prepared) (earlierSessionID string, _ error) {
+	if possible, err := d.Txn.MayBeErased(); !d.OK(err) || !possible {
+		return "", nil
+	}
+	for _, id := range []string{c.TraceID, c.CallID} {
+		if err := check(d, recorded.TaskMark(id), time.Time{}, "", "the dataset item of this call"); err != nil {
+			return "", err
+		}
+	}
+	date := stored.FirstTime(c.Start, c.End)
+	byKey, bySubject := CheckKey(d, c.SessionKeys, date), CheckSubject(d, c, date)
+	if byKey != nil || bySubject != nil {
+		if id := dedup.FindCall(d, c, nil).GetSessionId(); id != "" && (bySubject != nil || !d.IsKeyed(id)) {
+			earlierSessionID = id
+		}
+		return earlierSessionID, cmp.Or(byKey, bySubject)
+	}
+	// Without a span, an id or a date, a call cannot be distinguished from a new one with the same content.
+	exact, byID := dedup.IdentityKeys(d, c)
+	if exact != nil && (c.SpanID != "" || !date.IsZero()) {
+		if err := check(d, exact[:recorded.MarkBytes], date, "", "this call"); err != nil {
+			return "", err
+		}
+	}
+	// A trace may hold several conversations, and some model servers reuse ids, so these do not count for another session.
+	if c.SessionID != "" || c.SessionKey != "" && check(d, c.SessionKeys[0], time.Time{}, "", "") == nil {
+		return "", nil
+	}
+	if byID != nil {
+		if err := check(d, byID[:recorded.MarkBytes], date, "call_id", "the call with this id"); err != nil {
+			return "", err
+		}
+	}
+	if err := CheckTrace(d, c.TraceID, date); err != nil && !IsOfRemainingUser(d, c) {
+		return "", err
+	}
+	return "", nil
+}
+
+func isErased(d *txn.Draft, mark []byte) bool { return check(d, mark, time.Time{}, "", "") != nil }
+
+// IsOfRemainingUser reports whether a call in an erased trace names another user than the erased sessions did.
+func IsOfRemainingUser(d *txn.Draft, c *request.Prepared) bool {
+	digester := d.Snap.Digester()
+	for key, value := range c.SessionMetadata {
+		if isErased(d, recorded.SubjectMark(digester, key, value)) {
+			return false
+		}
+	}
+	users := digester.Users(c.SessionMetadata, nil)
+	for digest := range users {
+		if isErased(d, recorded.UserMark(digest)) {
+			return false
+		}
+	}
+	return len(users) > 0 && !isErased(d, recorded.UnnamedMark(c.TraceID))
+}
+
+// IsLateRoot reports whether a span is the late root of a trace of which a session was erased while it ran.
+func IsLateRoot(d *txn.Draft, s *request.Span) bool {
+	return s.ParentSpanId == "" && !s.OfCall && CheckTrace(d, s.TraceId, stored.TimeOrZero(s.StartTime)) != nil
+}
+
+// CheckScore refuses a placed score of something erased. A score starts no session, so one that would wait for an
+// erased session key is refused whatever its date: it must not attach to the next user of that key.
+func CheckScore(d *txn.Draft, n *pb.Node, sessionKeys [][]byte) error {
+	s := n.Recording.GetScore()
+	if n.SessionId != "" {
+		return CheckKey(d, sessionKeys, s.Timestamp.AsTime())
+	}
+	var undated time.Time
+	switch ids := n.Recording.GetOrigin().GetSessionIds(); {
+	case s.TraceId != "":
+		return cmp.Or(CheckTrace(d, s.TraceId, undated), check(d, recorded.NodeMark(s.TraceId), undated, "trace_id", "this turn"))
+	case len(ids) > 0:
+		return check(d, recorded.NodeMark(ids[0]), undated, "session_id", "this session")
+	case len(sessionKeys) > 0:
+		const what = "the session with this key"
+		return cmp.Or(check(d, sessionKeys[0], undated, "session_key", what), check(d, sessionKeys[1], undated, "session_key", what))
+	case s.CallId != "":
+		return check(d, recorded.CallMark(s.CallId), undated, "call_id", "the call with this id")
+	case s.ResponseId != "":
+		const what = "this response"
+		return cmp.Or(check(d, recorded.NodeMark(s.ResponseId), undated, "response_id", what), check(d, recorded.CallMark(s.ResponseId), undated, "response_id", what))
+	}
+	return nil
+}

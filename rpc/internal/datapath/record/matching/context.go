@@ -1,0 +1,73 @@
+package matching
+
+import (
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Cursor is where a conversation stands after some of its messages.
+type Cursor struct {
+	// EntryID is the last entry, and PromptID the last prompt.
+	EntryID, PromptID string
+	// ReplyID is the response of the last reply. calls are its tool calls that have no result yet; the others have no name.
+	ReplyID string
+	Calls   []message.ToolCall
+}
+
+// Answer returns the index of the tool call that a result answers, or -1: by id, else the first open one of that name.
+func (t *Cursor) Answer(m message.Message) int {
+	i := slices.IndexFunc(t.Calls, func(c message.ToolCall) bool { return c.Name != "" && m.ToolCallID != "" && c.ID == m.ToolCallID })
+	if i < 0 {
+		i = slices.IndexFunc(t.Calls, func(c message.ToolCall) bool {
+			return c.Name != "" && (c.ID == "" || m.ToolCallID == "") && (m.Name == "" || m.Name == c.Name)
+		})
+	}
+	if i >= 0 {
+		t.Calls[i].Name = ""
+	}
+	return i
+}
+
+// SetContext stores the entries of an input as runs. The inherited runs come after its leading system messages. A
+// message without an entry is in the run of the next one that has one.
+func SetContext(stored *pb.ModelCall, input []*request.Message, inherited []*pb.ContextRun) {
+	count, skipped := 0, uint32(0)
+	inherit := func() {
+		for _, run := range inherited {
+			stored.Context, count = append(stored.Context, &pb.ContextRun{LastEntryId: run.LastEntryId, Count: run.Count}), count+int(run.Count)
+		}
+		inherited = nil
+	}
+	for _, in := range input {
+		if !in.Role.IsInstruction() {
+			inherit()
+		}
+		switch {
+		case in.Entry == nil:
+			skipped++
+		case skipped > 0:
+			stored.Context = append(stored.Context, &pb.ContextRun{LastEntryId: in.Entry.Id, Count: skipped + 1})
+			skipped = 0
+		default:
+			stored.Context = AppendRun(stored.Context, in.Entry)
+		}
+		if in.Reasoning {
+			stored.Reasoning = append(stored.Reasoning, make([]byte, count/8+1-len(stored.Reasoning))...)
+			stored.Reasoning[count/8] |= 1 << (count % 8)
+		}
+		count++
+	}
+	inherit()
+}
+
+func AppendRun(runs []*pb.ContextRun, entry *pb.Node) []*pb.ContextRun {
+	if n := len(runs); n > 0 && runs[n-1].LastEntryId == stored.Entry(entry).ParentId {
+		runs[n-1] = &pb.ContextRun{LastEntryId: entry.Id, Count: runs[n-1].Count + 1}
+		return runs
+	}
+	return append(runs, &pb.ContextRun{LastEntryId: entry.Id, Count: 1})
+}

@@ -1,0 +1,152 @@
+package request
+
+import (
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+func (e *Execution) HasFailed() bool { return e.Failed || e.Error != "" }
+
+// A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
+// TraceID and SpanID, completes it. Strings must be valid UTF-8.
+type Call struct {
+	// SessionKey or SessionID selects the session. With neither, the call joins one by its ids, trace or history.
+	SessionKey, SessionID string
+	SessionMetadata       map[string]string
+	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
+	CallID, PreviousCallID string
+	// TraceID and SpanID are in hex.
+	Service, TraceID, SpanID string
+	// ParentSpanID lets a model span and the model span directly above it count as one call, if they agree.
+	ParentSpanID string
+	// Reporter names the instrumentation. Reports without common ids are merged only if both have one, and those differ.
+	Reporter string
+	// SharedSpan says that the span may be around several calls, such as a failed attempt and its retry.
+	SharedSpan bool
+	// Amendment marks a report that only completes a known call, and is otherwise ignored.
+	Amendment bool
+	// Update, if not nil, lets the report replace what earlier ones said. The batch must have its span too.
+	Update *Update
+	// Aside marks a call that the server makes about the session with SessionID, and that needs a CallID. It is no part of the
+	// conversation: its input is stored as hidden messages, and its response has no prompt.
+	Aside bool
+	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
+	IgnoreTrace bool
+	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
+	Instrumentation string
+	// SeveralUsers says that the trace names more than one user. [SeparateUsers] must follow the batch.
+	SeveralUsers bool
+	// Assembled marks an input that was put together from log records, of which some may still be missing.
+	Assembled bool
+	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
+	Input, Output []message.Message
+	// Usage is nil if the report has none. Of several reports the highest counts are kept.
+	Usage               *message.Usage
+	Model, FinishReason string
+	Error               string
+	// Start and End are zero if unknown.
+	Start, End time.Time
+	Agent      string
+	Template   *Template
+	// Tools and Parameters are decoded JSON.
+	Tools      []any
+	Parameters map[string]any
+	// Metadata becomes custom metadata of the response.
+	Metadata  map[string]string
+	MemoryIDs []string
+	// Executions are runs of the tools that this call's input or output names.
+	Executions []*Execution
+	// UsageProblem describes the token counts that Usage does not account for.
+	UsageProblem string
+	// Incomplete marks an input that lacks something that the model saw.
+	Incomplete bool
+
+	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
+	Labels    recorded.Labels
+	Documents []*pb.Document
+	// FirstToken is the time from Start to the first token, 0 if unknown.
+	FirstToken time.Duration
+	// PromptName and PromptVersion name a managed prompt.
+	PromptName, PromptVersion string
+	// Cost is what the application says that the call cost in USD, or nil.
+	Cost        *float64
+	ServiceTier string
+	Sent        *pb.SentRequest
+
+	// Host is who served the call ([message.Host]), and HourWrites the share of its cache writes that lasts one hour. They
+	// are stored from feature level 4 on.
+	Host       string
+	HourWrites int64
+
+	// Resent stands for the part of the request that was recognized. Input lacks its messages.
+	Resent resent
+	// Shortened is set if the request left out the input of an earlier call.
+	Shortened *shortened
+	// MatchAll matches the input from its first message. Tests compare the result with that of resuming.
+	MatchAll bool
+}
+
+// A Template is an existing template (ID), or one that is created on first use.
+type Template struct {
+	ID, Name, Version, Text string
+	Variables               map[string]string
+}
+
+// An Execution is one run of a tool. It completes the invocation with the same ToolCallID or, if either lacks one, the
+// first of that Name that has no execution yet, preferring equal Arguments.
+type Execution struct {
+	// TraceID and SessionKey say where to look: among the responses of the trace, then the latest of the session.
+	// An execution within a Call needs neither.
+	SessionKey, TraceID, SpanID string
+	ToolCallID, Name, Arguments string
+	// User, if not empty, excludes the responses of other users in the trace.
+	User string `json:"-"`
+	// Result is nil if unknown. A result in a later call's input replaces it, because that is what the model saw.
+	Result     *string
+	Failed     bool
+	Error      string
+	Start, End time.Time
+	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
+	Echo bool `json:",omitempty"`
+	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.
+	Create bool
+	// Streamed marks a run that may begin, and even end, before its call does. Create then takes the first response after
+	// Requested, when that call was sent, or the response nearest to Start if Requested is zero.
+	Streamed  bool      `json:",omitempty"`
+	Requested time.Time `json:",omitzero"`
+}
+
+// NamesPrompt reports whether t, which may be nil, refers to a managed prompt by its name and version.
+func (t *Template) NamesPrompt() bool {
+	return t != nil && t.ID == "" && t.Text == "" && t.Name != "" && t.Version != ""
+}
+
+// RecordCallReporter is the Reporter of every RecordCall request, and so of the SDKs' wrap.
+const RecordCallReporter = "RecordCall"
+
+// A Span is a span to keep. It needs feature level 3.
+type Span struct {
+	// StoredSpan must fit into a node. Its documents are set when it is planned.
+	*pb.StoredSpan
+	Documents []*pb.Document
+	// SessionKey and User are the span's own, or those of an ancestor.
+	SessionKey, User string
+	// SessionMetadata is added to the session of a span without a User.
+	SessionMetadata map[string]string
+	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.
+	Unattributed bool
+	// SeveralUsers is as in [Call].
+	SeveralUsers bool
+	// OfCall marks the span of a call in the same batch. It is not kept if that is refused.
+	OfCall bool
+	// Move marks a span that is kept already and only names its ids. It moves to the session of its key.
+	Move bool
+	// Update, if not nil, merges the span into the one that is kept.
+	Update *Update
+	// Sender is whom an embedding or reranking call is counted for.
+	Sender tally.Sender
+}

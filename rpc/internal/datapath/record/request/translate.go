@@ -1,0 +1,160 @@
+package request
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// maxJSONDepth bounds the nesting of the JSON values in a request.
+const maxJSONDepth = 64
+
+// FromRequest translates a RecordCall request. Its own fields take precedence over those of a provider's body in its
+// input or output.
+func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
+	v := &Validator{}
+	input, err := message.ParseRequest(v.decode("input", req.GetInput(), 0))
+	v.parsed("input", err)
+	output, err := message.ParseResponse(v.decode("output", req.GetOutput(), 0))
+	v.parsed("output", err)
+	system, err := message.ParseSystem(v.decode("system", req.GetSystem(), 0))
+	v.parsed("system", err)
+	counts, _ := v.decode("usage", structpb.NewStructValue(req.GetUsage()), 0).(map[string]any)
+	stated, err := message.ReadUsage(counts, false)
+	v.parsed("usage", err)
+	usage := stated.Usage
+	if usage == nil && len(counts) > 0 {
+		v.fail("usage", "has no known count; use prompt_tokens and completion_tokens")
+	} else if key := misspelledCount(counts, usage); key != "" {
+		v.fail("usage", "has the unknown count %.60q and lacks a known one; use prompt_tokens and completion_tokens", key)
+	}
+	c := &Call{
+		SessionKey: req.GetSessionKey(), SessionID: req.GetSessionId(), SessionMetadata: req.GetSessionMetadata(),
+		CallID: cmp.Or(req.GetCallId(), output.ID), PreviousCallID: cmp.Or(req.GetPreviousCallId(), input.PreviousID),
+		Service: req.GetService(), TraceID: req.GetTraceId(), SpanID: req.GetSpanId(),
+		Input: slices.Concat(system, input.Messages), Output: output.Messages, Usage: cmp.Or(usage, output.Usage),
+		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: cmp.Or(req.GetError(), output.Error),
+		Start: v.time("start_time", req.GetStartTime()), End: v.time("end_time", req.GetEndTime()),
+		Agent: req.GetAgent(), Tools: input.Tools, Metadata: req.GetMetadata(), MemoryIDs: req.GetMemoryIds(),
+		Labels: recorded.Labels{req.GetEnvironment(), req.GetRelease(), req.GetTags()}, Documents: req.GetDocuments(),
+	}
+	if tools, _ := v.decode("tools", structpb.NewListValue(req.GetTools()), 0).([]any); len(tools) > 0 {
+		c.Tools = tools
+	}
+	c.Parameters = map[string]any{}
+	parameters, _ := v.decode("parameters", structpb.NewStructValue(req.GetParameters()), 0).(map[string]any)
+	maps.Copy(c.Parameters, input.Parameters)
+	maps.Copy(c.Parameters, parameters)
+	v.Name("host", req.GetHost())
+	v.Name("service_tier", req.GetServiceTier())
+	c.Host = message.Host(req.GetHost())
+	c.ServiceTier = req.GetServiceTier()
+	c.describe(output, stated)
+	v.handoffs(req.GetHandoffs())
+	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
+	if t := req.GetTemplate(); t != nil {
+		c.Template = &Template{ID: t.Id, Name: t.Name, Version: t.Version, Text: t.Text, Variables: t.Variables}
+	}
+	for i, e := range req.GetToolExecutions() {
+		path := fmt.Sprintf("tool_executions[%d].", i)
+		c.Executions = append(c.Executions, &Execution{
+			ToolCallID: e.ToolCallId, Name: e.Name, Arguments: e.Arguments, Result: e.Result, Failed: e.Failed, Error: e.Error,
+			Start: v.time(path+"start_time", e.StartTime), End: v.time(path+"end_time", e.EndTime),
+		})
+	}
+	return c, v.Err
+}
+
+// UsageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.
+const UsageWarningMetadata = "usage_warning"
+
+// describe adds what the bodies of a request say about the call. stated is the request's own usage.
+func (c *Call) describe(output message.Response, stated message.Counts) {
+	c.Reporter = RecordCallReporter
+	c.SharedSpan = c.SpanID != ""
+	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
+		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
+	name, version := message.StoredPrompt(c.Parameters)
+	c.PromptName, c.PromptVersion = recorded.Clip(name, graph.MaxNameBytes), recorded.Clip(version, graph.MaxNameBytes)
+	requestedTier, _ := c.Parameters["service_tier"].(string)
+	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, requestedTier)
+	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
+	c.UsageProblem = output.UsageProblem
+	if stated.Usage != nil {
+		c.UsageProblem = stated.Problem()
+	}
+}
+
+// misspelledCount returns an unknown member that counts tokens, if the input or the output count is missing. Providers
+// add members of their own, so an unknown member beside both counts is no error.
+func misspelledCount(counts map[string]any, usage *message.Usage) (found string) {
+	if usage == nil || usage.Prompt > 0 && usage.Completion > 0 {
+		return ""
+	}
+	for _, key := range slices.Sorted(maps.Keys(counts)) {
+		n, isNumber := counts[key].(float64)
+		known, _ := message.ParseUsage(map[string]any{key: counts[key]})
+		if name := strings.ToLower(key); isNumber && n == 0 && known != nil {
+			return ""
+		} else if n > 0 && known == nil && strings.Contains(name, "tok") && !strings.Contains(name, "total") {
+			found = key
+		}
+	}
+	return found
+}
+
+// parsed turns an error of the message parser into a refusal of a field.
+func (v *Validator) parsed(field string, err error) {
+	var bad *message.Error
+	if errors.As(err, &bad) {
+		v.fail(field+bad.Path, "%s", bad.Problem)
+	}
+}
+
+func (v *Validator) time(field string, t *timestamppb.Timestamp) time.Time {
+	v.Err = cmp.Or(v.Err, graph.CheckTime(field, t))
+	if t.GetSeconds() == 0 && t.GetNanos() == 0 {
+		return time.Time{}
+	}
+	return t.AsTime()
+}
+
+// decode is Value.AsInterface with a bound on the depth. It refuses numbers that JSON cannot express.
+func (v *Validator) decode(field string, value *structpb.Value, depth int) any {
+	if depth > maxJSONDepth {
+		v.fail(field, "is nested more than %d levels deep", maxJSONDepth)
+		return nil
+	}
+	switch kind := value.GetKind().(type) {
+	case *structpb.Value_StructValue:
+		o := make(map[string]any, len(kind.StructValue.GetFields()))
+		for key, member := range kind.StructValue.GetFields() {
+			o[key] = v.decode(field, member, depth+1)
+		}
+		return o
+	case *structpb.Value_ListValue:
+		list := make([]any, len(kind.ListValue.GetValues()))
+		for i, element := range kind.ListValue.GetValues() {
+			list[i] = v.decode(field, element, depth+1)
+		}
+		return list
+	case *structpb.Value_NumberValue:
+		if math.IsNaN(kind.NumberValue) || math.IsInf(kind.NumberValue, 0) {
+			v.fail(field, "has a number that is not finite")
+		}
+	}
+	return value.AsInterface()
+}

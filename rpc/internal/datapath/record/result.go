@@ -1,0 +1,58 @@
+package record
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+)
+
+// A Batch is calls and tool executions in any order, of any sessions. The executions are matched after the calls.
+type Batch struct {
+	Calls      []*request.Call
+	Executions []*request.Execution
+	// Spans are planned last, in their order.
+	Spans []*request.Span
+	// NeedsMore, if set, reports whether the caller has more to commit for an item, whose trace is incomplete until then.
+	// index counts through the calls, the executions and the spans.
+	NeedsMore func(traceID string, index int, r Result) bool
+	// sequence, if not nil, sets the order of all items instead.
+	sequence *sequence
+}
+
+// Results has one entry for each call, execution and span of a batch.
+type Results struct {
+	Calls, Executions, Spans []Result
+	// Marks show the traces that need more as incomplete. The caller removes them with [UpdatePending].
+	Marks []*Pending
+}
+
+// Result is what became of one call, execution or span.
+type Result struct {
+	// Err refuses this item alone, and would do so again. Nothing of it was stored.
+	Err       error
+	SessionID string
+	// NodeID is the response, the tool invocation or the span. It is empty for an execution that matches nothing yet.
+	NodeID            string
+	PromptID          string
+	ToolInvocationIDs []string
+	// ContinuationToken lets a later call leave out the input of this one. It may be empty.
+	ContinuationToken string
+	request.Notes
+	// Merged is true if the report joined a call that another reporter had reported. It is false when it is sent again.
+	Merged bool
+	// LikelyDuplicateOf is a response that is probably the same call, but could not be merged with this one.
+	LikelyDuplicateOf string
+	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
+	Merge *routing.Merge
+	// hasOtherReports is true if the response has reports of several reporters.
+	hasOtherReports bool
+	// checked is the call as the plan compared it with the erased subjects, if it has session metadata.
+	checked *request.Prepared
+	// unguarded is the report, if some of its evidence was no condition of the plan.
+	unguarded *dedup.Report
+	// erasedSessionID is set beside Err if the call's key or subject was erased, and an earlier report of the call, which
+	// lacked it, is in this session.
+	erasedSessionID string
+	// erasedResponseID takes its place if the session is another user's.
+	erasedResponseID string
+}

@@ -1,0 +1,197 @@
+package routing
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Named returns the latest session with the key or the id that a call names, or nil. An unknown id is an error.
+func Named(d *txn.Draft, c *request.Prepared) (*txn.Session, error) {
+	if c.SessionID == "" {
+		return ByKey(d, c.SessionKeys), nil
+	}
+	id := strings.ToLower(c.SessionID)
+	s := latest(d, d.Session(id))
+	if s == nil {
+		return nil, stored.NotFound("session", "Session", id)
+	}
+	return s, nil
+}
+
+// SessionOfKey returns the id of the latest session with a session key.
+func SessionOfKey(snap *txn.Snapshot, key string) (string, error) {
+	v, d := &request.Validator{}, snap.Draft()
+	v.Text("session_key", key, recorded.MaxSessionKeyBytes)
+	if s := ByKey(d, d.Digests().SessionKeys(key)); s != nil {
+		return s.ID, d.Err
+	}
+	return "", cmp.Or[error](v.Err, d.Err, &graph.Error{Kind: graph.NotFound, Message: "no session has this session_key", ResourceType: "session"})
+}
+
+// MayShare reports whether a call may belong to a session: different keys never merge.
+func MayShare(d *txn.Draft, c *request.Prepared, own *txn.Session, id string) bool {
+	if c.SessionID != "" {
+		return latest(d, d.Session(id)) == own
+	}
+	return c.SessionKey == "" || !d.IsKeyed(id) || slices.ContainsFunc(c.SessionKeys, func(key []byte) bool { return stored.HasKey(d.Node(id), key) })
+}
+
+// Continues reports whether the session is a successor of another, or in its series.
+func Continues(d *txn.Draft, session *txn.Session, id string) bool {
+	if SeriesOf(d, id) == SeriesOf(d, session.ID) {
+		return true
+	}
+	for seen := map[string]bool{}; id != "" && id != session.ID && !seen[id]; {
+		seen[id], id = true, d.Newest(recorded.SuccessorKey(id)).GetId()
+	}
+	return id == session.ID
+}
+
+const (
+	// joinWindow is how far apart in time two calls without a key may be, and still join by their history.
+	joinWindow = 24 * time.Hour
+	// maxJoinReplies bounds the replies in an input, from its end, that are looked up to find the call that it extends.
+	maxJoinReplies = 64
+)
+
+// ByKey returns the newest session with one of the lookup keys, or nil.
+func ByKey(d *txn.Draft, keys [][]byte) *txn.Session {
+	for _, key := range keys {
+		if n := d.Newest(key); n != nil {
+			return latest(d, d.Session(head(d, n, key).Id))
+		}
+	}
+	return nil
+}
+
+// latest follows a closed or archived session to the last of the sessions that continue it.
+func latest(d *txn.Draft, s *txn.Session) *txn.Session {
+	for seen := map[*txn.Session]bool{}; s != nil && !s.Active && !seen[s]; {
+		seen[s] = true
+		if next := d.Session(d.Newest(recorded.SuccessorKey(s.ID)).GetId()); next != nil {
+			s = next
+		}
+	}
+	return s
+}
+
+// related returns the session that a new call belongs to by its ids or, if it has no key, by its history; or nil.
+func related(d *txn.Draft, c *request.Prepared) *txn.Session {
+	if c.SessionID != "" {
+		return nil
+	}
+	var n *pb.Node
+	if c.PreviousCallID != "" {
+		n = d.Newest(recorded.CallKey(c.PreviousCallID, 0))
+	}
+	if n == nil && c.TraceID != "" && !c.IgnoreTrace {
+		n = newestToJoin(d, recorded.TraceKey(c.TraceID), c)
+	}
+	if n != nil {
+		return latest(d, d.Session(n.SessionId))
+	}
+	return relatedByHistory(d, c)
+}
+
+func relatedByHistory(d *txn.Draft, c *request.Prepared) *txn.Session {
+	if !c.Keyless() {
+		return nil
+	}
+	// A later call that arrived first has this call's input and output in its history.
+	if c.OutputDigest != nil && len(c.Turns) > 0 {
+		if ids := recentSessions(d, request.HistoryKey(d, c, request.ImpliedReply, len(c.Turns)), c); len(ids) == 1 {
+			return latest(d, d.Session(ids[0]))
+		}
+	}
+	for i, replies := len(c.Turns)-1, 0; i >= 0 && replies < maxJoinReplies; i-- {
+		if !c.Turns[i].IsReply() {
+			continue
+		}
+		replies++
+		if ids := recentSessions(d, request.HistoryKey(d, c, request.RecordedReply, i), c); len(ids) == 1 {
+			return latest(d, d.Session(ids[0]))
+		} else if len(ids) > 1 {
+			break
+		}
+	}
+	return nil
+}
+
+// recentSessions returns up to two sessions that have a response with a key within joinWindow of the call.
+func recentSessions(d *txn.Draft, key []byte, c *request.Prepared) (ids []string) {
+	for n := range d.Lookup(key, txn.MaxCandidates) {
+		isRecent := d.TimeOf(n).Sub(stored.FirstTime(c.Start, c.End, d.Snap.Now)).Abs() <= joinWindow
+		if isRecent && !slices.Contains(ids, n.SessionId) && !NamesOtherUser(d, n.SessionId, c) {
+			ids = append(ids, n.SessionId)
+			if len(ids) == 2 {
+				break
+			}
+		}
+	}
+	return ids
+}
+
+// Loose returns the session of a trace's spans if it has neither a key nor a call. Those spans came first.
+func Loose(d *txn.Draft, c *request.Prepared) *txn.Session {
+	if c.TraceID == "" || !d.KeepsTraces() {
+		return nil
+	}
+	if s := sessionOfSpans(d, c); IsLoose(d, s) {
+		return s
+	}
+	return nil
+}
+
+// IsLoose reports whether a session, which may be nil, is active and has neither a key nor a call.
+func IsLoose(d *txn.Draft, s *txn.Session) bool {
+	if s == nil || !s.Active || s.HasCall || d.IsKeyed(s.ID) {
+		return false
+	}
+	if s.Position != 0 {
+		responses, err := d.View.CountNodes(s.Position, stored.ResponseType)
+		s.HasCall = !d.OK(err) || responses > 0
+	}
+	return !s.HasCall
+}
+
+// sessionOfSpans returns the session of the newest span that a call may join, or else of a file of its trace, or nil.
+func sessionOfSpans(d *txn.Draft, c *request.Prepared) *txn.Session {
+	n := newestToJoin(d, recorded.TraceSpansKey(c.TraceID), c)
+	if n == nil {
+		n = newestToJoin(d, recorded.TraceMediaKey(c.TraceID), c)
+	}
+	return d.Session(n.GetSessionId())
+}
+
+// OfTrace returns the session of the newest call in its trace that a call may join, or else of a span, or nil.
+func OfTrace(d *txn.Draft, c *request.Prepared) *txn.Session {
+	return cmp.Or(d.Session(newestToJoin(d, recorded.TraceKey(c.TraceID), c).GetSessionId()), sessionOfSpans(d, c))
+}
+
+// HasSessionKey reports whether a session, which may be nil, has the key of a call.
+func HasSessionKey(d *txn.Draft, s *txn.Session, c *request.Prepared) bool {
+	return s != nil && slices.ContainsFunc(c.SessionKeys, func(key []byte) bool { return stored.HasKey(d.Node(s.ID), key) })
+}
+
+// newestToJoin returns the newest node with a key of a call's trace whose session the call may join, or nil. Among several
+// users, a call without one says nothing about a session with one, and the reverse.
+func newestToJoin(d *txn.Draft, key []byte, c *request.Prepared) *pb.Node {
+	for n := range d.Lookup(key, txn.MaxCandidates) {
+		if NamesOtherUser(d, n.SessionId, c) || recorded.HoldsSharedSpans(d.Node(n.SessionId)) {
+			continue
+		}
+		if !c.SeveralUsers || n.Type != stored.ResponseType || c.NamesUser() == (len(d.UsersOf(n.SessionId)) > 0) {
+			return n
+		}
+	}
+	return nil
+}

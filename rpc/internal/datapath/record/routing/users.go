@@ -1,0 +1,44 @@
+package routing
+
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// UsersOfKey returns the users of the latest session with a session key.
+func UsersOfKey(snap *txn.Snapshot, key string) (users subject.Users, err error) {
+	d := snap.Draft()
+	if s := ByKey(d, d.Digests().SessionKeys(key)); s != nil {
+		users = d.UsersOf(s.ID)
+	}
+	return users, d.Err
+}
+
+func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
+	return d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
+}
+
+// NamesOtherUser reports whether a session and a call each name a user, and not the same. Two users can have the same
+// trace, or the same history, such as a greeting.
+func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
+	if !d.KeepsTraces() || !c.NamesUser() {
+		return false
+	}
+	for _, key := range subject.UserKeys() {
+		kept, sent := d.Node(sessionID).GetSession().GetMetadata()[key], c.SessionMetadata[key]
+		if kept != "" && sent != "" && (kept == sent || d.HasNoDigests(sessionID)) {
+			return kept != sent
+		}
+	}
+	return d.UsersOf(sessionID).Differ(d.Snap.Digester().Users(c.SessionMetadata, nil))
+}
+
+// IsMisplaced reports whether a call joined another user's session by its trace, before its own user was known.
+func IsMisplaced(d *txn.Draft, c *request.Prepared) bool {
+	if !c.SeveralUsers {
+		return false
+	}
+	in := d.Session(d.Newest(c.ChoiceKey(c.SpanID)).GetSessionId())
+	return in != nil && !in.Held && !in.Foreign && !HasSessionKey(d, in, c) && NamesOtherUser(d, in.ID, c)
+}

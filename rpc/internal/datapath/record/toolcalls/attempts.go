@@ -1,0 +1,137 @@
+package toolcalls
+
+// This file completes a tool invocation with its executions. One tool call may have several: nested spans that report
+// one run, and retries. Their order of arrival does not matter.
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// executionErrorMetadata keeps the error of the first failed execution. The invocation's own error becomes what the
+// model saw, or is cleared by a retry.
+const executionErrorMetadata = "execution_error"
+
+// An attempt says how an execution relates to the one that has decided the outcome of an invocation.
+type attempt int
+
+const (
+	sameAttempt attempt = iota
+	// earlierAttempt ended before the deciding one began, and laterAttempt began after that had failed.
+	earlierAttempt
+	laterAttempt
+)
+
+// attemptOf compares an execution with an invocation's. Without times, a success is taken to follow a failure.
+func attemptOf(tool *pb.Node, e *request.Execution) attempt {
+	t, r := tool.GetToolInvocation(), tool.GetRecording()
+	if r.GetExecutionDigest() == nil || e.Echo {
+		return sameAttempt
+	}
+	hasFailed := t.Status == statusFailed && t.Metadata[executionErrorMetadata] != ""
+	start, began := stored.FirstTime(e.Start, e.End), time.Unix(0, graph.Time(tool))
+	switch ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond); {
+	case hasFailed && (start.IsZero() || start.After(began) && !start.Before(ended)):
+		return laterAttempt
+	case start.IsZero() && e.HasFailed() && t.Status == statusSuccess && r.SpanId == e.SpanID:
+		return earlierAttempt
+	case !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0) && start.Before(began) && !stored.FirstTime(e.End, start).After(began):
+		return earlierAttempt
+	}
+	return sameAttempt
+}
+
+// isRetry reports whether an execution and that of an invocation are a failure and the attempt after it.
+func isRetry(tool *pb.Node, e *request.Execution) bool {
+	a := attemptOf(tool, e)
+	return a == laterAttempt || a == earlierAttempt && e.HasFailed()
+}
+
+// complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
+func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
+	t, r, a := n.GetToolInvocation(), n.Recording, attemptOf(n, e)
+	decides := r.ExecutionDigest == nil || a == laterAttempt || a == sameAttempt && !e.Echo && e.HasFailed() && t.Status != statusFailed
+	// An execution is counted only if a key will show it to be a repeat when it is sent again.
+	if isRetry(n, e) && len(r.Keys) < graph.MaxLookupKeys {
+		t.RetryCount++
+	}
+	text := e.Result
+	if e.Error != "" {
+		text = &e.Error
+	}
+	if e.HasFailed() && !e.Echo {
+		if t.Metadata == nil {
+			t.Metadata = map[string]string{}
+		}
+		recorded.AddMissing(t.Metadata, map[string]string{executionErrorMetadata: recorded.Clip(cmp.Or(e.Error, statusFailed), recorded.MaxErrorBytes)})
+	}
+	if a == laterAttempt {
+		t.Status, text = statusPending, cmp.Or(text, new(""))
+	}
+	if a != earlierAttempt {
+		if text != nil && r.ResultDigest == nil {
+			setOutcome(n, new(*text), e.HasFailed())
+		} else {
+			setOutcome(n, nil, e.HasFailed())
+		}
+	}
+	if decides {
+		stored.AddKey(n, r.ExecutionDigest)
+		r.ExecutionDigest, r.TraceId, r.SpanId = executionDigest(w.draft, e), e.TraceID, e.SpanID
+		t.Timestamp = cmp.Or(stored.Timestamp(e.Start, e.End), t.Timestamp)
+		t.DurationMs, _ = stored.Milliseconds(e.Start, e.End)
+	}
+	if e.SpanID != "" || !decides && !e.Echo {
+		stored.AddKey(n, executionDigest(w.draft, e))
+	}
+	if !w.plugins.Node(n, nil, "tool_executions") {
+		return nil
+	}
+	w.draft.Put(n, "")
+	return n
+}
+
+// hasExecution reports whether the execution with a digest has completed an invocation.
+func hasExecution(tool *pb.Node, digest []byte) bool {
+	return slices.Equal(tool.GetRecording().GetExecutionDigest(), digest) || stored.HasKey(tool, digest)
+}
+
+// CopyExecution gives an invocation the execution of its duplicate, and reports whether there was one to give.
+func CopyExecution(d *txn.Draft, n, duplicate *pb.Node) bool {
+	to, from, r := n.GetToolInvocation(), duplicate.GetToolInvocation(), duplicate.GetRecording()
+	if to == nil || from == nil || r.GetExecutionDigest() == nil || n.Recording.ExecutionDigest != nil {
+		return false
+	}
+	n.Recording.ExecutionDigest, n.Recording.TraceId, n.Recording.SpanId = r.ExecutionDigest, r.TraceId, r.SpanId
+	for _, key := range r.Keys {
+		stored.AddKey(n, key)
+	}
+	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
+	to.RetryCount = from.RetryCount
+	var text *string
+	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, stored.ResultField) != nil {
+		text = new(d.Text(duplicate, stored.ResultField))
+	}
+	setOutcome(n, text, from.Status == statusFailed)
+	return true
+}
+
+// CarryExecutions keeps the executions of a response that is about to be deleted in favor of another with its output.
+func CarryExecutions(d *txn.Draft, to, from *pb.Node) {
+	ids := to.Recording.ToolInvocationIds
+	for i, id := range from.Recording.ToolInvocationIds {
+		if i < len(ids) {
+			if n := d.Edit(d.Node(ids[i])); CopyExecution(d, n, d.Node(id)) {
+				d.Put(n, "")
+			}
+		}
+	}
+}

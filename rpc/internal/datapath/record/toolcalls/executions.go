@@ -1,0 +1,234 @@
+package toolcalls
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// ResponsesOf yields a response and the nearest ones in its context, latest first.
+func ResponsesOf(d *txn.Draft, id string) iter.Seq[*pb.Node] {
+	return func(yield func(*pb.Node) bool) {
+		n := d.Node(id)
+		if n == nil || !yield(n) {
+			return
+		}
+		e := stored.Entry(d.Node(n.GetRecording().GetCall().GetParentEntryId()))
+		for seen, steps := 0, 0; e != nil && seen < maxRecentResponses && steps < recorded.MaxMessages; e, steps = stored.Entry(d.Node(e.ParentId)), steps+1 {
+			if e.Role != string(message.Assistant) {
+				continue
+			}
+			n, seen = d.Node(e.NodeId), seen+1
+			if n != nil && !yield(n) {
+				return
+			}
+		}
+	}
+}
+
+// Execution plans an execution that came without a call, and returns its invocation, or nil if it matches none.
+func (w Writer) Execution(e *request.Execution) (*pb.Node, error) {
+	v := request.Validator{Now: w.draft.Snap.Now}
+	v.Execution("", e)
+	keys := w.draft.Digests().SessionKeys(e.SessionKey)
+	date := stored.FirstTime(e.Start, e.End)
+	if err := cmp.Or(v.Err, erased.CheckKey(w.draft, keys, date)); err != nil {
+		return nil, err
+	}
+	c := &request.Prepared{Call: &request.Call{SessionKey: e.SessionKey, TraceID: e.TraceID}, SessionKeys: keys}
+	c.SessionMetadata = map[string]string{recorded.UserMetadata: e.User}
+	if err := erased.CheckTrace(w.draft, e.TraceID, date); err != nil && e.SessionKey == "" && !erased.IsOfRemainingUser(w.draft, c) {
+		return nil, err
+	}
+	ofTrace := func(yield func(*pb.Node) bool) {
+		if e.TraceID == "" {
+			return
+		}
+		for n := range w.draft.Lookup(recorded.TraceKey(e.TraceID), recorded.MaxTraceResponses) {
+			if routing.MayShare(w.draft, c, nil, n.SessionId) && !routing.NamesOtherUser(w.draft, n.SessionId, c) && !yield(n) {
+				return
+			}
+		}
+	}
+	tool := w.Execute(e, ofTrace)
+	if tool == nil {
+		tool = w.Execute(e, func(yield func(*pb.Node) bool) {
+			// An inferred response may yet be retracted, so the execution waits for the call itself as long as it can.
+			for n := range RecentResponses(w.draft, routing.ByKey(w.draft, keys)) {
+				if (e.Create || !n.GetRecording().GetInferred()) && !yield(n) {
+					return
+				}
+			}
+		})
+	}
+	if tool == nil && e.Create {
+		tool = w.addInvocation(e, ofTrace)
+	}
+	return tool, nil
+}
+
+// addInvocation plans an invocation for an execution that matches no tool call. It returns nil if none of the
+// responses can have asked for it.
+func (w Writer) addInvocation(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
+	key := executionDigest(w.draft, e)
+	if n := w.draft.Newest(key); n != nil {
+		return n
+	}
+	parent := callerOf(w.draft, e, responses)
+	if w.draft.Session(parent.GetSessionId()) == nil {
+		return nil
+	}
+	n := newTool(w.draft, parent, message.ToolCall{ID: e.ToolCallID, Name: e.Name, Arguments: e.Arguments})
+	stored.AddKey(n, key)
+	return w.complete(n, e)
+}
+
+// callerOf returns the response that asked for an execution, or nil. That is the last one that ended before it, unless the
+// execution is Streamed.
+func callerOf(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) (caller *pb.Node) {
+	start := stored.FirstTime(e.Requested, e.Start, e.End, d.Snap.Now)
+	fitsBetter := func(at, best time.Time) bool {
+		if e.Streamed {
+			return at.Sub(start).Abs() <= best.Sub(start).Abs()
+		}
+		return !at.After(start) && (best.After(start) || at.After(best))
+	}
+	for n := range responses {
+		at := d.TimeOf(n)
+		if n.GetResponse() != nil && !at.Before(e.Requested) && (caller == nil || fitsBetter(at, d.TimeOf(caller))) {
+			caller = n
+		}
+	}
+	return caller
+}
+
+// RecentResponses yields the latest responses of a session, which may be nil.
+func RecentResponses(d *txn.Draft, s *txn.Session) iter.Seq[*pb.Node] {
+	return func(yield func(*pb.Node) bool) {
+		if s == nil {
+			return
+		}
+		for _, w := range slices.Backward(d.Steps) {
+			if n := d.Node(w.GetCreate().GetId()); w.Session == &s.Guard && n.GetResponse() != nil && !yield(n) {
+				return
+			}
+		}
+		if s.Position == 0 {
+			return
+		}
+		seen := 0
+		for e, err := range d.View.Walk(graph.Walk{Session: s.Position, Type: stored.ResponseType}) {
+			seen++
+			if !d.OK(err) || seen > maxRecentResponses {
+				return
+			}
+			if n := d.NodeAt(e.Position); n != nil && !yield(n) {
+				return
+			}
+		}
+	}
+}
+
+// How well an invocation fits an execution, in ascending order.
+const (
+	fitsNot = iota
+	// fitsBareRetry: an execution without id and arguments is a retry only if no invocation of its name is left.
+	fitsBareRetry
+	fitsName
+	fitsRetry
+	fitsArguments
+	fitsID
+	fitsRepeated
+)
+
+// Execute completes the invocation of these responses that fits an execution best, and returns it, or nil.
+func (w Writer) Execute(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
+	digest, arguments := executionDigest(w.draft, e), exactArguments(e.Arguments)
+	var best *pb.Node
+	bestFit := fitsNot
+	for response := range responses {
+		for _, id := range response.GetRecording().GetToolInvocationIds() {
+			tool := w.draft.Node(id)
+			if tool.GetToolInvocation() == nil {
+				continue
+			}
+			fit := fitOf(tool, e, digest, arguments)
+			// Without an id, a tool cannot have run before the model called it.
+			called := w.draft.TimeOf(response)
+			if fit == fitsArguments { // it may run while the reply is still being streamed
+				called = called.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
+			}
+			if fit < fitsID && !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && called.After(e.End) {
+				continue
+			}
+			if fit > bestFit {
+				best, bestFit = tool, fit
+			}
+		}
+		if bestFit >= fitsID {
+			break
+		}
+	}
+	if best == nil || bestFit == fitsRepeated {
+		return best
+	}
+	if w.draft.Session(best.SessionId) == nil {
+		return best
+	}
+	if w.draft.Edit(best) == nil {
+		w.notes.WarnHeld()
+		return best
+	}
+	return cmp.Or(w.complete(w.draft.Edit(best), e), best)
+}
+
+func executionDigest(d *txn.Draft, e *request.Execution) []byte {
+	if e.SpanID != "" {
+		return recorded.ExecutionKey(e.TraceID, e.SpanID)
+	}
+	return d.Digests().Sum("execution", e.ToolCallID, e.Name, e.Arguments, e.Error, message.JSONText(e.Result), stored.Timestamp(e.Start).AsTime().String())
+}
+
+func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
+	r, t := tool.GetRecording(), tool.GetToolInvocation()
+	switch {
+	case hasExecution(tool, digest):
+		return fitsRepeated
+	case e.ToolCallID != "" && e.ToolCallID == r.GetToolCallId():
+		return fitsID
+	case e.ToolCallID != "" && r.GetToolCallId() != "", t.ToolName != e.Name:
+		return fitsNot
+	}
+	parameters := exactArguments(t.Parameters)
+	switch same := parameters == arguments || `{"input":`+parameters+"}" == arguments; { // LangSmith wraps them
+	case r.GetExecutionDigest() == nil && same:
+		return fitsArguments
+	case r.GetExecutionDigest() == nil:
+		return fitsName
+	case same && isRetry(tool, e):
+		return fitsRetry
+	case e.Arguments == "" && isRetry(tool, e):
+		return fitsBareRetry
+	}
+	return fitsNot
+}
+
+// exactArguments is CanonicalArguments with every digit of large integers, which RecordCall stores as strings.
+func exactArguments(text string) string {
+	return keyed.CanonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
+}
+
+const maxRecentResponses = 32

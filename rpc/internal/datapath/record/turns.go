@@ -1,0 +1,177 @@
+package record
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/matching"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/toolcalls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// storeTurn plans the node of a new turn and returns its id, or "" if a plugin refuses it. answered is the index of the
+// tool call that it is the result of.
+func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, answered int) string {
+	in := c.Turns[i]
+	field := request.Place("input", in.Message)
+	w.tools.AnswerHosted(t.ReplyID, in.Message)
+	switch {
+	case in.Role.IsPrompt():
+		return w.storePrompt(c, i, t, field)
+	case in.Role == message.Tool:
+		if ids := w.draft.Node(t.ReplyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
+			if id, handled := w.tools.StoreResult(w.draft.Node(ids[answered]), in, field); handled {
+				return id
+			}
+		}
+		return w.storeMessage(in.Message, field)
+	}
+	if whole := w.replyWithCalls(c, i, t.EntryID); whole != nil {
+		return whole.Id
+	}
+	n := w.newResponse(t.PromptID)
+	n.Recording.Inferred, n.GetResponse().Timestamp = true, stored.Timestamp(c.Start, c.End)
+	if c.Keyless() {
+		stored.AddKey(n, request.HistoryKey(w.draft, c, request.ImpliedReply, i))
+	}
+	l := setReply(n, in.Message)
+	if !w.plugins.Node(n, l, field) {
+		return ""
+	}
+	w.draft.Put(n, l.Encode())
+	w.tools.StoreToolCalls(n, in.Message, field)
+	w.tools.StoreHosted(n, in.Message, field)
+	if len(n.Recording.ToolInvocationIds) > 0 && w.isOfEarlierDay(c, i, t) {
+		dedup.SetToolsInferred(w.draft, n, true)
+	}
+	return n.Id
+}
+
+func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor, field string) string {
+	m := c.Turns[i].Message
+	n, l := txn.NewNode(w.session.ID, stored.PromptType), recorded.LayoutOf(m)
+	metadata := &pb.PromptMetadata{Model: unknownModel, Temperature: defaultTemperature}
+	if m.Name != "" {
+		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
+	}
+	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata}}
+	n.Recording.Inferred, n.Recording.Unstated = true, []string{recorded.ModelField, recorded.TemperatureField}
+	if i == len(c.Turns)-1 {
+		describePrompt(n, c)
+	}
+	if !w.plugins.Node(n, l, field) {
+		return ""
+	}
+	w.draft.Put(n, l.Encode()).Follows = t.PromptID
+	return n.Id
+}
+
+// describePrompt gives a prompt the time and the settings of the call that ends with it. Values that a prompt cannot
+// hold are left to the stored parameters.
+func describePrompt(n *pb.Node, c *request.Prepared) {
+	prompt := n.GetPrompt()
+	metadata := prompt.Metadata
+	n.Recording.Inferred, prompt.Timestamp = false, cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
+	if c.Model != "" && recorded.MarkStated(n, recorded.ModelField) {
+		metadata.Model = c.Model
+	}
+	temperature, maxTokens := message.Sampling(c.Parameters)
+	if temperature != nil && *temperature >= 0 && *temperature <= graph.MaxTemperature && recorded.MarkStated(n, recorded.TemperatureField) {
+		metadata.Temperature = *temperature
+	}
+	if maxTokens != nil && *maxTokens >= 0 && *maxTokens <= math.MaxInt32 {
+		metadata.MaxTokens = new(int32(*maxTokens))
+	}
+	names := message.ToolNames(c.Tools)
+	metadata.ToolsAvailable = nil
+	for _, name := range names[:min(len(names), graph.MaxToolsAvailable)] {
+		metadata.ToolsAvailable = append(metadata.ToolsAvailable, recorded.Clip(name, graph.MaxNameBytes))
+	}
+}
+
+// revisit completes the node of a turn that is stored already with what this call knows about it.
+func (w *callWriter) revisit(c *request.Prepared, i int) {
+	in := c.Turns[i]
+	isLastPrompt := in.Role.IsPrompt() && i == len(c.Turns)-1
+	if !isLastPrompt && (!in.IsReply() || in.Name == "" && !in.Has(message.Reasoning)) {
+		return
+	}
+	turn := w.draft.Node(stored.Entry(in.Entry).NodeId)
+	r := turn.GetRecording()
+	addName := in.Name != "" && stored.Speaker(turn) == ""
+	addReasoning := in.Has(message.Reasoning) && !r.GetHasReasoning() && len(r.GetChanged()) == 0
+	if isLastPrompt && (!r.GetInferred() || turn.GetPrompt() == nil) || !isLastPrompt && (!addName && !addReasoning || r.GetRefused() || turn.GetResponse() == nil) {
+		return
+	}
+	n := w.draft.Edit(turn)
+	if n == nil {
+		return
+	}
+	var l *recorded.Layout
+	switch {
+	case isLastPrompt:
+		describePrompt(n, c)
+	case addReasoning:
+		l = setReply(n, in.Message)
+	default:
+		recorded.AddCustom(n, map[string]string{stored.NameMetadata: in.Name})
+	}
+	if w.plugins.Node(n, l, request.Place("input", in.Message)) {
+		w.draft.Put(n, l.Encode())
+	}
+}
+
+// isOfEarlierDay reports whether the reply at index i of an input is resent from another session of the series: no call
+// of this day asked its question, and the conversation has moved on or the previous session has the reply.
+func (w *callWriter) isOfEarlierDay(c *request.Prepared, i int, t *matching.Cursor) bool {
+	if routing.RolloverOf(w.draft, w.session.ID) == nil || t.PromptID != "" && !w.draft.Node(t.PromptID).GetRecording().GetInferred() {
+		return false
+	}
+	return slices.ContainsFunc(c.Turns[i:], func(in *request.Message) bool { return in.Role.IsPrompt() }) ||
+		routing.HasMessage(w.draft, w.draft.Session(routing.PreviousID(w.draft, w.session.ID)), c.Turns[i].Digest)
+}
+
+// replyWithCalls returns the response that the turn at i is a copy of without its tool calls, or nil. The result after
+// the turn names one of those calls. parentID is the entry before the turn.
+func (w *callWriter) replyWithCalls(c *request.Prepared, i int, parentID string) *pb.Node {
+	if len(c.Turns[i].ToolCalls) > 0 || i+1 == len(c.Turns) || c.Turns[i+1].ToolCallID == "" {
+		return nil
+	}
+	isAnswered := func(id string) bool {
+		return w.draft.Node(id).GetRecording().GetToolCallId() == c.Turns[i+1].ToolCallID
+	}
+	for n := range toolcalls.RecentResponses(w.draft, w.session) {
+		r := n.GetRecording()
+		if len(r.GetCall().GetContext()) > 0 && r.Call.ParentEntryId == parentID && slices.ContainsFunc(r.ToolInvocationIds, isAnswered) {
+			return n
+		}
+	}
+	return nil
+}
+
+// promptText returns the content of a message's prompt, which must not be empty: its text, or what kinds of parts it has.
+func promptText(m message.Message) string {
+	if text := m.Text(); text != "" {
+		return text
+	}
+	var kinds []string
+	for _, p := range m.Parts {
+		if !slices.Contains(kinds, string(p.Kind)) {
+			kinds = append(kinds, string(p.Kind))
+		}
+	}
+	if len(kinds) == 0 {
+		return "[empty]"
+	}
+	return "[" + strings.Join(kinds, ", ") + "]"
+}

@@ -1,0 +1,58 @@
+package recorded
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// MarkStated removes a field from those that the caller did not state, and reports whether it was among them.
+func MarkStated(n *pb.Node, field string) bool {
+	i := slices.Index(n.Recording.Unstated, field)
+	if i >= 0 {
+		n.Recording.Unstated = slices.Delete(n.Recording.Unstated, i, i+1)
+	}
+	return i >= 0
+}
+
+const ModelField = "model"
+
+const TemperatureField = "temperature"
+
+const FinishField = "finish_reason"
+
+const UsageField = "token_usage"
+
+const LatencyField = "latency_ms"
+
+func TotalTokens(n *pb.Node) int64 { return n.GetResponse().GetTokenUsage().GetTotalTokens() }
+
+// AddCustom adds custom metadata to a response under the keys that it lacks.
+func AddCustom(n *pb.Node, entries map[string]string) {
+	if metadata := n.GetResponse().Metadata; len(entries) > 0 {
+		custom := map[string]string{}
+		maps.Copy(custom, metadata.Custom)
+		AddMissing(custom, entries)
+		metadata.Custom = custom
+	}
+}
+
+func MarkChanged(n *pb.Node, field string) {
+	if r := n.Recording; !slices.Contains(r.Changed, field) {
+		r.Changed = append(r.Changed, field)
+	}
+}
+
+// AddMissing copies the entries whose keys to lacks, as far as the limits of metadata allow.
+func AddMissing(to, from map[string]string) {
+	for _, key := range slices.Sorted(maps.Keys(from)) {
+		if _, has := to[key]; !has {
+			to[key] = from[key]
+			if graph.CheckMetadata("", to) != nil {
+				delete(to, key)
+			}
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package trace
+
+// This file keeps the files that spans refer to. Each session has its own copy, so a file lasts until the last of them is
+// erased. A file that precedes its trace gets a session without a key, which the trace's first span takes over.
+
+import (
+	"cmp"
+	"encoding/base64"
+	"strconv"
+	"strings"
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+const mediaPieceBytes = 512 << 10
+
+// putMedia stores a file for the trace or the dataset item that a request names, and updates m to what plugins left of it.
+func putMedia(t *txn.Txn, m *pb.Media, to *pb.PutMediaRequest) error {
+	v := request.Validator{}
+	v.Name("trace_id", to.TraceId)
+	v.Name("span_id", to.SpanId)
+	v.Name("dataset_item_id", to.DatasetItemId)
+	if v.Err != nil {
+		return v.Err
+	}
+	binary, err := screenMedia(t, m)
+	if err != nil {
+		return err
+	}
+	_, err = t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		d := txn.NewDraft(t, snap)
+		if to.TraceId == "" {
+			putItemMedia(d, m, to.DatasetItemId)
+		} else if err := putTraceMedia(d, m, to, binary); err != nil {
+			return nil, err
+		}
+		return d.Plan(), d.Err
+	})
+	return err
+}
+
+// screenMedia passes a text file to the plugins, like one within a message.
+func screenMedia(t *txn.Txn, m *pb.Media) (binary bool, err error) {
+	if !t.HasPlugins() {
+		return true, nil
+	}
+	owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
+	file := message.JSONText([]any{"data:" + m.ContentType + ";base64," + base64.StdEncoding.EncodeToString(m.Data)})
+	binary = message.EditEmbedded(&file, func(text *string) {
+		refusal, failure := t.ScreenText(owner, string(message.File), text)
+		err = cmp.Or(err, failure, refusal)
+	})
+	if err == nil {
+		m.Data, err = base64.StdEncoding.DecodeString(strings.TrimSuffix(file[strings.LastIndexByte(file, ',')+1:], `"]`))
+	}
+	return binary, err
+}
+
+func putTraceMedia(d *txn.Draft, m *pb.Media, to *pb.PutMediaRequest, binary bool) (err error) {
+	session := cmp.Or(d.Session(d.Newest(recorded.SpanKey(to.TraceId, to.SpanId)).GetSessionId()), routing.OfTrace(d, request.InTrace(to.TraceId)))
+	if session == nil {
+		if err := erased.CheckTrace(d, to.TraceId, time.Time{}); err != nil {
+			return err
+		}
+		session, err = routing.Create(d, &request.Prepared{Call: &request.Call{}}, nil)
+		if err != nil {
+			return err
+		}
+	}
+	if binary {
+		if err := cmp.Or(d.Snap.RefuseUnscreened(d.Node(session.ID).GetSession(), "binary data")); err != nil {
+			return err
+		}
+	}
+	pieces := mediaPieces(m, to.TraceId)
+	stored.AddKey(pieces[0], recorded.TraceMediaKey(to.TraceId))
+	for i, n := range pieces {
+		n.SessionId = session.ID
+		if recorded.StoredPiece(d, session, m.MediaId, n.Recording.GetMedia().Index) == "" {
+			d.Put(n, "").Continued = i == 0
+		}
+	}
+	return nil
+}
+
+// putItemMedia plans the copy of a dataset item, which is outside any session.
+func putItemMedia(d *txn.Draft, m *pb.Media, itemID string) {
+	for i, n := range mediaPieces(m, "") {
+		if key := stored.PlainKey("media of item", m.MediaId, itemID, strconv.Itoa(i)); d.Newest(key) == nil {
+			stored.AddKey(n, key)
+			n.Recording.Origin = &pb.Origin{SourceIds: []string{stored.ItemNodeID(itemID)}}
+			d.Put(n, "").Continued = false
+		}
+	}
+}
+
+// mediaPieces returns the nodes of a new copy of a file, at least one.
+func mediaPieces(m *pb.Media, traceID string) (pieces []*pb.Node) {
+	count := uint32(max(0, len(m.Data)-1)/mediaPieceBytes + 1) // #nosec G115 -- a request is bounded
+	for i := range count {
+		rest := m.Data[i*mediaPieceBytes:]
+		piece := &pb.MediaPiece{
+			MediaId: m.MediaId, ContentType: m.ContentType, Index: i, Count: count, Data: rest[:min(len(rest), mediaPieceBytes)], TraceId: traceID,
+		}
+		recording := &pb.Recording{Kind: &pb.Recording_Media{Media: piece}, Keys: [][]byte{recorded.PieceKey(m.MediaId, i)}}
+		pieces = append(pieces, &pb.Node{Id: txn.NewID(), Type: stored.MediaType, Recording: recording})
+	}
+	stored.AddKey(pieces[count-1], recorded.MediaKey(m.MediaId))
+	return pieces
+}
