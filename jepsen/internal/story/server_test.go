@@ -87,6 +87,12 @@ type server struct {
 	nodes              []*cluster.Node
 	// requests counts the requests, which go to the nodes in turn.
 	requests int
+	// tenant is empty for the default tenant.
+	tenant string
+	// isProtobuf is true while the bodies of requests are not JSON.
+	isProtobuf bool
+	// onReply, if not nil, receives each successful reply.
+	onReply func(string)
 }
 
 func (s *server) tempDir() string { return must(os.MkdirTemp(s.dir, "")) }
@@ -157,6 +163,12 @@ func (s *server) request(method, path, body string) (status int, reply string) {
 	s.await(func() error {
 		req := must(http.NewRequestWithContext(s.ctx, method, "http://"+s.address()+path, strings.NewReader(body)))
 		req.Header.Set("Content-Type", "application/json")
+		if s.isProtobuf {
+			req.Header.Set("Content-Type", "application/x-protobuf")
+		}
+		if s.tenant != "" {
+			req.Header.Set("memory-graph-tenant", s.tenant)
+		}
 		res, err := s.client.Do(req)
 		if err != nil {
 			return err
@@ -177,6 +189,9 @@ func (s *server) call(method, path, body string) string {
 	status, reply := s.request(method, path, body)
 	if status >= http.StatusMultipleChoices {
 		check(fmt.Errorf("%s %s: %d %s", method, path, status, reply))
+	}
+	if s.onReply != nil {
+		s.onReply(reply)
 	}
 	return reply
 }
@@ -207,6 +222,9 @@ func (s *server) pages(path, member string) (items []object) {
 
 // command runs a client command and returns its output.
 func (s *server) command(args ...string) string {
+	if s.tenant != "" {
+		args = append(args, "--tenant", s.tenant)
+	}
 	return s.run(slices.Concat(args, []string{"--address", s.address(), "--timeout", stepTimeout.String()})...)
 }
 
