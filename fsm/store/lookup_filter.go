@@ -36,8 +36,12 @@ func newLookupFilter(cacheBytes int64) *lookupFilter {
 	return &lookupFilter{seed: maphash.MakeSeed(), size: max(cacheBytes/lookupFilterShare/8, 1), resume: []byte{spaceTenant}}
 }
 
+func isLookup(key []byte) bool {
+	return len(key) >= tenantPrefixBytes && class(key) == spaceTenant+kindLookup
+}
+
 func isFiltered(key []byte) bool {
-	return len(key) >= filteredPrefixBytes && key[0] == spaceTenant && key[tenantPrefixBytes-1] == kindLookup
+	return len(key) >= filteredPrefixBytes && isLookup(key)
 }
 
 // bits returns the word of a key, and its three bits in that word.

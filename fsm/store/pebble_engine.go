@@ -42,6 +42,7 @@ type pebbleEngine struct {
 	o          pebbleOptions
 	unflushed  unflushedIDs // used only by the writer
 	lookups    *lookupFilter
+	counters   operationCounters
 	dir        string
 	purge      purgeProgress
 	garbage    garbageCount
@@ -194,21 +195,22 @@ func kindOf(err error) error {
 
 func (e *pebbleEngine) snapshot() (snapshot, error) {
 	s := e.db.NewSnapshot()
-	return &pebbleReader{o: &e.o.Options, from: s, closer: s, lookups: e.lookups}, nil
+	return &pebbleReader{o: &e.o.Options, from: s, closer: s, lookups: e.lookups, counters: &e.counters}, nil
 }
 
 func (e *pebbleEngine) live() snapshot {
-	return &pebbleReader{o: &e.o.Options, from: e.db, unflushed: &e.unflushed, lookups: e.lookups}
+	return &pebbleReader{o: &e.o.Options, from: e.db, unflushed: &e.unflushed, lookups: e.lookups, counters: &e.counters}
 }
 
 func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 	b := e.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	var system []byte
-	deleted := 0
+	var deleted, size int
 	defer func() { e.garbage.deleted.Add(int64(deleted)) }()
 	for w := range writes {
 		deleted += w.garbage()
+		size += len(w.key) + len(w.value)
 		switch {
 		case !w.deleted:
 			err = b.Set(w.key, w.value, nil)
@@ -226,6 +228,8 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 			system = w.value
 		}
 	}
+	e.counters.rows.Add(uint64(b.Count()))
+	e.counters.bytes.Add(uint64(size))
 	if err := b.Commit(pebble.NoSync); err != nil || system == nil {
 		return err
 	}
@@ -299,6 +303,7 @@ type pebbleReader struct {
 	closer    io.Closer
 	unflushed *unflushedIDs // set only in the writer's reader
 	lookups   *lookupFilter
+	counters  *operationCounters
 
 	mu     sync.Mutex
 	free   []*pebble.Iterator // guarded by mu: for ranges
@@ -317,6 +322,7 @@ func (r *pebbleReader) readError(err error) error {
 
 // get seeks with a pooled iterator. That is several times cheaper than Pebble's Get, which creates one for each call.
 func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
+	r.counters.pointReads.Add(1)
 	list := r.iteratorsFor(key)
 	it, err := r.point(list)
 	if err != nil {
@@ -387,14 +393,14 @@ func (r *pebbleReader) open(k keyRange, reverse bool) (cursor, error) {
 		r.free = r.free[:n-1]
 		r.mu.Unlock()
 		it.SetBounds(k.lower, k.upper)
-		return &pebbleCursor{reader: r, it: it, reverse: reverse}, nil
+		return &pebbleCursor{reader: r, it: it, reverse: reverse, inLookups: isLookup(k.lower)}, nil
 	}
 	r.mu.Unlock()
 	it, err := r.from.NewIter(&pebble.IterOptions{LowerBound: k.lower, UpperBound: k.upper})
 	if err != nil {
 		return nil, err
 	}
-	return &pebbleCursor{reader: r, it: it, reverse: reverse}, nil
+	return &pebbleCursor{reader: r, it: it, reverse: reverse, inLookups: isLookup(k.lower)}, nil
 }
 
 func (r *pebbleReader) close() error {
@@ -416,9 +422,19 @@ type pebbleCursor struct {
 	reader  *pebbleReader
 	it      *pebble.Iterator
 	reverse bool
+	// inLookups is set if the range is in the lookup index.
+	inLookups bool
+}
+
+func (c *pebbleCursor) countSeek() {
+	c.reader.counters.seeks.Add(1)
+	if c.inLookups {
+		c.reader.counters.lookupSeeks.Add(1)
+	}
 }
 
 func (c *pebbleCursor) seek(key []byte) bool {
+	c.countSeek()
 	if c.reverse {
 		return c.it.SeekLT(key)
 	}
@@ -426,6 +442,7 @@ func (c *pebbleCursor) seek(key []byte) bool {
 }
 
 func (c *pebbleCursor) first() bool {
+	c.countSeek()
 	if c.reverse {
 		return c.it.Last()
 	}
