@@ -104,7 +104,7 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
 	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
-	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}},
+	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}, modules: []string{protobuf}},
 	// The read and write path knows no feature.
 	{
 		dir:     "rpc/internal/datapath/txn",
@@ -123,6 +123,11 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
 	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{
+		dir:     "rpc/internal/feature/transfer",
+		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
+		modules: []string{protobuf, grpcModule, uuid},
+	},
 	{dir: "rpc/internal/infra/rawjson"},
 	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},
 	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
@@ -118,7 +119,7 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 	}
 	defer st.Close()
 	line := jsonl.AppendHeader(nil, jsonl.Header{Version: jsonl.Version, Lineage: fmt.Sprintf("%08x", st.System().Lineage), Revision: revision})
-	ex := &export{ctx: ctx, view: st.Graph, revision: revision, send: func(r *pb.ExportResponse) error {
+	err = transfer.ExportVerbatim(ctx, st, id, func(r *pb.ExportResponse) error {
 		line = jsonl.AppendRecords(line, r.Nodes, r.Edges)
 		for _, n := range r.Nodes {
 			if n.SessionId == id {
@@ -129,19 +130,8 @@ func (a Archives) Export(ctx context.Context, id string, revision uint64, w io.W
 		_, err := w.Write(line)
 		line = line[:0]
 		return err
-	}}
-	all := func(graph.Position) (bool, error) { return true, nil }
-	if err := ex.choose([]string{id}, all); err != nil {
-		return done, err
-	}
-	switch edges, err := st.Whole(txn.TenantOf(ctx)).CountSessionEdges(ex.chosen[0]); {
-	case err != nil:
-		return done, err
-	case edges != ex.touching:
-		return done, &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSweeping, ResourceType: "session", ResourceName: id,
-			Message: "session " + id + " has edges to records that are being restored or removed: retry when that has finished"}
-	}
-	if err := ex.run(); err != nil {
+	})
+	if err != nil {
 		return done, err
 	}
 	_, err = w.Write(jsonl.AppendTrailer(line[:0], jsonl.Trailer{Nodes: done.Nodes, Edges: done.Edges}))
@@ -234,7 +224,7 @@ func (a Archives) Forget(ctx context.Context, gone graph.Position, state *logpb.
 
 // Restore writes records back to an archived session.
 func (a Archives) Restore(ctx context.Context, i *logpb.Import) (leftOut int64, err error) {
-	if err := checkImport(&pb.ImportRequest{Nodes: i.Nodes, Edges: i.Edges}); err != nil {
+	if err := transfer.CheckImport(&pb.ImportRequest{Nodes: i.Nodes, Edges: i.Edges}); err != nil {
 		return 0, err
 	}
 	done, err := a.propose(ctx, &logpb.Command{Operation: &logpb.Command_Import{Import: i}})

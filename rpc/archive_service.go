@@ -107,7 +107,7 @@ func (a *archiveService) ArchiveIdle(req *pb.ArchiveIdleRequest, stream grpc.Ser
 
 func (a *archiveService) Rekey(_ *pb.RekeyArchivesRequest, stream grpc.ServerStreamingServer[pb.ArchiveProgress]) error {
 	return a.streamProgress(stream, func(archiver Archiver, report func(archival.Progress) error) (archival.Progress, error) {
-		if c := callOf(stream.Context()); c.Identity.Role == auth.Operator && !c.namesTenant {
+		if c := callOf(stream.Context()); c.Identity.Role == auth.Operator && !c.NamesTenant {
 			return a.rekeyTenants(stream.Context(), archiver, report)
 		}
 		return archiver.Rekey(stream.Context(), report)

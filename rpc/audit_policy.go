@@ -136,9 +136,9 @@ func (s *Server) setAuditTenant(r *pb.AuditRecord, c *call, messages ...any) {
 	if c.Identity.Role == auth.Operator {
 		id, name = 0, concernedTenant(c, messages)
 	}
-	row, err := s.tenantByID(id)
+	row, err := s.tenants.RowByID(id)
 	if id == 0 {
-		row, err = s.tenantByName(name)
+		row, err = s.tenants.RowByName(name)
 	}
 	if err == nil {
 		r.TenantId, r.Tenant = row.Id, row.Name

@@ -11,16 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// auditsReads reports whether a tenant has read auditing on, as far as this node has applied the log. If the switch
-// cannot be read it counts as on.
-func (s *Server) auditsReads(t graph.Tenant) bool {
-	all, err := s.tenants.Get()
-	if err != nil {
-		return s.engine.AtLevel2()
-	}
-	return all.AuditsReads(t)
-}
-
 func (a *auditService) SetReadAuditing(ctx context.Context, req *pb.SetReadAuditingRequest) (*pb.ReadAuditing, error) {
 	if req.Enabled == nil {
 		return nil, graph.Invalidf("enabled", "is required")

@@ -121,7 +121,7 @@ func checkAuditMethod(method string) error {
 // not its name, which a later tenant may reuse.
 func auditFilter(c *call, req *pb.ListAuditRecordsRequest) (func(*pb.AuditRecord) bool, error) {
 	if req.Tenant != "" && req.Tenant != c.TenantName {
-		if err := c.requireRole(auth.Operator, "reading the audit records of another tenant"); err != nil {
+		if err := c.Identity.Require(auth.Operator, "reading the audit records of another tenant"); err != nil {
 			return nil, err
 		}
 	}

@@ -60,7 +60,7 @@ func isAdminMode(m auditMode) bool { return m == auditAct || m == auditRepair }
 
 // isExempt reports whether a call goes unrecorded because the server has no credentials.
 func (s *Server) isExempt(c *call) bool {
-	return isAnonymous(c) && predatesAudit(c.fullMethod) && !s.auditsReads(c.Tenant)
+	return isAnonymous(c) && predatesAudit(c.fullMethod) && !s.engine.AuditsReads(c.Tenant)
 }
 
 // newAuditRecord returns a record with the caller and the method of a call.
@@ -99,7 +99,7 @@ func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
 	if err == nil {
 		err = s.recoverPanics(ctx, c, next)
 	}
-	a.finish(withCancelCause(ctx, err))
+	a.finish(txn.WithCancelCause(ctx, err))
 	return err
 }
 
@@ -107,7 +107,7 @@ func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
 // knows whether the tenant has read auditing on.
 func (s *Server) auditUnaryRead(ctx context.Context, c *call, next chain) error {
 	err := next.run(ctx, c)
-	if !s.auditsReads(c.Tenant) {
+	if !s.engine.AuditsReads(c.Tenant) {
 		return err
 	}
 	a := s.newAuditedCall(ctx, c, auditRead)
@@ -149,7 +149,7 @@ func (s *Server) newAuditedCall(ctx context.Context, c *call, mode auditMode) *a
 // level rises, or read auditing is switched on.
 func (a *auditedCall) enabled() bool {
 	if !isAdminMode(a.mode) {
-		return a.server.auditsReads(a.call.Tenant)
+		return a.server.engine.AuditsReads(a.call.Tenant)
 	}
 	return a.server.engine.AtLevel2() && !a.server.isExempt(a.call)
 }

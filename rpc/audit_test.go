@@ -63,7 +63,7 @@ func (a *auditRig) withKey(key string) *auditRig {
 // caller creates a key, and its tenant if necessary.
 func (a *auditRig) caller(tenant, role string) *auditRig {
 	a.t.Helper()
-	if _, err := a.server.tenantByName(tenant); err != nil {
+	if _, err := a.server.tenants.RowByName(tenant); err != nil {
 		must[*pb.Tenant](a.t)(graphgrpc.NewTenantServiceClient(a.conn).Create(a.ctx(), &pb.CreateTenantRequest{Name: tenant}))
 	}
 	key := must[*pb.CreateKeyResponse](a.t)(graphgrpc.NewKeyServiceClient(a.conn).Create(a.ctx(), &pb.CreateKeyRequest{Tenant: tenant, Role: role}))
@@ -257,7 +257,7 @@ func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)
 	admin := operator.caller("acme", "admin")
-	old := must[*logpb.Tenant](t)(operator.server.tenantByName("acme"))
+	old := must[*logpb.Tenant](t)(operator.server.tenants.RowByName("acme"))
 	if err := operator.server.commitAudit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
 		t.Fatal(err)
 	}

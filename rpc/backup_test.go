@@ -218,6 +218,7 @@ func TestFullBackupsAreBounded(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(r.ctx())
 	defer cancel()
+	const maxBackups = 4
 	for range maxBackups {
 		stream, err := c.Create(ctx, &pb.CreateBackupRequest{})
 		if err == nil {

@@ -43,11 +43,6 @@ type call struct {
 	txn.Call
 	// fullMethod is the gRPC name, `/package.Service/Method`.
 	fullMethod string
-	// namesTenant is true if the caller sent the tenant header.
-	namesTenant bool
-	cascade     bool
-	// progress is the position of a StreamQuery, and nil for other calls.
-	progress *progress
 	// audited is true once the call has an audit record other than a refusal.
 	audited atomic.Bool
 	// stream is nil for a unary call, and unary is empty for a stream.
@@ -68,7 +63,7 @@ func newCall(fullMethod string) *call {
 	c.Method, c.NeedsState = shortName(fullMethod), needsState(fullMethod)
 	c.Tenant, c.TenantName = graph.DefaultTenant, graph.DefaultTenantName
 	if c.Method == "StreamQuery" {
-		c.progress = &progress{}
+		c.Cursor = &txn.StreamCursor{}
 	}
 	return c
 }
@@ -179,7 +174,7 @@ func (c *call) readKey(md metadata.MD) error {
 	}
 	life, given, err := singleValue(md, keyLife)
 	if err == nil && given && life != "retry" && life != "day" {
-		err = graph.Invalidf(keyLife, "%q is neither retry nor day", clip(life, maxFieldBytes))
+		err = graph.Invalidf(keyLife, "%q is neither retry nor day", txn.ClipField(life))
 	}
 	c.ShortLived = life == "retry"
 	return err
@@ -197,7 +192,7 @@ func (c *call) readConsistency(md metadata.MD) error {
 	case level == "local":
 		c.Consistency = txn.Local
 	default:
-		return graph.Invalidf(keyConsistency, "%q is unknown; use linearizable, bounded or local", clip(level, maxFieldBytes))
+		return graph.Invalidf(keyConsistency, "%q is unknown; use linearizable, bounded or local", txn.ClipField(level))
 	}
 	text, given, err := singleValue(md, keyMaxStaleness)
 	if err != nil || !given {
@@ -205,7 +200,7 @@ func (c *call) readConsistency(md metadata.MD) error {
 	}
 	bound, err := time.ParseDuration(text)
 	if err != nil || bound < 0 {
-		return graph.Invalidf(keyMaxStaleness, "%q is not a duration such as 500ms or 3s", clip(text, maxFieldBytes))
+		return graph.Invalidf(keyMaxStaleness, "%q is not a duration such as 500ms or 3s", txn.ClipField(text))
 	}
 	if c.Consistency == txn.Bounded {
 		c.Staleness = bound
@@ -220,7 +215,7 @@ func (c *call) readMinRevision(md metadata.MD) error {
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return graph.Invalidf(keyMinRevision, "%q is not a revision", clip(text, maxFieldBytes))
+		return graph.Invalidf(keyMinRevision, "%q is not a revision", txn.ClipField(text))
 	}
 	c.MinRevision = graph.Revision(n)
 	return nil
@@ -232,9 +227,9 @@ func (c *call) readCascade(md metadata.MD) error {
 		return err
 	}
 	if text != "true" && text != "false" {
-		return graph.Invalidf(keyCascade, "%q is neither true nor false", clip(text, maxFieldBytes))
+		return graph.Invalidf(keyCascade, "%q is neither true nor false", txn.ClipField(text))
 	}
-	c.cascade = text == "true"
+	c.Cascade = text == "true"
 	return nil
 }
 

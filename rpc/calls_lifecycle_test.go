@@ -146,7 +146,7 @@ func TestRecordedCallsBelongToTheirTenant(t *testing.T) {
 	if wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "not found"); own.SessionId == theirs.SessionId {
 		t.Error("two tenants share a session")
 	}
-	id := must[*logpb.Tenant](t)(f.server.tenantByName("acme")).Id
+	id := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme")).Id
 	e := must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"}))
 	f.receiptOf(e)
 	if found := append(f.rowsOfTenant(id), f.remains("zebra")...); len(found) > 0 {

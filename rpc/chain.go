@@ -12,9 +12,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
@@ -120,26 +124,12 @@ func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
 
 // mapErrors turns an error into a gRPC status, by the table in status.go.
 func (s *Server) mapErrors(ctx context.Context, c *call, next chain) error {
-	err := c.Outcome(withCancelCause(ctx, next.run(ctx, c)))
+	err := c.Outcome(txn.WithCancelCause(ctx, next.run(ctx, c)))
 	st, corrupt := toStatus(err)
 	if corrupt {
 		s.logger.Error("cannot read the store", "method", c.Method, "error", err)
 	}
 	return st
-}
-
-// withCancelCause replaces context.Canceled by the cause with which ctx was cancelled. It keeps the NotProposed flag of
-// the original error, because that says whether a write may still take effect.
-func withCancelCause(ctx context.Context, err error) error {
-	cause := context.Cause(ctx)
-	if !errors.Is(err, context.Canceled) || ctx.Err() == nil || errors.Is(cause, context.Canceled) {
-		return err
-	}
-	var before, now *LogError
-	if errors.As(err, &before) && errors.As(cause, &now) {
-		return &LogError{Kind: now.Kind, NotProposed: before.NotProposed, Err: now.Err}
-	}
-	return cause
 }
 
 // recoverPanics turns a panic of a later stage, or of a unary handler, into an error.
@@ -257,7 +247,7 @@ func (s *Server) checkAvailability(ctx context.Context, c *call, next chain) err
 	if err := s.fenced(c.fullMethod); err != nil {
 		return err
 	}
-	return withCancelCause(ctx, next.run(ctx, c))
+	return txn.WithCancelCause(ctx, next.run(ctx, c))
 }
 
 // fenced returns an error if the method needs the state of this node and the node is quarantined or removed.
@@ -284,8 +274,8 @@ func leaseSnapshot(ctx context.Context, c *call, next chain) (err error) {
 	}
 	defer st.lease.Release()
 	err = next.run(ctx, c)
-	if c.progress != nil && errors.Is(err, errStalled) {
-		return c.progress.withResumeToken(err)
+	if c.Cursor != nil && errors.Is(err, errStalled) {
+		return c.Cursor.WithResumeToken(err)
 	}
 	return err
 }
@@ -300,4 +290,18 @@ func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
 	}
 	c.unary.reply, err = withoutDigests(c.unary.reply)
 	return err
+}
+
+// withoutDigests returns a reply without its subject digests. It decodes a stored node only if its kind can have them.
+func withoutDigests(message any) (any, error) {
+	encoded, ok := message.(admission.Encoded)
+	if ok && stored.KindOf(stored.EncodedType(encoded)).Subjects == stored.OwnAndSources {
+		n := &pb.Node{}
+		if err := proto.Unmarshal(encoded, n); err != nil {
+			return nil, err
+		}
+		message = n
+	}
+	subject.RemoveDigests(message)
+	return message, nil
 }

@@ -66,8 +66,8 @@ func (st *serverStream) runHandler(ctx context.Context) error {
 
 func (st *serverStream) Context() context.Context { return st.ctx }
 
-// sendHeaders sends the reply headers and extra, unless headers have been sent.
-func (st *serverStream) sendHeaders(extra metadata.MD) error {
+// SendHeader sends the reply headers and extra, unless headers have been sent.
+func (st *serverStream) SendHeader(extra metadata.MD) error {
 	if !st.headersSent.CompareAndSwap(false, true) {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (st *serverStream) sendHeaders(extra metadata.MD) error {
 // SendMsg sends a message. If the stream holds a snapshot, the time spent waiting for the reader is measured.
 func (st *serverStream) SendMsg(m any) error {
 	m, err := withoutDigests(m)
-	if err := cmp.Or(err, st.credentialError(), st.sendHeaders(nil)); err != nil {
+	if err := cmp.Or(err, st.credentialError(), st.SendHeader(nil)); err != nil {
 		return err
 	}
 	if st.lease == nil {

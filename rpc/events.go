@@ -69,7 +69,7 @@ func (s *Server) SubscribeToSession(req *pb.SubscribeRequest, stream grpc.Server
 }
 
 func checkEventTypes(types []pb.EventType) error {
-	if err := atMost("event_types", len(types), graph.MaxEventTypesInFilter); err != nil {
+	if err := txn.AtMost("event_types", len(types), graph.MaxEventTypesInFilter); err != nil {
 		return err
 	}
 	for i, t := range types {
@@ -100,7 +100,7 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 	if afterID != "" && fromBeginning {
 		return graph.Invalidf("from_beginning", "cannot be combined with "+afterField)
 	}
-	st, err := f.server.beginStreamRead(ctx)
+	st, err := f.server.engine.BeginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
@@ -191,23 +191,7 @@ func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant)
 	if ok {
 		last = eventID(snap.System().Lineage, key)
 	}
-	more := metadata.Pairs(headerLastEvent, last)
-	if st, ok := innermost(stream).(*serverStream); ok {
-		return st.sendHeaders(more)
-	}
-	return stream.SendHeader(more)
-}
-
-// innermost returns the stream that a generated handler's typed stream wraps.
-func innermost(stream grpc.ServerStream) grpc.ServerStream {
-	switch typed := stream.(type) {
-	case *grpc.GenericServerStream[pb.StreamEventsRequest, pb.Event]:
-		return typed.ServerStream
-	case *grpc.GenericServerStream[pb.SubscribeRequest, pb.SessionEvent]:
-		return typed.ServerStream
-	default:
-		return stream
-	}
+	return stream.SendHeader(metadata.Pairs(headerLastEvent, last))
 }
 
 // retained returns an error if events after the follower's cursor have been trimmed.
@@ -359,7 +343,7 @@ var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8
 func parseEventID(id string, lineage uint32) (store.EventKey, error) {
 	parts := eventIDShape.FindStringSubmatch(id)
 	if parts == nil {
-		return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", clip(id, maxFieldBytes))
+		return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", txn.ClipField(id))
 	}
 	var n [3]uint64
 	for i := range n {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -30,8 +31,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
@@ -40,7 +43,7 @@ func (s *Server) newEngine() *txn.Engine {
 	cfg := s.cfg
 	e := &txn.Engine{
 		Log: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins, CheckSession: s.checkRetentionPolicy,
-		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop,
+		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop, RequestTimeout: cfg.RequestTimeout,
 		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
 	}
 	e.Cluster, _ = s.log.(txn.Cluster)
@@ -105,6 +108,22 @@ func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *request.Cac
 		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/metrics", exportMetrics, otlp.DecodeJSON)
 	}
+}
+
+func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
+	cfg := s.cfg
+	transfers := &transfer.Service{
+		Engine: s.engine, Owned: s.erasures.Owned, KeepQuarantined: s.keepQuarantined,
+		RecordTraffic: func(ctx context.Context, req *pb.ImportRequest, done *pb.ImportResponse) error {
+			return ingest.Traffic(ctx, s.engine, otlp.Options{WithoutContent: cfg.SpanContentOff}, req, done)
+		},
+	}
+	graphgrpc.RegisterGraphTransferServiceServer(services, transfers)
+	graphgrpc.RegisterSessionServiceServer(services, &transfer.SessionService{Transfer: transfers})
+	graphgrpc.RegisterBackupServiceServer(services, &transfer.BackupService{
+		Engine: s.engine, NodeID: cfg.NodeID, Version: cfg.Version, History: cfg.History, WaitLogApplied: cfg.WaitLogApplied,
+		EncryptedAtRest: cfg.EncryptedAtRest, BackupKeys: cfg.BackupKeys,
+	})
 }
 
 // newIngestWarnings returns the function that counts a warning of OTLP ingestion, and logs one of each reason a minute.

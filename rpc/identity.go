@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -76,9 +76,10 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 		return err
 	}
 	if credential.NoRoleCause != "" {
-		return deniedStatus(c.roleRefusal(role, c.Method)+": "+credential.NoRoleCause, role)
+		denied := &auth.RoleError{Action: c.Method, Required: role, Actual: c.Identity.Role}
+		return deniedStatus(denied.Error()+": "+credential.NoRoleCause, role)
 	}
-	if err := c.requireRole(role, c.Method); err != nil {
+	if err := c.Identity.Require(role, c.Method); err != nil {
 		return err
 	}
 	if c.stream == nil || credential.Check == nil {
@@ -87,7 +88,7 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 	c.stream.checkCredential = credential.Check
 	ctx, stop := cancelOnLapse(ctx, credential.Check)
 	defer stop()
-	return withCancelCause(ctx, next.run(ctx, c))
+	return txn.WithCancelCause(ctx, next.run(ctx, c))
 }
 
 func requiredRole(fullMethod string) auth.Role {
@@ -154,18 +155,6 @@ func cancelOnLapse(parent context.Context, check func() error) (ctx context.Cont
 		}
 	})
 	return ctx, func() { cancel(nil); watcher.Wait() }
-}
-
-// requireRole returns PERMISSION_DENIED unless the caller has the role. action is the subject of the message.
-func (c *call) requireRole(role auth.Role, action string) error {
-	if c.Identity.Role >= role {
-		return nil
-	}
-	return deniedStatus(c.roleRefusal(role, action), role)
-}
-
-func (c *call) roleRefusal(role auth.Role, action string) string {
-	return fmt.Sprintf("%s needs the role %s; this credential has the role %s", action, role, c.Identity.Role)
 }
 
 // isAnonymous reports whether a caller was let in without a credential, because the server has none.

@@ -15,7 +15,9 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
 const (
@@ -37,7 +39,7 @@ func (k *keyService) Create(ctx context.Context, req *pb.CreateKeyRequest) (*pb.
 		return nil, err
 	}
 	role := auth.Role(row.Role)
-	if err := c.requireRole(role, "creating a key with the role "+role.String()); err != nil {
+	if err := c.Identity.Require(role, "creating a key with the role "+role.String()); err != nil {
 		return nil, err
 	}
 	if err := s.engine.RequireLevel2(ctx, "creating an API key"); err != nil {
@@ -67,7 +69,7 @@ func (k *keyService) Create(ctx context.Context, req *pb.CreateKeyRequest) (*pb.
 func newKeyRow(req *pb.CreateKeyRequest, now time.Time) (*logpb.APIKey, error) {
 	row := &logpb.APIKey{Role: uint32(auth.ParseRole(strings.ToLower(req.GetRole()))), Description: req.GetDescription()}
 	if row.Role == uint32(auth.None) {
-		return nil, graph.Invalidf("role", "%q is not a role; use reader, writer, admin or operator", clip(req.GetRole(), maxFieldBytes))
+		return nil, graph.Invalidf("role", "%q is not a role; use reader, writer, admin or operator", txn.ClipField(req.GetRole()))
 	}
 	if len(row.Description) > maxKeyDescriptionBytes || strings.ContainsFunc(row.Description, unicode.IsControl) {
 		return nil, graph.Invalidf("description", "must be one line of at most %d bytes", maxKeyDescriptionBytes)
@@ -92,7 +94,7 @@ func (k *keyService) List(ctx context.Context, req *pb.ListKeysRequest) (*pb.Lis
 		return nil, err
 	}
 	slices.SortFunc(rows, func(a, b *logpb.APIKey) int { return cmp.Compare(a.Created, b.Created) })
-	filtered := req.GetTenant() != "" || callOf(ctx).namesTenant
+	filtered := req.GetTenant() != "" || callOf(ctx).NamesTenant
 	reply := &pb.ListKeysResponse{}
 	for _, row := range rows {
 		if !filtered || graph.Tenant(row.Tenant) == tenant {
@@ -180,9 +182,9 @@ func (k *keyService) tenant(ctx context.Context, name string) (graph.Tenant, err
 		return c.Tenant, nil
 	}
 	if c.Identity.Role < auth.Operator {
-		return 0, errOtherTenant
+		return 0, tenancy.ErrOtherTenant
 	}
-	t, err := k.server.findTenant(ctx, tenantNamed("tenant", name))
+	t, err := k.server.engine.TenantNamed(ctx, "tenant", name)
 	if err != nil {
 		return 0, err
 	}
@@ -191,6 +193,6 @@ func (k *keyService) tenant(ctx context.Context, name string) (graph.Tenant, err
 
 // tenantName returns the name of a tenant, or "" if it was deleted meanwhile.
 func (k *keyService) tenantName(t graph.Tenant) string {
-	row, _ := k.server.tenantByID(t)
+	row, _ := k.server.tenants.RowByID(t)
 	return row.GetName()
 }

@@ -438,18 +438,18 @@ func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cut := &LogError{Kind: Interrupted, Err: context.Canceled}
-	if got := withCancelCause(ctx, cut); !errors.Is(got, cut) {
+	if got := txn.WithCancelCause(ctx, cut); !errors.Is(got, cut) {
 		t.Errorf("of a stream that goes on: %v", got)
 	}
 	cancel(txn.ErrStopping)
 	var log *LogError
-	if err := withCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
+	if err := txn.WithCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
 		t.Errorf("of a proposal: %v", err)
 	}
-	if err := withCancelCause(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != Stopping || !log.NotProposed {
+	if err := txn.WithCancelCause(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != Stopping || !log.NotProposed {
 		t.Errorf("of a read: %v", err)
 	}
-	if err := withCancelCause(ctx, errDisk); !errors.Is(err, errDisk) {
+	if err := txn.WithCancelCause(ctx, errDisk); !errors.Is(err, errDisk) {
 		t.Errorf("of another error: %v", err)
 	}
 }

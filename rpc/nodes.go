@@ -70,7 +70,7 @@ func (s *Server) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*em
 	}
 	s.keepQuarantined(ctx)
 	_, err := w.Propose(ctx, &logpb.Command{Operation: &logpb.Command_DeleteNode{
-		DeleteNode: &logpb.DeleteNode{NodeId: req.GetNodeId(), Cascade: callOf(ctx).cascade},
+		DeleteNode: &logpb.DeleteNode{NodeId: req.GetNodeId(), Cascade: callOf(ctx).Cascade},
 	}})
 	return &emptypb.Empty{}, err
 }
@@ -96,19 +96,19 @@ func (s *Server) appliedType(ctx context.Context, id string) pb.NodeType {
 	if err != nil || !found {
 		return 0
 	}
-	return encodedType(rec.Wire)
+	return stored.EncodedType(rec.Wire)
 }
 
 // withCascade returns the message from which the fingerprint of a DeleteNode is computed. The cascade flag arrives as
 // metadata, but is part of the request.
 func withCascade(ctx context.Context, req *pb.DeleteNodeRequest) proto.Message {
-	return &logpb.DeleteNode{NodeId: req.GetNodeId(), Cascade: callOf(ctx).cascade}
+	return &logpb.DeleteNode{NodeId: req.GetNodeId(), Cascade: callOf(ctx).Cascade}
 }
 
 // BatchCreateNodes creates nodes, all or none.
 func (s *Server) BatchCreateNodes(ctx context.Context, req *pb.BatchCreateNodesRequest) (*pb.BatchCreateNodesResponse, error) {
 	w := s.engine.NewWrite(ctx, req, 0)
-	if err := atMost("nodes", len(req.GetNodes()), graph.MaxBatchNodes); err != nil {
+	if err := txn.AtMost("nodes", len(req.GetNodes()), graph.MaxBatchNodes); err != nil {
 		return nil, err
 	}
 	if len(req.GetNodes()) == 0 {
@@ -128,17 +128,10 @@ func (s *Server) BatchCreateNodes(ctx context.Context, req *pb.BatchCreateNodesR
 	return &pb.BatchCreateNodesResponse{Nodes: done.Nodes, CreatedCount: int32(len(done.Nodes))}, nil
 }
 
-func atMost(field string, n, most int) error {
-	if n > most {
-		return graph.Invalidf(field, "has %d entries, at most %d", n, most)
-	}
-	return nil
-}
-
 // BatchGetNodes returns nodes in the order asked for, unknown ids left out.
 func (s *Server) BatchGetNodes(ctx context.Context, req *pb.BatchGetNodesRequest) (*pb.BatchGetNodesResponse, error) {
 	ids := req.GetNodeIds()
-	if err := atMost("node_ids", len(ids), graph.MaxBatchGet); err != nil {
+	if err := txn.AtMost("node_ids", len(ids), graph.MaxBatchGet); err != nil {
 		return nil, err
 	}
 	for i, id := range ids {

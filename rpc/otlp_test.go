@@ -291,7 +291,7 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 	if _, message, err := f.tryExport(spans(keySpan(5, 1, 0, "k"))); !strings.Contains(message, "erased") {
 		t.Errorf("the parent of a late call: %q, %v", message, err)
 	}
-	id := must[*logpb.Tenant](t)(f.server.tenantByName("acme")).Id
+	id := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme")).Id
 	f.receiptOf(must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"})))
 	if found := f.rowsOfTenant(id); len(found) > 0 {
 		t.Errorf("left of the tenant: %v", found)

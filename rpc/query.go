@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -218,7 +217,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		return err
 	}
 	done := s.metrics.Query()
-	if err := s.withRequestTimeout(ctx, func(ctx context.Context) error { return s.prepareQuery(ctx, q, req) }); err != nil {
+	if err := s.engine.WithRequestTimeout(ctx, func(ctx context.Context) error { return s.prepareQuery(ctx, q, req) }); err != nil {
 		return err
 	}
 	read, err := selection.Open(ctx, s.engine, s.sessionIndex, q.sessions)
@@ -231,7 +230,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
-	progress := progressOf(ctx, pages)
+	cursor := callOf(ctx).Cursor
 	if from != nil {
 		q.offset = 0
 	}
@@ -249,7 +248,7 @@ func (s *Server) StreamQuery(req *pb.QueryRequest, stream grpc.ServerStreamingSe
 		if err != nil {
 			return false, err
 		}
-		progress.at(m.Place)
+		cursor.Advance(&pages, m.Place)
 		sent++
 		if sent%countEvery == 0 {
 			s.metrics.Streamed(callOf(ctx).Method, countEvery)
@@ -275,60 +274,3 @@ const countEvery = 256
 
 // noLimit is the limit of a query that returns all matches.
 const noLimit = -1
-
-// beginStreamRead is beginRead for a stream.
-func (s *Server) beginStreamRead(ctx context.Context) (*txn.Snapshot, error) {
-	if err := s.withRequestTimeout(ctx, s.engine.AwaitConsistency); err != nil {
-		return nil, err
-	}
-	return s.engine.OpenSnapshot(ctx)
-}
-
-// withRequestTimeout runs the wait that precedes a stream's first read. Only this part of a stream is bounded by
-// Config.RequestTimeout, and it ends shortly before the caller's deadline.
-func (s *Server) withRequestTimeout(ctx context.Context, wait func(context.Context) error) error {
-	timeout := s.cfg.RequestTimeout
-	if left, set := admission.TimeLeft(ctx); set {
-		timeout = min(timeout, left)
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return wait(limited)
-}
-
-// A progress is the cursor of a stream, from which a reader that was cut off can resume.
-type progress struct {
-	mu     sync.Mutex
-	place  graph.Place
-	passed bool
-	tokens txn.Tokens
-}
-
-// progressOf returns the progress of a call, and sets the codec of its resume token.
-func progressOf(ctx context.Context, t txn.Tokens) *progress {
-	p := callOf(ctx).progress
-	if p == nil {
-		p = &progress{}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.tokens = t
-	return p
-}
-
-func (p *progress) at(place graph.Place) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.place, p.passed = place, true
-}
-
-// withResumeToken adds to an error the page token from which the stream can be resumed.
-func (p *progress) withResumeToken(err error) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.passed {
-		return err
-	}
-	place := p.place
-	return &txn.MetadataError{Err: err, Metadata: map[string]string{"page_token": p.tokens.Token(&place)}}
-}

@@ -26,9 +26,6 @@ var _ archival.Sessions = Archives{}
 // reasonUnmet: the server does not meet the requirements of a retention policy's level.
 const reasonUnmet = txn.ReasonLevelUnmet
 
-// rolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
-const rolloverLevel = 4
-
 // cardPlugin is the plugin that keeps payment cards out of the graph, and cardKind how its settings call them.
 const (
 	cardPlugin = "pii_redactor"
@@ -173,7 +170,7 @@ func (a *archiveService) SetPolicy(ctx context.Context, req *pb.RetentionPolicy)
 	p.Tenant = policyTenant(ctx)
 	p.PerCall = req.GetPerCall()
 	if p.PerCall {
-		if err := a.engine.RequireLevel(ctx, rolloverLevel, "a per-call retention policy"); err != nil {
+		if err := a.engine.RequireLevel(ctx, txn.RolloverLevel, "a per-call retention policy"); err != nil {
 			return nil, err
 		}
 	}

@@ -40,7 +40,7 @@ func (s *Server) registerSenders(services grpc.ServiceRegistrar) *tally.Table {
 // forgetDeletedSenders drops the counts of deleted tenants.
 func (s *Server) forgetDeletedSenders() {
 	s.cfg.Senders.table.Forget(func(id graph.Tenant) bool {
-		_, err := s.tenantByID(id)
+		_, err := s.tenants.RowByID(id)
 		return errors.Is(err, graph.NotFound)
 	})
 }

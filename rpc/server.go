@@ -178,10 +178,8 @@ func (s *Server) registerServices(services transports) {
 	cfg := s.cfg
 	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
 	s.registerFeatures(services)
-	graphgrpc.RegisterGraphTransferServiceServer(services, &transferService{Server: s})
-	graphgrpc.RegisterSessionServiceServer(services, &sessionService{transfer: &transferService{Server: s}})
+	s.registerTransfer(services)
 	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
-	graphgrpc.RegisterBackupServiceServer(services, &backupService{Server: s})
 	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})
 	if cfg.Cluster != nil {
 		graphgrpc.RegisterClusterServiceServer(services, &clusterService{cluster: cfg.Cluster})

@@ -149,7 +149,7 @@ func pluginStatus(e *plugin.Error, meta map[string]string) error {
 	var details []protoadapt.MessageV1
 	if e.Field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{
-			{Field: clip(e.Field, maxFieldBytes), Description: clip(e.Error(), maxMessageBytes), Reason: a.reason},
+			{Field: txn.ClipField(e.Field), Description: txn.Clip(e.Error(), maxMessageBytes), Reason: a.reason},
 		}})
 	}
 	return newStatus(a, e.Error(), a.reason, meta, details...)
@@ -228,6 +228,9 @@ func toStatus(err error) (st error, corrupt bool) {
 	if errors.As(err, &unauthenticated) {
 		return unauthenticatedStatus(unauthenticated, meta), false
 	}
+	if denied, ok := errors.AsType[*auth.RoleError](err); ok {
+		return deniedStatus(denied.Error(), denied.Required), false
+	}
 	var stopped *plugin.Error
 	if errors.As(err, &stopped) {
 		return pluginStatus(stopped, meta), false
@@ -257,7 +260,7 @@ func toStatus(err error) (st error, corrupt bool) {
 	var member *MemberError
 	if errors.As(err, &member) {
 		a := memberRow(member.Reason)
-		return newStatus(a, member.Error(), a.reason, meta, &errdetails.ResourceInfo{ResourceType: "member", ResourceName: clip(member.NodeID, maxFieldBytes)}), false
+		return newStatus(a, member.Error(), a.reason, meta, &errdetails.ResourceInfo{ResourceType: "member", ResourceName: txn.ClipField(member.NodeID)}), false
 	}
 	for _, p := range sentinelRows() {
 		if errors.Is(err, p.is) {
@@ -318,27 +321,17 @@ func graphStatus(r *graph.Error, minRetry time.Duration, meta map[string]string)
 	var details []protoadapt.MessageV1
 	if r.Kind == graph.Invalid && r.Field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{
-			{Field: clip(r.Field, maxFieldBytes), Description: clip(r.Message, maxMessageBytes), Reason: reason},
+			{Field: txn.ClipField(r.Field), Description: txn.Clip(r.Message, maxMessageBytes), Reason: reason},
 		}})
 	}
 	if r.ResourceName != "" {
-		details = append(details, &errdetails.ResourceInfo{ResourceType: r.ResourceType, ResourceName: clip(r.ResourceName, maxFieldBytes)})
+		details = append(details, &errdetails.ResourceInfo{ResourceType: r.ResourceType, ResourceName: txn.ClipField(r.ResourceName)})
 	}
 	return newStatus(a, r.Message, reason, meta, details...)
 }
 
-// Limits on what a status puts into the trailers, in bytes, because clients limit their size.
-const (
-	maxMessageBytes = 2 << 10
-	maxFieldBytes   = 512
-)
-
-func clip(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+// maxMessageBytes bounds the message of a status, because clients limit the size of trailers.
+const maxMessageBytes = 2 << 10
 
 // newStatus returns a status with an ErrorInfo, a RetryInfo if the row has a delay, and the given details.
 func newStatus(a statusRow, message, reason string, meta map[string]string, details ...protoadapt.MessageV1) error {
@@ -346,7 +339,7 @@ func newStatus(a statusRow, message, reason string, meta map[string]string, deta
 	if a.retry > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(a.retry)})
 	}
-	st := status.New(a.code, clip(message, maxMessageBytes))
+	st := status.New(a.code, txn.Clip(message, maxMessageBytes))
 	if with, err := st.WithDetails(details...); err == nil {
 		st = with
 	}

@@ -38,7 +38,7 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 	id, _ := a.conversation()
 	acme := a.twin("acme")
 	theirs, ours := a.archiveNow(id), acme.archiveNow(id)
-	row, err := a.server.tenantByName("acme")
+	row, err := a.server.tenants.RowByName("acme")
 	if err != nil || !strings.HasPrefix(theirs.ArchiveId, id) || !strings.HasPrefix(ours.ArchiveId, fmt.Sprintf("t%d.%s", row.Id, id)) {
 		t.Fatalf("archive ids %s and %s: %v", theirs.ArchiveId, ours.ArchiveId, err)
 	}

@@ -117,7 +117,7 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	held := acme.furnish()
 	erased := acme.session().Id
 	earlier := acme.receiptOf(must[*pb.Erasure](t)(acme.Erase(f.ctx(), &pb.EraseRequest{SessionId: erased})))
-	row := must[*logpb.Tenant](t)(f.server.tenantByName("acme"))
+	row := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme"))
 	file, before := f.backUp(), f.graphNow()
 
 	request := &pb.DeleteTenantRequest{Name: "acme"}

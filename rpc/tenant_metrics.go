@@ -46,7 +46,7 @@ func (s *Server) counts() (sum telemetry.Counts, err error) {
 // nothing of other tenants or the caller is an operator who named none.
 func (s *Server) visibleRequestRate(c *call, ofNode int64) (int64, error) {
 	all, err := s.tenants.Get()
-	if err != nil || all.OnlyDefault() || c.Identity.Role == auth.Operator && !c.namesTenant {
+	if err != nil || all.OnlyDefault() || c.Identity.Role == auth.Operator && !c.NamesTenant {
 		return ofNode, err
 	}
 	var own int64

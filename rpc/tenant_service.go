@@ -63,7 +63,7 @@ func (s *tenantService) managedTenant(ctx context.Context, name, action string) 
 	if err := s.engine.AwaitConsistency(ctx); err != nil {
 		return nil, err
 	}
-	return s.tenantByName(name)
+	return s.tenants.RowByName(name)
 }
 
 // commitTenant commits a command and returns the tenant as it then is.
@@ -71,7 +71,7 @@ func (s *tenantService) commitTenant(ctx context.Context, name string, c *logpb.
 	if _, err := s.engine.ProposeInternal(ctx, 0, c); err != nil {
 		return nil, err
 	}
-	t, err := s.tenantByName(name)
+	t, err := s.tenants.RowByName(name)
 	if err != nil {
 		return nil, err
 	}
@@ -97,14 +97,14 @@ func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (
 	c := callOf(ctx)
 	name := cmp.Or(req.GetName(), c.TenantName)
 	if name != c.TenantName && c.Identity.Role < auth.Operator {
-		return nil, errOtherTenant
+		return nil, tenancy.ErrOtherTenant
 	}
 	st, err := s.engine.BeginRead(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	t, err := s.findTenant(ctx, tenantNamed("name", name))
+	t, err := s.engine.TenantNamed(ctx, "name", name)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (s *tenantService) Usage(ctx context.Context, req *pb.TenantUsageRequest) (
 func (s *tenantService) tenantMessage(t *logpb.Tenant) *pb.Tenant {
 	m := &pb.Tenant{
 		Name: t.Name, Id: t.Id, State: strings.ToLower(strings.TrimPrefix(t.State.String(), "TENANT_STATE_")), ErasureId: t.Erasure,
-		ReadAuditing: s.auditsReads(graph.Tenant(t.Id)),
+		ReadAuditing: s.engine.AuditsReads(graph.Tenant(t.Id)),
 		Quotas: &pb.TenantQuotas{
 			StoredBytes: proto.Int64(t.MaxStoredBytes), RequestsPerSecond: proto.Int64(t.MaxRequestsPerSecond), Streams: proto.Int64(t.MaxStreams),
 		},

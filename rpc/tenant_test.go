@@ -150,7 +150,7 @@ func TestALaggingNodeUsesTheCurrentTenant(t *testing.T) {
 	if err := acme.listError(); err != nil {
 		t.Fatalf("a tenant that was just created: %v", err)
 	}
-	id := must[*logpb.Tenant](t)(r.server.tenantByName("acme")).Id
+	id := must[*logpb.Tenant](t)(r.server.tenants.RowByName("acme")).Id
 	duringBarrier(&logpb.Command{Operation: &logpb.Command_UpdateTenant{UpdateTenant: &logpb.UpdateTenant{Id: id, Suspended: proto.Bool(true)}}})
 	wantRefusal(t, acme.listError(), codes.PermissionDenied, "TENANT_SUSPENDED", "suspended")
 }

@@ -7,6 +7,7 @@ import (
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -110,7 +111,8 @@ func TestPluginsSeeSharedTextWhole(t *testing.T) {
 		t.Errorf("an address reached the log, or the span %v", last)
 	}
 	r.take(r.lines())
-	if err := refuseSharedSpans(sharing); err == nil {
-		t.Error("plugins may be shown a part of a text")
+	_, err := r.importChunks(&pb.ImportRequest{Nodes: sharing})
+	if !strings.Contains(status.Convert(err).Message(), "shares its text") {
+		t.Errorf("plugins may be shown a part of a text: %v", err)
 	}
 }

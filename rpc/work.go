@@ -53,7 +53,7 @@ func (s *Server) queueTenant(ctx context.Context, c *call) string {
 		return names[0]
 	}
 	if c.Identity.TenantID != 0 {
-		if row, err := s.tenantByID(c.Identity.TenantID); err == nil {
+		if row, err := s.tenants.RowByID(c.Identity.TenantID); err == nil {
 			return row.Name
 		}
 	}

@@ -32,6 +32,8 @@ type Call struct {
 	NeedsState bool
 	Tenant     graph.Tenant
 	TenantName string
+	// NamesTenant is true if the caller sent the tenant header.
+	NamesTenant bool
 	// Identity is the authenticated caller. It is set also when the caller lacks the method's role.
 	Identity auth.Identity
 	// IdempotencyKey is empty if the caller gave none. A ShortLived key only covers the retries of one call: it is kept
@@ -41,6 +43,10 @@ type Call struct {
 	Consistency    Consistency
 	Staleness      time.Duration
 	MinRevision    graph.Revision
+	// Cascade makes DeleteNode delete the dependents of the node too.
+	Cascade bool
+	// Cursor is the position of a StreamQuery, and nil for other calls.
+	Cursor *StreamCursor
 	// Ticket is nil until the call is admitted, and for a handler that is called directly.
 	Ticket *admission.Ticket
 	// Tally is nil unless the request ingests the data of senders.

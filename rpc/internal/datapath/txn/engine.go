@@ -46,6 +46,7 @@ type Engine struct {
 	// Stop is cancelled when the server begins to shut down.
 	Stop context.Context
 
+	RequestTimeout     time.Duration
 	LeaderTimeout      time.Duration
 	InTouch            func() context.Context
 	Limit              func() error

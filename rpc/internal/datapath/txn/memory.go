@@ -23,7 +23,7 @@ func OpenMemory(ctx context.Context, clock func() time.Time) (*Engine, error) {
 func OpenOn(ctx context.Context, rows *store.Store, clock func() time.Time) (*Engine, error) {
 	e := &Engine{
 		Machine: fsm.New(rows), Tenants: tenancy.NewDirectory(rows), Metrics: telemetry.New(telemetry.Options{}),
-		Logger: hclog.NewNullLogger(), Clock: clock, Stop: ctx, LeaderTimeout: time.Minute,
+		Logger: hclog.NewNullLogger(), Clock: clock, Stop: ctx, LeaderTimeout: time.Minute, RequestTimeout: time.Minute,
 		CheckSession: func(context.Context, map[string]string) error { return nil },
 	}
 	e.Log = memoryLog{e}

@@ -44,6 +44,9 @@ const MemoryHistoryLevel = 4
 // ItemLevel is the feature level of a dataset item's variables, and of its mark as inferred.
 const ItemLevel = 4
 
+// RolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
+const RolloverLevel = 4
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

@@ -1,4 +1,4 @@
-package rpc
+package transfer
 
 import (
 	"cmp"
@@ -16,24 +16,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
-
-// transferService implements GraphTransferService.
-type transferService struct {
-	graphgrpc.UnimplementedGraphTransferServiceServer
-	*Server
-}
 
 // An importStream is the state of one Import call: what it has committed, and what its resume token is made of.
 type importStream struct {
-	server *Server
-	tenant graph.Tenant
+	service *Service
+	tenant  graph.Tenant
 	// skip is the number of chunks that an earlier stream committed. After them, seen must equal expected.
 	skip     uint64
 	expected [txn.TokenPartSize]byte
@@ -47,9 +38,9 @@ type importStream struct {
 
 // Import writes records, each message as one atomic command. While one chunk is being committed, the next is received
 // and validated.
-func (t *transferService) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+func (s *Service) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
 	ctx := stream.Context()
-	im := &importStream{server: t.Server, tenant: txn.TenantOf(ctx)}
+	im := &importStream{service: s, tenant: txn.TenantOf(ctx)}
 	defer func() { _ = im.wait() }() // also after a panic; on other paths the error has been returned
 	for {
 		req, err := stream.Recv()
@@ -61,16 +52,16 @@ func (t *transferService) Import(stream grpc.ClientStreamingServer[pb.ImportRequ
 		}
 		// The error of an earlier chunk takes precedence, and the resume token must count the chunk in flight.
 		if err != nil {
-			return im.withResumeToken(withCancelCause(ctx, cmp.Or(im.wait(), err)))
+			return im.withResumeToken(txn.WithCancelCause(ctx, cmp.Or(im.wait(), err)))
 		}
 	}
 	if err := im.wait(); err != nil {
-		return im.withResumeToken(withCancelCause(ctx, err))
+		return im.withResumeToken(txn.WithCancelCause(ctx, err))
 	}
 	if im.chunks < im.skip {
 		return im.withResumeToken(graph.Invalidf("resume_token", "covers %d chunks, but only %d were sent", im.skip, im.chunks))
 	}
-	t.keepQuarantined(ctx) // imported documents have the lookup keys of another cluster
+	s.KeepQuarantined(ctx) // imported documents have the lookup keys of another cluster
 	im.done.ResumeToken = im.token()
 	return stream.SendAndClose(&im.done)
 }
@@ -109,36 +100,36 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	if req.Traffic != nil {
 		return im.traffic(ctx, req, body)
 	}
-	dropForgedWriters(callOf(ctx), req)
-	if err := im.server.dropAnnotationsAtLevel1(ctx, req.Nodes); err != nil {
+	dropForgedWriters(txn.CallOf(ctx), req)
+	if err := im.service.dropAnnotationsAtLevel1(ctx, req.Nodes); err != nil {
 		return err
 	}
 	if len(encoded) > graph.MaxRequestBytes && !isLongImport(req) {
 		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"received message larger than max (%d vs. %d)", len(encoded), graph.MaxRequestBytes)} // as gRPC words it
 	}
-	if err := checkImport(req); err != nil {
+	if err := CheckImport(req); err != nil {
 		return err
 	}
 	if len(req.Nodes)+len(req.Edges) == 0 {
-		err := im.wait()
-		if err == nil {
-			im.markCommitted(body)
+		if err := im.wait(); err != nil {
+			return err
 		}
-		return err
+		im.markCommitted(body)
+		return nil
 	}
 	// Do as much as possible while the previous chunk is still being committed.
 	part := im.chunks
 	if im.inFlight != nil {
 		part++
 	}
-	w := im.server.engine.NewEncodedWrite(ctx, encoded, part)
+	w := im.service.Engine.NewEncodedWrite(ctx, encoded, part)
 	command := &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: req.Nodes, Edges: req.Edges}}}
-	propose, err := im.server.prepareImport(ctx, w, command, req.WithoutPlugins)
+	propose, err := im.service.prepareImport(ctx, w, command, req.WithoutPlugins)
 	if err := cmp.Or(im.wait(), err); err != nil {
 		return err
 	}
-	if err := im.server.engine.CheckUnscreenedImport(ctx, req.Nodes, req.WithoutPlugins); err != nil {
+	if err := im.service.Engine.CheckUnscreenedImport(ctx, req.Nodes, req.WithoutPlugins); err != nil {
 		return err
 	}
 	im.startCommit(ctx, body, propose)
@@ -150,8 +141,7 @@ func (im *importStream) traffic(ctx context.Context, req *pb.ImportRequest, body
 	if err := im.wait(); err != nil {
 		return err
 	}
-	options := otlp.Options{WithoutContent: im.server.cfg.SpanContentOff}
-	if err := ingest.Traffic(ctx, im.server.engine, options, req, &im.done); err != nil {
+	if err := im.service.RecordTraffic(ctx, req, &im.done); err != nil {
 		return err
 	}
 	im.markCommitted(body)
@@ -160,26 +150,30 @@ func (im *importStream) traffic(ctx context.Context, req *pb.ImportRequest, body
 
 // prepareImport returns the function that commits a chunk. It encodes the command at once unless plugins must see it.
 // Hooks run only when the chunk's turn comes, because a retry must not run them again.
-func (s *Server) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
+func (s *Service) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Command, verbatim bool) (func() (fsm.Result, error), error) {
 	if err := s.restoreSubjects(ctx, c.GetImport()); err != nil {
 		return nil, err
 	}
 	if op := c.GetImport(); len(op.Nodes) == 1 && stored.HasLongText(op.Nodes[0]) {
 		return func() (fsm.Result, error) { return s.proposeLongImport(ctx, w, op.Nodes[0], verbatim) }, nil
 	}
-	var screened bool
-	var err error
+	screened := false
 	if !verbatim {
-		screened, err = s.engine.HasActivePlugins(ctx)
+		var err error
+		if screened, err = s.Engine.HasActivePlugins(ctx); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil && screened {
-		err = refuseSharedSpans(c.GetImport().Nodes)
+	if screened {
+		if err := refuseSharedSpans(c.GetImport().Nodes); err != nil {
+			return nil, err
+		}
 	}
-	if err == nil {
-		err = s.matchStoredSpans(ctx, c.GetImport().Nodes)
+	if err := s.matchStoredSpans(ctx, c.GetImport().Nodes); err != nil {
+		return nil, err
 	}
-	if err != nil || screened {
-		return func() (fsm.Result, error) { return proposeImport(ctx, w, c) }, err
+	if screened {
+		return func() (fsm.Result, error) { return proposeImport(ctx, w, c) }, nil
 	}
 	if err := w.AddSubjectDigests(ctx, c, txn.SentMetadata(c)); err != nil {
 		return nil, err
@@ -190,14 +184,16 @@ func (s *Server) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Comma
 
 // markCommitted adds a chunk to the count and to the running digest.
 func (im *importStream) markCommitted(body [sha256.Size]byte) {
-	im.chunks, im.seen = im.chunks+1, sha256.Sum256(append(im.seen[:], body[:]...))
+	im.chunks++
+	im.seen = sha256.Sum256(append(im.seen[:], body[:]...))
 }
 
-func checkImport(req *pb.ImportRequest) error {
+// CheckImport validates the records of one import message.
+func CheckImport(req *pb.ImportRequest) error {
 	if isLongImport(req) {
 		return checkLongImport(req.Nodes[0])
 	}
-	if err := atMost("nodes", len(req.Nodes)+len(req.Edges), graph.MaxImportRecords); err != nil {
+	if err := txn.AtMost("nodes", len(req.Nodes)+len(req.Edges), graph.MaxImportRecords); err != nil {
 		return err
 	}
 	for i, n := range req.Nodes {
@@ -240,7 +236,7 @@ func (im *importStream) startCommit(ctx context.Context, body [sha256.Size]byte,
 			done <- o
 		}()
 		result, err := propose()
-		o.imported, o.err = result.Imported, err
+		o = chunkResult{imported: result.Imported, err: err}
 	}()
 }
 
@@ -264,7 +260,7 @@ func (im *importStream) wait() error {
 
 // tokens returns the codec of resume tokens. Their request hash is the digest of the committed chunks.
 func (im *importStream) tokens() txn.Tokens {
-	return txn.Tokens{System: im.server.machine.Store().System(), Tenant: im.tenant, Field: "resume_token"}
+	return txn.Tokens{System: im.service.Engine.Machine.Store().System(), Tenant: im.tenant, Field: "resume_token"}
 }
 
 func (im *importStream) token() string {
@@ -283,14 +279,15 @@ func (im *importStream) resume(token string) error {
 	if err != nil {
 		return err
 	}
-	t.Selection, im.expected = selection, selection
+	t.Selection = selection
+	im.expected = selection
 	im.skip, _, err = t.Verify(token)
 	return err
 }
 
 // dropForgedWriters removes written_by from the records of an import unless the caller is an operator. Apply gives a
 // record without one the caller's credential, and overwrites the field in every other command.
-func dropForgedWriters(c *call, req *pb.ImportRequest) {
+func dropForgedWriters(c *txn.Call, req *pb.ImportRequest) {
 	if c.Identity.Role == auth.Operator {
 		return
 	}
@@ -309,7 +306,8 @@ func dropForgedWriters(c *call, req *pb.ImportRequest) {
 // record by its index in the request.
 func proposeImport(ctx context.Context, w *txn.Write, c *logpb.Command) (fsm.Result, error) {
 	op := c.GetImport()
-	nodes, edges := op.Nodes, op.Edges
+	nodes := op.Nodes
+	edges := op.Edges
 	done, err := w.Propose(ctx, c)
 	done.Imported.NodesUnchanged += int64(len(nodes) - len(op.Nodes))
 	done.Imported.EdgesUnchanged += int64(len(edges) - len(op.Edges))

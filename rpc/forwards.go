@@ -1,6 +1,9 @@
 package rpc
 
-import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
+)
 
 // Log is the replicated log, as the server needs it: Propose appends a command and waits until this node has applied it,
 // Barrier waits for a read index, and Ready reports whether this node can serve.
@@ -23,3 +26,6 @@ const (
 	Interrupted     = txn.Interrupted
 	ClusterMismatch = txn.ClusterMismatch
 )
+
+// History gives BackupService.Follow access to this node's log.
+type History = transfer.History

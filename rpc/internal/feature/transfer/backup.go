@@ -1,4 +1,4 @@
-package rpc
+package transfer
 
 import (
 	"bufio"
@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -36,16 +37,23 @@ const (
 	entriesChunk = 1 << 20
 )
 
-// backupService implements BackupService.
-type backupService struct {
+// BackupService implements BackupService.
+type BackupService struct {
 	graphgrpc.UnimplementedBackupServiceServer
-	*Server
+	Engine *txn.Engine
+	// These are documented in rpc.Config.
+	NodeID, Version string
+	History         History
+	WaitLogApplied  func(context.Context) error
+	EncryptedAtRest bool
+	BackupKeys      *keyring.Keyring
+
 	// inFlight counts the running full backups.
 	inFlight atomic.Int64
 }
 
 // Create streams a full backup of one snapshot, at the client's pace. It holds only the snapshot and a few blocks.
-func (b *backupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
+func (b *BackupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerStreamingServer[pb.CreateBackupResponse]) error {
 	defer b.inFlight.Add(-1)
 	if b.inFlight.Add(1) > maxBackups {
 		return admission.ErrTooManySnapshots
@@ -53,14 +61,14 @@ func (b *backupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerSt
 	if err := b.checkNotBehindLog(stream.Context()); err != nil {
 		return err
 	}
-	st, err := b.beginStreamRead(stream.Context())
+	st, err := b.Engine.BeginStreamRead(stream.Context())
 	if err != nil {
 		return err
 	}
 	defer st.Close()
-	about := backup.About{NodeID: b.cfg.NodeID, CreatedBy: b.cfg.Version, Created: time.Now()}
+	about := backup.About{NodeID: b.NodeID, CreatedBy: b.Version, Created: time.Now()}
 	if !req.GetPlaintext() {
-		about.Keys = b.cfg.BackupKeys
+		about.Keys = b.BackupKeys
 	}
 	if err := stream.Send(&pb.CreateBackupResponse{Header: backup.HeaderOf(st.System(), about)}); err != nil {
 		return err
@@ -81,14 +89,14 @@ var errBehindLog = &graph.Error{Kind: graph.Precondition, Reason: "BACKUP_BEHIND
 
 // checkNotBehindLog refuses a backup that would silently omit the end of this node's log. A linearizable one has every
 // acknowledged write anyway.
-func (b *backupService) checkNotBehindLog(ctx context.Context) error {
-	if b.cfg.WaitLogApplied == nil || txn.CallOf(ctx).Consistency == txn.Linearizable {
+func (b *BackupService) checkNotBehindLog(ctx context.Context) error {
+	if b.WaitLogApplied == nil || txn.CallOf(ctx).Consistency == txn.Linearizable {
 		return nil
 	}
-	return b.withRequestTimeout(ctx, func(ctx context.Context) error {
+	return b.Engine.WithRequestTimeout(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, logAppliedTimeout)
 		defer cancel()
-		err := b.cfg.WaitLogApplied(ctx)
+		err := b.WaitLogApplied(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
 			return errBehindLog
 		}
@@ -124,12 +132,12 @@ var errEncryptionRequired = &graph.Error{Kind: graph.Precondition, Field: "plain
 
 // Follow streams committed entries. It holds no snapshot between messages, so its reader may be arbitrarily slow until
 // the log is compacted past its position.
-func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamingServer[pb.FollowBackupResponse]) error {
+func (b *BackupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerStreamingServer[pb.FollowBackupResponse]) error {
 	ctx := stream.Context()
-	if b.cfg.History == nil {
+	if b.History == nil {
 		return errNoHistory
 	}
-	if b.cfg.EncryptedAtRest && !req.GetPlaintext() {
+	if b.EncryptedAtRest && !req.GetPlaintext() {
 		return errEncryptionRequired
 	}
 	if req.UntilNow {
@@ -137,13 +145,15 @@ func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerSt
 			return err
 		}
 	}
-	st, err := b.beginStreamRead(ctx)
+	st, err := b.Engine.BeginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
 	st.Close()
 	sys := st.System()
-	f := &logFollower{server: b.Server, send: stream.Send, after: graph.Revision(req.AfterRevision), request: req}
+	f := &logFollower{
+		machine: b.Engine.Machine, history: b.History, send: stream.Send, after: graph.Revision(req.AfterRevision), request: req,
+	}
 	if err := f.sameHistory(sys); err != nil {
 		return err
 	}
@@ -151,7 +161,7 @@ func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerSt
 		return &graph.Error{Kind: graph.OutOfRange, Field: afterRevisionField, Reason: "REVISION_NOT_YET",
 			Message: fmt.Sprintf("%s: revision %d does not exist yet: the graph is at revision %d", afterRevisionField, f.after, st.Revision)}
 	}
-	if err := sendHeadersOf(stream); err != nil {
+	if err := stream.SendHeader(nil); err != nil { // the caller learns that the stream was accepted
 		return err
 	}
 	return f.follow(ctx, st.Revision)
@@ -159,19 +169,10 @@ func (b *backupService) Follow(req *pb.FollowBackupRequest, stream grpc.ServerSt
 
 const afterRevisionField = "after_revision"
 
-// sendHeadersOf sends the reply headers, so that the caller knows that the stream was accepted.
-func sendHeadersOf(stream grpc.ServerStream) error {
-	if typed, ok := stream.(*grpc.GenericServerStream[pb.FollowBackupRequest, pb.FollowBackupResponse]); ok {
-		if st, ok := typed.ServerStream.(*serverStream); ok {
-			return st.sendHeaders(nil)
-		}
-	}
-	return stream.SendHeader(nil)
-}
-
 // A logFollower sends the entries after a revision to one caller.
 type logFollower struct {
-	server  *Server
+	machine *fsm.Machine
+	history History
 	send    func(*pb.FollowBackupResponse) error
 	after   graph.Revision
 	request *pb.FollowBackupRequest
@@ -181,12 +182,12 @@ type logFollower struct {
 func (f *logFollower) sameHistory(sys store.System) error {
 	if given := f.request.ClusterId; given != sys.ClusterID {
 		return &graph.Error{Kind: graph.Precondition, Field: "cluster_id", Reason: "OTHER_CLUSTER",
-			Message: fmt.Sprintf("cluster_id: is %q, but this cluster is %s", clip(given, maxFieldBytes), sys.ClusterID)}
+			Message: fmt.Sprintf("cluster_id: is %q, but this cluster is %s", txn.ClipField(given), sys.ClusterID)}
 	}
 	if current := txn.FormatLineage(sys.Lineage); f.request.Lineage != current {
 		return &txn.MetadataError{
 			Err: &graph.Error{Kind: graph.Precondition, Field: "lineage", Reason: graph.ReasonLineage, Message: "lineage: is " +
-				clip(f.request.Lineage, maxFieldBytes) + ", but the graph has since been restored or recovered and has lineage " + current},
+				txn.ClipField(f.request.Lineage) + ", but the graph has since been restored or recovered and has lineage " + current},
 			Metadata: map[string]string{"lineage": current},
 		}
 	}
@@ -196,8 +197,8 @@ func (f *logFollower) sameHistory(sys store.System) error {
 // follow sends the applied entries and waits for more, unless the caller asked to stop at the current revision.
 func (f *logFollower) follow(ctx context.Context, now graph.Revision) error {
 	for {
-		changed := f.server.machine.Changed()
-		sys := f.server.machine.Store().System()
+		changed := f.machine.Changed()
+		sys := f.machine.Store().System()
 		if err := f.sameHistory(sys); err != nil {
 			return err
 		}
@@ -225,12 +226,12 @@ func (f *logFollower) upTo(ctx context.Context, sys store.System) error {
 		if uint64(f.after) < sys.Base {
 			return compacted(f.after, fmt.Errorf("revisions of this lineage begin at %d: %w", sys.Base+1, fsm.ErrCompacted))
 		}
-		entries, err := f.server.cfg.History.Entries(uint64(f.after)-sys.Base, sys.Applied, entriesChunk)
-		if err == nil && len(entries) == 0 {
-			err = fsm.ErrCompacted // this node received them as part of a snapshot
-		}
+		entries, err := f.history.Entries(uint64(f.after)-sys.Base, sys.Applied, entriesChunk)
 		if err != nil {
 			return compacted(f.after, err)
+		}
+		if len(entries) == 0 { // this node received them as part of a snapshot
+			return compacted(f.after, fsm.ErrCompacted)
 		}
 		m := &pb.FollowBackupResponse{}
 		for _, e := range entries {

@@ -1,14 +1,12 @@
-package rpc
+package transfer
 
-// This file keeps subject digests inside the cluster: no reply has them, an export says what it lacks without them, and an
-// import takes that in their place.
+// Subject digests never leave the cluster. An export describes what it lacks without them, and an import derives new
+// digests from that description.
 
 import (
 	"cmp"
 	"context"
-	"slices"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -18,68 +16,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// withoutDigests removes the subject digests from a message on its way to a caller, who could test guesses against them.
-func withoutDigests(message any) (any, error) {
-	var nodes []*pb.Node
-	switch m := message.(type) {
-	case *pb.Node:
-		nodes = []*pb.Node{m}
-	case interface{ GetNodes() []*pb.Node }:
-		nodes = m.GetNodes()
-	case *pb.SearchResponse:
-		hits := slices.Clip(m.GetHits())
-		for _, session := range m.GetSessions() {
-			hits = append(hits, session.Hits...)
-		}
-		for _, hit := range hits {
-			nodes = append(nodes, hit.Node)
-		}
-	case admission.Encoded:
-		if stored.KindOf(encodedType(m)).Subjects == stored.OwnAndSources {
-			n := &pb.Node{}
-			if err := proto.Unmarshal(m, n); err != nil {
-				return nil, err
-			}
-			return withoutDigests(n)
-		}
-	}
-	_, isExport := message.(*pb.ExportResponse)
-	for _, n := range nodes {
-		if !isExport {
-			setOwnership(n, nil)
-		}
-		if !isExport && stored.Memory(n) != nil {
-			n.Recording.SourceDigests = nil
-		}
-		if len(n.GetRecording().GetSubjectDigests()) > 0 {
-			n.Recording.SubjectDigests = nil
-		}
-	}
-	return message, nil
-}
-
-// encodedType returns the type of an encoded node, which is among its first fields.
-func encodedType(wire []byte) pb.NodeType {
-	const typeField = 2
-	for {
-		number, _, size := protowire.ConsumeField(wire)
-		if size < 0 {
-			return pb.NodeType_NODE_TYPE_UNSPECIFIED
-		}
-		if number == typeField {
-			value, _ := protowire.ConsumeVarint(wire[protowire.SizeTag(number):])
-			return pb.NodeType(value) // #nosec G115 -- it was encoded from a NodeType
-		}
-		wire = wire[size:]
-	}
-}
-
 // describeSubjects adds to an exported session or memory what an import needs in place of its digests.
-func (ex *export) describeSubjects(n stored.Node) (err error) {
+func (ex *export) describeSubjects(n stored.Node) error {
 	if n.GetSession() == nil && stored.KindOf(n.Type).Subjects != stored.OwnAndSources {
 		return nil
 	}
@@ -98,31 +39,27 @@ func (ex *export) describeSubjects(n stored.Node) (err error) {
 		return err
 	}
 	shared, err := ex.isSharedItem(n.Node)
+	if err != nil {
+		return err
+	}
 	o := n.Recording.GetOwnership()
 	derived := o.GetDerived() && stored.Memory(n.Node).GetSupersededBy() == ""
-	setOwnership(n.Node, &pb.Ownership{Users: users, Shared: shared || o.GetShared(), Derived: derived})
-	if shared && err == nil && ex.owned == nil { // it outlives the erasure of its source, after which include_shared must find it
+	subject.SetOwnership(n.Node, &pb.Ownership{Users: users, Shared: shared || o.GetShared(), Derived: derived})
+	if shared && ex.owned == nil { // it outlives the erasure of its source, after which include_shared must find it
 		for _, id := range stored.Memory(n.Node).SessionIds {
-			var source *pb.Node
-			source, err = stored.In(ex.view)(id)
+			source, err := stored.In(ex.view)(id)
+			if err != nil {
+				return err
+			}
 			subject.AddNames(n.Node, subject.Names(source))
 		}
 	}
 	if len(lost) > 0 || thread != "" {
 		n.Recording = cmp.Or(n.Recording, &pb.Recording{})
-		n.Recording.LostKeys, n.Recording.Thread = lost, thread
+		n.Recording.LostKeys = lost
+		n.Recording.Thread = thread
 	}
-	return err
-}
-
-// setOwnership sets the ownership of a node, or removes it if it says nothing.
-func setOwnership(n *pb.Node, o *pb.Ownership) {
-	if proto.Size(o) > 0 {
-		n.Recording = cmp.Or(n.Recording, &pb.Recording{})
-		n.Recording.Ownership = o
-	} else if n.GetRecording().GetOwnership() != nil {
-		n.Recording.Ownership = nil
-	}
+	return nil
 }
 
 // A description is what describeSubjects adds to a node.
@@ -139,7 +76,9 @@ func takeDescription(n *pb.Node) description {
 	r := n.GetRecording()
 	d := description{lost: r.GetLostKeys(), thread: r.GetThread(), ownership: r.GetOwnership()}
 	if len(d.lost) > 0 || d.thread != "" || d.ownership != nil {
-		r.LostKeys, r.Thread, r.Ownership = nil, "", nil
+		r.LostKeys = nil
+		r.Thread = ""
+		r.Ownership = nil
 		if n.GetSession() != nil && proto.Size(r) == 0 {
 			n.Recording = nil
 		}
@@ -148,7 +87,7 @@ func takeDescription(n *pb.Node) description {
 }
 
 // restoreSubjects gives the sessions and memories of an import the digests that this cluster can have of them.
-func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
+func (s *Service) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	var st *txn.Snapshot
 	threads := map[string]string{} // exports of release 0.2.0 name a thread only in its checkpoints
 	for _, n := range op.Nodes {
@@ -159,11 +98,13 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	for _, n := range op.Nodes {
 		d := takeDescription(n)
 		d.thread = cmp.Or(d.thread, threads[n.Id])
-		if len(d.lost) == 0 && d.ownership == nil && graph.OriginOf(n) == nil && !subject.HasMasked(n.GetSession().GetMetadata()) {
+		described := len(d.lost) > 0 || d.ownership != nil
+		needsDigests := graph.OriginOf(n) != nil || subject.HasMasked(n.GetSession().GetMetadata())
+		if !described && !needsDigests {
 			continue
 		}
 		if st == nil {
-			opened, err := s.engine.OpenCurrentSnapshot(ctx)
+			opened, err := s.Engine.OpenCurrentSnapshot(ctx)
 			if err != nil {
 				return err
 			}
@@ -171,7 +112,7 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 			defer opened.Close()
 		}
 		if len(d.ownership.GetUsers()) > 0 {
-			active, err := s.engine.HasActivePlugins(ctx)
+			active, err := s.Engine.HasActivePlugins(ctx)
 			d.keepsNames = err == nil && !active
 		}
 		if err := restoreSubjectsOf(st, op, n, d); err != nil {
@@ -184,14 +125,19 @@ func (s *Server) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 // restoreSubjectsOf is restoreSubjects for one node. If that is stored already, it gets what the export left out or the
 // earlier import added, so that the two compare as equal.
 func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d description) error {
-	lost, thread := d.lost, d.thread
+	lost := d.lost
+	thread := d.thread
 	var users []string
 	for _, name := range d.ownership.GetUsers() {
 		users = append(users, st.Digester().DigestOfName(name))
 	}
 	old, err := stored.Decode(st.Graph.NodeByID(n.Id))
-	r, session := n.Recording, n.GetSession()
-	if r != nil && st.System().FeatureLevel < rolloverLevel {
+	if err != nil {
+		return err
+	}
+	r := n.Recording
+	session := n.GetSession()
+	if r != nil && st.System().FeatureLevel < txn.RolloverLevel {
 		r.Rollover = nil
 	}
 	if r == nil || !mask.In(session.GetMetadata()[stored.SessionKeyMetadata]) {
@@ -201,13 +147,13 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 		r.SourceDigests = nil
 	}
 	switch {
-	case err != nil, st.System().FeatureLevel < 2:
-		return err
+	case st.System().FeatureLevel < 2: // no digests are stored
 	case old.Node != nil && graph.OriginOf(n) != nil:
 		r.SubjectDigests = old.GetRecording().GetSubjectDigests()
 		r.Ownership = old.GetRecording().GetOwnership()
 	case old.Node != nil && r != nil:
-		r.Keys, r.SessionKeys = old.GetRecording().GetKeys(), old.GetRecording().GetSessionKeys()
+		r.Keys = old.GetRecording().GetKeys()
+		r.SessionKeys = old.GetRecording().GetSessionKeys()
 	case graph.OriginOf(n) != nil:
 		added := st.Digester().LostMarks(lost)
 		for _, digest := range users {
@@ -215,7 +161,7 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 		}
 		r.SubjectDigests = subject.Union(r.SubjectDigests, added, nil)
 		if st.System().FeatureLevel >= txn.OwnershipLevel {
-			setOwnership(n, &pb.Ownership{Shared: d.ownership.GetShared(), Derived: d.ownership.GetDerived()})
+			subject.SetOwnership(n, &pb.Ownership{Shared: d.ownership.GetShared(), Derived: d.ownership.GetDerived()})
 			if d.keepsNames {
 				subject.AddNames(n, d.ownership.GetUsers())
 			}

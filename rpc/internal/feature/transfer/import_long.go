@@ -1,9 +1,8 @@
-package rpc
+package transfer
 
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -41,13 +40,13 @@ func checkLongImport(n *pb.Node) error {
 
 // proposeLongImport shows a node to the plugins with its whole texts, moves those into chunks, and commits the chunks and
 // then the node. The chunks' ids derive from the node, so a repeated import completes an interrupted one.
-func (s *Server) proposeLongImport(ctx context.Context, w *txn.Write, n *pb.Node, verbatim bool) (fsm.Result, error) {
+func (s *Service) proposeLongImport(ctx context.Context, w *txn.Write, n *pb.Node, verbatim bool) (fsm.Result, error) {
 	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
 		return stored, err
 	}
 	c := importCommand(n)
 	if !verbatim {
-		if err := s.engine.ScreenImport(ctx, c); err != nil {
+		if err := s.Engine.ScreenImport(ctx, c); err != nil {
 			return fsm.Result{}, err
 		}
 		if len(c.GetImport().Nodes) == 0 {
@@ -67,11 +66,11 @@ func (s *Server) proposeLongImport(ctx context.Context, w *txn.Write, n *pb.Node
 	if err != nil {
 		return fsm.Result{}, err
 	}
+	if exists {
+		return w.ProposeVerbatim(ctx, c)
+	}
 	for some := range slices.Chunk(chunks, chunksPerCommand) {
-		if exists {
-			break
-		}
-		if _, err := s.engine.NewUnkeyedWrite(ctx).ProposeVerbatim(ctx, importCommand(some...)); err != nil {
+		if _, err := s.Engine.NewUnkeyedWrite(ctx).ProposeVerbatim(ctx, importCommand(some...)); err != nil {
 			return fsm.Result{}, err
 		}
 	}
@@ -83,8 +82,8 @@ func importCommand(nodes ...*pb.Node) *logpb.Command {
 }
 
 // isStored reports whether a node with the same id and type exists, by a linearizable read.
-func (s *Server) isStored(ctx context.Context, n *pb.Node) (bool, error) {
-	st, err := s.engine.OpenCurrentSnapshot(ctx)
+func (s *Service) isStored(ctx context.Context, n *pb.Node) (bool, error) {
+	st, err := s.Engine.OpenCurrentSnapshot(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -94,12 +93,12 @@ func (s *Server) isStored(ctx context.Context, n *pb.Node) (bool, error) {
 
 // dropAnnotationsAtLevel1 lets a cluster below feature level 2 import chat files: it removes what only annotates their
 // records, and what that level cannot store.
-func (s *Server) dropAnnotationsAtLevel1(ctx context.Context, nodes []*pb.Node) error {
-	if s.engine.AtLevel2() || !slices.ContainsFunc(nodes, graph.IsAnnotated) {
+func (s *Service) dropAnnotationsAtLevel1(ctx context.Context, nodes []*pb.Node) error {
+	if s.Engine.AtLevel2() || !slices.ContainsFunc(nodes, graph.IsAnnotated) {
 		return nil
 	}
-	err := s.engine.RequireLevel2(ctx, "importing")
-	if refusal := (*graph.Error)(nil); !errors.As(err, &refusal) || refusal.Reason != "FEATURE_LEVEL" {
+	err := s.Engine.RequireLevel2(ctx, "importing")
+	if !txn.HasReason(err, "FEATURE_LEVEL") {
 		return err
 	}
 	for _, n := range nodes {

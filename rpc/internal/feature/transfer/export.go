@@ -1,4 +1,4 @@
-package rpc
+package transfer
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -21,23 +20,23 @@ const maxExportBytes = 1 << 20
 
 // Export streams sessions, nodes and edges as of one revision. It holds the index entries of one session at a time, and of
 // an export of some sessions their positions.
-func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
+func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
 	ctx := stream.Context()
 	filter, err := newExportFilter(req)
 	if err != nil {
 		return err
 	}
-	st, err := t.beginStreamRead(ctx)
+	st, err := s.Engine.BeginStreamRead(ctx)
 	if err != nil {
 		return err
 	}
 	defer st.Close()
 	ex := &export{ctx: ctx, view: st.Graph, revision: uint64(st.Revision), closed: req.GetSelfContained()}
 	ex.send = func(r *pb.ExportResponse) error {
-		t.metrics.Streamed(callOf(ctx).Method, len(r.Nodes))
+		s.Engine.Metrics.Streamed(txn.CallOf(ctx).Method, len(r.Nodes))
 		return stream.Send(r)
 	}
-	if err := filter.resolve(ctx, st, t.erasures); err != nil {
+	if err := filter.resolve(ctx, st, s.Owned); err != nil {
 		return err
 	}
 	ex.selects = filter.selectStandalone()
@@ -50,6 +49,24 @@ func (t *transferService) Export(req *pb.ExportRequest, stream grpc.ServerStream
 			return err
 		}
 		ex.matcher = filter.matcher
+	}
+	return ex.run()
+}
+
+// ExportVerbatim sends one session as it is stored, for an archive. It refuses a session with hidden edges, whose other
+// end is being restored or removed: they would be evicted with the session but be missing from its archive.
+func ExportVerbatim(ctx context.Context, st *txn.Snapshot, id string, send func(*pb.ExportResponse) error) error {
+	ex := &export{ctx: ctx, view: st.Graph, revision: uint64(st.Revision), send: send}
+	if err := ex.choose([]string{id}, func(graph.Position) (bool, error) { return true, nil }); err != nil {
+		return err
+	}
+	edges, err := st.Whole(txn.TenantOf(ctx)).CountSessionEdges(ex.chosen[0])
+	if err != nil {
+		return err
+	}
+	if edges != ex.touching {
+		return &graph.Error{Kind: graph.Precondition, Reason: graph.ReasonSweeping, ResourceType: "session", ResourceName: id,
+			Message: "session " + id + " has edges to records that are being restored or removed: retry when that has finished"}
 	}
 	return ex.run()
 }
@@ -68,11 +85,11 @@ type export struct {
 	// closed leaves out edges whose other end is not part of a partial export; leftOut counts them.
 	closed  bool
 	leftOut int64
-	// archived counts sessions of which the graph has no more than themselves.
+	// archived counts sessions whose members have been evicted.
 	archived int64
 	// matcher, if not nil, counts the sessions and memories that were left out because they cannot be matched.
 	matcher *subject.Matcher
-	// crossing says that there are edges between sessions, which come last.
+	// crossing is true if there are edges between sessions, which come last.
 	crossing bool
 	// selects tests the standalone records of the export. It is nil if there are none.
 	selects func(*pb.Node) bool
@@ -83,7 +100,7 @@ type export struct {
 	isSharedItem func(*pb.Node) (bool, error)
 	spans        *stored.SpanReader
 
-	message pb.ExportResponse
+	message *pb.ExportResponse
 	size    int
 }
 
@@ -99,10 +116,10 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 	}
 	for _, id := range ids {
 		_, rec, err := stored.GetSession(ex.view, id)
-		if err == nil {
-			err = take(rec.Position)
-		}
 		if err != nil {
+			return err
+		}
+		if err := take(rec.Position); err != nil {
 			return err
 		}
 	}
@@ -153,6 +170,7 @@ func (ex *export) reach() error {
 // run sends agents, templates and memories, then session by session, then the edges between sessions: so an import finds
 // both ends of an edge near the edge.
 func (ex *export) run() error {
+	ex.message = &pb.ExportResponse{Revision: ex.revision}
 	if err := ex.shared(ex.node); err != nil {
 		return err
 	}
@@ -172,16 +190,17 @@ func (ex *export) run() error {
 		}
 		return ex.visit(all, func(at graph.Position) error { return ex.ownEdges(session, at) })
 	})
-	if err == nil {
-		err = ex.parts()
-	}
-	if err == nil && ex.crossing {
-		err = ex.crossingEdges()
-	}
 	if err != nil {
 		return err
 	}
-	ex.message.EdgesLeftOut, ex.message.SessionsArchived = ex.leftOut, ex.archived
+	if err := ex.parts(); err != nil {
+		return err
+	}
+	if err := ex.crossingEdges(); err != nil {
+		return err
+	}
+	ex.message.EdgesLeftOut = ex.leftOut
+	ex.message.SessionsArchived = ex.archived
 	if ex.matcher != nil {
 		ex.message.SessionsUnmatched = ex.matcher.Unmatched
 	}
@@ -220,10 +239,15 @@ func (ex *export) sharedEdges(at graph.Position) error {
 	})
 }
 
-// ownEdges sends the edges from a node of a session to others of it, and to agents and templates.
+// isOwnEdge reports whether an edge starts in a session, and ends in it or at an agent or a template.
+func isOwnEdge(session graph.Position, e graph.EdgeRecord) bool {
+	return e.FromSession == session && (e.ToSession == session || e.ToSession == 0)
+}
+
+// ownEdges sends the edges of a node for which isOwnEdge holds.
 func (ex *export) ownEdges(session, at graph.Position) error {
 	return ex.edgesOf(at, true, func(e graph.EdgeRecord) error {
-		if e.FromSession != session || e.ToSession != session && e.ToSession != 0 {
+		if !isOwnEdge(session, e) {
 			ex.crossing = true
 			return nil
 		}
@@ -231,8 +255,11 @@ func (ex *export) ownEdges(session, at graph.Position) error {
 	})
 }
 
-// crossingEdges sends those edges that the others have left: between sessions, and from agents and templates into one.
+// crossingEdges sends the remaining edges: between sessions, and from agents and templates into one.
 func (ex *export) crossingEdges() error {
+	if !ex.crossing {
+		return nil
+	}
 	if !ex.partial {
 		err := ex.shared(func(at graph.Position) error {
 			return ex.edgesOf(at, false, func(e graph.EdgeRecord) error {
@@ -250,7 +277,7 @@ func (ex *export) crossingEdges() error {
 		return ex.members(session, func(at graph.Position) error {
 			return ex.edgesOf(at, true, func(e graph.EdgeRecord) error {
 				switch {
-				case e.FromSession == session && (e.ToSession == session || e.ToSession == 0):
+				case isOwnEdge(session, e):
 					return nil
 				case ex.closed && !(ex.has(e.FromSession) && ex.has(e.ToSession)):
 					ex.leftOut++
@@ -262,7 +289,7 @@ func (ex *export) crossingEdges() error {
 	})
 }
 
-// has says that a session is part of the export; what belongs to no session and is reached from one always is.
+// has reports whether a session is part of the export. Position 0, for records outside sessions, always is.
 func (ex *export) has(session graph.Position) bool {
 	if !ex.partial || session == 0 {
 		return true
@@ -283,8 +310,7 @@ func (ex *export) walk(w graph.Walk, visit func(graph.Position) error) error {
 	return nil
 }
 
-// positions are those of a session and of what belongs to it in the order in which it was made: what a record refers to
-// comes first.
+// positions returns a session and its members in creation order, so that a record follows those that it refers to.
 func (ex *export) positions(session graph.Position) ([]graph.Position, error) {
 	var all []graph.Position
 	err := ex.walk(graph.Walk{Session: session}, func(at graph.Position) error {
@@ -319,14 +345,14 @@ func (ex *export) visit(all []graph.Position, visit func(graph.Position) error) 
 	return nil
 }
 
-// edgesOf visits the outgoing edges of a node. Of a partial export, it adds the incoming ones of what belongs to a session that
-// start outside of the chosen sessions, when asked.
+// edgesOf visits the outgoing edges of a node. With incoming, a partial export also visits the edges that reach the node
+// from outside the chosen sessions.
 func (ex *export) edgesOf(at graph.Position, incoming bool, visit func(graph.EdgeRecord) error) error {
 	for e, err := range ex.view.Edges(graph.EdgeWalk{Node: at}) {
-		if err == nil {
-			err = visit(e)
-		}
 		if err != nil {
+			return err
+		}
+		if err := visit(e); err != nil {
 			return err
 		}
 	}
@@ -334,13 +360,13 @@ func (ex *export) edgesOf(at graph.Position, incoming bool, visit func(graph.Edg
 		return nil
 	}
 	for e, err := range ex.view.Edges(graph.EdgeWalk{Node: at, Incoming: true}) {
-		if err == nil && e.FromSession != 0 && ex.has(e.FromSession) {
+		if err != nil {
+			return err
+		}
+		if e.FromSession != 0 && ex.has(e.FromSession) {
 			continue
 		}
-		if err == nil {
-			err = visit(e)
-		}
-		if err != nil {
+		if err := visit(e); err != nil {
 			return err
 		}
 	}
@@ -353,17 +379,16 @@ func (ex *export) node(at graph.Position) error {
 		return err
 	}
 	n, err := graph.Present(ex.view, rec)
-	if ex.withholds(n.GetId()) {
+	if err != nil || ex.withholds(n.GetId()) {
 		return err
 	}
-	if err == nil && ex.subjects != nil {
-		err = ex.describeSubjects(stored.Node{Node: n, Record: rec})
-	}
-	if err == nil && ex.spans != nil {
-		_, err = ex.spans.Unshare(n)
-	}
-	if err != nil {
-		return err
+	if verbatim := ex.subjects == nil; !verbatim {
+		if err := ex.describeSubjects(stored.Node{Node: n, Record: rec}); err != nil {
+			return err
+		}
+		if _, err := ex.spans.Unshare(n); err != nil {
+			return err
+		}
 	}
 	if n.GetSession().GetMetadata()[graph.ArchiveKey] != "" {
 		a, err := ex.view.Archive(at)
@@ -374,7 +399,7 @@ func (ex *export) node(at graph.Position) error {
 			ex.archived++
 		}
 	}
-	if err := ex.room(n); err != nil {
+	if err := ex.reserve(n); err != nil {
 		return err
 	}
 	ex.message.Nodes = append(ex.message.Nodes, n)
@@ -386,17 +411,18 @@ func (ex *export) edge(rec graph.EdgeRecord) error {
 	if err != nil {
 		return err
 	}
-	if err := ex.room(e); err != nil {
+	if err := ex.reserve(e); err != nil {
 		return err
 	}
 	ex.message.Edges = append(ex.message.Edges, e)
 	return nil
 }
 
-// room sends the message when a record does not fit into it any more.
-func (ex *export) room(m proto.Message) error {
+// reserve accounts for a record, and first sends the message if the record does not fit into it.
+func (ex *export) reserve(m proto.Message) error {
 	size := proto.Size(m) + txn.EntryOverhead
-	if ex.size > 0 && (ex.size+size > maxExportBytes || len(ex.message.Nodes)+len(ex.message.Edges) == graph.MaxImportRecords) {
+	full := ex.size+size > maxExportBytes || len(ex.message.Nodes)+len(ex.message.Edges) == graph.MaxImportRecords
+	if full && ex.size > 0 {
 		if err := ex.flush(); err != nil {
 			return err
 		}
@@ -405,27 +431,12 @@ func (ex *export) room(m proto.Message) error {
 	return nil
 }
 
-// flush sends what was gathered. An export of nothing is one empty message: it still tells the revision.
+// flush sends the pending message. An empty export is one message, which carries the revision.
 func (ex *export) flush() error {
-	full := &pb.ExportResponse{Nodes: ex.message.Nodes, Edges: ex.message.Edges, Revision: ex.revision, EdgesLeftOut: ex.message.EdgesLeftOut, SessionsArchived: ex.message.SessionsArchived}
-	full.SessionsUnmatched = ex.message.SessionsUnmatched
-	ex.message.Nodes, ex.message.Edges, ex.size = nil, nil, 0
+	full := ex.message
+	ex.message = &pb.ExportResponse{Revision: ex.revision}
+	ex.size = 0
 	return ex.send(full)
-}
-
-// sessionService implements SessionService.
-type sessionService struct {
-	graphgrpc.UnimplementedSessionServiceServer
-	transfer *transferService
-}
-
-// Read is the export of one session. A reader could collect the same records with Query and GetEdges.
-func (s *sessionService) Read(req *pb.ReadSessionRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
-	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
-	if err != nil {
-		return err
-	}
-	return s.transfer.Export(&pb.ExportRequest{SessionIds: []string{id}}, stream)
 }
 
 // standalone sends the memories and the other standalone records. An import does not need their sources first.
@@ -434,10 +445,13 @@ func (ex *export) standalone() error {
 		return nil
 	}
 	for s, err := range stored.OutsideSessions(ex.view, func(k *stored.Kind) bool { return k.Owner == stored.Standalone }) {
-		if err == nil && ex.selects(s.Node) {
-			err = ex.node(s.Record.Position)
-		}
 		if err != nil {
+			return err
+		}
+		if !ex.selects(s.Node) {
+			continue
+		}
+		if err := ex.node(s.Record.Position); err != nil {
 			return err
 		}
 	}

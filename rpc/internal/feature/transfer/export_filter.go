@@ -1,4 +1,4 @@
-package rpc
+package transfer
 
 import (
 	"cmp"
@@ -16,7 +16,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
 )
 
 // maxExportKeys bounds session_keys, each of which is compared with every session.
@@ -38,8 +37,8 @@ type exportFilter struct {
 func newExportFilter(req *pb.ExportRequest) (*exportFilter, error) {
 	key, value, err := selection.SubjectOf(req)
 	f := &exportFilter{sessionKeys: req.GetSessionKeys(), since: req.GetUpdatedSince(), key: key, value: value}
-	err = cmp.Or(err, atMost("session_ids", len(req.GetSessionIds()), graph.MaxExportSessions),
-		atMost("session_keys", len(f.sessionKeys), maxExportKeys), graph.CheckTime("updated_since", f.since))
+	err = cmp.Or(err, txn.AtMost("session_ids", len(req.GetSessionIds()), graph.MaxExportSessions),
+		txn.AtMost("session_keys", len(f.sessionKeys), maxExportKeys), graph.CheckTime("updated_since", f.since))
 	switch {
 	case err != nil:
 		return nil, err
@@ -59,7 +58,7 @@ func newExportFilter(req *pb.ExportRequest) (*exportFilter, error) {
 }
 
 // resolve binds the filter to a state, and adds the sessions of its keys to its ids.
-func (f *exportFilter) resolve(ctx context.Context, st *txn.Snapshot, erasures *erase.Service) (err error) {
+func (f *exportFilter) resolve(ctx context.Context, st *txn.Snapshot, findOwned FindOwned) (err error) {
 	for i, key := range f.sessionKeys {
 		before := len(f.ids)
 		scope := selection.NewScope(st.Graph, st.NewLookup(), selection.Metadata{stored.SessionKeyMetadata: key})
@@ -78,7 +77,7 @@ func (f *exportFilter) resolve(ctx context.Context, st *txn.Snapshot, erasures *
 	f.ids = slices.Compact(f.ids)
 	f.view = st.Graph
 	if f.key != "" {
-		f.owned, f.matcher, err = erasures.Owned(ctx, st, f.key, f.value)
+		f.owned, f.matcher, err = findOwned(ctx, st, f.key, f.value)
 	}
 	return err
 }
@@ -104,7 +103,9 @@ func (f *exportFilter) selectStandalone() func(*pb.Node) bool {
 		return nil
 	}
 	return func(n *pb.Node) bool {
-		return (f.owned == nil || f.owned.ByID[n.Id].Exported()) && (f.since == nil || !stored.UpdatedAt(n).Before(f.since.AsTime()))
+		ofSubject := f.owned == nil || f.owned.ByID[n.Id].Exported()
+		recent := f.since == nil || !stored.UpdatedAt(n).Before(f.since.AsTime())
+		return ofSubject && recent
 	}
 }
 
@@ -113,7 +114,7 @@ func (f *exportFilter) mayName(digest string) bool {
 	return f.matcher == nil || f.matcher.IsIn(nil, []string{digest})
 }
 
-// withholds reports whether a member of an exported session holds the words of others.
+// withholds reports whether a member of an exported session holds the content of other users.
 func (ex *export) withholds(id string) bool {
 	return ex.owned != nil && ex.owned.ByID[id] != nil && !ex.owned.ByID[id].Exported()
 }
@@ -151,7 +152,7 @@ func (ex *export) partOf(sessionID string, members []graph.Position) error {
 	}
 	n.GetSession().Metadata = nil
 	n.Recording = &pb.Recording{KeyId: n.Recording.GetKeyId()}
-	if err := ex.room(n); err != nil {
+	if err := ex.reserve(n); err != nil {
 		return err
 	}
 	ex.message.Nodes = append(ex.message.Nodes, n)

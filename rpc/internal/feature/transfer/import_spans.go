@@ -1,4 +1,4 @@
-package rpc
+package transfer
 
 import (
 	"context"
@@ -12,11 +12,11 @@ import (
 
 // matchStoredSpans gives each imported span that the server has already the form in which that shares its text, so that
 // the two compare as equal. An export has the text whole.
-func (s *Server) matchStoredSpans(ctx context.Context, nodes []*pb.Node) error {
+func (s *Service) matchStoredSpans(ctx context.Context, nodes []*pb.Node) error {
 	if !slices.ContainsFunc(nodes, func(n *pb.Node) bool { return stored.Span(n) != nil }) {
 		return nil
 	}
-	st, err := s.engine.OpenCurrentSnapshot(ctx)
+	st, err := s.Engine.OpenCurrentSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,9 @@ func (s *Server) matchStoredSpans(ctx context.Context, nodes []*pb.Node) error {
 			return err
 		}
 		if kept := stored.Span(old); kept != nil && whole && text == (stored.SpanText{Input: sent.Input, Output: sent.Output}) {
-			sent.Input, sent.Output, sent.Shared = kept.Input, kept.Output, kept.Shared
+			sent.Input = kept.Input
+			sent.Output = kept.Output
+			sent.Shared = kept.Shared
 		}
 	}
 	return nil
