@@ -30,6 +30,7 @@ type Digester struct {
 // SecretOf returns a tenant's secret for the digests of calls.
 func SecretOf(tenant subject.Digester) []byte { return tenant.Sum("calls") }
 
+// New returns a digester for the result of [SecretOf].
 func New(key []byte) *Digester { return &Digester{Secret: key, mac: hmac.New(sha256.New, key)} }
 
 // Sum returns the keyed digest of a list of strings. It is for anything that a plugin may mask or a user delete.

@@ -142,7 +142,10 @@ func (r *Result) describe(response *pb.Node, report *dedup.Report) {
 
 // warnIfInOtherSession warns if the response of a call, which may be nil, stays in a session without the call's key.
 func (r *Result) warnIfInOtherSession(d *txn.Draft, c *request.Prepared, response *pb.Node) {
-	if response == nil || c.SessionKey == "" || c.SessionID != "" || c.SeveralUsers { // SeparateUsers follows
+	if response == nil || c.SessionKey == "" || c.SessionID != "" {
+		return
+	}
+	if c.SeveralUsers { // SeparateUsers follows
 		return
 	}
 	if response.GetRecording().GetInferred() { // the call counts in its archived session

@@ -24,7 +24,8 @@ func storeDocuments(d *txn.Draft, session *txn.Session, notes *request.Notes, al
 		n := knownDocument(d, session, digest, retrieved)
 		if n == nil {
 			n = txn.NewNode(session.ID, stored.DocumentType)
-			n.Recording.Text, n.Recording.Keys = doc.Text, [][]byte{digest, recorded.DocumentKey(session.ID, digest)}
+			n.Recording.Text = doc.Text
+			n.Recording.Keys = [][]byte{digest, recorded.DocumentKey(session.ID, digest)}
 			n.Recording.Document = &pb.StoredDocument{Id: doc.Id, Source: doc.Source, RetrievedAt: stored.Timestamp(retrieved)}
 			for _, field := range [][2]string{{"source", doc.Source}, {"id", doc.Id}, {"text", doc.Text}} {
 				if field[1] != "" {
@@ -72,7 +73,8 @@ func copyDocument(d *txn.Draft, session *txn.Session, other *pb.Node) string {
 	if n == nil {
 		n = txn.NewNode(session.ID, stored.DocumentType)
 		n.Recording = proto.CloneOf(other.Recording)
-		n.Recording.Text, n.Recording.Attachments = d.Text(other, stored.ContentField), nil
+		n.Recording.Text = d.Text(other, stored.ContentField)
+		n.Recording.Attachments = nil
 		n.Recording.Keys[1] = recorded.DocumentKey(session.ID, digest)
 		d.Put(n, "")
 	}

@@ -42,7 +42,9 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 			return b.NeedsMore(part.traceID, it.index, results[it.index])
 		})
 		ids := incompleteMarks(p.draft, part.part)
-		if ids == nil && part.wrote && (!isPlanned || needsMore || !isAtomic && len(part.items) > 1) {
+		mayBeSplit := !isAtomic && len(part.items) > 1
+		mayStayUnfinished := !isPlanned || needsMore || mayBeSplit
+		if ids == nil && part.wrote && mayStayUnfinished {
 			if n := part.newMark(); n != nil {
 				creates = append(creates, &txn.Step{RecordWrite: txn.Create(n)})
 				ids = []string{n.Id}

@@ -14,26 +14,27 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// The defaults of the original calls, and the names of the fields that can hold one.
+// The defaults of the original calls.
 const (
 	unknownModel       = stored.UnknownModel
 	defaultTemperature = 0.7
 	defaultFinish      = "stop"
 )
 
-// storeInput plans the messages of a call's input that are new, sets the context of recorded, and returns the id of the
+// storeInput plans the messages of a call's input that are new, sets the context of modelCall, and returns the id of the
 // last prompt.
-func (w *callWriter) storeInput(c *request.Prepared, recorded *pb.ModelCall) (promptID string) {
+func (w *callWriter) storeInput(c *request.Prepared, modelCall *pb.ModelCall) (promptID string) {
 	if c.Aside {
-		w.storeAside(c, recorded)
+		w.storeAside(c, modelCall)
 		return ""
 	}
-	t, inherited := w.continuation(c, recorded)
-	recorded.Partial = recorded.Partial || c.Incomplete
+	t, inherited := w.continuation(c, modelCall)
+	modelCall.Partial = modelCall.Partial || c.Incomplete
 	// Another report of the call is compared by the count before any split.
-	recorded.InputCount = uint32(len(c.Turns))
+	modelCall.InputCount = uint32(len(c.Turns))
 	if w.draft.KeepsTraces() {
-		recorded.NamedReplies, recorded.Sent = namedReplies(c.Turns), c.Sent
+		modelCall.NamedReplies = namedReplies(c.Turns)
+		modelCall.Sent = c.Sent
 	}
 	first := w.tree.Resume(c, t)
 	if first == 0 {
@@ -43,8 +44,9 @@ func (w *callWriter) storeInput(c *request.Prepared, recorded *pb.ModelCall) (pr
 		return ""
 	}
 	w.storeMessages(c, t, first)
-	recorded.ParentEntryId, recorded.InputDigest = t.EntryID, c.InputDigest
-	matching.SetContext(recorded, c.Messages, inherited)
+	modelCall.ParentEntryId = t.EntryID
+	modelCall.InputDigest = c.InputDigest
+	matching.SetContext(modelCall, c.Messages, inherited)
 	return t.PromptID
 }
 
@@ -83,18 +85,21 @@ func (w *callWriter) storeMessages(c *request.Prepared, t *matching.Cursor, firs
 			answered = t.Answer(in.Message)
 		}
 		if len(run) > 0 {
-			in.Entry, run = run[0], run[1:]
+			in.Entry = run[0]
+			run = run[1:]
 			w.revisit(c, i)
 		} else {
 			in.Entry = w.putEntry(in.Message, in.Digest, t.EntryID, w.storeTurn(c, i, t, answered))
 			stored.Entry(in.Entry).Provisional = c.Assembled
 		}
-		t.EntryID, m.Used[in.Entry.Id] = in.Entry.Id, true
+		t.EntryID = in.Entry.Id
+		m.Used[in.Entry.Id] = true
 		switch {
 		case in.Role.IsPrompt():
 			t.PromptID = stored.Entry(in.Entry).NodeId
 		case in.IsReply():
-			t.ReplyID, t.Calls = stored.Entry(in.Entry).NodeId, slices.Clone(in.ToolCalls)
+			t.ReplyID = stored.Entry(in.Entry).NodeId
+			t.Calls = slices.Clone(in.ToolCalls)
 		}
 	}
 }
@@ -152,8 +157,11 @@ type setting struct {
 
 // storeMessage plans a hidden message node and returns its id, or "" if a plugin refuses it.
 func (w *callWriter) storeMessage(m message.Message, field string) string {
-	n, l := txn.NewNode(w.session.ID, stored.MessageType), recorded.LayoutOf(m)
-	n.Recording.Role, n.Recording.Name, n.Recording.Text = string(m.Role), m.Name, m.Text()
+	n := txn.NewNode(w.session.ID, stored.MessageType)
+	l := recorded.LayoutOf(m)
+	n.Recording.Role = string(m.Role)
+	n.Recording.Name = m.Name
+	n.Recording.Text = m.Text()
 	if !w.plugins.Node(n, l, field) {
 		return ""
 	}
@@ -163,16 +171,19 @@ func (w *callWriter) storeMessage(m message.Message, field string) string {
 
 // noteNew keeps a message for linkRecalled. A model cannot recall its own reply.
 func (w *callWriter) noteNew(m message.Message, nodeID string) {
-	if w.draft.StepOf(nodeID) != nil && m.Role != message.Assistant && m.Role != keyed.ToolsRole && m.Role != keyed.ParametersRole {
+	mayHoldMemories := m.Role != message.Assistant && m.Role != keyed.ToolsRole && m.Role != keyed.ParametersRole
+	if w.draft.StepOf(nodeID) != nil && mayHoldMemories {
 		w.newMessages = append(w.newMessages, newMessage{m, nodeID})
 	}
 }
 
 // storeAside plans the input of an aside as hidden messages outside the tree of the conversation.
-func (w *callWriter) storeAside(c *request.Prepared, recorded *pb.ModelCall) {
+func (w *callWriter) storeAside(c *request.Prepared, modelCall *pb.ModelCall) {
 	for _, in := range c.Messages {
 		in.Entry = w.sideEntry(in.Message, in.Digest, request.Place("input", in.Message))
 	}
-	recorded.Partial, recorded.InputCount, recorded.InputDigest = c.Incomplete, uint32(len(c.Turns)), c.InputDigest
-	matching.SetContext(recorded, c.Messages, nil)
+	modelCall.Partial = c.Incomplete
+	modelCall.InputCount = uint32(len(c.Turns))
+	modelCall.InputDigest = c.InputDigest
+	matching.SetContext(modelCall, c.Messages, nil)
 }

@@ -70,7 +70,8 @@ func merge(d *txn.Draft, session, from *txn.Session, members []*pb.Node) {
 	}
 	var changed []*pb.Node
 	for _, id := range slices.Sorted(maps.Keys(m.edited)) {
-		n, before := m.edited[id], d.Edit(d.Node(id))
+		n := m.edited[id]
+		before := d.Edit(d.Node(id))
 		m.rewriteReferences(n)
 		if m.successor[id] == "" && !proto.Equal(n, before) {
 			changed = append(changed, n)
@@ -90,7 +91,8 @@ func merge(d *txn.Draft, session, from *txn.Session, members []*pb.Node) {
 
 // mergeMetadata gives the session the metadata of another, so that the erasure of a subject still finds its nodes.
 func mergeMetadata(d *txn.Draft, session, from *txn.Session) {
-	n, subjects := d.Edit(d.Node(session.ID)), session.Subjects
+	n := d.Edit(d.Node(session.ID))
+	subjects := session.Subjects
 	data := n.GetSession()
 	if data.Metadata == nil {
 		data.Metadata = map[string]string{}
@@ -118,7 +120,8 @@ func (m *merger) matchPath(path []*pb.Node) {
 	for i, n := range path {
 		turns[i] = &request.Message{Message: message.Message{Role: message.Role(stored.Entry(n).Role)}, Digest: stored.Entry(n).Digest}
 	}
-	match, parentID := matching.TreeOf(m.draft, m.into).NewMatcher(turns), ""
+	match := matching.TreeOf(m.draft, m.into).NewMatcher(turns)
+	parentID := ""
 	var run []*pb.Node
 	for i, n := range path {
 		if _, moved := m.parent[n.Id]; !moved && m.successor[n.Id] == "" {
@@ -142,14 +145,17 @@ func (m *merger) unify(from, into *pb.Node) {
 	m.successor[from.Id] = into.Id
 	a, b := m.draft.Node(stored.Entry(from).NodeId), m.draft.Node(m.resolve(stored.Entry(into).NodeId))
 	switch {
-	case a == nil || b == nil || a == b || m.successor[a.Id] != "":
+	case a == nil || b == nil:
+	case a == b || m.successor[a.Id] != "": // unified already
 	case a.Type != b.Type || a.Type == stored.ToolType: // invocations follow their responses
 	case a.Type != stored.ResponseType:
 		m.successor[a.Id] = b.Id
 		if a.GetPrompt() != nil && b.GetRecording().GetInferred() && !a.GetRecording().GetInferred() {
 			n := m.version(b)
-			n.GetPrompt().Metadata, n.GetPrompt().Timestamp = a.GetPrompt().Metadata, a.GetPrompt().Timestamp
-			n.Recording.Inferred, n.Recording.Unstated = false, a.GetRecording().GetUnstated()
+			n.GetPrompt().Metadata = a.GetPrompt().Metadata
+			n.GetPrompt().Timestamp = a.GetPrompt().Timestamp
+			n.Recording.Inferred = false
+			n.Recording.Unstated = a.GetRecording().GetUnstated()
 		}
 	case a.GetRecording().GetInferred():
 		m.unifyResponses(a, b)
@@ -221,7 +227,9 @@ func (m *merger) rewriteReferences(n *pb.Node) {
 	if c == nil || n.SessionId == m.into.ID {
 		return
 	}
-	c.ParentEntryId, c.ToolsEntryId, c.ParametersEntryId = m.resolve(c.ParentEntryId), m.resolve(c.ToolsEntryId), m.resolve(c.ParametersEntryId)
+	c.ParentEntryId = m.resolve(c.ParentEntryId)
+	c.ToolsEntryId = m.resolve(c.ToolsEntryId)
+	c.ParametersEntryId = m.resolve(c.ParametersEntryId)
 	entries := recorded.ContextEntries(m.draft, c)
 	c.Context = nil
 	for _, e := range entries {

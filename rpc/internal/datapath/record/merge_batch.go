@@ -74,8 +74,10 @@ func commitMerges(t *txn.Txn, merges []routing.Merge, plan func(*txn.Draft, []ro
 func moveSessions(d *txn.Draft, merges []routing.Merge) (done int) {
 	defer d.RequireOneCommand()
 	// The members and the files of a session are read from the store, which lacks those that this plan moves.
-	grown, hasNewFile := map[string]bool{}, map[string]bool{}
-	moved, bytes := 0, 0
+	grown := map[string]bool{}
+	hasNewFile := map[string]bool{}
+	moved := 0
+	bytes := 0
 	for i, m := range merges {
 		if grown[m.From] || hasNewFile[m.Into] || moved >= graph.MaxMergedNodes {
 			return i

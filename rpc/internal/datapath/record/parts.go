@@ -170,7 +170,8 @@ func copyMembers(d *txn.Draft, session *txn.Session, ids []string, calls map[str
 		if r := n.GetResponse(); r != nil && !calls[old.Id] {
 			r.PromptId = copies[old.GetResponse().PromptId]
 			r.TokenUsage = &pb.TokenUsage{}
-			n.Recording.Call, n.Recording.Keys = nil, nil
+			n.Recording.Call = nil
+			n.Recording.Keys = nil
 			n.Recording.Inferred = true
 		}
 		if step := d.Put(n, ""); n.Type == stored.PromptType {
@@ -188,7 +189,8 @@ func copyMembers(d *txn.Draft, session *txn.Session, ids []string, calls map[str
 // cleared returns what an erasure leaves of a span that others share.
 func cleared(s *pb.StoredSpan) *pb.StoredSpan {
 	rest := withoutTexts(s)
-	rest.Name, rest.Model = s.Name, s.Model
+	rest.Name = s.Name
+	rest.Model = s.Model
 	rest.ScopeSpanId = ""
 	rest.Warnings = []*pb.Warning{{Reason: "erased", Message: "the content was erased with one of the users of this trace"}}
 	return rest

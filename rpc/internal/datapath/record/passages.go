@@ -39,7 +39,8 @@ func fold(text string) foldedText {
 		}
 		size, _ := b.WriteRune(r)
 		for range size {
-			f.starts, f.ends = append(f.starts, int32(at.Start)), append(f.ends, int32(at.End))
+			f.starts = append(f.starts, int32(at.Start))
+			f.ends = append(f.ends, int32(at.End))
 		}
 	}
 	f.text = b.String()
@@ -110,7 +111,8 @@ func fingerprints(d *keyed.Digester, passages ...string) (all []fingerprint) {
 // findPassages yields the digest and the place of each passage in a text, in one pass. Of two that overlap it takes the
 // earlier, and then the longer.
 func findPassages(d *keyed.Digester, f foldedText, wanted []fingerprint) iter.Seq2[string, recorded.ByteRange] {
-	lengths, digests := map[uint32][]int{}, map[string]bool{}
+	lengths := map[uint32][]int{}
+	digests := map[string]bool{}
 	for _, w := range slices.SortedFunc(slices.Values(wanted), func(a, b fingerprint) int { return cmp.Compare(b.Length, a.Length) }) {
 		if known := lengths[w.Anchor]; len(known) == 0 || known[len(known)-1] != w.Length {
 			lengths[w.Anchor] = append(known, w.Length)

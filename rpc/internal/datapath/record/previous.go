@@ -58,23 +58,29 @@ func (w *callWriter) copyConversation(c *request.Prepared, previous *pb.Node) (*
 	}
 	output := &pb.ContextEntry{Role: string(message.Assistant), NodeId: previous.Id, Digest: before.OutputDigest}
 	entries = append(entries, &pb.Node{Recording: &pb.Recording{Entry: output}})
-	resent, bytes := *c.Call, 0
-	resent.Input, resent.Resent.Pieces = nil, nil
+	resent := *c.Call
+	bytes := 0
+	resent.Input = nil
+	resent.Resent.Pieces = nil
 	for _, e := range entries {
 		it := recorded.ItemOf(w.draft.Cache, stored.Entry(e))
 		if it.Changed || it.Deleted || it.Refused {
 			it.Screened = &message.Screened{Digest: stored.Entry(e).Digest, Refused: it.Deleted || it.Refused}
 		}
-		resent.Input, bytes = append(resent.Input, it.Message), bytes+it.Size()
+		resent.Input = append(resent.Input, it.Message)
+		bytes = bytes + it.Size()
 		if bytes > graph.MaxCallBytes {
 			return nil, nil
 		}
 	}
-	history, t, copied := request.Prepare(w.draft, &resent), &matching.Cursor{}, &pb.ModelCall{}
+	history := request.Prepare(w.draft, &resent)
+	t := &matching.Cursor{}
+	copied := &pb.ModelCall{}
 	w.storeMessages(history, t, 0)
 	routing.AddSubjectsOf(w.draft, w.session, w.draft.Session(previous.SessionId))
 	for i, in := range history.Messages {
-		e, id := stored.Entry(in.Entry), stored.Entry(entries[i]).NodeId
+		e := stored.Entry(in.Entry)
+		id := stored.Entry(entries[i]).NodeId
 		if w.draft.StepOf(in.Entry.Id) != nil && e.NodeId == "" && w.draft.Node(id) == nil {
 			e.NodeId = id // so that it reads as deleted, not as refused
 		}

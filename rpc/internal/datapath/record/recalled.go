@@ -91,7 +91,9 @@ func (l *linker) linksOf(m newMessage) (links []*pb.RecalledPassage) {
 	}
 	if len(n.Recording.GetChanged()) > 0 {
 		for _, link := range l.find(m.Text()) {
-			link.Start, link.End, link.TextBytes = 0, 0, 0
+			link.Start = 0
+			link.End = 0
+			link.TextBytes = 0
 			links = append(links, link)
 		}
 	}
@@ -112,7 +114,8 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 	f := fold(text)
 	add := func(item readItem, at recorded.ByteRange, inBlock bool) {
 		link := newPassage(item, f.original(at), text)
-		link.InBlock, links = inBlock, append(links, link)
+		link.InBlock = inBlock
+		links = append(links, link)
 	}
 	blocks := f.blocks()
 	for _, block := range blocks {
@@ -155,7 +158,8 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 	matches := listedID.FindAllStringSubmatchIndex(f.text, recorded.MaxMemoryIDs)
 	for i, match := range matches {
 		memory := stored.Memory(l.draft.Node(f.text[match[2]:match[3]]))
-		value, end := graph.MemoryValue(memory), len(f.text)
+		value := graph.MemoryValue(memory)
+		end := len(f.text)
 		value = fold(value[:min(len(value), maxPassageBytes)]).text
 		if i+1 < len(matches) {
 			end = matches[i+1][0]
@@ -204,7 +208,8 @@ func (l *linker) choose(reads [][]readItem) []readItem {
 
 // owner reports whether one of some items names the call's user, and whether one names another under the same key.
 func (l *linker) owner(items []readItem) (mine, foreign bool) {
-	lookup, session := l.draft.Snap.NewLookup(), l.draft.Node(l.session.ID).GetSession().GetMetadata()
+	lookup := l.draft.Snap.NewLookup()
+	session := l.draft.Node(l.session.ID).GetSession().GetMetadata()
 	for _, key := range subject.UserKeys() {
 		user := cmp.Or(l.c.SessionMetadata[key], session[key])
 		if user == "" || mask.In(user) {

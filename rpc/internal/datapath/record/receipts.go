@@ -48,7 +48,8 @@ func readsName(sessionKey []byte) string { return "\xffreads" + string(sessionKe
 
 // NoteRecall stores the receipt of a reply of Recall, if possible after that reply. Below feature level 3 it does nothing.
 func NoteRecall(t *txn.Txn, reply *pb.RecallResponse) error {
-	block, places := fold(reply.Text), itemTexts(reply.Text)
+	block := fold(reply.Text)
+	places := itemTexts(reply.Text)
 	items := make([]readItem, len(reply.Items))
 	for i, item := range reply.Items {
 		items[i].ID = item.Id
@@ -98,7 +99,8 @@ func itemTexts(block string) (all []recorded.ByteRange) {
 // NoteReads stores the receipt of memories that a conversation has read. Below feature level 3 it does nothing.
 func NoteReads(t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 	return txn.RunDraft(t, func(d *txn.Draft) {
-		name, noted := readsName(d.Digests().SessionKeys(sessionKey)[0]), map[string]int64{}
+		name := readsName(d.Digests().SessionKeys(sessionKey)[0])
+		noted := map[string]int64{}
 		for _, r := range receipts(d, name) {
 			for _, item := range r.Items {
 				if r.fresh {
@@ -128,8 +130,10 @@ func mainString(text string) (best string) {
 	visit = func(v any) {
 		switch v := v.(type) {
 		case string:
-			words, bestWords := strings.Contains(v, " "), strings.Contains(best, " ")
-			if words && !bestWords || words == bestWords && len(v) > len(best) {
+			words := strings.Contains(v, " ")
+			bestWords := strings.Contains(best, " ")
+			isLonger := words == bestWords && len(v) > len(best)
+			if words && !bestWords || isLonger {
 				best = v
 			}
 		case []any:

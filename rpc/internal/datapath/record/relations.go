@@ -19,17 +19,19 @@ import (
 // relate plans the edges from a response to its agent and to recalled memories, and from its prompt to a template.
 // tookOver means that the response was inferred until now.
 func (w *callWriter) relate(response *pb.Node, c *request.Prepared, addsInput, tookOver bool) {
-	stored := response.Recording.Call
-	agentID, memoryIDs := stored.AgentId, stored.MemoryIds
+	modelCall := response.Recording.Call
+	agentID := modelCall.AgentId
+	memoryIDs := modelCall.MemoryIds
 	if agentID == "" && c.Agent != "" {
 		agentID = w.tools.Agent(c.Agent)
 	}
 	if len(memoryIDs) == 0 {
 		memoryIDs = c.MemoryIDs
 	}
-	if agentID != stored.AgentId || len(memoryIDs) != len(stored.MemoryIds) || tookOver {
+	if agentID != modelCall.AgentId || len(memoryIDs) != len(modelCall.MemoryIds) || tookOver {
 		n := w.draft.Edit(response)
-		n.Recording.Call.AgentId, n.Recording.Call.MemoryIds = agentID, memoryIDs
+		n.Recording.Call.AgentId = agentID
+		n.Recording.Call.MemoryIds = memoryIDs
 		w.draft.Put(n, "")
 		if agentID != "" {
 			w.draft.Link(n.Id, agentID, pb.EdgeType_EDGE_TYPE_HANDLED_BY, nil)
@@ -60,21 +62,22 @@ func promptOf(d *txn.Draft, c *request.Prepared) (name, version string) {
 // linkTemplate links the prompt of a response to the managed prompt of its call, which any report of the call may
 // name, or else to the template that was declared with the input.
 func (w *callWriter) linkTemplate(response *pb.Node, c *request.Prepared, addsInput bool) {
-	prompt, recorded := w.draft.Node(response.GetResponse().GetPromptId()), stored.Call(response)
+	prompt := w.draft.Node(response.GetResponse().GetPromptId())
+	modelCall := stored.Call(response)
 	if prompt.GetPrompt() == nil {
 		return
 	}
-	if recorded.PromptName != "" {
-		version, err := stored.PromptVersion(w.draft.Snap.Graph, recorded.PromptName, recorded.PromptVersion)
+	if modelCall.PromptName != "" {
+		version, err := stored.PromptVersion(w.draft.Snap.Graph, modelCall.PromptName, modelCall.PromptVersion)
 		if w.draft.OK(err) && version.Node != nil {
 			if !instantiates(w.draft, prompt, version.Record.Position) {
-				w.instantiate(prompt, recorded, &request.Template{ID: version.Id, Variables: cmp.Or(c.Template, &request.Template{}).Variables})
+				w.instantiate(prompt, modelCall, &request.Template{ID: version.Id, Variables: cmp.Or(c.Template, &request.Template{}).Variables})
 			}
 			return
 		}
 	}
 	if c.Template != nil && addsInput && !c.Template.NamesPrompt() {
-		w.instantiate(prompt, recorded, c.Template)
+		w.instantiate(prompt, modelCall, c.Template)
 	}
 }
 

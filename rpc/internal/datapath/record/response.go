@@ -37,34 +37,38 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if n != nil && c.Update != nil && n.Recording.Call.GetSpanId() == c.SpanID { // not a generation around the call
 		clearUpdated(w.draft, n, c)
 	}
-	recorded := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice)})
-	addsInput, addsOutput := len(recorded.Context) == 0 && len(c.Messages) > 0, recorded.OutputDigest == nil && c.Reply != nil
+	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice)})
+	addsInput := len(modelCall.Context) == 0 && len(c.Messages) > 0
+	addsOutput := modelCall.OutputDigest == nil && c.Reply != nil
 	promptID := n.GetResponse().GetPromptId()
 	if addsInput {
-		promptID = w.storeInput(c, recorded)
+		promptID = w.storeInput(c, modelCall)
 	}
 	if addsOutput {
-		recorded.OutputDigest = c.OutputDigest
+		modelCall.OutputDigest = c.OutputDigest
 	}
 	// The output gets its place in the tree once both it and the input are known.
-	needsEntry, implied := (addsInput || addsOutput) && len(recorded.Context) > 0 && recorded.OutputDigest != nil && !c.Aside, false
+	fitsTree := len(modelCall.Context) > 0 && modelCall.OutputDigest != nil && !c.Aside
+	needsEntry := (addsInput || addsOutput) && fitsTree
+	implied := false
 	lacksCalls := false
 	if needsEntry {
-		entry := w.tree.Child(recorded.ParentEntryId, recorded.OutputDigest)
+		entry := w.tree.Child(modelCall.ParentEntryId, modelCall.OutputDigest)
 		other := w.draft.Node(stored.Entry(entry).GetNodeId())
 		if entry == nil && addsOutput {
-			other = w.tree.ReplyWithoutCalls(c.Reply, recorded.ParentEntryId)
+			other = w.tree.ReplyWithoutCalls(c.Reply, modelCall.ParentEntryId)
 			lacksCalls = other != nil
 		}
 		if other.GetRecording().GetInferred() && other.GetResponse() != nil && w.draft.Edit(other) != nil {
-			n, implied = w.takeOver(w.draft.Edit(other), n), true
+			n = w.takeOver(w.draft.Edit(other), n)
+			implied = true
 		}
 		needsEntry = entry == nil
 	}
 	if n == nil {
 		n = w.newResponse(promptID)
 	}
-	n.Recording.Call = recorded
+	n.Recording.Call = modelCall
 	linksPrompt := w.draft.Nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	w.identify(n, c)
@@ -82,7 +86,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		w.draft.Link(n.Id, promptID, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, nil)
 	}
 	if needsEntry {
-		stored.Entry(w.putEntry(message.Message{Role: message.Assistant}, recorded.OutputDigest, recorded.ParentEntryId, n.Id)).Provisional = c.Assembled
+		stored.Entry(w.putEntry(message.Message{Role: message.Assistant}, modelCall.OutputDigest, modelCall.ParentEntryId, n.Id)).Provisional = c.Assembled
 	}
 	w.relate(w.draft.Node(n.Id), c, addsInput, implied)
 	return n.Id
@@ -97,12 +101,16 @@ func refreshes(n *pb.Node, output message.Message) bool {
 // takeOver makes a response that was inferred from a history that of its call. If half of the call was reported before,
 // that response (half) gives up what it knows and is deleted.
 func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
-	inferred.Recording.Inferred, inferred.Recording.Keys = false, nil
+	inferred.Recording.Inferred = false
+	inferred.Recording.Keys = nil
 	dedup.SetToolsInferred(w.draft, inferred, false)
 	if half != nil {
 		to, from := inferred.GetResponse(), half.GetResponse()
-		to.Timestamp, to.TokenUsage, to.Metadata = cmp.Or(from.Timestamp, to.Timestamp), from.TokenUsage, from.Metadata
-		inferred.Recording.Unstated, inferred.Recording.Keys = half.Recording.Unstated, half.Recording.Keys
+		to.Timestamp = cmp.Or(from.Timestamp, to.Timestamp)
+		to.TokenUsage = from.TokenUsage
+		to.Metadata = from.Metadata
+		inferred.Recording.Unstated = half.Recording.Unstated
+		inferred.Recording.Keys = half.Recording.Keys
 		noteReplaced(inferred, half)
 		toolcalls.CarryExecutions(w.draft, inferred, half)
 		w.draft.Delete(half.Id)
@@ -120,10 +128,11 @@ func noteReplaced(n, replaced *pb.Node) {
 
 // identify gives a response the ids and lookup keys of a report.
 func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
-	existing := n.Recording.Call
-	existing.CallId, existing.Service = cmp.Or(existing.CallId, c.CallID), cmp.Or(existing.Service, c.Service)
-	if existing.TraceId == "" {
-		existing.TraceId, existing.SpanId = c.TraceID, c.SpanID
+	modelCall := n.Recording.Call
+	modelCall.CallId = cmp.Or(modelCall.CallId, c.CallID)
+	modelCall.Service = cmp.Or(modelCall.Service, c.Service)
+	if modelCall.TraceId == "" {
+		modelCall.TraceId, modelCall.SpanId = c.TraceID, c.SpanID
 	}
 	exact, byID := dedup.IdentityKeys(w.draft, c)
 	stored.AddKey(n, exact)
@@ -134,16 +143,16 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 	if c.TraceID != "" {
 		stored.AddKey(n, recorded.TraceKey(c.TraceID))
 	}
-	if c.Keyless() && len(c.Turns) > 0 && existing.OutputDigest != nil {
+	if c.Keyless() && len(c.Turns) > 0 && modelCall.OutputDigest != nil {
 		whole := *c
-		whole.OutputDigest = existing.OutputDigest
+		whole.OutputDigest = modelCall.OutputDigest
 		stored.AddKey(n, request.HistoryKey(w.draft, &whole, request.RecordedReply, len(c.Turns)))
 	}
-	if existing.ToolsEntryId == "" && len(c.Tools) > 0 {
-		existing.ToolsEntryId = w.toolsEntry(c.Call)
+	if modelCall.ToolsEntryId == "" && len(c.Tools) > 0 {
+		modelCall.ToolsEntryId = w.toolsEntry(c.Call)
 	}
-	if existing.ParametersEntryId == "" && len(c.Parameters) > 0 {
-		existing.ParametersEntryId = w.settingEntry(keyed.ParametersRole, c.Parameters)
+	if modelCall.ParametersEntryId == "" && len(c.Parameters) > 0 {
+		modelCall.ParametersEntryId = w.settingEntry(keyed.ParametersRole, c.Parameters)
 	}
 }
 
@@ -165,10 +174,14 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 	var l *recorded.Layout
 	field := "output"
 	if withOutput {
-		l, field = setReply(n, *c.Reply), request.Place(field, *c.Reply)
+		l = setReply(n, *c.Reply)
+		field = request.Place(field, *c.Reply)
 	}
-	if (l != nil || labelled || !proto.Equal(n.GetResponse(), before.GetResponse())) && !w.plugins.Node(n, l, field) {
-		n.NodeData, n.Recording, l = bare.NodeData, bare.Recording, nil
+	hasNewText := l != nil || labelled || !proto.Equal(n.GetResponse(), before.GetResponse())
+	if hasNewText && !w.plugins.Node(n, l, field) {
+		n.NodeData = bare.NodeData
+		n.Recording = bare.Recording
+		l = nil
 		n.Recording.Refused = n.Recording.Refused || withOutput && !before.GetRecording().GetInferred()
 	}
 	n.Recording.Call.Labels = recorded.LabelsOf(n.Recording.Call.Labels).Or(recorded.Labels{}).Stored() // masked tags may be equal
@@ -192,7 +205,8 @@ func describeResponse(n *pb.Node, c *request.Prepared) {
 		reason = cmp.Or(message.NormalizeFinishReason(c.FinishReason), reason)
 	}
 	if c.Error != "" {
-		n.Recording.Call.Failed, reason = true, cmp.Or(reason, "error")
+		n.Recording.Call.Failed = true
+		reason = cmp.Or(reason, "error")
 	}
 	if reason != "" && recorded.MarkStated(n, recorded.FinishField) {
 		metadata.FinishReason = recorded.Clip(reason, graph.MaxNameBytes)
@@ -205,15 +219,19 @@ func describeResponse(n *pb.Node, c *request.Prepared) {
 	}
 	if u, t := c.Usage, r.TokenUsage; u != nil && c.Choice == 0 {
 		recorded.MarkStated(n, recorded.UsageField)
-		t.PromptTokens, t.CompletionTokens = max(t.PromptTokens, u.Prompt), max(t.CompletionTokens, u.Completion)
-		t.CachedTokens, t.CacheCreationTokens = max(t.CachedTokens, u.Cached), max(t.CacheCreationTokens, u.CacheCreation)
-		t.ReasoningTokens, t.TotalTokens = max(t.ReasoningTokens, u.Reasoning), max(t.TotalTokens, t.PromptTokens+t.CompletionTokens)
+		t.PromptTokens = max(t.PromptTokens, u.Prompt)
+		t.CompletionTokens = max(t.CompletionTokens, u.Completion)
+		t.CachedTokens = max(t.CachedTokens, u.Cached)
+		t.CacheCreationTokens = max(t.CacheCreationTokens, u.CacheCreation)
+		t.ReasoningTokens = max(t.ReasoningTokens, u.Reasoning)
+		t.TotalTokens = max(t.TotalTokens, t.PromptTokens+t.CompletionTokens)
 	}
 }
 
 // setReply sets the content of a response, and returns the message's layout.
 func setReply(n *pb.Node, m message.Message) *recorded.Layout {
-	n.GetResponse().Content, n.Recording.HasReasoning = m.Text(), m.Has(message.Reasoning)
+	n.GetResponse().Content = m.Text()
+	n.Recording.HasReasoning = m.Has(message.Reasoning)
 	stored.DropAttachment(n, stored.ContentField)
 	if m.Name != "" {
 		recorded.AddCustom(n, map[string]string{stored.NameMetadata: m.Name})
@@ -241,7 +259,8 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 		stored.AddKey(n, key)
 	}
 	if to.PromptName == "" {
-		to.PromptName, to.PromptVersion = from.PromptName, from.PromptVersion
+		to.PromptName = from.PromptName
+		to.PromptVersion = from.PromptVersion
 	}
 	if recorded.TotalTokens(redundant) > 0 && recorded.MarkStated(n, recorded.UsageField) {
 		n.GetResponse().TokenUsage = proto.CloneOf(redundant.GetResponse().TokenUsage)
@@ -253,26 +272,27 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 }
 
 // describeCall adds the fields of feature levels 3 and 4 that no earlier report of a call had, except its texts.
-func (w *callWriter) describeCall(recorded *pb.ModelCall, c *request.Prepared) {
+func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) {
 	if !w.draft.KeepsTraces() {
 		return
 	}
-	if start := stored.Timestamp(c.Start); start != nil && (recorded.StartTime == nil || c.Start.Before(recorded.StartTime.AsTime())) {
-		recorded.StartTime = start
+	if start := stored.Timestamp(c.Start); start != nil && (modelCall.StartTime == nil || c.Start.Before(modelCall.StartTime.AsTime())) {
+		modelCall.StartTime = start
 	}
-	if len(recorded.Documents) == 0 {
-		recorded.Documents = storeDocuments(w.draft, w.session, w.notes, c.Documents, stored.FirstTime(c.Start, c.End, w.draft.Snap.Now))
+	if len(modelCall.Documents) == 0 {
+		modelCall.Documents = storeDocuments(w.draft, w.session, w.notes, c.Documents, stored.FirstTime(c.Start, c.End, w.draft.Snap.Now))
 	}
 	if c.Choice > 0 {
 		return
 	}
-	if recorded.TimeToFirstTokenMs == nil && c.FirstToken > 0 {
-		recorded.TimeToFirstTokenMs = new(c.FirstToken.Milliseconds())
+	if modelCall.TimeToFirstTokenMs == nil && c.FirstToken > 0 {
+		modelCall.TimeToFirstTokenMs = new(c.FirstToken.Milliseconds())
 	}
-	recorded.Cost, recorded.ServiceTier = cmp.Or(recorded.Cost, c.Cost), cmp.Or(recorded.ServiceTier, c.ServiceTier)
+	modelCall.Cost = cmp.Or(modelCall.Cost, c.Cost)
+	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
 	if w.draft.KeepsReports() {
-		recorded.Host = message.Host(recorded.Host, c.Host)
-		recorded.HourCacheTokens = max(recorded.HourCacheTokens, c.HourWrites)
+		modelCall.Host = message.Host(modelCall.Host, c.Host)
+		modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
 	}
 }
 
@@ -282,10 +302,12 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 		return false
 	}
 	name, version := promptOf(w.draft, c)
-	before, named := modelCall.Labels, modelCall.PromptName == "" && name != ""
+	before := modelCall.Labels
+	named := modelCall.PromptName == "" && name != ""
 	modelCall.Labels = recorded.LabelsOf(before).Or(c.Labels).Stored()
 	if named {
-		modelCall.PromptName, modelCall.PromptVersion = name, version
+		modelCall.PromptName = name
+		modelCall.PromptVersion = version
 	}
 	return named || !proto.Equal(before, modelCall.Labels)
 }

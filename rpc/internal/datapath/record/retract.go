@@ -18,7 +18,7 @@ const maxRetractResponses = 1000
 
 // RetractInputs removes the stored input of each call whose span is now reported with more messages, and the nodes that
 // only that input had. Log records do not say how many there are, so an input may have been stored in part. Recording
-// the calls afterwards stores their new inputs. An [Update] may replace an input by any other.
+// the calls afterwards stores their new inputs. A [request.Update] may replace an input by any other.
 func RetractInputs(t *txn.Txn, calls []*request.Call) error {
 	for len(calls) > 0 {
 		done := 0
@@ -78,8 +78,13 @@ func retract(d *txn.Draft, c *request.Call) {
 	}
 	d.Rearrange(op)
 	n := d.Edit(response)
-	modelCall, n.GetResponse().PromptId = n.Recording.Call, ""
-	modelCall.Context, modelCall.Reasoning, modelCall.ParentEntryId, modelCall.InputDigest, modelCall.InputCount = nil, nil, "", nil, 0
+	modelCall = n.Recording.Call
+	n.GetResponse().PromptId = ""
+	modelCall.Context = nil
+	modelCall.Reasoning = nil
+	modelCall.ParentEntryId = ""
+	modelCall.InputDigest = nil
+	modelCall.InputCount = 0
 	d.Put(n, "")
 	d.RequireOneCommand()
 }

@@ -57,7 +57,8 @@ func (p *ScorePlanner) Versions(id string) []*pb.Node {
 // Put plans a score in place of any with its id, or returns its refusal. It sets the node's id, session and lookup keys.
 // sessionKey is the target as it was sent, if that is a session key. A plan may put an id once.
 func (p *ScorePlanner) Put(n *pb.Node, sessionKey string) error {
-	s, sessionKeys := n.Recording.GetScore(), p.draft.Digests().SessionKeys(sessionKey)
+	s := n.Recording.GetScore()
+	sessionKeys := p.draft.Digests().SessionKeys(sessionKey)
 	if err := p.place(n, sessionKeys); err != nil {
 		return err
 	}
@@ -89,11 +90,13 @@ func (p *ScorePlanner) replace(versions []*pb.Node, n *pb.Node) error {
 		}
 	}
 	write := txn.Create(n)
-	n.Id, n.Revision = txn.NewID(), 0
+	n.Id = txn.NewID()
+	n.Revision = 0
 	for i, old := range versions {
 		n.Recording.GetScore().CreatedAt = old.Recording.GetScore().CreatedAt
 		if i == 0 && old.SessionId == n.SessionId {
-			n.Id, write = old.Id, txn.Replace(n)
+			n.Id = old.Id
+			write = txn.Replace(n)
 			p.requireUnchanged(old)
 		} else {
 			p.Delete(old)
@@ -160,7 +163,8 @@ func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
 
 // place sets the session, the response and the lookup keys of a score. The key of an awaited session key comes last.
 func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
-	r, s := n.Recording, n.Recording.GetScore()
+	r := n.Recording
+	s := n.Recording.GetScore()
 	in, response := p.target(r, sessionKeys)
 	switch {
 	case response != nil && response.Type != stored.ResponseType:
@@ -171,7 +175,8 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 	case in != nil && n.SessionId == "" && p.hasArchivedVersion(s.Id): // both would count
 		r.Origin.SessionIds = []string{in.ID} // an erasure must find it while it waits
 	case in != nil:
-		n.SessionId, s.ResponseId = in.ID, response.GetId()
+		n.SessionId = in.ID
+		s.ResponseId = response.GetId()
 		r.Origin = nil
 		r.SubjectDigests = nil
 		r.LostKeys = nil
@@ -206,7 +211,8 @@ func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 // attach plans to move a stored score to its target, and reports whether it did.
 func (p *ScorePlanner) attach(old *pb.Node) bool {
 	n := proto.CloneOf(old)
-	r, s := n.Recording, n.Recording.GetScore()
+	r := n.Recording
+	s := n.Recording.GetScore()
 	var sessionKeys [][]byte
 	for _, key := range r.GetOrigin().GetMetadata() { // its one entry is the session key
 		sessionKeys = append([][]byte{recorded.AwaitKey(r.Keys[len(r.Keys)-1])}, p.draft.Digests().SessionKeys(key)...)
@@ -227,7 +233,11 @@ func AttachScores(t *txn.Txn, scores []graph.Position) error {
 			p := NewScorePlanner(t, snap)
 			for done = 0; done < min(len(scores), planWrites) && !p.Full(); done++ {
 				n := p.draft.NodeAt(scores[done])
-				if n.GetType() == stored.ScoreType && !p.attach(n) && recorded.ScoreExpired(n, snap.Now) && p.awaitedRestore(n) == "" {
+				if n.GetType() != stored.ScoreType {
+					continue
+				}
+				attached := p.attach(n)
+				if !attached && recorded.ScoreExpired(n, snap.Now) && p.awaitedRestore(n) == "" {
 					p.Delete(n)
 				}
 			}

@@ -103,7 +103,8 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 func (s *sequence) endsPlan(d *txn.Draft, last *Result) bool {
 	full := d.Bytes+d.ConditionBytes() >= planBytes || len(d.Steps) >= planWrites
 	changesSessions := last.Merge != nil || last.hasErasedReport() // after the commit
-	return full || changesSessions || d.Err != nil || s.stopOnError && last.Err != nil
+	failed := d.Err != nil || s.stopOnError && last.Err != nil
+	return full || changesSessions || failed
 }
 
 // findStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not

@@ -31,8 +31,10 @@ func basesKey(sessionID string) []byte { return stored.PlainKey("spans with stat
 func shareText(d *txn.Draft, n *pb.Node) {
 	s := n.Recording.Span
 	text := stored.SpanText{Input: s.Input, Output: s.Output}
-	if s.Shared != nil || !slices.Contains([]string{"chain", "agent", "other"}, s.Kind) ||
-		text.Len() < minSharedBytes || proto.Size(s) > maxSharedBytes {
+	if s.Shared != nil || !slices.Contains([]string{"chain", "agent", "other"}, s.Kind) {
+		return
+	}
+	if text.Len() < minSharedBytes || proto.Size(s) > maxSharedBytes {
 		return
 	}
 	var rest stored.SpanText
@@ -40,14 +42,17 @@ func shareText(d *txn.Draft, n *pb.Node) {
 	tried := 0
 	for base := range d.Lookup(basesKey(n.SessionId), maxBases) {
 		depth := stored.Span(base).GetShared().GetDepth() + 1
-		if tried == maxBases || depth > stored.MaxSharedDepth || shared != nil && rest.Len() < text.Len()/8 {
+		isGoodEnough := shared != nil && rest.Len() < text.Len()/8
+		if tried == maxBases || depth > stored.MaxSharedDepth || isGoodEnough {
 			break
 		}
 		tried++
 		if baseText, whole, _ := d.SpanTexts().Text(base); whole && base.SessionId == n.SessionId && stored.Span(base) != nil {
 			if left, copies := text.Share(baseText); left.Len() < text.Len()*2/3 && (shared == nil || left.Len() < rest.Len()) {
-				rest, shared = left, copies
-				shared.BaseId, shared.Depth = base.Id, depth
+				rest = left
+				shared = copies
+				shared.BaseId = base.Id
+				shared.Depth = depth
 			}
 		}
 	}
@@ -55,7 +60,9 @@ func shareText(d *txn.Draft, n *pb.Node) {
 		rest, shared = text.Share(stored.SpanText{})
 	}
 	if rest.Len() < text.Len() {
-		s.Input, s.Output, s.Shared = rest.Input, rest.Output, shared
+		s.Input = rest.Input
+		s.Output = rest.Output
+		s.Shared = shared
 	}
 	if baseID := s.Shared.GetBaseId(); baseID != "" {
 		stored.AddKey(n, graph.SharersKey(baseID))

@@ -43,7 +43,8 @@ func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 	}
 	notes := &result.Notes
 	if known != nil && s.SessionKey == "" && len(s.SessionMetadata) > 0 { // a repeat; its trace may have a newer session
-		result.SessionID, result.NodeID = known.SessionId, known.Id
+		result.SessionID = known.SessionId
+		result.NodeID = known.Id
 		session := d.Session(known.SessionId)
 		if session == nil {
 			return d.Err
@@ -64,7 +65,8 @@ func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 		countSpan(d, s, known)
 		routing.ShareSubjects(d, known.SessionId)
 	}
-	result.SessionID, result.NodeID = known.SessionId, known.Id
+	result.SessionID = known.SessionId
+	result.NodeID = known.Id
 	if !updates {
 		return nil
 	}

@@ -104,8 +104,10 @@ func (p *planner) planItems(b Batch, items []*item, maxParts int, results []Resu
 	for _, it := range items {
 		size := max(p.draft.Bytes, len(p.draft.Steps)*writeBytes)
 		current := begun[it.part]
-		isFull = isFull || current == nil && (size+expected >= target || len(parts) == maxParts)
-		if p.draft.Err != nil || size >= maxPlanBytes || current == nil && isFull {
+		reachesLimit := size+expected >= target || len(parts) == maxParts
+		isFull = isFull || current == nil && reachesLimit
+		mustEnd := p.draft.Err != nil || size >= maxPlanBytes
+		if mustEnd || current == nil && isFull {
 			left = append(left, it)
 			continue
 		}

@@ -40,7 +40,8 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 		return whole.Id
 	}
 	n := w.newResponse(t.PromptID)
-	n.Recording.Inferred, n.GetResponse().Timestamp = true, stored.Timestamp(c.Start, c.End)
+	n.Recording.Inferred = true
+	n.GetResponse().Timestamp = stored.Timestamp(c.Start, c.End)
 	if c.Keyless() {
 		stored.AddKey(n, request.HistoryKey(w.draft, c, request.ImpliedReply, i))
 	}
@@ -59,13 +60,15 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 
 func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor, field string) string {
 	m := c.Turns[i].Message
-	n, l := txn.NewNode(w.session.ID, stored.PromptType), recorded.LayoutOf(m)
+	n := txn.NewNode(w.session.ID, stored.PromptType)
+	l := recorded.LayoutOf(m)
 	metadata := &pb.PromptMetadata{Model: unknownModel, Temperature: defaultTemperature}
 	if m.Name != "" {
 		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
 	}
 	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata}}
-	n.Recording.Inferred, n.Recording.Unstated = true, []string{recorded.ModelField, recorded.TemperatureField}
+	n.Recording.Inferred = true
+	n.Recording.Unstated = []string{recorded.ModelField, recorded.TemperatureField}
 	if i == len(c.Turns)-1 {
 		describePrompt(n, c)
 	}
@@ -81,12 +84,14 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 func describePrompt(n *pb.Node, c *request.Prepared) {
 	prompt := n.GetPrompt()
 	metadata := prompt.Metadata
-	n.Recording.Inferred, prompt.Timestamp = false, cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
+	n.Recording.Inferred = false
+	prompt.Timestamp = cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
 	if c.Model != "" && recorded.MarkStated(n, recorded.ModelField) {
 		metadata.Model = c.Model
 	}
 	temperature, maxTokens := message.Sampling(c.Parameters)
-	if temperature != nil && *temperature >= 0 && *temperature <= graph.MaxTemperature && recorded.MarkStated(n, recorded.TemperatureField) {
+	hasTemperature := temperature != nil && *temperature >= 0 && *temperature <= graph.MaxTemperature
+	if hasTemperature && recorded.MarkStated(n, recorded.TemperatureField) {
 		metadata.Temperature = *temperature
 	}
 	if maxTokens != nil && *maxTokens >= 0 && *maxTokens <= math.MaxInt32 {
@@ -103,14 +108,18 @@ func describePrompt(n *pb.Node, c *request.Prepared) {
 func (w *callWriter) revisit(c *request.Prepared, i int) {
 	in := c.Turns[i]
 	isLastPrompt := in.Role.IsPrompt() && i == len(c.Turns)-1
-	if !isLastPrompt && (!in.IsReply() || in.Name == "" && !in.Has(message.Reasoning)) {
+	isDetailedReply := in.IsReply() && (in.Name != "" || in.Has(message.Reasoning))
+	if !isLastPrompt && !isDetailedReply {
 		return
 	}
 	turn := w.draft.Node(stored.Entry(in.Entry).NodeId)
 	r := turn.GetRecording()
 	addName := in.Name != "" && stored.Speaker(turn) == ""
 	addReasoning := in.Has(message.Reasoning) && !r.GetHasReasoning() && len(r.GetChanged()) == 0
-	if isLastPrompt && (!r.GetInferred() || turn.GetPrompt() == nil) || !isLastPrompt && (!addName && !addReasoning || r.GetRefused() || turn.GetResponse() == nil) {
+	completesPrompt := isLastPrompt && r.GetInferred() && turn.GetPrompt() != nil
+	isStoredReply := !isLastPrompt && turn.GetResponse() != nil && !r.GetRefused()
+	completesReply := isStoredReply && (addName || addReasoning)
+	if !completesPrompt && !completesReply {
 		return
 	}
 	n := w.draft.Edit(turn)

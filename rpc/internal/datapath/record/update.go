@@ -44,7 +44,9 @@ func checkErasedUpdate(d *txn.Draft, traceID, spanID string, start time.Time) er
 
 // completeUpdate returns a call with the times that other updates set, and without the values that later ones replaced.
 func completeUpdate(d *txn.Draft, reported *request.Call) (*request.Call, error) {
-	c, u, kept := *reported, reported.Update, keptSpan(d, reported.TraceID, reported.SpanID)
+	c := *reported
+	u := reported.Update
+	kept := keptSpan(d, reported.TraceID, reported.SpanID)
 	if !u.Wins(kept, request.UpdatedStart) {
 		c.Start = stored.TimeOrZero(kept.GetStartTime())
 	}
@@ -66,13 +68,15 @@ func completeUpdate(d *txn.Draft, reported *request.Call) (*request.Call, error)
 	}
 	// An embedding is recognized only by the part with its model.
 	c.Amendment = kept.GetKind() == "embedding" || kept.GetKind() == "reranker"
-	response, root := d.Newest(recorded.ChoiceKey(c.TraceID, c.SpanID, 0)), d.Newest(recorded.SpanKey(c.TraceID, u.RootID))
+	response := d.Newest(recorded.ChoiceKey(c.TraceID, c.SpanID, 0))
+	root := d.Newest(recorded.SpanKey(c.TraceID, u.RootID))
+	mayFollowRoot := response == nil && root != nil && c.SessionKey == ""
 	switch {
 	case response != nil && replacesInput(d, &c, response.GetRecording().GetCall()):
 		return nil, ErrInputKept
 	case response != nil && d.IsKeyed(response.SessionId):
 		c.SessionKey = ""
-	case response == nil && root != nil && c.SessionKey == "" && d.IsKeyed(root.SessionId): // the key waits only for an hour
+	case mayFollowRoot && d.IsKeyed(root.SessionId): // the key waits only for an hour
 		c.SessionID = root.SessionId
 	}
 	return &c, checkErasedUpdate(d, c.TraceID, c.SpanID, c.Start)
@@ -90,7 +94,9 @@ func replacesInput(d *txn.Draft, c *request.Call, modelCall *pb.ModelCall) bool 
 
 // clearUpdated removes from a response the values that an update replaces, so that the update completes it like any report.
 func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
-	kept, r, modelCall := keptSpan(d, c.TraceID, c.SpanID), n.GetResponse(), n.Recording.Call
+	kept := keptSpan(d, c.TraceID, c.SpanID)
+	r := n.GetResponse()
+	modelCall := n.Recording.Call
 	wins := func(name string) bool { return c.Update.Wins(kept, recorded.ObservationPrefix+name) }
 	unstate := func(field string) {
 		recorded.MarkStated(n, field)
@@ -118,7 +124,8 @@ func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
 	}
 	if wins("level") && modelCall.Failed {
 		unstate(recorded.FinishField)
-		modelCall.Failed, r.Metadata.FinishReason = false, defaultFinish
+		modelCall.Failed = false
+		r.Metadata.FinishReason = defaultFinish
 		delete(r.Metadata.Custom, stored.ErrorMetadata)
 	}
 	maps.DeleteFunc(r.Metadata.Custom, func(key, _ string) bool { return c.Metadata[key] != "" && wins("metadata."+key) })
@@ -128,7 +135,9 @@ func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
 				d.Delete(id)
 			}
 		}
-		modelCall.OutputDigest, n.Recording.ToolInvocationIds, n.Recording.Refused = nil, nil, false
+		modelCall.OutputDigest = nil
+		n.Recording.ToolInvocationIds = nil
+		n.Recording.Refused = false
 		stored.DropAttachment(n, stored.PartsField)
 		recorded.MarkChanged(n, stored.ContentField) // a later call may have seen the earlier text
 	}
@@ -161,7 +170,8 @@ func updateSpan(d *txn.Draft, notes *request.Notes, old *pb.Node, s *request.Spa
 	}
 	warnIfRelabelled(d, notes, stored.Span(whole), kept)
 	detachSharers(d, old)
-	n.Recording.Span, n.Recording.Keys = kept, recorded.SpanKeys(kept)
+	n.Recording.Span = kept
+	n.Recording.Keys = recorded.SpanKeys(kept)
 	d.Put(n, "")
 	d.ForgetSpanTexts()
 	return nil
@@ -170,7 +180,8 @@ func updateSpan(d *txn.Draft, notes *request.Notes, old *pb.Node, s *request.Spa
 // warnIfTraceInOtherSession warns if an update gives the root of a trace a second session key.
 func warnIfTraceInOtherSession(d *txn.Draft, notes *request.Notes, kept *pb.Node, s *request.Span, c *request.Prepared) {
 	id := kept.SessionId
-	if s.SpanId == s.Update.RootID && s.SessionKey != "" && d.IsKeyed(id) && !routing.HasSessionKey(d, d.Session(id), c) {
+	setsKeyOfTrace := s.SpanId == s.Update.RootID && s.SessionKey != ""
+	if setsKeyOfTrace && d.IsKeyed(id) && !routing.HasSessionKey(d, d.Session(id), c) {
 		notes.Warn(recorded.OtherSessionReason, "the trace has another session key, and its stored calls stay in session "+id)
 	}
 }

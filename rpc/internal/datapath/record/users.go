@@ -69,7 +69,10 @@ func unattributedCalls(d *txn.Draft, members []recorded.Member) (calls []recorde
 		return true
 	}
 	for _, m := range members {
-		if m.Type != stored.ResponseType || m.SpanID == "" || mayHaveScope(m.SpanID) || len(d.UsersOf(m.SessionID)) == 0 {
+		if m.Type != stored.ResponseType || m.SpanID == "" {
+			continue
+		}
+		if mayHaveScope(m.SpanID) || len(d.UsersOf(m.SessionID)) == 0 {
 			continue
 		}
 		if !slices.ContainsFunc(stored.Call(d.Node(m.ID)).GetReports(), func(r *pb.CallReport) bool { return r.User != nil }) {
@@ -109,7 +112,8 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 
 // separateSpans plans the moves of a trace's spans, and reports whether the plan filled up before the last.
 func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (more bool) {
-	parties, all := map[string]string{}, subject.Users{}
+	parties := map[string]string{}
+	all := subject.Users{}
 	for _, m := range members {
 		if _, known := parties[m.SessionID]; !known && !recorded.HoldsSharedSpans(d.Node(m.SessionID)) {
 			users := d.UsersOf(m.SessionID)
@@ -123,8 +127,12 @@ func separateSpans(d *txn.Draft, traceID string, members []recorded.Member) (mor
 	}
 	for _, m := range members {
 		of := owners[m.SpanID]
-		if m.Type != stored.SpanType || m.Scoped || len(of) == 0 || recorded.HoldsSharedSpans(d.Node(m.SessionID)) ||
-			len(of) == 1 && parties[of[0]] == parties[m.SessionID] || len(of) > 1 && !m.HasContent {
+		if m.Type != stored.SpanType || m.Scoped || len(of) == 0 {
+			continue
+		}
+		isWithOwner := len(of) == 1 && parties[of[0]] == parties[m.SessionID]
+		sharesNoContent := len(of) > 1 && !m.HasContent
+		if recorded.HoldsSharedSpans(d.Node(m.SessionID)) || isWithOwner || sharesNoContent {
 			continue
 		}
 		if d.Bytes >= planBytes || len(d.Steps) >= planWrites {

@@ -137,7 +137,8 @@ func SpansWithFacts(v *facts.View, live *store.View, traceID string, after *grap
 			}
 			s := stored.Span(n.Node)
 			place := graph.Place{Time: s.GetStartTime().AsTime().UnixNano(), Position: n.Record.Position}
-			if s != nil && !seen[s.SpanId] && (after == nil || txn.ComparePlaces(*after, place) < 0) {
+			isOnPage := after == nil || txn.ComparePlaces(*after, place) < 0
+			if s != nil && !seen[s.SpanId] && isOnPage {
 				places = append(places, place)
 			}
 			seen[s.GetSpanId()] = true
@@ -165,7 +166,8 @@ func UnscopedArchivedSession(snap *txn.Snapshot, v *facts.View, traceID string, 
 		return "", err
 	}
 	d := snap.Draft()
-	if hasKey && !d.IsKeyed(n.SessionId) || hasUser && len(d.UsersOf(n.SessionId)) == 0 {
+	lacksKey := hasKey && !d.IsKeyed(n.SessionId)
+	if lacksKey || hasUser && len(d.UsersOf(n.SessionId)) == 0 {
 		return n.SessionId, d.Err
 	}
 	return "", d.Err

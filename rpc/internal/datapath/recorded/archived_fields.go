@@ -93,11 +93,13 @@ func keptResponse(n *pb.Node) *pb.ResponseNode {
 	kept := &pb.ResponseNode{PromptId: r.PromptId, Timestamp: r.Timestamp, TokenUsage: r.TokenUsage, Metadata: proto.CloneOf(r.Metadata)}
 	// An importer puts reasoning, and the fields that it does not know, into the metadata.
 	maps.DeleteFunc(kept.Metadata.GetCustom(), func(key, value string) bool {
-		return stored.Call(n) == nil && key != stored.ErrorMetadata && (key == "thinking" || len(value) > maxLabelBytes)
+		mayBeText := key == "thinking" || len(value) > maxLabelBytes
+		return stored.Call(n) == nil && key != stored.ErrorMetadata && mayBeText
 	})
 	return kept
 }
 
+// KeptCall returns the facts of a call, which may be nil.
 func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 	if c == nil {
 		return nil
@@ -110,7 +112,8 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens,
 	}
 	if c.CallId != "" {
-		kept.InputDigest, kept.OutputDigest = keptDigest(c.InputDigest), keptDigest(c.OutputDigest)
+		kept.InputDigest = keptDigest(c.InputDigest)
+		kept.OutputDigest = keptDigest(c.OutputDigest)
 	}
 	if breakpoints := c.Sent.GetBreakpoints(); len(breakpoints) > 0 { // their lifetimes decide a price
 		kept.Sent = &pb.SentRequest{Breakpoints: breakpoints}
@@ -138,6 +141,7 @@ func keptScore(s *pb.StoredScore) *pb.StoredScore {
 	return kept
 }
 
+// KeptEdge returns the facts of an edge.
 func KeptEdge(e *pb.Edge) *pb.Edge {
 	return &pb.Edge{Type: e.Type, FromNodeId: e.FromNodeId, ToNodeId: e.ToNodeId, Properties: only(e.Properties, keptProperties...)}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
+// ContextLength returns the number of messages that a call saw.
 func ContextLength(c *pb.ModelCall) (n int) {
 	for _, run := range c.GetContext() {
 		n += int(run.Count)

@@ -36,7 +36,8 @@ func (c *Context) load(first, end int) {
 func (c *Context) loadRun(first, end, last int, id string) {
 	for i, waypoint := range c.waypoints {
 		if end-1 <= i && i < last && stored.Entry(c.Node(waypoint)) != nil {
-			last, id = i, waypoint
+			last = i
+			id = waypoint
 		}
 	}
 	for i := last; i >= first && c.Err == nil; i-- {

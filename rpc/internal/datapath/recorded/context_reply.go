@@ -83,7 +83,8 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 		if isOutput {
 			reply.Output = m
 		} else {
-			reply.Messages, reply.NodeIds = append(reply.Messages, m), append(reply.NodeIds, item.NodeID)
+			reply.Messages = append(reply.Messages, m)
+			reply.NodeIds = append(reply.NodeIds, item.NodeID)
 		}
 	}
 	return reply, next, nil
@@ -95,12 +96,10 @@ func (p *contextPage) message(i int) (item Item, m *structpb.Struct, err error) 
 	} else {
 		item, err = p.seen.Item(i)
 	}
-	if err == nil {
-		err = p.ctx.Err()
+	if err := cmp.Or(err, p.ctx.Err()); err != nil {
+		return item, nil, err
 	}
-	if err == nil {
-		m, err = structpb.NewStruct(item.Chat())
-	}
+	m, err = structpb.NewStruct(item.Chat())
 	return item, m, err
 }
 
@@ -109,25 +108,31 @@ func (p *contextPage) readTrace(reply *pb.GetContextResponse) (err error) {
 	call := p.seen.Response.GetRecording().GetCall()
 	reply.TraceId, reply.SpanId = call.GetTraceId(), call.GetSpanId()
 	if reply.SpanId != "" {
-		var span *pb.Node
-		span, err = Trace{p.view, reply.TraceId}.Span(reply.SpanId)
+		span, err := Trace{p.view, reply.TraceId}.Span(reply.SpanId)
+		if err != nil {
+			return err
+		}
 		reply.Warnings = stored.Span(span).GetWarnings()
 	}
 	if id := p.seen.Response.GetResponse().GetMetadata().GetCustom()[DuplicateMetadata]; id != "" {
 		reply.Warnings = append(reply.Warnings, DuplicateWarning(id))
 	}
-	if err == nil {
-		reply.Documents, err = p.seen.Documents(p.view)
-	}
+	reply.Documents, err = p.seen.Documents(p.view)
 	return err
 }
 
 func (p *contextPage) readSettings(reply *pb.GetContextResponse) error {
 	tools, parameters, err := p.seen.Settings()
-	if err == nil && tools != nil {
-		reply.Tools, err = structpb.NewList(tools)
+	if err != nil {
+		return err
 	}
-	if err == nil && parameters != nil {
+	if tools != nil {
+		reply.Tools, err = structpb.NewList(tools)
+		if err != nil {
+			return err
+		}
+	}
+	if parameters != nil {
 		reply.Parameters, err = structpb.NewStruct(parameters)
 	}
 	p.bytes = proto.Size(reply)

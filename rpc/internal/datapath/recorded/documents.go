@@ -41,6 +41,7 @@ func DocumentKeys(snap *txn.Snapshot, name string) [][]byte {
 	return [][]byte{d.Sum("document source", name), d.Sum("document id", name)}
 }
 
+// RetrievedAt returns when a document was first retrieved in its session.
 func RetrievedAt(document *pb.Node) time.Time {
 	return stored.TimeOrZero(document.GetRecording().GetDocument().GetRetrievedAt())
 }
@@ -103,11 +104,14 @@ func (c *Context) Documents(v stored.View) (all []*pb.Document, err error) {
 	if err != nil {
 		return nil, err
 	}
-	input, listed := c.NormalizedInput(), map[string]bool{}
+	input := c.NormalizedInput()
+	listed := map[string]bool{}
 	for _, use := range uses {
 		if n := c.Decode(v.NodeByID(use.NodeId)); n.GetType() == stored.DocumentType {
 			d := c.Document(n, input)
-			d.Score, listed[n.Id], all = use.Score, true, append(all, d)
+			d.Score = use.Score
+			listed[n.Id] = true
+			all = append(all, d)
 		}
 	}
 	considered := 0
@@ -136,7 +140,7 @@ func (c *Context) Document(n *pb.Node, input string) *pb.Document {
 	return d
 }
 
-// NormalizedInput returns all texts of the input, in the form of [normalized].
+// NormalizedInput returns all texts of the input, in the form of [Normalized].
 func (c *Context) NormalizedInput() string {
 	var all strings.Builder
 	for i := 0; i < c.Len() && all.Len() < graph.MaxContextBytes; i++ {
@@ -168,7 +172,8 @@ type ByteRange struct{ Start, End int }
 func Unescaped(text string) iter.Seq2[rune, ByteRange] {
 	return func(yield func(rune, ByteRange) bool) {
 		var high rune
-		start, escaped := 0, false
+		start := 0
+		escaped := false
 		for i := 0; i < len(text); {
 			if !escaped && high == 0 {
 				start = i
@@ -179,7 +184,8 @@ func Unescaped(text string) iter.Seq2[rune, ByteRange] {
 			escaped = r == '\\'
 			if wasEscaped && r == 'u' && i+4 <= len(text) {
 				if unit, err := strconv.ParseUint(text[i:i+4], 16, 16); err == nil {
-					r, i = rune(unit), i+4
+					r = rune(unit)
+					i = i + 4
 				}
 			}
 			switch {

@@ -17,6 +17,7 @@ func EntryPath(d *txn.Draft, id string, most int) (entries []*pb.Node) {
 	return entries
 }
 
+// ContextEntries returns the entries of a call's context, in order.
 func ContextEntries(d *txn.Draft, c *pb.ModelCall) (entries []*pb.Node) {
 	for _, run := range c.GetContext() {
 		entries = append(entries, EntryPath(d, run.LastEntryId, int(run.Count))...)

@@ -50,7 +50,10 @@ func ResponsesOf(v stored.View, id string) (all []*pb.Node, err error) {
 	if n == nil && err == nil {
 		n, err = ResponseOfCall(v, id)
 	}
-	for n.GetResponse() != nil && (all == nil || n.SessionId == all[0].SessionId) && len(all) < MaxOutputs {
+	for n.GetResponse() != nil && len(all) < MaxOutputs {
+		if all != nil && n.SessionId != all[0].SessionId {
+			break
+		}
 		all = append(all, n)
 		n, err = stored.First(stored.Lookup(v, CallKey(stored.Call(n).GetCallId(), len(all))))
 	}

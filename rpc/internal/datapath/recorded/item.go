@@ -59,11 +59,13 @@ func ItemOf(r *stored.Cache, e *pb.ContextEntry) Item {
 		return it
 	}
 	n := r.Decode(r.View.NodeByID(e.GetNodeId()))
-	it.Deleted, it.Refused = n == nil, n.GetRecording().GetRefused()
+	it.Deleted = n == nil
+	it.Refused = n.GetRecording().GetRefused()
 	if it.Deleted || it.Refused {
 		return it
 	}
-	field, l := stored.ContentField, readLayout(r, n)
+	field := stored.ContentField
+	l := readLayout(r, n)
 	it.Name = stored.Speaker(n)
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
@@ -77,7 +79,8 @@ func ItemOf(r *stored.Cache, e *pb.ContextEntry) Item {
 	default:
 		it.Name = n.GetRecording().GetName()
 	}
-	it.NodeID, it.IsError = n.Id, e.IsError
+	it.NodeID = n.Id
+	it.IsError = e.IsError
 	it.Changed = it.Changed || slices.ContainsFunc(n.GetRecording().GetChanged(), func(f string) bool { return f == field || f == stored.PartsField })
 	it.Parts = message.NewText(it.Role, r.Text(n, field)).Parts
 	if l != nil {

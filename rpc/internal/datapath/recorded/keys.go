@@ -1,5 +1,7 @@
 package recorded
 
+// This file has the lookup keys of calls and spans. They are stored, so none may change.
+
 import (
 	"encoding/binary"
 	"slices"
@@ -11,10 +13,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
+// CallKey finds a response by the provider's id of its call.
 func CallKey(id string, choice int) []byte { return stored.PlainKey("call", id, strconv.Itoa(choice)) }
 
+// TraceKey finds the responses of a trace.
 func TraceKey(id string) []byte { return stored.PlainKey("trace", id) }
 
+// ChoiceKey finds a response by the span of its call.
 func ChoiceKey(traceID, spanID string, choice int) []byte {
 	return stored.PlainKey("span", traceID, spanID, strconv.Itoa(choice))
 }
@@ -43,6 +48,7 @@ func SpanKeys(s *pb.StoredSpan) [][]byte {
 	return keys
 }
 
+// SpanKey finds a stored span.
 func SpanKey(traceID, spanID string) []byte { return stored.PlainKey("kept span", traceID, spanID) }
 
 // TraceSpansKey begins like the key of the trace's responses, so that the mark of an erased trace finds both.
@@ -59,6 +65,7 @@ func startKey(traceID string, start int64) []byte {
 	return binary.BigEndian.AppendUint64(prefix, ^uint64(max(start, 0)))
 }
 
+// BelowKey finds the spans directly below one.
 func BelowKey(traceID, parentID string) []byte {
 	return stored.PlainKey("spans below", traceID, parentID)
 }
@@ -72,6 +79,7 @@ func SpanReference(traceID, spanID string) *tally.Reference {
 	return &tally.Reference{SpanKey: SpanKey(traceID, spanID)}
 }
 
+// ExecutionKey finds a tool invocation by the span of its execution.
 func ExecutionKey(traceID, spanID string) []byte {
 	return stored.PlainKey("execution", traceID, spanID)
 }

@@ -35,7 +35,8 @@ func LayoutOf(m message.Message) *Layout {
 			l.Handoffs = append(l.Handoffs, handoff{c, i})
 		}
 	}
-	onlyText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text || len(m.Parts) == 0 && !m.Role.IsPrompt()
+	isOneText := len(m.Parts) == 1 && m.Parts[0].Kind == message.Text
+	onlyText := isOneText || len(m.Parts) == 0 && !m.Role.IsPrompt()
 	if onlyText && len(l.Handoffs) == 0 && l.Screened == nil {
 		return nil
 	}
@@ -49,6 +50,7 @@ func LayoutOf(m message.Message) *Layout {
 	return l
 }
 
+// Encode returns the attachment of a layout, or "" if it is nil.
 func (l *Layout) Encode() string {
 	if l == nil {
 		return ""
@@ -60,14 +62,17 @@ func (l *Layout) Encode() string {
 // first text part gets all of it.
 func (l *Layout) parts(text string) []message.Part {
 	var pieces []string
-	rest, fits := text+"\n", true
+	rest := text + "\n"
+	fits := true
 	for _, p := range l.Parts {
 		if p.Kind != message.Text {
 			continue
 		}
-		fits = fits && p.Length >= 0 && p.Length < len(rest) && rest[p.Length] == '\n'
+		inRange := p.Length >= 0 && p.Length < len(rest)
+		fits = fits && inRange && rest[p.Length] == '\n'
 		if fits {
-			pieces, rest = append(pieces, rest[:p.Length]), rest[p.Length+1:]
+			pieces = append(pieces, rest[:p.Length])
+			rest = rest[p.Length+1:]
 		}
 	}
 	if !fits || rest != "" {
@@ -79,7 +84,8 @@ func (l *Layout) parts(text string) []message.Part {
 			if len(pieces) == 0 {
 				continue
 			}
-			p.Text, pieces = pieces[0], pieces[1:]
+			p.Text = pieces[0]
+			pieces = pieces[1:]
 		}
 		parts = append(parts, p.Part)
 	}

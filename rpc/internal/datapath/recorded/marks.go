@@ -55,7 +55,8 @@ func SpanMark(n *pb.Node) []byte {
 
 // Marks returns the marks by which a later report of a response, a tool invocation or a span is recognized.
 func Marks(n *pb.Node) (marks [][]byte) {
-	c, keys := n.GetRecording().GetCall(), n.GetRecording().GetKeys()
+	c := n.GetRecording().GetCall()
+	keys := n.GetRecording().GetKeys()
 	if id := stored.TraceID(n); id != "" {
 		marks = append(marks, TraceMark(id))
 	}
@@ -65,7 +66,8 @@ func Marks(n *pb.Node) (marks [][]byte) {
 	if c.GetCallId() != "" {
 		marks = append(marks, CallMark(c.CallId))
 	}
-	if c != nil && c.SpanId+c.CallId == "" && len(keys) > 0 && len(keys[0]) > MarkBytes { // the key of its content
+	lacksIDs := c != nil && c.SpanId+c.CallId == ""
+	if lacksIDs && len(keys) > 0 && len(keys[0]) > MarkBytes { // the key of its content
 		marks = append(marks, keys[0][:MarkBytes])
 	}
 	return marks

@@ -15,6 +15,7 @@ import (
 // ScoreKey returns the lookup key of the scores that have a value in a field: id, name, response, call, trace or run.
 func ScoreKey(field, value string) []byte { return stored.PlainKey("scores", field, value) }
 
+// ScoreKeys returns the lookup keys of a score's fields.
 func ScoreKeys(s *pb.StoredScore) (keys [][]byte) {
 	for _, f := range [][2]string{
 		{"id", s.Id}, {"name", s.Name}, {"response", s.ResponseId}, {"call", s.CallId}, {"trace", s.TraceId}, {"run", s.RunId},

@@ -29,6 +29,7 @@ func IsAnonymous(snap *txn.Snapshot, session stored.Node) (bool, error) {
 // ThreadDay stands for the day of the session that holds the checkpoints.
 const ThreadDay = ""
 
+// DayKey finds the session of one day in a series.
 func DayKey(series, day string) []byte { return stored.PlainKey("day", series, day) }
 
 // HeadKey marks each session that had the latest day of its series when it was created.
@@ -46,7 +47,8 @@ func SeriesDays(v stored.View, session stored.Node) ([]graph.Position, error) {
 	days := map[graph.Position]string{}
 	add := func(n stored.Node) {
 		r := n.GetRecording().GetRollover()
-		if r == nil && n.GetId() == series || r.GetSeriesId() == series && r.GetDay() != ThreadDay {
+		predatesPolicy := r == nil && n.GetId() == series
+		if predatesPolicy || r.GetSeriesId() == series && r.GetDay() != ThreadDay {
 			days[n.Record.Position] = r.GetDay()
 		}
 	}
@@ -78,6 +80,7 @@ const (
 	UserMetadata = "user_id"
 )
 
+// SuccessorKey finds the session that continues a closed or archived one.
 func SuccessorKey(id string) []byte { return stored.PlainKey("after", id) }
 
 // ContinuedSession returns the id of the session from which the recorder continued a session, or "". A client can write the
@@ -85,7 +88,8 @@ func SuccessorKey(id string) []byte { return stored.PlainKey("after", id) }
 func ContinuedSession(n *pb.Node) string {
 	id := n.GetSession().GetMetadata()[PreviousSessionMetadata]
 	series := n.GetRecording().GetRollover().GetSeriesId()
-	if id != "" && (series != "" && series != n.Id || stored.HasKey(n, SuccessorKey(id))) {
+	isLaterDay := series != "" && series != n.Id
+	if id != "" && (isLaterDay || stored.HasKey(n, SuccessorKey(id))) {
 		return id
 	}
 	return ""
@@ -109,4 +113,5 @@ func HoldsSharedSpans(session *pb.Node) bool {
 	return id != "" && stored.HasKey(session, SharedSpansKey(id))
 }
 
+// SharedSpansKey finds the session of the spans above several users of a trace.
 func SharedSpansKey(traceID string) []byte { return stored.PlainKey("shared spans", traceID) }

@@ -22,7 +22,8 @@ type Member struct {
 
 // MemberOf returns the member for a node.
 func MemberOf(n stored.Node) Member {
-	s, c := stored.Span(n.Node), stored.Call(n.Node)
+	s := stored.Span(n.Node)
+	c := stored.Call(n.Node)
 	return Member{
 		ID: n.Id, SessionID: n.SessionId, Type: n.Type, CallID: c.GetCallId(),
 		TraceID: cmp.Or(stored.TraceID(n.Node), n.GetRecording().GetMedia().GetTraceId()),
@@ -61,7 +62,10 @@ func SpanOwners(members []Member, partyOf func(sessionID string) string) map[str
 		isCall[m.SpanID] = isCall[m.SpanID] || m.Type == stored.ResponseType
 	}
 	with := func(sessions []string, id string) []string {
-		if id == "" || len(sessions) == 2 || len(sessions) == 1 && partyOf(sessions[0]) == partyOf(id) {
+		if id == "" || len(sessions) == 2 {
+			return sessions
+		}
+		if len(sessions) == 1 && partyOf(sessions[0]) == partyOf(id) {
 			return sessions
 		}
 		return append(slices.Clip(sessions), id)
@@ -87,7 +91,8 @@ func SpanOwners(members []Member, partyOf func(sessionID string) string) map[str
 		scope := ""
 		for id := range Ancestry(parents, span) {
 			scope = cmp.Or(scope, stated[id])
-			if nearest == nil && (id != "" || parent == "" || unplaced != nil) { // a missing ancestor may yet name the user
+			isSettled := id != "" || parent == "" || unplaced != nil
+			if nearest == nil && isSettled { // a missing ancestor may yet name the user
 				nearest = below[id]
 			}
 		}

@@ -49,7 +49,11 @@ func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[s
 			if wanted {
 				wanted, err = isNewestCopy(v, n)
 			}
-			if (wanted || err != nil) && (!yield(n, err) || err != nil) {
+			if err != nil {
+				yield(n, err)
+				return
+			}
+			if wanted && !yield(n, nil) {
 				return
 			}
 		}
@@ -162,7 +166,8 @@ func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err e
 			break
 		}
 		if choice == 0 {
-			responseID, ids = n.Id, append(ids, n.GetResponse().GetPromptId())
+			responseID = n.Id
+			ids = append(ids, n.GetResponse().GetPromptId())
 		}
 		ids = append(append(ids, n.Id), n.Recording.ToolInvocationIds...)
 	}
@@ -183,4 +188,5 @@ func (t Trace) Incomplete() (bool, error) {
 	return n != nil, err
 }
 
+// MaxTraceResponses bounds the responses of a trace that are searched, newest first.
 const MaxTraceResponses = 1000

@@ -15,13 +15,13 @@ func DuplicateWarning(responseID string) *pb.Warning {
 	}
 }
 
-// DuplicateMetadata is the custom metadata that holds [Result.LikelyDuplicateOf].
+// DuplicateMetadata is the custom metadata that names a response which is probably the same call.
 const DuplicateMetadata = "likely_duplicate_of"
 
 // DuplicateReason is the reason of a [DuplicateWarning].
 const DuplicateReason = "duplicate"
 
-// The reasons of [Result.Warnings], beside [DuplicateReason]. docs/CALLS.md lists them.
+// The reasons of a call's warnings, beside [DuplicateReason]. docs/CALLS.md lists them.
 const (
 	HeldReason          = "held"
 	OtherSessionReason  = "other_session"

@@ -7,13 +7,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// Text returns the whole of a node's text.
-func (r *Cache) Text(n *pb.Node, field string) string {
-	text, err := In(r.View).Text(n, field)
-	r.OK(err)
-	return text
-}
-
 // A Cache reads nodes. After the first error it returns nothing, and keeps that error.
 type Cache struct {
 	View graph.View
@@ -24,51 +17,60 @@ type Cache struct {
 	Err error
 }
 
+// NewCache returns an empty cache over a view.
 func NewCache(v graph.View) *Cache {
 	return &Cache{View: v, Nodes: map[string]*pb.Node{}, ids: map[graph.Position]string{}}
 }
 
 // OK keeps the first error, and reports whether there was none so far.
-func (r *Cache) OK(err error) bool {
-	r.Err = cmp.Or(r.Err, err)
-	return r.Err == nil
+func (c *Cache) OK(err error) bool {
+	c.Err = cmp.Or(c.Err, err)
+	return c.Err == nil
 }
 
-func (r *Cache) Decode(rec graph.NodeRecord, found bool, err error) *pb.Node {
-	if !r.OK(err) || !found {
+// Decode takes the results of View.NodeAt or View.NodeByID. It does not cache the node.
+func (c *Cache) Decode(rec graph.NodeRecord, found bool, err error) *pb.Node {
+	if !c.OK(err) || !found {
 		return nil
 	}
 	n, err := rec.Node()
-	r.OK(err)
+	c.OK(err)
 	return n
 }
 
 // Keep returns the cached version of a node that was just read.
-func (r *Cache) Keep(n *pb.Node) *pb.Node {
+func (c *Cache) Keep(n *pb.Node) *pb.Node {
 	if n == nil {
 		return nil
 	}
-	if cached, ok := r.Nodes[n.Id]; ok {
+	if cached, ok := c.Nodes[n.Id]; ok {
 		return cached
 	}
-	r.Nodes[n.Id] = n
+	c.Nodes[n.Id] = n
 	return n
 }
 
 // Node returns the node with an id, or nil.
-func (r *Cache) Node(id string) *pb.Node {
-	if n, ok := r.Nodes[id]; ok || id == "" {
+func (c *Cache) Node(id string) *pb.Node {
+	if n, ok := c.Nodes[id]; ok || id == "" {
 		return n
 	}
-	return r.Keep(r.Decode(r.View.NodeByID(id)))
+	return c.Keep(c.Decode(c.View.NodeByID(id)))
 }
 
 // NodeAt returns the node at a position, or nil.
-func (r *Cache) NodeAt(at graph.Position) *pb.Node {
-	if id, ok := r.ids[at]; ok {
-		return r.Node(id)
+func (c *Cache) NodeAt(at graph.Position) *pb.Node {
+	if id, ok := c.ids[at]; ok {
+		return c.Node(id)
 	}
-	n := r.Decode(r.View.NodeAt(at))
-	r.ids[at] = n.GetId()
-	return r.Keep(n)
+	n := c.Decode(c.View.NodeAt(at))
+	c.ids[at] = n.GetId()
+	return c.Keep(n)
+}
+
+// Text returns the whole of a node's text.
+func (c *Cache) Text(n *pb.Node, field string) string {
+	text, err := In(c.View).Text(n, field)
+	c.OK(err)
+	return text
 }

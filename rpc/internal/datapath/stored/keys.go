@@ -7,10 +7,12 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+// HasKey reports whether a node, which may be nil, has a lookup key.
 func HasKey(n *pb.Node, key []byte) bool {
 	return ContainsKey(n.GetRecording().GetKeys(), key) || ContainsKey(n.GetRecording().GetSessionKeys(), key)
 }
 
+// ContainsKey reports whether a list has a lookup key.
 func ContainsKey(keys [][]byte, key []byte) bool {
 	return slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) })
 }

@@ -14,6 +14,7 @@ func Timestamp(times ...time.Time) *timestamppb.Timestamp {
 	return nil
 }
 
+// FirstTime returns the first of the times that is not zero.
 func FirstTime(times ...time.Time) time.Time {
 	for _, t := range times {
 		if !t.IsZero() {
@@ -31,6 +32,7 @@ func Milliseconds(start, end time.Time) (int64, bool) {
 	return end.Sub(start).Milliseconds(), true
 }
 
+// TimeOrZero returns the zero time for nil.
 func TimeOrZero(t *timestamppb.Timestamp) time.Time {
 	if t == nil {
 		return time.Time{}

@@ -114,8 +114,11 @@ func (t threadSession) replaceSession(session *pb.Node) *txn.Step {
 func describeThread(d *txn.Draft, s *txn.Session, err error) (threadSession, error) {
 	t := threadSession{Plan: d.Plan()}
 	if s != nil {
-		t.Guard, t.Position, t.Held = &s.Guard, s.Position, s.Held
-		t.Session, t.subjects = d.Node(s.ID), s.Subjects
+		t.Guard = &s.Guard
+		t.Position = s.Position
+		t.Held = s.Held
+		t.Session = d.Node(s.ID)
+		t.subjects = s.Subjects
 		if policy := routing.PerCallPolicy(d, s, nil); policy != nil && !s.Held {
 			// The period of gdpr starts at a session's creation, and a move would restart it.
 			t.MustMove = routing.DayOfSession(d, s) != recorded.ThreadDay && policy.Level != retention.GDPR
@@ -141,7 +144,8 @@ func checkThreadRequest(req *pb.PutCheckpointsRequest) error {
 // AdoptThread gives an imported session whose session key is masked this cluster's lookup keys for its thread, unless a
 // session has them already.
 func AdoptThread(snap *txn.Snapshot, session *pb.Node, name string) error {
-	d, r := snap.Draft(), session.Recording
+	d := snap.Draft()
+	r := session.Recording
 	keyed := d.Digests().SessionKeys(name)[:1]
 	if sessionOfThread(d, name) == nil && !stored.HasKey(session, keyed[0]) && len(r.SessionKeys) < graph.MaxLookupKeys {
 		r.SessionKeys = append(r.SessionKeys, keyed[0])
@@ -208,10 +212,11 @@ func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, e
 	if isNew {
 		session = routing.ByKey(d, c.SessionKeys)
 	}
+	cannotBeMarked := session == nil || !session.Active || session.Held
 	switch s := session; {
 	case isNew && routing.PerCallPolicy(d, s, c.SessionMetadata) != nil:
 		session, err = routing.CreateInSeries(d, c, s, &pb.Rollover{Day: recorded.ThreadDay})
-	case isNew && (s == nil || !s.Active || s.Held): // the node of a held session cannot be marked
+	case isNew && cannotBeMarked:
 		session, err = routing.Create(d, c, s)
 	default:
 		err = routing.Annotate(d, session, &request.Notes{}, c, false)

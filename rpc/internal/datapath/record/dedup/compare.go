@@ -47,7 +47,8 @@ func (s side) hasTokens() bool { return s.promptTokens+s.completionTokens > 0 }
 
 // storedSide returns a report of a response, which may be nil.
 func storedSide(d *txn.Draft, n *pb.Node, r *pb.CallReport) side {
-	modelCall, tokens := stored.Call(n), n.GetResponse().GetTokenUsage()
+	modelCall := stored.Call(n)
+	tokens := n.GetResponse().GetTokenUsage()
 	s := side{
 		CallReport: r, start: r.Start, end: r.End,
 		model: stored.Model(n), callID: modelCall.GetCallId(), service: modelCall.GetService(),
@@ -71,7 +72,8 @@ func (r *Report) side(d *txn.Draft, known *pb.Node) side {
 	s.messages = cmp.Or(len(c.Messages), s.messages)
 	s.failed = s.failed || c.Error != ""
 	if c.Usage != nil {
-		s.promptTokens, s.completionTokens = c.Usage.Prompt, c.Usage.Completion
+		s.promptTokens = c.Usage.Prompt
+		s.completionTokens = c.Usage.Completion
 	}
 	return s
 }
@@ -103,7 +105,8 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 	s := r.side(d, known)
 	candidates, overflow := r.candidates(d, s)
 	for _, n := range candidates {
-		if n.GetResponse() == nil || n.Id == known.GetId() || n.Recording.GetInferred() || reportOf(n, c) != nil {
+		isNoOtherCall := n.GetResponse() == nil || n.Id == known.GetId() || n.Recording.GetInferred()
+		if isNoOtherCall || reportOf(n, c) != nil {
 			continue
 		}
 		reports := stored.Call(n).GetReports()
@@ -112,16 +115,20 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 		}
 		for _, summary := range reports {
 			other := storedSide(d, n, summary)
-			isDisjoint, shifted := compareTimes(s, other) == disjoint, isShifted(s, other)
+			isDisjoint := compareTimes(s, other) == disjoint
+			shifted := isShifted(s, other)
 			if isDisjoint && !shifted {
 				continue
 			}
-			linked := own != nil && own.ID == n.SessionId || c.TraceID != "" && stored.HasKey(n, recorded.TraceKey(c.TraceID))
+			sameSession := own != nil && own.ID == n.SessionId
+			sameTrace := c.TraceID != "" && stored.HasKey(n, recorded.TraceKey(c.TraceID))
+			linked := sameSession || sameTrace
 			var m reportMatch
 			if !isDisjoint {
 				m = compareReports(s, other, linked)
 			}
-			if m.verdict == differentCalls && shifted && (linked || !areTwoRequests(s, other) && routing.MayShare(d, c, own, n.SessionId)) {
+			mayBeOneRequest := func() bool { return linked || !areTwoRequests(s, other) && routing.MayShare(d, c, own, n.SessionId) }
+			if m.verdict == differentCalls && shifted && mayBeOneRequest() {
 				m = reportMatch{verdict: likelySameCall, distance: distance(s.end, other.end)}
 			}
 			m.response = n
@@ -134,8 +141,8 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 		}
 	}
 	// The lane was cut off before it reached the time of this call.
-	if best.verdict == differentCalls && s.dated() && overflow != nil && reportOf(overflow, c) == nil &&
-		d.TimeOf(overflow).UnixNano() >= s.start {
+	isCutOff := overflow != nil && reportOf(overflow, c) == nil && d.TimeOf(overflow).UnixNano() >= s.start
+	if best.verdict == differentCalls && s.dated() && isCutOff {
 		return reportMatch{response: overflow, verdict: likelySameCall}
 	}
 	return best
@@ -227,7 +234,8 @@ func compareTokens(a, b side) comparison {
 // compareIDs takes two response ids for different only if they have one form, because some libraries invent their own.
 func compareIDs(a, b string) comparison {
 	prefix := func(id string) string { return id[:strings.IndexAny(id, "-_")+1] }
-	oneForm := a != "" && b != "" && prefix(a) == prefix(b) && strings.Count(a, "-") == strings.Count(b, "-")
+	stated := a != "" && b != ""
+	oneForm := stated && prefix(a) == prefix(b) && strings.Count(a, "-") == strings.Count(b, "-")
 	return comparison{same: oneForm && a == b, different: oneForm && a != b}
 }
 
@@ -243,12 +251,17 @@ func countTrue(conditions ...bool) (n int) {
 // compareReports compares two reports whose times are not disjoint. linked says that they share a trace or a session.
 // The less they agree on, the better their times must fit.
 func compareReports(a, b side, linked bool) reportMatch {
-	question, answer := compareDigests(a.Question, b.Question), compareDigests(a.Answer, b.Answer)
-	tokens, id := compareTokens(a, b), compareIDs(a.callID, b.callID)
-	otherQuestion := question.different && a.PlainQuestion && b.PlainQuestion && a.messages == b.messages
+	question := compareDigests(a.Question, b.Question)
+	answer := compareDigests(a.Answer, b.Answer)
+	tokens := compareTokens(a, b)
+	id := compareIDs(a.callID, b.callID)
+	plainQuestions := a.PlainQuestion && b.PlainQuestion
+	otherQuestion := question.different && plainQuestions && a.messages == b.messages
 	otherAnswer := answer.different && a.PlainAnswer && b.PlainAnswer
-	isRetry := a.failed != b.failed && !answer.same && (!tokens.same || a.completionTokens == 0)
-	if id.different || isRetry || otherQuestion && !answer.same {
+	otherOutput := !answer.same && (!tokens.same || a.completionTokens == 0)
+	isRetry := a.failed != b.failed && otherOutput
+	otherExchange := otherQuestion && !answer.same
+	if id.different || isRetry || otherExchange {
 		return reportMatch{}
 	}
 	times := compareTimes(a, b)
@@ -264,25 +277,36 @@ func compareReports(a, b side, linked bool) reportMatch {
 	case linked && results > 0 && !textsDiffer:
 		enough = times >= overlapping
 	case linked:
-		enough = times >= contained && (tokens.same || agreed >= 2) || times == simultaneous && agreed > 0 && !tokens.different
+		strongAndContained := times >= contained && (tokens.same || agreed >= 2)
+		weakButSimultaneous := times == simultaneous && agreed > 0 && !tokens.different
+		enough = strongAndContained || weakButSimultaneous
 	case areTwoRequests(a, b):
 		enough = id.same && agreed >= 2
 	case question.different:
 		enough = times == simultaneous && results >= 2 && a.completionTokens >= distinctiveTokens
 	default:
-		enough = times >= contained && agreed >= 2 || times == simultaneous && results > 0 && !textsDiffer && !tokens.different
+		sameResults := results > 0 && !textsDiffer && !tokens.different
+		strongAndContained := times >= contained && agreed >= 2
+		enough = strongAndContained || times == simultaneous && sameResults
 	}
 	m := reportMatch{
 		score:    agreed + countTrue(linked) - countTrue(question.different, answer.different, tokens.different),
 		distance: distance(a.start, b.start) + distance(a.end, b.end),
 	}
-	switch oneModel := maySameModel(a.model, b.model); {
-	case enough && oneModel && !otherQuestion && !otherAnswer:
+	oneModel := maySameModel(a.model, b.model)
+	contradicted := otherQuestion || otherAnswer
+	uncontradicted := oneModel && !textsDiffer
+	tokensIdentify := tokens.same && (beginTogether || distinctive)
+	areClose := linked || times == nearby || times == simultaneous
+	coincide := linked && times == simultaneous
+	plausible := agreed > 0 || !tokens.different && !otherAnswer
+	switch {
+	case enough && oneModel && !contradicted:
 		m.verdict = oneCall
 	case enough && results > 0,
-		oneModel && tokens.same && !textsDiffer && (beginTogether || distinctive) && !areTwoRequests(a, b),
-		oneModel && agreed >= 2 && !textsDiffer && (linked || times == nearby || times == simultaneous),
-		oneModel && linked && times == simultaneous && (agreed > 0 || !tokens.different && !otherAnswer):
+		uncontradicted && tokensIdentify && !areTwoRequests(a, b),
+		uncontradicted && agreed >= 2 && areClose,
+		oneModel && coincide && plausible:
 		m.verdict = likelySameCall
 	}
 	return m
@@ -290,7 +314,9 @@ func compareReports(a, b side, linked bool) reportMatch {
 
 // areTwoRequests reports whether two reports without a common trace or session are spans of different requests.
 func areTwoRequests(a, b side) bool {
-	return a.ParentSpan != 0 && b.ParentSpan != 0 || a.Span != 0 && b.Span != 0 && a.service != b.service
+	bothHaveParents := a.ParentSpan != 0 && b.ParentSpan != 0
+	ofTwoServices := a.Span != 0 && b.Span != 0 && a.service != b.service
+	return bothHaveParents || ofTwoServices
 }
 
 // isShifted reports whether two reports agree in all but their time, as when one is dated by its arrival or by another
@@ -298,20 +324,23 @@ func areTwoRequests(a, b side) bool {
 func isShifted(a, b side) bool {
 	first, second := a.end-a.start, b.end-b.start
 	sameDuration := first == 0 || second == 0 || distance(first, second) <= max(clockSlack, first/5, second/5)
-	return sameDuration && distance(a.end, b.end) <= maxShift && a.messages == b.messages &&
-		compareDigests(a.Question, b.Question).same && compareDigests(a.Answer, b.Answer).same &&
-		!compareTokens(a, b).different && !compareIDs(a.callID, b.callID).different && maySameModel(a.model, b.model)
+	timesFit := sameDuration && distance(a.end, b.end) <= maxShift
+	sameTexts := a.messages == b.messages && compareDigests(a.Question, b.Question).same && compareDigests(a.Answer, b.Answer).same
+	restFits := !compareTokens(a, b).different && !compareIDs(a.callID, b.callID).different && maySameModel(a.model, b.model)
+	return timesFit && sameTexts && restFits
 }
 
 // isNested reports whether the span of one report is directly below that of the other.
 func isNested(a, b *pb.CallReport) bool {
-	return a.Span != 0 && b.Span != 0 && (a.Span == b.ParentSpan || b.Span == a.ParentSpan)
+	areSpans := a.Span != 0 && b.Span != 0
+	return areSpans && (a.Span == b.ParentSpan || b.Span == a.ParentSpan)
 }
 
 // isPairedElsewhere reports whether the span directly above or below a call's has been merged with an equal parallel
 // call of the same reporter. Joining them would make one call of two.
 func isPairedElsewhere(c *request.Prepared, response *pb.Node) bool {
-	own, this := reportOf(response, c), &pb.CallReport{Span: checksum(c.SpanID), ParentSpan: checksum(c.ParentSpanID)}
+	own := reportOf(response, c)
+	this := &pb.CallReport{Span: checksum(c.SpanID), ParentSpan: checksum(c.ParentSpanID)}
 	if own == nil || isNested(own, this) {
 		return false
 	}

@@ -69,7 +69,8 @@ func laneKey(digest []byte, lane byte, reporter uint32) []byte {
 
 // lanesOf returns a reporter's key for a digest, and the lanes that other reporters may have used.
 func lanesOf(d *txn.Draft, digest []byte, reporter uint32) (key []byte, lanes [][]byte) {
-	own, shared := laneKey(digest, firstLane, reporter), laneKey(digest, sharedLane, 0)
+	own := laneKey(digest, firstLane, reporter)
+	shared := laneKey(digest, sharedLane, 0)
 	switch {
 	case !d.IsIndexed(digest):
 		return own, nil

@@ -45,7 +45,13 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 			if n.GetResponse() == nil || n.Recording.Call == nil || !routing.MayShare(d, c, own, n.SessionId) {
 				continue
 			}
-			consistent := !isOtherAttempt(c, n, i == 0) && (i == 0 && !hasOtherID(n, byID) || i == 1 && !contradicts(d, c, n))
+			isExact := i == 0
+			consistent := !isOtherAttempt(c, n, isExact)
+			if isExact {
+				consistent = consistent && !hasOtherID(n, byID)
+			} else {
+				consistent = consistent && !contradicts(d, c, n)
+			}
 			if consistent || isResent(c, n) {
 				return n
 			}
@@ -72,8 +78,8 @@ func findNested(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 		return nil
 	}
 	same := func(n *pb.Node) bool {
-		return n.GetResponse() != nil && n.Recording.Call != nil && routing.MayShare(d, c, own, n.SessionId) && agrees(c, n) &&
-			!isPairedElsewhere(c, n)
+		isCandidate := n.GetResponse() != nil && n.Recording.Call != nil && routing.MayShare(d, c, own, n.SessionId)
+		return isCandidate && agrees(c, n) && !isPairedElsewhere(c, n)
 	}
 	if c.ParentSpanID != "" {
 		if n := d.Newest(c.ChoiceKey(c.ParentSpanID)); same(n) && !stored.HasKey(n, ChildKey(c, c.ParentSpanID)) {
@@ -91,47 +97,56 @@ func findNested(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 // agrees reports whether the response of a nested span may be that of the call. Libraries format one output differently
 // and some invent ids, so equal token counts are enough. A failed attempt is not the call that succeeded.
 func agrees(c *request.Prepared, response *pb.Node) bool {
-	stored, tokens := response.Recording.Call, response.GetResponse().GetTokenUsage()
-	if c.Update != nil && (c.OutputDigest == nil || stored.OutputDigest == nil) { // parts of two calls would always agree
+	earlier := response.Recording.Call
+	tokens := response.GetResponse().GetTokenUsage()
+	if c.Update != nil && (c.OutputDigest == nil || earlier.OutputDigest == nil) { // parts of two calls would always agree
 		return false
 	}
 	if c.Usage != nil && tokens.GetTotalTokens() > 0 {
-		return c.Usage.Prompt == tokens.PromptTokens && c.Usage.Completion == tokens.CompletionTokens ||
-			c.OutputDigest != nil && slices.Equal(c.OutputDigest, stored.OutputDigest) // one of the counts is an estimate
+		sameTokens := c.Usage.Prompt == tokens.PromptTokens && c.Usage.Completion == tokens.CompletionTokens
+		sameOutput := c.OutputDigest != nil && slices.Equal(c.OutputDigest, earlier.OutputDigest)
+		return sameTokens || sameOutput // one of the counts is an estimate
 	}
-	if c.OutputDigest != nil && stored.OutputDigest != nil {
-		return slices.Equal(c.OutputDigest, stored.OutputDigest)
+	if c.OutputDigest != nil && earlier.OutputDigest != nil {
+		return slices.Equal(c.OutputDigest, earlier.OutputDigest)
 	}
-	return stored.Failed == (c.Error != "") && (c.CallID == "" || stored.CallId == "" || c.CallID == stored.CallId)
+	idsFit := c.CallID == "" || earlier.CallId == "" || c.CallID == earlier.CallId
+	return earlier.Failed == (c.Error != "") && idsFit
 }
 
 // isOtherAttempt reports whether a call and a response with its id, or with its span (sameSpan), are a failed attempt and
 // a retry that succeeded. Those are two calls.
 func isOtherAttempt(c *request.Prepared, response *pb.Node, sameSpan bool) bool {
-	stored := response.Recording.Call
-	failed := stored.Failed && stored.OutputDigest == nil && c.Error == "" && c.Reply != nil
-	fails := c.Error != "" && c.Reply == nil && !stored.Failed && stored.OutputDigest != nil
+	earlier := response.Recording.Call
+	succeeds := c.Error == "" && c.Reply != nil
+	succeeded := !earlier.Failed && earlier.OutputDigest != nil
+	failed := earlier.Failed && earlier.OutputDigest == nil && succeeds
+	fails := c.Error != "" && c.Reply == nil && succeeded
+	isRetry := failed || fails
 	switch {
 	case sameSpan: // a report without an input only completes another
-		return (failed || fails) && c.SharedSpan && len(c.Turns) > 0 && stored.InputCount > 0
+		hasInputs := len(c.Turns) > 0 && earlier.InputCount > 0
+		return isRetry && c.SharedSpan && hasInputs
 	case c.SpanID == "" || c.SharedSpan:
-		return failed || fails
+		return isRetry
 	}
 	// A span that failed but has output tokens reports a call that the model answered, as when its output did not parse.
-	return failed && response.GetResponse().GetTokenUsage().GetCompletionTokens() == 0 || fails && (c.Usage == nil || c.Usage.Completion == 0)
+	failedUnanswered := failed && response.GetResponse().GetTokenUsage().GetCompletionTokens() == 0
+	failsUnanswered := fails && (c.Usage == nil || c.Usage.Completion == 0)
+	return failedUnanswered || failsUnanswered
 }
 
 // contradicts reports whether a response with the call's id is of another call. Some local model servers and mocks
 // reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
 func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
-	stored := response.Recording.Call
-	if stored.InputCount > 0 && len(c.Turns) > 0 && int(stored.InputCount) != len(c.Turns) {
+	earlier := response.Recording.Call
+	if earlier.InputCount > 0 && len(c.Turns) > 0 && int(earlier.InputCount) != len(c.Turns) {
 		return true
 	}
 	if s := d.Session(response.SessionId); s == nil || s.Foreign {
 		return s == nil
 	}
-	return Differ(stored.OutputDigest, c.OutputDigest) || c.SpanID+stored.SpanId == "" && Differ(stored.InputDigest, c.InputDigest)
+	return Differ(earlier.OutputDigest, c.OutputDigest) || c.SpanID+earlier.SpanId == "" && Differ(earlier.InputDigest, c.InputDigest)
 }
 
 // Differ reports whether two digests are known and unequal.

@@ -68,9 +68,9 @@ func repeatOf(d *txn.Draft, n *pb.Node, after graph.Revision) *pb.Node {
 		for _, at := range d.Positions(0, key, txn.MaxCandidates) {
 			rec, found, err := d.View.NodeAt(at)
 			other := d.Decode(rec, found, err)
-			if stored.Call(other) != nil && other.SessionId != n.SessionId && rec.Created > after &&
-				sameCall(call, stored.Call(other)) && mayRepeat(d, other.SessionId, n.SessionId) &&
-				(!d.Keep(other).GetRecording().GetInferred() || recorded.TotalTokens(other) > recorded.TotalTokens(n)) {
+			isLaterCall := stored.Call(other) != nil && other.SessionId != n.SessionId && rec.Created > after
+			isRepeat := isLaterCall && sameCall(call, stored.Call(other)) && mayRepeat(d, other.SessionId, n.SessionId)
+			if isRepeat && (!d.Keep(other).GetRecording().GetInferred() || recorded.TotalTokens(other) > recorded.TotalTokens(n)) {
 				return d.Keep(other)
 			}
 		}
@@ -83,17 +83,20 @@ func sameCall(a, b *pb.ModelCall) bool {
 	if a.SpanId != "" && a.SpanId == b.SpanId && a.TraceId == b.TraceId {
 		return a.CallId == b.CallId || a.CallId == "" || b.CallId == ""
 	}
-	return a.Failed == b.Failed && !Differ(a.OutputDigest, b.OutputDigest) &&
-		(a.SpanId+b.SpanId != "" || !Differ(a.InputDigest, b.InputDigest))
+	sameOutcome := a.Failed == b.Failed && !Differ(a.OutputDigest, b.OutputDigest)
+	inputsFit := a.SpanId+b.SpanId != "" || !Differ(a.InputDigest, b.InputDigest)
+	return sameOutcome && inputsFit
 }
 
 // mayRepeat reports whether a call of the archived session could have been routed to another: the recorder created that,
 // and their keys do not differ.
 func mayRepeat(d *txn.Draft, otherID, archivedID string) bool {
-	other, archived := d.Node(otherID), d.Node(archivedID)
+	other := d.Node(otherID)
+	archived := d.Node(archivedID)
 	keys := other.GetRecording().GetSessionKeys()
-	return other.GetRecording().GetKeyId() != nil && (len(keys) == 0 || !d.IsKeyed(archivedID) ||
-		slices.ContainsFunc(keys, func(key []byte) bool { return stored.HasKey(archived, key) }))
+	oneIsKeyless := len(keys) == 0 || !d.IsKeyed(archivedID)
+	shareKey := slices.ContainsFunc(keys, func(key []byte) bool { return stored.HasKey(archived, key) })
+	return other.GetRecording().GetKeyId() != nil && (oneIsKeyless || shareKey)
 }
 
 // discount plans to mark a response and its tool invocations as inferred, unless their session is under a legal hold.
@@ -105,7 +108,8 @@ func discount(d *txn.Draft, response *pb.Node) {
 		}
 		n.Recording.Inferred = true
 		if r := n.GetResponse(); r != nil && recorded.TotalTokens(n) > 0 {
-			r.TokenUsage, n.Recording.Unstated = &pb.TokenUsage{}, append(n.Recording.Unstated, recorded.UsageField)
+			r.TokenUsage = &pb.TokenUsage{}
+			n.Recording.Unstated = append(n.Recording.Unstated, recorded.UsageField)
 		}
 		d.Put(n, "")
 	}
@@ -155,9 +159,9 @@ func CountedCopy(d *txn.Draft, n *pb.Node, lookup func(key []byte) iter.Seq2[gra
 				break
 			}
 			call := stored.Call(other.Node)
-			if call != nil && !other.Recording.Inferred && other.SessionId != n.SessionId &&
-				sameCall(recorded.KeptCall(call), recorded.KeptCall(stored.Call(n))) && mayRepeat(d, n.SessionId, other.SessionId) &&
-				(call.CallId+call.SpanId != "" || !differInUser(d.Node(n.SessionId), d.Node(other.SessionId))) {
+			countsElsewhere := call != nil && !other.Recording.Inferred && other.SessionId != n.SessionId
+			isCopy := countsElsewhere && sameCall(recorded.KeptCall(call), recorded.KeptCall(stored.Call(n))) && mayRepeat(d, n.SessionId, other.SessionId)
+			if isCopy && (call.CallId+call.SpanId != "" || !differInUser(d.Node(n.SessionId), d.Node(other.SessionId))) {
 				return other.Node
 			}
 		}

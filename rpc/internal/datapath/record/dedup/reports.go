@@ -148,8 +148,8 @@ func reportOf(response *pb.Node, c *request.Prepared) *pb.CallReport {
 // isResent reports whether a merged response has this very report. Its texts may be those of another reporter.
 func isResent(c *request.Prepared, response *pb.Node) bool {
 	r := reportOf(response, c)
-	return r != nil && len(response.Recording.Call.Reports) > 1 && r.Span == checksum(c.SpanID) &&
-		r.End != 0 && r.End == stored.FirstTime(c.End, c.Start).UnixNano()
+	hasSpan := r != nil && len(response.Recording.Call.Reports) > 1 && r.Span == checksum(c.SpanID)
+	return hasSpan && r.End != 0 && r.End == stored.FirstTime(c.End, c.Start).UnixNano()
 }
 
 // newReport returns the report of a call, with what its reporter sent earlier, which may be nil.
@@ -168,7 +168,8 @@ func newReport(d *txn.Draft, c *request.Prepared, earlier *pb.CallReport) *pb.Ca
 				r.Question = d.Digests().Message(m)[:reportDigestBytes]
 			}
 			// An earlier turn may have been recognized, and then has no text.
-			r.PlainQuestion = i == len(c.Turns)-1 && len(in.Parts) == 1 && isPlain(in.Text()) && !c.Incomplete
+			isLastText := i == len(c.Turns)-1 && len(in.Parts) == 1
+			r.PlainQuestion = isLastText && isPlain(in.Text()) && !c.Incomplete
 			break
 		}
 	}
@@ -226,7 +227,8 @@ func userDigest(d *txn.Draft, user string, r *pb.CallReport) []byte {
 func isRedundant(d *txn.Draft, partial, other *pb.Node) bool {
 	a, b := partial.Recording.Call, other.Recording.Call
 	session := d.Session(partial.SessionId)
-	if partial.SessionId != other.SessionId || !session.Rearrangeable() || len(a.Context) > 0 && len(b.Context) == 0 {
+	hasOnlyInput := len(a.Context) > 0 && len(b.Context) == 0
+	if partial.SessionId != other.SessionId || !session.Rearrangeable() || hasOnlyInput {
 		return false
 	}
 	if len(a.Context) == 0 && slices.Equal(a.OutputDigest, b.OutputDigest) {

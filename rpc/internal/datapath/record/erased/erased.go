@@ -43,6 +43,7 @@ func CheckKey(d *txn.Draft, keys [][]byte, date time.Time) error {
 	return cmp.Or(check(d, keys[0], date, "session_key", what), check(d, keys[1], date, "session_key", what))
 }
 
+// CheckTrace refuses a report that is dated before the erasure of a session of its trace.
 func CheckTrace(d *txn.Draft, traceID string, date time.Time) error {
 	if traceID == "" {
 		return nil
@@ -75,7 +76,8 @@ func CheckCall(d *txn.Draft, c *request.Prepared) (earlierSessionID string, _ er
 		}
 	}
 	date := stored.FirstTime(c.Start, c.End)
-	byKey, bySubject := CheckKey(d, c.SessionKeys, date), CheckSubject(d, c, date)
+	byKey := CheckKey(d, c.SessionKeys, date)
+	bySubject := CheckSubject(d, c, date)
 	if byKey != nil || bySubject != nil {
 		if id := dedup.FindCall(d, c, nil).GetSessionId(); id != "" && (bySubject != nil || !d.IsKeyed(id)) {
 			earlierSessionID = id

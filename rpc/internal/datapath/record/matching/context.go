@@ -13,7 +13,7 @@ import (
 type Cursor struct {
 	// EntryID is the last entry, and PromptID the last prompt.
 	EntryID, PromptID string
-	// ReplyID is the response of the last reply. calls are its tool calls that have no result yet; the others have no name.
+	// ReplyID is the response of the last reply. Calls are its tool calls that have no result yet; the others have no name.
 	ReplyID string
 	Calls   []message.ToolCall
 }
@@ -23,7 +23,9 @@ func (t *Cursor) Answer(m message.Message) int {
 	i := slices.IndexFunc(t.Calls, func(c message.ToolCall) bool { return c.Name != "" && m.ToolCallID != "" && c.ID == m.ToolCallID })
 	if i < 0 {
 		i = slices.IndexFunc(t.Calls, func(c message.ToolCall) bool {
-			return c.Name != "" && (c.ID == "" || m.ToolCallID == "") && (m.Name == "" || m.Name == c.Name)
+			lacksID := c.ID == "" || m.ToolCallID == ""
+			nameFits := m.Name == "" || m.Name == c.Name
+			return c.Name != "" && lacksID && nameFits
 		})
 	}
 	if i >= 0 {
@@ -34,11 +36,13 @@ func (t *Cursor) Answer(m message.Message) int {
 
 // SetContext stores the entries of an input as runs. The inherited runs come after its leading system messages. A
 // message without an entry is in the run of the next one that has one.
-func SetContext(stored *pb.ModelCall, input []*request.Message, inherited []*pb.ContextRun) {
-	count, skipped := 0, uint32(0)
+func SetContext(modelCall *pb.ModelCall, input []*request.Message, inherited []*pb.ContextRun) {
+	count := 0
+	skipped := uint32(0)
 	inherit := func() {
 		for _, run := range inherited {
-			stored.Context, count = append(stored.Context, &pb.ContextRun{LastEntryId: run.LastEntryId, Count: run.Count}), count+int(run.Count)
+			modelCall.Context = append(modelCall.Context, &pb.ContextRun{LastEntryId: run.LastEntryId, Count: run.Count})
+			count = count + int(run.Count)
 		}
 		inherited = nil
 	}
@@ -50,20 +54,21 @@ func SetContext(stored *pb.ModelCall, input []*request.Message, inherited []*pb.
 		case in.Entry == nil:
 			skipped++
 		case skipped > 0:
-			stored.Context = append(stored.Context, &pb.ContextRun{LastEntryId: in.Entry.Id, Count: skipped + 1})
+			modelCall.Context = append(modelCall.Context, &pb.ContextRun{LastEntryId: in.Entry.Id, Count: skipped + 1})
 			skipped = 0
 		default:
-			stored.Context = AppendRun(stored.Context, in.Entry)
+			modelCall.Context = AppendRun(modelCall.Context, in.Entry)
 		}
 		if in.Reasoning {
-			stored.Reasoning = append(stored.Reasoning, make([]byte, count/8+1-len(stored.Reasoning))...)
-			stored.Reasoning[count/8] |= 1 << (count % 8)
+			modelCall.Reasoning = append(modelCall.Reasoning, make([]byte, count/8+1-len(modelCall.Reasoning))...)
+			modelCall.Reasoning[count/8] |= 1 << (count % 8)
 		}
 		count++
 	}
 	inherit()
 }
 
+// AppendRun adds an entry to a context, and extends the last run if the entry follows that.
 func AppendRun(runs []*pb.ContextRun, entry *pb.Node) []*pb.ContextRun {
 	if n := len(runs); n > 0 && runs[n-1].LastEntryId == stored.Entry(entry).ParentId {
 		runs[n-1] = &pb.ContextRun{LastEntryId: entry.Id, Count: runs[n-1].Count + 1}

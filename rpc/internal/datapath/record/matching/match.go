@@ -31,6 +31,7 @@ type Matcher struct {
 	steps     int
 }
 
+// NewMatcher returns a matcher for the turns of an input.
 func (t Tree) NewMatcher(turns []*request.Message) *Matcher {
 	return &Matcher{tree: t, turns: turns, Used: map[string]bool{}, LastReply: request.LastReply(turns), steps: spareSteps + stepsPerMessage*len(turns)}
 }
@@ -78,7 +79,8 @@ func (m *Matcher) mayBeRetracted(i int, entry *pb.Node) bool {
 // Run returns first and the entries after it that match the turns from i on.
 func (m *Matcher) Run(i int, first *pb.Node) (run []*pb.Node) {
 	for e := first; e != nil && !m.Used[e.Id]; e = m.tree.Child(e.Id, m.turns[i].Digest) {
-		run, i = append(run, e), i+1
+		run = append(run, e)
+		i = i + 1
 		if i == len(m.turns) {
 			break
 		}
@@ -94,14 +96,17 @@ func (m *Matcher) convincing(i, n int) bool {
 		return false
 	}
 	calls := m.turns[i].ToolCalls
-	return n > 1 || i == 0 || len(calls) > 0 && calls[0].ID != "" || m.turns[i-1].Role == message.Tool
+	callsByID := len(calls) > 0 && calls[0].ID != ""
+	hasNoPrompt := i == 0 || m.turns[i-1].Role == message.Tool
+	return n > 1 || callsByID || hasNoPrompt
 }
 
 // SplitReplies returns a call in whose input a text and the tool calls after it are two messages again, wherever the
 // session has them as the outputs of two calls, as after a hand-off. The parser joins them, because it cannot know that.
 func (t Tree) SplitReplies(c *request.Prepared) *request.Prepared {
 	split := *c
-	split.Messages, split.Turns = nil, nil
+	split.Messages = nil
+	split.Turns = nil
 	for _, in := range c.Messages {
 		messages := t.splitReply(in)
 		split.Messages = append(split.Messages, messages...)
@@ -118,12 +123,15 @@ const maxSplitParts = 4
 func (t Tree) splitReply(in *request.Message) []*request.Message {
 	for n := min(len(in.Parts), maxSplitParts); n > 0 && len(in.ToolCalls) > 0 && in.Screened == nil; n-- {
 		first, second := *in, *in
-		first.Parts, first.ToolCalls, second.Parts = in.Parts[:n], nil, in.Parts[n:]
+		first.Parts = in.Parts[:n]
+		first.ToolCalls = nil
+		second.Parts = in.Parts[n:]
 		first.Digest = t.draft.Digests().Message(first.Message)
 		for _, e := range t.Entries(first.Digest[:graph.LookupKeyBytes/2], txn.MaxCandidates) {
 			second.Digest = t.draft.Digests().Message(second.Message)
 			if t.Child(e.Id, second.Digest) != nil {
-				first.Reasoning, second.Reasoning = first.Has(message.Reasoning), second.Has(message.Reasoning)
+				first.Reasoning = first.Has(message.Reasoning)
+				second.Reasoning = second.Has(message.Reasoning)
 				return []*request.Message{&first, &second}
 			}
 		}

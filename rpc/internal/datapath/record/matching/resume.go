@@ -22,20 +22,29 @@ import (
 // The reply gets its entry, and so does the last turn of each run before it. The other turns get none.
 func (t Tree) Resume(c *request.Prepared, at *Cursor) (reply int) {
 	reply = request.LastReply(c.Turns)
-	if reply < 1 || c.PreviousCallID != "" || c.Assembled || c.MatchAll || c.Turns[reply].Resent || len(t.splitReply(c.Turns[reply])) > 1 {
+	needsMatching := c.PreviousCallID != "" || c.Assembled || c.MatchAll
+	if reply < 1 || needsMatching {
+		return 0
+	}
+	if c.Turns[reply].Resent || len(t.splitReply(c.Turns[reply])) > 1 {
 		return 0
 	}
 	entry := t.onlyEntry(c.Turns[reply-1], c.Turns[reply])
 	e := stored.Entry(entry)
 	response := t.draft.Node(e.GetNodeId())
 	before := response.GetRecording().GetCall()
-	if before == nil || e.Provisional || before.ParentEntryId != e.ParentId || int(before.InputCount) != reply {
+	if before == nil || e.Provisional {
+		return 0
+	}
+	if before.ParentEntryId != e.ParentId || int(before.InputCount) != reply {
 		return 0
 	}
 	if !t.inheritTurns(c.Turns[:reply], before) || !t.instructionsFit(c.Messages, c.Turns[reply]) {
 		return 0
 	}
-	c.Turns[reply].Entry, at.EntryID, at.PromptID = entry, e.ParentId, response.GetResponse().GetPromptId()
+	c.Turns[reply].Entry = entry
+	at.EntryID = e.ParentId
+	at.PromptID = response.GetResponse().GetPromptId()
 	return reply
 }
 
@@ -59,12 +68,15 @@ func (t Tree) onlyEntry(turn, reply *request.Message) (found *pb.Node) {
 // inheritTurns reports whether an earlier call had these turns, under any system messages, and sets their entries. It also
 // requires that they have no reasoning and no speaker which that call lacked, because those would have to be stored.
 func (t Tree) inheritTurns(turns []*request.Message, before *pb.ModelCall) bool {
-	digests, named := make([][]byte, 0, len(turns)+len(before.Context)), uint32(0)
-	parentID, mayContinue := "", true
+	digests := make([][]byte, 0, len(turns)+len(before.Context))
+	named := uint32(0)
+	parentID := ""
+	mayContinue := true
 	for _, run := range before.Context {
 		last := t.draft.Node(run.LastEntryId)
 		if e := stored.Entry(last); message.Role(e.GetRole()).IsInstruction() {
-			digests, mayContinue = append(digests, e.Digest), true
+			digests = append(digests, e.Digest)
+			mayContinue = true
 			continue
 		}
 		if last == nil || run.Count == 0 || int(run.Count) > len(turns) {
@@ -82,10 +94,13 @@ func (t Tree) inheritTurns(turns []*request.Message, before *pb.ModelCall) bool 
 			if in.Named {
 				named++
 			}
-			in.Entry, digests = nil, append(digests, in.Digest)
+			in.Entry = nil
+			digests = append(digests, in.Digest)
 		}
-		turns[run.Count-1].Entry, turns = last, turns[run.Count:]
-		parentID, mayContinue = last.Id, false
+		turns[run.Count-1].Entry = last
+		turns = turns[run.Count:]
+		parentID = last.Id
+		mayContinue = false
 	}
 	return len(turns) == 0 && named <= before.NamedReplies && bytes.Equal(t.draft.Digests().Input(digests), before.InputDigest)
 }

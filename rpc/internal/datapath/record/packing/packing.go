@@ -69,7 +69,8 @@ func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotat
 func (p *packer) noteRepeat(n *pb.Node) {
 	lookup := func(key []byte) iter.Seq2[graph.Position, error] { return recorded.FactsOf(p.draft).Lookup(0, key) }
 	other := dedup.CountedCopy(p.draft, n, lookup)
-	if other != nil && !n.Recording.Inferred && (p.arrivedAfter(other, n.SessionId) || p.arrivedAfter(n, other.SessionId)) {
+	bothCount := other != nil && !n.Recording.Inferred
+	if bothCount && (p.arrivedAfter(other, n.SessionId) || p.arrivedAfter(n, other.SessionId)) {
 		for _, id := range append([]string{n.Id}, n.Recording.ToolInvocationIds...) {
 			p.repeated[id] = true
 		}
@@ -116,10 +117,14 @@ func (p *packer) needsKey(r *pb.Recording, i int) bool {
 	key := r.Keys[i]
 	if d := r.Document; d != nil { // see DocumentKey; the digest of a name is needed if a plugin has masked the name
 		isOfText := i == len(r.Keys)-1 && r.Text != ""
-		return i == 0 || i > 1 && !isOfText &&
-			!bytes.Equal(key, p.draft.Digests().Sum("document source", d.Source)) && !bytes.Equal(key, p.draft.Digests().Sum("document id", d.Id))
+		isOfName := i > 1 && !isOfText
+		isOfMaskedName := isOfName &&
+			!bytes.Equal(key, p.draft.Digests().Sum("document source", d.Source)) &&
+			!bytes.Equal(key, p.draft.Digests().Sum("document id", d.Id))
+		return i == 0 || isOfMaskedName
 	}
-	return p.spanKeys[string(key)] || r.Call != nil && (i == 0 || len(r.Call.Reports) > 1)
+	identifiesCall := r.Call != nil && (i == 0 || len(r.Call.Reports) > 1)
+	return p.spanKeys[string(key)] || identifiesCall
 }
 
 // inContext returns, by node id, whether the input of a call has each document that was retrieved for it.
@@ -156,7 +161,8 @@ func (p *packer) edges(n stored.Node) (kept []*pb.Edge) {
 	}
 	for _, incoming := range []bool{false, true} {
 		for rec, err := range p.source.Edges(graph.EdgeWalk{Node: n.Record.Position, Incoming: incoming}) {
-			if !p.draft.OK(err) || rec.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO || incoming && rec.FromSession == p.session.Record.Position {
+			isKeptAtSource := incoming && rec.FromSession == p.session.Record.Position
+			if !p.draft.OK(err) || rec.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO || isKeptAtSource {
 				continue
 			}
 			if e, err := rec.Edge(); p.draft.OK(err) {

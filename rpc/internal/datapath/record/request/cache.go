@@ -77,7 +77,9 @@ func (c *Cache) add(key Hash, p *piece) {
 		return
 	}
 	if c.youngBytes+p.bytes() > c.limit {
-		c.young, c.old, c.youngBytes = map[Hash]*piece{}, c.young, 0
+		c.old = c.young
+		c.young = map[Hash]*piece{}
+		c.youngBytes = 0
 	}
 	c.young[key] = p
 	c.youngBytes += p.bytes()

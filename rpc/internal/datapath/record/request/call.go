@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
+// HasFailed reports whether the run is marked as failed or has an error.
 func (e *Execution) HasFailed() bool { return e.Failed || e.Error != "" }
 
 // A Call is one report of a model call. Any field may be missing: a later report with the same CallID, or the same
@@ -38,7 +39,7 @@ type Call struct {
 	IgnoreTrace bool
 	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.
 	Instrumentation string
-	// SeveralUsers says that the trace names more than one user. [SeparateUsers] must follow the batch.
+	// SeveralUsers says that the trace names more than one user. record.SeparateUsers must follow the batch.
 	SeveralUsers bool
 	// Assembled marks an input that was put together from log records, of which some may still be missing.
 	Assembled bool
@@ -122,7 +123,8 @@ type Execution struct {
 
 // NamesPrompt reports whether t, which may be nil, refers to a managed prompt by its name and version.
 func (t *Template) NamesPrompt() bool {
-	return t != nil && t.ID == "" && t.Text == "" && t.Name != "" && t.Version != ""
+	isReference := t != nil && t.ID == "" && t.Text == ""
+	return isReference && t.Name != "" && t.Version != ""
 }
 
 // RecordCallReporter is the Reporter of every RecordCall request, and so of the SDKs' wrap.

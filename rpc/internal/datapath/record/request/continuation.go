@@ -35,6 +35,7 @@ type shortened struct {
 	sessionID string
 }
 
+// ErrContinuationUnknown returns the refusal that makes a client send its whole request.
 func ErrContinuationUnknown() error {
 	return &graph.Error{Kind: graph.Precondition, Reason: "CONTINUATION_UNKNOWN", Field: "continuation.token",
 		Message: "the earlier call is not stored, or this call cannot continue it: send the whole request"}
@@ -97,8 +98,10 @@ func ReplayedToken(c *Call, response *pb.Node) string {
 
 func tokenFor(c *Prepared, response *pb.Node) string {
 	modelCall := stored.Call(response)
-	if len(c.Turns) == 0 || c.Turns[len(c.Turns)-1].IsReply() || c.PreviousCallID != "" ||
-		modelCall.GetPartial() || recorded.ContextLength(modelCall) != len(c.Messages) || !bytes.Equal(modelCall.GetInputDigest(), c.InputDigest) {
+	if len(c.Turns) == 0 || c.Turns[len(c.Turns)-1].IsReply() || c.PreviousCallID != "" {
+		return ""
+	}
+	if modelCall.GetPartial() || recorded.ContextLength(modelCall) != len(c.Messages) || !bytes.Equal(modelCall.GetInputDigest(), c.InputDigest) {
 		return ""
 	}
 	return tokenOf(response)
@@ -113,11 +116,15 @@ func Expand(d *txn.Draft, c *Call) *Call {
 	if c.Shortened == nil {
 		return c
 	}
-	s, whole := *c.Shortened, *c
+	s := *c.Shortened
+	whole := *c
 	id, _, _ := strings.Cut(s.token, ".")
 	earlier := d.Node(recorded.Clip(id, graph.MaxIDBytes))
 	before := stored.Call(earlier)
-	if !d.KeepsTraces() || before == nil || before.Partial || tokenOf(earlier) != s.token || answersEarlierReply(c.Input) {
+	if !d.KeepsTraces() || before == nil || before.Partial {
+		return nil
+	}
+	if tokenOf(earlier) != s.token || answersEarlierReply(c.Input) {
 		return nil
 	}
 	messages := knownInput(d, s.Recognizer, before, true)
@@ -131,7 +138,8 @@ func Expand(d *txn.Draft, c *Call) *Call {
 		messages = messages[1:]
 	}
 	s.sessionID = earlier.SessionId
-	whole.Shortened, whole.Sent = &s, s.sentSince(before.Sent, c.Input)
+	whole.Shortened = &s
+	whole.Sent = s.sentSince(before.Sent, c.Input)
 	whole.Resent = resent{key: d.Digests().Secret, Pieces: []*piece{{messages: messages}}}
 	if s.sameTools && !inheritTools(d, &whole, before) {
 		return nil
@@ -151,7 +159,8 @@ func inheritTools(d *txn.Draft, c *Call, before *pb.ModelCall) bool {
 	e := stored.Entry(d.Node(before.ToolsEntryId))
 	text := []byte(recorded.ItemOf(d.Cache, e).Text())
 	tools, _ := splitTools(text)
-	c.Tools, c.Resent.ToolsDigest = nil, e.GetDigest()
+	c.Tools = nil
+	c.Resent.ToolsDigest = e.GetDigest()
 	for _, tool := range tools {
 		c.Tools = append(c.Tools, rawjson.Value(json.RawMessage(tool)))
 	}
@@ -164,7 +173,8 @@ func knownInput(d *txn.Draft, r *Recognizer, before *pb.ModelCall, useCache bool
 	if length == 0 || length > recorded.MaxMessages {
 		return nil
 	}
-	messages, end := make([]knownMessage, length), length
+	messages := make([]knownMessage, length)
+	end := length
 	for _, run := range slices.Backward(before.Context) {
 		for id, start := run.LastEntryId, end-int(run.Count); end > start; {
 			path := pathUpTo(d, r, id, end-start, useCache)
@@ -173,15 +183,19 @@ func knownInput(d *txn.Draft, r *Recognizer, before *pb.ModelCall, useCache bool
 			}
 			n := min(len(path.messages), end-start)
 			copy(messages[end-n:end], path.messages[len(path.messages)-n:])
-			id, end = string(path.content), end-n
+			id = string(path.content)
+			end = end - n
 		}
 	}
-	digests, named := make([][]byte, length), before.NamedReplies
+	digests := make([][]byte, length)
+	named := before.NamedReplies
 	for i := range messages {
 		m := &messages[i]
-		digests[i], m.reasoning = m.digest[:], recorded.SawReasoning(before, i)
+		digests[i] = m.digest[:]
+		m.reasoning = recorded.SawReasoning(before, i)
 		if m.role == message.Assistant && named > 0 { // only their number is stored, and used
-			m.named, named = true, named-1
+			m.named = true
+			named = named - 1
 		}
 	}
 	if !bytes.Equal(d.Digests().Input(digests), before.InputDigest) {
@@ -203,7 +217,8 @@ func pathUpTo(d *txn.Draft, r *Recognizer, id string, most int, useCache bool) *
 	if path := cached(id); path != nil {
 		return path
 	}
-	path, next := &piece{}, id
+	path := &piece{}
+	next := id
 	for len(path.messages) < most && cached(next) == nil {
 		e := stored.Entry(d.Decode(d.View.NodeByID(next)))
 		if len(e.GetDigest()) != graph.LookupKeyBytes {
@@ -213,7 +228,8 @@ func pathUpTo(d *txn.Draft, r *Recognizer, id string, most int, useCache bool) *
 		if m.role.IsPrompt() {
 			m.role = message.User
 		}
-		path.messages, next = append(path.messages, m), e.ParentId
+		path.messages = append(path.messages, m)
+		next = e.ParentId
 	}
 	slices.Reverse(path.messages)
 	path.content = []byte(next)
@@ -256,7 +272,8 @@ func (s *shortened) sentSince(before *pb.SentRequest, input []message.Message) *
 	if slices.ContainsFunc(input, func(m message.Message) bool { return m.Role == message.Assistant }) {
 		lastReply = count + split.LastReply()
 	}
-	turns.first, turns.earlier = max(lastReply, count+len(split.Turns)-maxSentTurns), before.Earlier
+	turns.first = max(lastReply, count+len(split.Turns)-maxSentTurns)
+	turns.earlier = before.Earlier
 	for digest := range slices.Chunk(before.Latest, sentDigestBytes) {
 		turns.all = sentWith(s.Digester, turns.all, digest)
 		turns.keep(index)

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
+// EmbeddingSpan validates an embedding call, and returns the span that stores it.
 func EmbeddingSpan(c *Call) (*Span, error) {
 	v := Validator{}
 	others := len(c.Input) + len(c.Output) + len(c.Documents) + len(c.MemoryIDs) + len(c.Executions) + len(c.Metadata)
@@ -24,7 +25,8 @@ func EmbeddingSpan(c *Call) (*Span, error) {
 	}
 	tokens := &pb.TokenUsage{}
 	if c.Usage != nil {
-		tokens.PromptTokens, tokens.TotalTokens = c.Usage.Prompt, c.Usage.Prompt
+		tokens.PromptTokens = c.Usage.Prompt
+		tokens.TotalTokens = c.Usage.Prompt
 	}
 	sender := tally.Sender{Service: c.Service}
 	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{

@@ -61,7 +61,8 @@ func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest)
 	reading := Reading{Split: q.split, Tools: q.tools, Plain: true, Whole: sync.OnceValues(q.readWhole)}
 	_, turns := valueTurns(short.Input)
 	if len(turns) != len(q.history.keys)-q.history.Known { // the text has too many members to be split
-		turns, reading.Plain = nil, false
+		turns = nil
+		reading.Plain = false
 	}
 	for _, turn := range turns {
 		reading.contents = append(reading.contents, graph.Encode(turn))
@@ -76,12 +77,14 @@ func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest)
 	}
 	content := q.history.Complete(c, reading)
 	if q.skipsTools() {
-		c.Tools, c.Resent.RawTools = nil, true
+		c.Tools = nil
+		c.Resent.RawTools = true
 		for _, tool := range q.rawTools {
 			c.Tools = append(c.Tools, rawjson.Value(json.RawMessage(tool)))
 		}
 	}
-	short.Input, short.InputJson = withoutTurns(short.Input, len(turns), q.toolsInInput), string(content)
+	short.Input = withoutTurns(short.Input, len(turns), q.toolsInInput)
+	short.InputJson = string(content)
 	if q.tools != nil {
 		short.ToolsJson = string(q.tools.content)
 	}
@@ -95,9 +98,11 @@ func (r *Recognizer) takeApart(ctx context.Context, req *pb.RecordCallRequest) *
 	q := &reader{ctx: ctx, req: req, split: message.SplitRequest([]byte(req.InputJson))}
 	var hashes []Hash
 	var encoded []byte
-	form, member := "values", ""
+	form := "values"
+	member := ""
 	if q.split != nil {
-		form, hashes = "text", make([]Hash, len(q.split.Turns))
+		form = "text"
+		hashes = make([]Hash, len(q.split.Turns))
 		for i, turn := range q.split.Turns {
 			hashes[i] = HashOf(turn)
 		}
@@ -111,7 +116,8 @@ func (r *Recognizer) takeApart(ctx context.Context, req *pb.RecordCallRequest) *
 	}
 	q.history = r.History(form, hashes)
 
-	text, list := []byte(req.ToolsJson), req.Tools
+	text := []byte(req.ToolsJson)
+	list := req.Tools
 	q.rawTools, _ = splitTools(text)
 	if len(q.rawTools)+len(list.GetValues()) == 0 && q.split != nil {
 		text = q.split.Member("tools")
@@ -160,9 +166,10 @@ func (q *reader) readUnknown() (short *pb.RecordCallRequest, c *Call, err error)
 		short.ToolsJson = "[]"
 	}
 	short, err = DecodeTexts(q.ctx, short)
-	if err == nil {
-		c, err = FromRequest(short)
+	if err != nil {
+		return short, nil, err
 	}
+	c, err = FromRequest(short)
 	return short, c, err
 }
 
@@ -177,7 +184,8 @@ func (q *reader) readWhole() (*Call, error) {
 // DecodeTexts returns a copy of a request that has input and tools in place of their JSON text.
 func DecodeTexts(ctx context.Context, req *pb.RecordCallRequest) (*pb.RecordCallRequest, error) {
 	decoded := shallowCopy(req)
-	decoded.InputJson, decoded.ToolsJson = "", ""
+	decoded.InputJson = ""
+	decoded.ToolsJson = ""
 	if req.InputJson != "" {
 		decoded.Input = &structpb.Value{}
 		if err := decodeText(ctx, "input", req.InputJson, req.Input != nil, decoded.Input); err != nil {

@@ -41,20 +41,25 @@ type History struct {
 
 // History recognizes turns by their hashes, which it overwrites. form names how they are read.
 func (r *Recognizer) History(form string, turns []Hash) *History {
-	h, key := &History{r: r, keys: turns}, r.tenant.Then(HashOfText(form))
+	h := &History{r: r, keys: turns}
+	key := r.tenant.Then(HashOfText(form))
 	for i, turn := range turns {
 		key = key.Then(turn)
 		h.keys[i] = key
 		// The key of a piece includes the turn after it, which proves that this one does not continue its last message.
 		if p := r.cache.get(key); p != nil && h.Known+p.turns == i {
-			h.pieces, h.Known = append(h.pieces, p), i
+			h.pieces = append(h.pieces, p)
+			h.Known = i
 		}
 	}
 	return h
 }
 
 // Forget makes all turns unknown.
-func (h *History) Forget() { h.pieces, h.Known = nil, 0 }
+func (h *History) Forget() {
+	h.pieces = nil
+	h.Known = 0
+}
 
 // Fits reports whether the messages that were read from the unknown turns can be assigned to them.
 func (h *History) Fits(input []message.Message) bool {
@@ -102,10 +107,12 @@ func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 	if n := len(h.pieces); n > 0 {
 		known = h.pieces[n-1]
 	}
-	content, turns := known.content, sentTurnsOf(h.r.Digester, reading.Split, h.Known, known.sent)
+	content = known.content
+	turns := sentTurnsOf(h.r.Digester, reading.Split, h.Known, known.sent)
 	for i := h.Known; i < len(h.keys); i++ {
 		if p := pieces[i-h.Known]; p != nil {
-			p.content, p.sent = content, turns.all
+			p.content = content
+			p.sent = turns.all
 			h.r.cache.put(h.keys[i], p)
 		}
 		if reading.contents != nil {
@@ -131,9 +138,13 @@ func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 // cut returns messages as pieces that each end before a reply, by the number of turns up to that reply. It stops at a
 // message that makes its call invalid or incomplete.
 func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
-	pieces, first := map[int]*piece{}, 0
+	pieces := map[int]*piece{}
+	first := 0
 	for i, m := range messages {
-		if i == 0 || m.Role != message.Assistant || messages[i-1].Role == message.Assistant || m.Index == messages[i-1].Index {
+		if i == 0 || m.Role != message.Assistant {
+			continue
+		}
+		if messages[i-1].Role == message.Assistant || m.Index == messages[i-1].Index {
 			continue
 		}
 		v := Validator{}
@@ -145,7 +156,8 @@ func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 		for _, earlier := range messages[first:i] {
 			p.messages = append(p.messages, r.known(earlier))
 		}
-		pieces[m.Index-messages[0].Index], first = p, i
+		pieces[m.Index-messages[0].Index] = p
+		first = i
 	}
 	return pieces
 }
@@ -209,7 +221,9 @@ func Parsed(d *txn.Draft, c *Call) *Call {
 	parsed := *c
 	whole, err := c.Resent.whole()
 	if d.OK(err) {
-		parsed.Input, parsed.Tools, parsed.Resent = whole.Input, whole.Tools, resent{}
+		parsed.Input = whole.Input
+		parsed.Tools = whole.Tools
+		parsed.Resent = resent{}
 	}
 	return &parsed
 }

@@ -17,15 +17,16 @@ import (
 type Prepared struct {
 	*Call
 	SessionKeys [][]byte
-	// Messages is all of the input, and turns the part of it that is in the tree: everything but system messages.
+	// Messages is all of the input, and Turns the part of it that is in the tree: everything but system messages.
 	Messages, Turns []*Message
 	InputDigest     []byte
-	// Reply is nil if the report has none. choice is its place among the call's alternative outputs.
+	// Reply is nil if the report has none. Choice is its place among the call's alternative outputs.
 	Reply        *message.Message
 	OutputDigest []byte
 	Choice       int
 }
 
+// Message is an input message with what matching needs of it.
 type Message struct {
 	message.Message
 	Digest []byte
@@ -35,14 +36,16 @@ type Message struct {
 	Entry *pb.Node
 	// Resent is true if the message was recognized and not parsed. Of its Message only the role is set.
 	Resent bool
-	// Reasoning is true if it has any, and named if it is a reply that names its speaker.
+	// Reasoning is true if it has any, and Named if it is a reply that names its speaker.
 	Reasoning, Named bool
 }
 
 func isNamedReply(m message.Message) bool { return m.Role == message.Assistant && m.Name != "" }
 
+// IsReply reports whether the message is the assistant's.
 func (m *Message) IsReply() bool { return m.Role == message.Assistant }
 
+// Keyless reports whether the call names no session, by key or by id.
 func (c *Prepared) Keyless() bool { return c.SessionKey == "" && c.SessionID == "" }
 
 // Prepare takes the digests of a call's input.
@@ -61,7 +64,8 @@ func withDigests(d *keyed.Digester, c *Call) *Prepared {
 	}
 	digests := make([][]byte, len(input))
 	for i := range input {
-		prepared.Messages[i], digests[i] = &input[i], input[i].Digest
+		prepared.Messages[i] = &input[i]
+		digests[i] = input[i].Digest
 		if !input[i].Role.IsInstruction() {
 			prepared.Turns = append(prepared.Turns, &input[i])
 		}
@@ -133,7 +137,9 @@ func WithWholeInput(d *txn.Draft, c *Prepared) *Prepared {
 		return c
 	}
 	whole := Prepare(d, Parsed(d, c.Call))
-	whole.Reply, whole.OutputDigest, whole.Choice = c.Reply, c.OutputDigest, c.Choice
+	whole.Reply = c.Reply
+	whole.OutputDigest = c.OutputDigest
+	whole.Choice = c.Choice
 	return whole
 }
 
@@ -150,6 +156,7 @@ func LastReply(turns []*Message) int {
 // InTrace returns a call that names only a trace.
 func InTrace(traceID string) *Prepared { return &Prepared{Call: &Call{TraceID: traceID}} }
 
+// NamesUser reports whether the call's session metadata has a user.
 func (c *Prepared) NamesUser() bool {
 	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return c.SessionMetadata[key] != "" })
 }

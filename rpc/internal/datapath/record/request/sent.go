@@ -43,7 +43,8 @@ func sentAfter(d *keyed.Digester, part sentPart, index int, item []byte) sentPar
 
 // sentWith returns a part with the digest of one more item.
 func sentWith(d *keyed.Digester, part sentPart, last []byte) sentPart {
-	part.digest, part.last = d.Chain("sent before", part.digest, last)[:sentDigestBytes], last
+	part.digest = d.Chain("sent before", part.digest, last)[:sentDigestBytes]
+	part.last = last
 	return part
 }
 
@@ -62,7 +63,8 @@ func sentTurnsOf(d *keyed.Digester, split *message.Split, n int, known sentPart)
 	}
 	t.first = max(split.LastReply(), len(split.Turns)-maxSentTurns)
 	if t.first >= n {
-		t.all, t.earlier = known, known.digest
+		t.all = known
+		t.earlier = known.digest
 		return t
 	}
 	for i, turn := range split.Turns[:n] {
@@ -86,7 +88,8 @@ func (t *sentTurns) keep(index int) {
 }
 
 func sentRequest(d *keyed.Digester, reading Reading, turns sentTurns) *pb.SentRequest {
-	tools, system := sentPart{}, reading.earlierSystem
+	tools := sentPart{}
+	system := reading.earlierSystem
 	if reading.Tools != nil {
 		tools = reading.Tools.sent
 	}
@@ -142,12 +145,17 @@ func withoutBreakpoints(text []byte) (_ []byte, ttls []uint32) {
 			from = at + len(beginning)
 			continue
 		}
-		kept, text, from = append(kept, text[:at]...), text[at+len(member):], 0
+		kept = append(kept, text[:at]...)
+		text = text[at+len(member):]
+		from = 0
 		ttls = append(ttls, ttlOf(member))
-		before, after := bytes.TrimRight(kept, space), bytes.TrimLeft(text, space)
+		before := bytes.TrimRight(kept, space)
+		after := bytes.TrimLeft(text, space)
 		if bytes.HasSuffix(before, []byte("{")) && bytes.HasPrefix(after, []byte("}")) { // the block has nothing else
-			kept, text = before[:len(before)-1], after[1:]
-			before, after = bytes.TrimRight(kept, space), bytes.TrimLeft(text, space)
+			kept = before[:len(before)-1]
+			text = after[1:]
+			before = bytes.TrimRight(kept, space)
+			after = bytes.TrimLeft(text, space)
 		}
 		if bytes.HasSuffix(before, []byte(",")) {
 			kept = before[:len(before)-1]

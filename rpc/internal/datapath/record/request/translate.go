@@ -88,7 +88,8 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 	c.Incomplete = cmp.Or(message.Referenced(c.Parameters), output.Referenced) != "" ||
 		slices.ContainsFunc(c.Input, message.Message.HasPlaceholder)
 	name, version := message.StoredPrompt(c.Parameters)
-	c.PromptName, c.PromptVersion = recorded.Clip(name, graph.MaxNameBytes), recorded.Clip(version, graph.MaxNameBytes)
+	c.PromptName = recorded.Clip(name, graph.MaxNameBytes)
+	c.PromptVersion = recorded.Clip(version, graph.MaxNameBytes)
 	requestedTier, _ := c.Parameters["service_tier"].(string)
 	c.ServiceTier = message.ServiceTier(c.ServiceTier, output.ServiceTier, stated.Tier, requestedTier)
 	c.HourWrites = cmp.Or(stated.HourWrites, output.HourWrites)
@@ -107,9 +108,12 @@ func misspelledCount(counts map[string]any, usage *message.Usage) (found string)
 	for _, key := range slices.Sorted(maps.Keys(counts)) {
 		n, isNumber := counts[key].(float64)
 		known, _ := message.ParseUsage(map[string]any{key: counts[key]})
-		if name := strings.ToLower(key); isNumber && n == 0 && known != nil {
+		name := strings.ToLower(key)
+		countsTokens := strings.Contains(name, "tok") && !strings.Contains(name, "total")
+		if isNumber && n == 0 && known != nil {
 			return ""
-		} else if n > 0 && known == nil && strings.Contains(name, "tok") && !strings.Contains(name, "total") {
+		}
+		if n > 0 && known == nil && countsTokens {
 			found = key
 		}
 	}

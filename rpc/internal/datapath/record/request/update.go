@@ -33,6 +33,7 @@ const (
 	UpdatedEnd    = "end"
 )
 
+// FieldID returns the key under which a span stores the time of a field.
 func FieldID(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
 // Wins reports whether the update sets a field that no later update has set in a span, which may be nil.
@@ -59,13 +60,26 @@ func (u *Update) Stamp(kept *pb.StoredSpan) {
 func (u *Update) Merge(kept, sent *pb.StoredSpan) {
 	labels := recorded.LabelsOf(kept.Labels).Or(recorded.LabelsOf(sent.Labels))
 	for field, set := range map[string]func(){
-		UpdatedName:                               func() { kept.Name, kept.Agent = sent.Name, sent.Agent },
-		UpdatedParent:                             func() { kept.ParentSpanId = sent.ParentSpanId },
-		UpdatedStart:                              func() { kept.StartTime = sent.StartTime },
-		UpdatedEnd:                                func() { kept.EndTime = sent.EndTime },
-		recorded.ObservationPrefix + "input":      func() { kept.Input, kept.InputForm = sent.Input, sent.InputForm },
-		recorded.ObservationPrefix + "output":     func() { kept.Output, kept.OutputForm, kept.Documents = sent.Output, sent.OutputForm, sent.Documents },
-		recorded.ObservationPrefix + "level":      func() { kept.Failed, kept.Error = sent.Failed, sent.Error },
+		UpdatedName: func() {
+			kept.Name = sent.Name
+			kept.Agent = sent.Agent
+		},
+		UpdatedParent: func() { kept.ParentSpanId = sent.ParentSpanId },
+		UpdatedStart:  func() { kept.StartTime = sent.StartTime },
+		UpdatedEnd:    func() { kept.EndTime = sent.EndTime },
+		recorded.ObservationPrefix + "input": func() {
+			kept.Input = sent.Input
+			kept.InputForm = sent.InputForm
+		},
+		recorded.ObservationPrefix + "output": func() {
+			kept.Output = sent.Output
+			kept.OutputForm = sent.OutputForm
+			kept.Documents = sent.Documents
+		},
+		recorded.ObservationPrefix + "level": func() {
+			kept.Failed = sent.Failed
+			kept.Error = sent.Error
+		},
 		recorded.ObservationPrefix + "model.name": func() { kept.Model = sent.Model },
 		"langfuse.environment":                    func() { labels.Environment = sent.Labels.GetEnvironment() },
 		"langfuse.release":                        func() { labels.Release = sent.Labels.GetRelease() },
@@ -80,7 +94,8 @@ func (u *Update) Merge(kept, sent *pb.StoredSpan) {
 	if kept.TokenUsage != nil && u.Wins(kept, recorded.ObservationPrefix+"usage_details") {
 		kept.TokenUsage = cmp.Or(sent.TokenUsage, &pb.TokenUsage{PromptTokens: u.InputTokens, TotalTokens: u.InputTokens})
 	}
-	kept.Labels, kept.ScopeSpanId = labels.Stored(), cmp.Or(kept.ScopeSpanId, sent.ScopeSpanId)
+	kept.Labels = labels.Stored()
+	kept.ScopeSpanId = cmp.Or(kept.ScopeSpanId, sent.ScopeSpanId)
 	attributes := map[string]string{}
 	maps.Copy(attributes, kept.Attributes)
 	for key, value := range sent.Attributes {

@@ -34,6 +34,7 @@ func (v *Validator) Text(field, s string, most int) {
 	}
 }
 
+// Name checks a text of at most graph.MaxNameBytes.
 func (v *Validator) Name(field, s string) { v.Text(field, s, graph.MaxNameBytes) }
 
 func (v *Validator) count(field string, n, most int) {
@@ -42,6 +43,7 @@ func (v *Validator) count(field string, n, most int) {
 	}
 }
 
+// Metadata checks the number and the size of some entries.
 func (v *Validator) Metadata(field string, m map[string]string) {
 	v.count(field, len(m), recorded.MaxMetadataEntries)
 	size := 0
@@ -107,6 +109,7 @@ func (v *Validator) message(m message.Message) {
 // Place returns the path of a message in a request.
 func Place(field string, m message.Message) string { return fmt.Sprintf("%s[%d]", field, m.Index) }
 
+// Validate returns the first fault of a call.
 func (c *Call) Validate(now time.Time) error {
 	v := Validator{Now: now}
 	if len(c.Input)+len(c.Output) == 0 && c.Error+c.CallID+c.SpanID == "" {
@@ -173,6 +176,7 @@ func (v *Validator) template(t *Template) {
 	v.count("template.variables", len(t.Variables), graph.MaxTemplateVariables)
 }
 
+// Execution checks a run of a tool. path precedes the names of its fields.
 func (v *Validator) Execution(path string, e *Execution) {
 	if e.ToolCallID+e.Name == "" || e.Create && e.Name == "" {
 		v.fail(path+"name", "or tool_call_id is required")

@@ -29,7 +29,8 @@ func Named(d *txn.Draft, c *request.Prepared) (*txn.Session, error) {
 
 // SessionOfKey returns the id of the latest session with a session key.
 func SessionOfKey(snap *txn.Snapshot, key string) (string, error) {
-	v, d := &request.Validator{}, snap.Draft()
+	v := &request.Validator{}
+	d := snap.Draft()
 	v.Text("session_key", key, recorded.MaxSessionKeyBytes)
 	if s := ByKey(d, d.Digests().SessionKeys(key)); s != nil {
 		return s.ID, d.Err
@@ -51,7 +52,8 @@ func Continues(d *txn.Draft, session *txn.Session, id string) bool {
 		return true
 	}
 	for seen := map[string]bool{}; id != "" && id != session.ID && !seen[id]; {
-		seen[id], id = true, d.Newest(recorded.SuccessorKey(id)).GetId()
+		seen[id] = true
+		id = d.Newest(recorded.SuccessorKey(id)).GetId()
 	}
 	return id == session.ID
 }
@@ -153,7 +155,10 @@ func Loose(d *txn.Draft, c *request.Prepared) *txn.Session {
 
 // IsLoose reports whether a session, which may be nil, is active and has neither a key nor a call.
 func IsLoose(d *txn.Draft, s *txn.Session) bool {
-	if s == nil || !s.Active || s.HasCall || d.IsKeyed(s.ID) {
+	if s == nil || !s.Active {
+		return false
+	}
+	if s.HasCall || d.IsKeyed(s.ID) {
 		return false
 	}
 	if s.Position != 0 {

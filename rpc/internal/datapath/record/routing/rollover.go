@@ -21,10 +21,13 @@ import (
 // maxAnonymousDays bounds the earlier sessions that get a user who is named late.
 const maxAnonymousDays = 400
 
+// DateOf returns the day of a time in UTC.
 func DateOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
+// RolloverOf returns the place of a session in its series, or nil.
 func RolloverOf(d *txn.Draft, id string) *pb.Rollover { return d.Node(id).GetRecording().GetRollover() }
 
+// SeriesOf returns the id of a session's series, or its own if it is in none.
 func SeriesOf(d *txn.Draft, id string) string { return cmp.Or(RolloverOf(d, id).GetSeriesId(), id) }
 
 // PerCallPolicy returns the policy of a session with the metadata of a call, or nil if that is not per call. s may be nil.
@@ -96,7 +99,10 @@ func head(d *txn.Draft, n *pb.Node, key []byte) *pb.Node {
 // RollOver returns the session that takes a call in place of s, and plans it if it is new. from is the session that has
 // the call so far, or nil. A session under a legal hold keeps its calls, so that the hold covers them.
 func RollOver(d *txn.Draft, s *txn.Session, c *request.Prepared, from *txn.Session) (*txn.Session, error) {
-	if s == nil || s.Held && s.Active || PerCallPolicy(d, s, c.SessionMetadata) == nil {
+	if s == nil || s.Held && s.Active {
+		return s, nil
+	}
+	if PerCallPolicy(d, s, c.SessionMetadata) == nil {
 		return s, nil
 	}
 	day := dayOfCall(d, c, s)
@@ -104,8 +110,10 @@ func RollOver(d *txn.Draft, s *txn.Session, c *request.Prepared, from *txn.Sessi
 		day = cmp.Or(DayOfSession(d, from), day)
 	}
 	takes := func(other *txn.Session) bool {
-		return other != nil && other.Active && DayOfSession(d, other) == day &&
-			(c.SessionKey == "" || !d.IsKeyed(other.ID) || HasSessionKey(d, other, c))
+		if other == nil || !other.Active || DayOfSession(d, other) != day {
+			return false
+		}
+		return c.SessionKey == "" || !d.IsKeyed(other.ID) || HasSessionKey(d, other, c)
 	}
 	if takes(s) {
 		return s, nil
@@ -135,6 +143,7 @@ func joinSeries(d *txn.Draft, n *pb.Node, previous *txn.Session) {
 	stored.AddKey(n, recorded.DayKey(r.SeriesId, r.Day))
 }
 
+// PreviousID returns the id of the session that a session continues, or "".
 func PreviousID(d *txn.Draft, id string) string {
 	return d.Node(id).GetSession().GetMetadata()[recorded.PreviousSessionMetadata]
 }
@@ -155,7 +164,10 @@ func ShareSubjects(d *txn.Draft, id string) {
 	}
 	earlier := PreviousID(d, id)
 	for range maxAnonymousDays {
-		if d.Node(earlier) == nil || SeriesOf(d, earlier) != SeriesOf(d, id) || len(d.UsersOf(id)) == 0 || len(d.UsersOf(earlier)) > 0 {
+		if d.Node(earlier) == nil || SeriesOf(d, earlier) != SeriesOf(d, id) {
+			return
+		}
+		if len(d.UsersOf(id)) == 0 || len(d.UsersOf(earlier)) > 0 {
 			return
 		}
 		share(earlier)

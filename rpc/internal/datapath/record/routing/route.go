@@ -100,7 +100,8 @@ func Mergeable(d *txn.Draft, m Merge) (from, into *txn.Session, ok bool) {
 	if from != nil && into == nil && m.Anchor != "" {
 		into = d.Session(d.Node(m.Anchor).GetSessionId())
 	}
-	return from, into, from != into && from.Rearrangeable() && into.Rearrangeable() && !d.IsKeyed(from.ID) && !HaveOtherUsers(d, from, into)
+	canMove := from != into && from.Rearrangeable() && into.Rearrangeable()
+	return from, into, canMove && !d.IsKeyed(from.ID) && !HaveOtherUsers(d, from, into)
 }
 
 // Span returns the session for a span, or nil if the span is not kept. A closed session takes the late spans

@@ -36,7 +36,8 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	if previous != nil {
 		data.Metadata[recorded.PreviousSessionMetadata] = previous.ID
 		old := d.Node(previous.ID)
-		n.Recording.SessionKeys, n.Recording.Keys = old.GetRecording().GetSessionKeys(), [][]byte{recorded.SuccessorKey(previous.ID)}
+		n.Recording.SessionKeys = old.GetRecording().GetSessionKeys()
+		n.Recording.Keys = [][]byte{recorded.SuccessorKey(previous.ID)}
 		recorded.AddMissing(data.Metadata, c.SessionMetadata)
 		recorded.AddMissing(data.Metadata, old.GetSession().GetMetadata())
 	}
@@ -72,27 +73,28 @@ func setSessionKeys(n *pb.Node, c *request.Prepared) {
 // Annotate gives the session the call's metadata under the keys that it lacks. If no session has the call's key
 // (keyIsFree), a session without one takes it.
 func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
-	stored := d.Node(session.ID)
-	adopt := keyIsFree && c.SessionKey != "" && !d.IsKeyed(stored.Id)
-	missing, present := map[string]string{}, map[string]string{}
+	current := d.Node(session.ID)
+	adopt := keyIsFree && c.SessionKey != "" && !d.IsKeyed(current.Id)
+	missing := map[string]string{}
+	present := map[string]string{}
 	for key, value := range c.SessionMetadata {
-		if _, has := stored.GetSession().GetMetadata()[key]; has {
+		if _, has := current.GetSession().GetMetadata()[key]; has {
 			present[key] = value
 		} else {
 			missing[key] = value
 		}
 	}
 	subjects := session.Subjects
-	withOthers := WithOtherSubjects(d, subjects, present, stored.GetSession().GetMetadata())
+	withOthers := WithOtherSubjects(d, subjects, present, current.GetSession().GetMetadata())
 	if !adopt && len(missing) == 0 && withOthers == subjects {
 		return nil
 	}
-	n := d.Edit(stored)
+	n := d.Edit(current)
 	if n == nil {
 		notes.Warn(recorded.HeldReason, "the session is under a legal hold, so no filter or erasure finds it by the new metadata; send that again after the release")
 		return nil
 	}
-	warnIfSecondUser(d, session, notes, present, stored.GetSession().GetMetadata())
+	warnIfSecondUser(d, session, notes, present, current.GetSession().GetMetadata())
 	added := &pb.Session{Id: n.Id, Metadata: map[string]string{}}
 	if adopt {
 		added.Metadata[recorded.SessionKeyMetadata] = c.SessionKey
@@ -171,7 +173,8 @@ func inheritedSubjects(d *txn.Draft, previous *txn.Session, c *request.Prepared)
 	for _, key := range subject.UserKeys() {
 		sent := c.SessionMetadata[key]
 		digests := d.Snap.Digester().Under(key, slices.Collect(subject.Each(subjects)))
-		if sent != "" && !mask.In(sent) && mask.In(metadata[key]) && len(digests) > 0 {
+		replacesMasked := sent != "" && !mask.In(sent) && mask.In(metadata[key])
+		if replacesMasked && len(digests) > 0 {
 			subjects = strings.Replace(subjects, digests[0], "", 1)
 		}
 	}

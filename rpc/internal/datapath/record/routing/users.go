@@ -15,6 +15,7 @@ func UsersOfKey(snap *txn.Snapshot, key string) (users subject.Users, err error)
 	return users, d.Err
 }
 
+// HaveOtherUsers reports whether two sessions name different users.
 func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
 	return d.UsersOf(a.ID).Differ(d.UsersOf(b.ID))
 }
@@ -27,7 +28,8 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	}
 	for _, key := range subject.UserKeys() {
 		kept, sent := d.Node(sessionID).GetSession().GetMetadata()[key], c.SessionMetadata[key]
-		if kept != "" && sent != "" && (kept == sent || d.HasNoDigests(sessionID)) {
+		bothStated := kept != "" && sent != ""
+		if bothStated && (kept == sent || d.HasNoDigests(sessionID)) {
 			return kept != sent
 		}
 	}
@@ -40,5 +42,6 @@ func IsMisplaced(d *txn.Draft, c *request.Prepared) bool {
 		return false
 	}
 	in := d.Session(d.Newest(c.ChoiceKey(c.SpanID)).GetSessionId())
-	return in != nil && !in.Held && !in.Foreign && !HasSessionKey(d, in, c) && NamesOtherUser(d, in.ID, c)
+	canLeave := in != nil && !in.Held && !in.Foreign
+	return canLeave && !HasSessionKey(d, in, c) && NamesOtherUser(d, in.ID, c)
 }

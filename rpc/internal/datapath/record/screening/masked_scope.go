@@ -59,7 +59,8 @@ func HideScopeOfCall(d *txn.Draft, session *txn.Session, c *request.Prepared) {
 	}
 	for _, id := range maskedScope(d, session, c.SessionKey, c.SessionMetadata[recorded.UserMetadata]) {
 		hidden := *c.Call // the report may be planned again
-		hidden.Metadata, hidden.Parameters = maps.Clone(c.Metadata), maps.Clone(c.Parameters)
+		hidden.Metadata = maps.Clone(c.Metadata)
+		hidden.Parameters = maps.Clone(c.Parameters)
 		for key, value := range hidden.Metadata {
 			hidden.Metadata[key] = hideID(value, id)
 		}

@@ -109,7 +109,8 @@ func (s Screener) accepted(field string) func(refusal, err error) bool {
 
 // PutShared plans an agent or a template under a lookup key, and returns its id, or "" if a plugin refuses it.
 func (s Screener) PutShared(n *pb.Node, key []byte, field string) string {
-	n.Id, n.Recording = txn.NewID(), &pb.Recording{Keys: [][]byte{key}}
+	n.Id = txn.NewID()
+	n.Recording = &pb.Recording{Keys: [][]byte{key}}
 	if !s.Node(n, nil, field) {
 		return ""
 	}

@@ -32,18 +32,25 @@ const (
 
 // attemptOf compares an execution with an invocation's. Without times, a success is taken to follow a failure.
 func attemptOf(tool *pb.Node, e *request.Execution) attempt {
-	t, r := tool.GetToolInvocation(), tool.GetRecording()
+	t := tool.GetToolInvocation()
+	r := tool.GetRecording()
 	if r.GetExecutionDigest() == nil || e.Echo {
 		return sameAttempt
 	}
 	hasFailed := t.Status == statusFailed && t.Metadata[executionErrorMetadata] != ""
-	start, began := stored.FirstTime(e.Start, e.End), time.Unix(0, graph.Time(tool))
-	switch ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond); {
-	case hasFailed && (start.IsZero() || start.After(began) && !start.Before(ended)):
+	start := stored.FirstTime(e.Start, e.End)
+	began := time.Unix(0, graph.Time(tool))
+	ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond)
+	beginsAfter := start.After(began) && !start.Before(ended)
+	failedBeforeSuccess := e.HasFailed() && t.Status == statusSuccess && r.SpanId == e.SpanID
+	bothTimed := !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0)
+	endsBefore := start.Before(began) && !stored.FirstTime(e.End, start).After(began)
+	switch {
+	case hasFailed && (start.IsZero() || beginsAfter):
 		return laterAttempt
-	case start.IsZero() && e.HasFailed() && t.Status == statusSuccess && r.SpanId == e.SpanID:
+	case start.IsZero() && failedBeforeSuccess:
 		return earlierAttempt
-	case !start.IsZero() && (r.SpanId != "" || t.DurationMs > 0) && start.Before(began) && !stored.FirstTime(e.End, start).After(began):
+	case bothTimed && endsBefore:
 		return earlierAttempt
 	}
 	return sameAttempt
@@ -57,8 +64,12 @@ func isRetry(tool *pb.Node, e *request.Execution) bool {
 
 // complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
 func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
-	t, r, a := n.GetToolInvocation(), n.Recording, attemptOf(n, e)
-	decides := r.ExecutionDigest == nil || a == laterAttempt || a == sameAttempt && !e.Echo && e.HasFailed() && t.Status != statusFailed
+	t := n.GetToolInvocation()
+	r := n.Recording
+	a := attemptOf(n, e)
+	addsFailure := !e.Echo && e.HasFailed() && t.Status != statusFailed
+	isNewAttempt := r.ExecutionDigest == nil || a == laterAttempt
+	decides := isNewAttempt || a == sameAttempt && addsFailure
 	// An execution is counted only if a key will show it to be a repeat when it is sent again.
 	if isRetry(n, e) && len(r.Keys) < graph.MaxLookupKeys {
 		t.RetryCount++
@@ -74,7 +85,8 @@ func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 		recorded.AddMissing(t.Metadata, map[string]string{executionErrorMetadata: recorded.Clip(cmp.Or(e.Error, statusFailed), recorded.MaxErrorBytes)})
 	}
 	if a == laterAttempt {
-		t.Status, text = statusPending, cmp.Or(text, new(""))
+		t.Status = statusPending
+		text = cmp.Or(text, new(""))
 	}
 	if a != earlierAttempt {
 		if text != nil && r.ResultDigest == nil {
@@ -85,7 +97,9 @@ func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 	}
 	if decides {
 		stored.AddKey(n, r.ExecutionDigest)
-		r.ExecutionDigest, r.TraceId, r.SpanId = executionDigest(w.draft, e), e.TraceID, e.SpanID
+		r.ExecutionDigest = executionDigest(w.draft, e)
+		r.TraceId = e.TraceID
+		r.SpanId = e.SpanID
 		t.Timestamp = cmp.Or(stored.Timestamp(e.Start, e.End), t.Timestamp)
 		t.DurationMs, _ = stored.Milliseconds(e.Start, e.End)
 	}
@@ -106,15 +120,24 @@ func hasExecution(tool *pb.Node, digest []byte) bool {
 
 // CopyExecution gives an invocation the execution of its duplicate, and reports whether there was one to give.
 func CopyExecution(d *txn.Draft, n, duplicate *pb.Node) bool {
-	to, from, r := n.GetToolInvocation(), duplicate.GetToolInvocation(), duplicate.GetRecording()
-	if to == nil || from == nil || r.GetExecutionDigest() == nil || n.Recording.ExecutionDigest != nil {
+	to := n.GetToolInvocation()
+	from := duplicate.GetToolInvocation()
+	r := duplicate.GetRecording()
+	if to == nil || from == nil {
 		return false
 	}
-	n.Recording.ExecutionDigest, n.Recording.TraceId, n.Recording.SpanId = r.ExecutionDigest, r.TraceId, r.SpanId
+	if r.GetExecutionDigest() == nil || n.Recording.ExecutionDigest != nil {
+		return false
+	}
+	n.Recording.ExecutionDigest = r.ExecutionDigest
+	n.Recording.TraceId = r.TraceId
+	n.Recording.SpanId = r.SpanId
 	for _, key := range r.Keys {
 		stored.AddKey(n, key)
 	}
-	to.Timestamp, to.DurationMs, to.Metadata = from.Timestamp, from.DurationMs, from.Metadata
+	to.Timestamp = from.Timestamp
+	to.DurationMs = from.DurationMs
+	to.Metadata = from.Metadata
 	to.RetryCount = from.RetryCount
 	var text *string
 	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, stored.ResultField) != nil {

@@ -31,7 +31,8 @@ func ResponsesOf(d *txn.Draft, id string) iter.Seq[*pb.Node] {
 			if e.Role != string(message.Assistant) {
 				continue
 			}
-			n, seen = d.Node(e.NodeId), seen+1
+			n = d.Node(e.NodeId)
+			seen = seen + 1
 			if n != nil && !yield(n) {
 				return
 			}
@@ -108,7 +109,8 @@ func callerOf(d *txn.Draft, e *request.Execution, responses iter.Seq[*pb.Node]) 
 	}
 	for n := range responses {
 		at := d.TimeOf(n)
-		if n.GetResponse() != nil && !at.Before(e.Requested) && (caller == nil || fitsBetter(at, d.TimeOf(caller))) {
+		mayHaveCalled := n.GetResponse() != nil && !at.Before(e.Requested)
+		if mayHaveCalled && (caller == nil || fitsBetter(at, d.TimeOf(caller))) {
 			caller = n
 		}
 	}
@@ -156,7 +158,8 @@ const (
 
 // Execute completes the invocation of these responses that fits an execution best, and returns it, or nil.
 func (w Writer) Execute(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.Node {
-	digest, arguments := executionDigest(w.draft, e), exactArguments(e.Arguments)
+	digest := executionDigest(w.draft, e)
+	arguments := exactArguments(e.Arguments)
 	var best *pb.Node
 	bestFit := fitsNot
 	for response := range responses {
@@ -171,11 +174,13 @@ func (w Writer) Execute(e *request.Execution, responses iter.Seq[*pb.Node]) *pb.
 			if fit == fitsArguments { // it may run while the reply is still being streamed
 				called = called.Add(-time.Duration(response.GetResponse().GetMetadata().GetLatencyMs()) * time.Millisecond)
 			}
-			if fit < fitsID && !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && called.After(e.End) {
+			endedBeforeCall := !e.End.IsZero() && !stored.Unstated(response, recorded.LatencyField) && called.After(e.End)
+			if fit < fitsID && endedBeforeCall {
 				continue
 			}
 			if fit > bestFit {
-				best, bestFit = tool, fit
+				best = tool
+				bestFit = fit
 			}
 		}
 		if bestFit >= fitsID {
@@ -203,7 +208,8 @@ func executionDigest(d *txn.Draft, e *request.Execution) []byte {
 }
 
 func fitOf(tool *pb.Node, e *request.Execution, digest []byte, arguments string) int {
-	r, t := tool.GetRecording(), tool.GetToolInvocation()
+	r := tool.GetRecording()
+	t := tool.GetToolInvocation()
 	switch {
 	case hasExecution(tool, digest):
 		return fitsRepeated
@@ -231,4 +237,5 @@ func exactArguments(text string) string {
 	return keyed.CanonicalArguments(string(textfile.QuoteLargeIntegers([]byte(text))))
 }
 
+// maxRecentResponses bounds the responses of a session, or of a call's input, that are searched for an execution.
 const maxRecentResponses = 32

@@ -31,8 +31,6 @@ const (
 	statusPending = "pending"
 	statusSuccess = "success"
 	statusFailed  = "failed"
-
-	// An execution is looked for among so many responses of its trace, and so many of its session or its call's input.
 )
 
 // StoreToolCalls plans the invocations and hand-offs of a planned response.
@@ -66,7 +64,9 @@ func newTool(d *txn.Draft, response *pb.Node, c message.ToolCall) *pb.Node {
 func RetimeTools(d *txn.Draft, response *pb.Node) {
 	at := response.GetResponse().Timestamp
 	for _, id := range response.Recording.ToolInvocationIds {
-		if tool := d.Node(id); tool.GetToolInvocation() != nil && at != nil && tool.GetRecording().GetExecutionDigest() == nil && graph.Time(tool) != graph.Time(response) {
+		tool := d.Node(id)
+		lacksExecution := tool.GetToolInvocation() != nil && tool.GetRecording().GetExecutionDigest() == nil
+		if lacksExecution && at != nil && graph.Time(tool) != graph.Time(response) {
 			n := d.Edit(tool)
 			n.GetToolInvocation().Timestamp = at
 			d.Put(n, "")
@@ -84,9 +84,13 @@ func setOutcome(n *pb.Node, text *string, failed bool) {
 		n.Recording.Changed = slices.DeleteFunc(n.Recording.Changed, func(field string) bool { return field == stored.ResultField })
 	}
 	if failed || t.Status == statusFailed {
-		t.Status, t.Result, t.Error = statusFailed, nil, text
+		t.Status = statusFailed
+		t.Result = nil
+		t.Error = text
 	} else {
-		t.Status, t.Result, t.Error = statusSuccess, text, nil
+		t.Status = statusSuccess
+		t.Result = text
+		t.Error = nil
 	}
 }
 
@@ -99,7 +103,8 @@ func (w Writer) StoreResult(tool *pb.Node, in *request.Message, field string) (i
 	if seen := tool.GetRecording().GetResultDigest(); seen != nil {
 		return tool.Id, slices.Equal(seen, in.Digest)
 	}
-	n, l := w.draft.Edit(tool), recorded.LayoutOf(in.Message)
+	n := w.draft.Edit(tool)
+	l := recorded.LayoutOf(in.Message)
 	if n == nil {
 		return "", false
 	}
@@ -123,7 +128,8 @@ func (w Writer) StoreHosted(response *pb.Node, m message.Message, field string) 
 		if run.Name == "" || len(r.ToolInvocationIds) >= recorded.MaxToolCalls {
 			continue
 		}
-		run.ID, run.Name = recorded.Clip(run.ID, graph.MaxNameBytes), recorded.Clip(run.Name, graph.MaxNameBytes)
+		run.ID = recorded.Clip(run.ID, graph.MaxNameBytes)
+		run.Name = recorded.Clip(run.Name, graph.MaxNameBytes)
 		n := newTool(w.draft, response, run.ToolCall)
 		n.GetToolInvocation().Metadata = map[string]string{recorded.HostedMetadata: "true"}
 		if run.Result != nil {

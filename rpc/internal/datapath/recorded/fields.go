@@ -8,6 +8,15 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+// The fields that hold a default until a report states them.
+const (
+	ModelField       = "model"
+	TemperatureField = "temperature"
+	FinishField      = "finish_reason"
+	UsageField       = "token_usage"
+	LatencyField     = "latency_ms"
+)
+
 // MarkStated removes a field from those that the caller did not state, and reports whether it was among them.
 func MarkStated(n *pb.Node, field string) bool {
 	i := slices.Index(n.Recording.Unstated, field)
@@ -17,16 +26,7 @@ func MarkStated(n *pb.Node, field string) bool {
 	return i >= 0
 }
 
-const ModelField = "model"
-
-const TemperatureField = "temperature"
-
-const FinishField = "finish_reason"
-
-const UsageField = "token_usage"
-
-const LatencyField = "latency_ms"
-
+// TotalTokens returns the token count of a response, which may be nil.
 func TotalTokens(n *pb.Node) int64 { return n.GetResponse().GetTokenUsage().GetTotalTokens() }
 
 // AddCustom adds custom metadata to a response under the keys that it lacks.
@@ -39,6 +39,7 @@ func AddCustom(n *pb.Node, entries map[string]string) {
 	}
 }
 
+// MarkChanged notes that a field of a node differs from what the model saw.
 func MarkChanged(n *pb.Node, field string) {
 	if r := n.Recording; !slices.Contains(r.Changed, field) {
 		r.Changed = append(r.Changed, field)
