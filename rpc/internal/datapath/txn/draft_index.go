@@ -35,7 +35,7 @@ func groupOf(sessionID string, key []byte) keyGroup {
 func (d *Draft) Lookup(key []byte, most int) iter.Seq[*pb.Node] {
 	return func(yield func(*pb.Node) bool) {
 		positions := d.Positions(0, key, most)
-		d.requireNewest(key, positions)
+		d.requireFirst(key, positions)
 		for n := range d.Planned("", key) {
 			if stored.HasKey(n, key) && !yield(n) {
 				return
@@ -121,15 +121,18 @@ func (d *Draft) Remember(n *pb.Node) {
 }
 
 // RequireKey makes the plan depend on the first index entry under a prefix.
-func (d *Draft) RequireKey(prefix []byte) { d.requireNewest(prefix, d.Positions(0, prefix, 1)) }
+func (d *Draft) RequireKey(prefix []byte) { d.requireFirst(prefix, d.Positions(0, prefix, 1)) }
 
-func (d *Draft) requireNewest(key []byte, positions []graph.Position) {
+func (d *Draft) requireFirst(key []byte, positions []graph.Position) {
 	var newest graph.Position
 	if len(positions) > 0 {
 		newest = positions[0]
 	}
-	d.keys[string(key)] = newest
+	d.RequireNewest(key, newest)
 }
+
+// RequireNewest makes the plan depend on which node is the newest with a key. The position 0 stands for none.
+func (d *Draft) RequireNewest(key []byte, newest graph.Position) { d.keys[string(key)] = newest }
 
 // ReleaseKey removes the condition that a lookup has added.
 func (d *Draft) ReleaseKey(key []byte) { delete(d.keys, string(key)) }

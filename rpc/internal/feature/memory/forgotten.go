@@ -68,8 +68,8 @@ func analyzeTurn(n *pb.Node) analyzedTurn {
 // turn returns a turn without an id if the node does not exist.
 func (p *planner) turn(id string) analyzedTurn {
 	if _, known := p.turns.byID[id]; !known {
-		s, err := stored.Decode(p.Graph.NodeByID(id))
-		p.ok(err)
+		s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+		p.OK(err)
 		p.turns.byID[id] = analyzeTurn(s.Node)
 	}
 	return p.turns.byID[id]
@@ -82,9 +82,9 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 	}
 	for _, kind := range []pb.NodeType{stored.PromptType, stored.ResponseType} {
 		limit := len(turns) + maxRepeatTurns
-		for n, err := range stored.Walk(p.Graph, graph.Walk{Session: session.Record.Position, Type: kind}) {
+		for n, err := range stored.Walk(p.Snap.Graph, graph.Walk{Session: session.Record.Position, Type: kind}) {
 			p.turns.bytes += len(n.Record.Wire)
-			if !p.ok(err) || len(turns) == limit || p.turns.bytes > maxRepeatBytes {
+			if !p.OK(err) || len(turns) == limit || p.turns.bytes > maxRepeatBytes {
 				break
 			}
 			if isTurn(n.Node) {
@@ -106,7 +106,7 @@ func overlapWith(m *pb.Memory) func(search.Terms) float64 {
 // source of a store item only names the run that wrote it, so it must share a word, as must the prompt of a source.
 func (p *planner) sourceDigests(n *pb.Node, earlier [][]byte) (keys [][]byte) {
 	m := stored.Memory(n)
-	if !keepsHistory(p.Snapshot) || len(m.SessionIds) == 0 {
+	if !keepsHistory(p.Snap) || len(m.SessionIds) == 0 {
 		return nil
 	}
 	overlap := overlapWith(m)
@@ -140,7 +140,7 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
 	m := stored.Memory(s.Node)
-	if m == nil || p.err != nil || !keepsHistory(p.Snapshot) {
+	if m == nil || p.Err != nil || !keepsHistory(p.Snap) {
 		return
 	}
 	keys := slices.Concat(s.Recording.SourceDigests, p.sourceDigests(s.Node, nil))
@@ -158,20 +158,20 @@ func (p *planner) forget(s stored.Node, path string) {
 	tombstone := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
 		Kind:           &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: keys}},
 		Origin:         &pb.Origin{SessionIds: m.SessionIds, SourceIds: m.SourceIds, Metadata: users},
-		SubjectDigests: slices.Concat(s.Recording.SubjectDigests, p.Digester().Dropped(stored.SuccessorMetadata(m), users)),
+		SubjectDigests: slices.Concat(s.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
 	}}
 	subject.AddNames(tombstone, s.Recording.Ownership.GetUsers())
-	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: txn.Create(tombstone)})
+	p.Append(txn.Create(tombstone))
 }
 
 // sessionsAround returns the sessions that a memory came from, and then the latest ones that recalled it.
 func (p *planner) sessionsAround(m *pb.Memory) []string {
 	ids := slices.Clone(m.SessionIds)
 	readers := 0
-	for reader, err := range stored.Lookup(p.Graph, graph.ReferenceKey(m.Id)) {
+	for reader, err := range stored.Lookup(p.Snap.Graph, graph.ReferenceKey(m.Id)) {
 		readers++
 		p.turns.bytes += len(reader.Record.Wire)
-		if !p.ok(err) || readers > maxReaders || p.turns.bytes > maxRepeatBytes/2 {
+		if !p.OK(err) || readers > maxReaders || p.turns.bytes > maxRepeatBytes/2 {
 			break
 		}
 		if reader.SessionId != "" && !slices.Contains(ids, reader.SessionId) {
@@ -186,20 +186,20 @@ func (p *planner) sessionsAround(m *pb.Memory) []string {
 func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
-	users, err := usersOf(p.Snapshot, n)
-	p.ok(err)
+	users, err := usersOf(p.Snap, n)
+	p.OK(err)
 	for _, id := range p.sessionsAround(m) {
-		session, err := stored.Decode(p.Graph.NodeByID(id))
-		sessionUsers, otherErr := usersOf(p.Snapshot, session.Node)
+		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+		sessionUsers, otherErr := usersOf(p.Snap, session.Node)
 		isOrigin := slices.Contains(m.SessionIds, id)
-		if !p.ok(cmp.Or(err, otherErr)) || session.Node == nil || !isOrigin && users.Differ(sessionUsers) {
+		if !p.OK(cmp.Or(err, otherErr)) || session.Node == nil || !isOrigin && users.Differ(sessionUsers) {
 			continue
 		}
 		needed := 0.5
 		if slices.Contains(m.SourceIds, id) && !stored.IsStoreItem(n) {
 			needed = 0
-			state, _, err := p.Graph.Session(session.Record.Position)
-			if p.ok(err) && state.State == graph.SessionArchived {
+			state, _, err := p.Snap.Graph.Session(session.Record.Position)
+			if p.OK(err) && state.State == graph.SessionArchived {
 				keys = append(keys, idKey(id))
 			}
 		}

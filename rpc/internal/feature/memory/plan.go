@@ -30,12 +30,9 @@ const (
 	maxSubjectDigests = 2048
 )
 
-// A planner collects the writes of a batch and the conditions under which they are right. After its first error it
-// finds nothing, and keeps that error.
+// A planner collects the writes of a batch and the conditions under which they are right.
 type planner struct {
-	*txn.Snapshot
-	plan *txn.Plan
-	err  error
+	*txn.Draft
 	// claimed holds the ids and lookup keys that the plan writes. added maps the values of its keyless puts to their memories.
 	claimed     map[string]bool
 	added       map[string]*pb.Memory
@@ -43,14 +40,18 @@ type planner struct {
 	turns       turnCache
 }
 
+func newPlanner(snap *txn.Snapshot) *planner {
+	return &planner{Draft: snap.Draft(), claimed: map[string]bool{}, added: map[string]*pb.Memory{}}
+}
+
 // Plan plans a batch. Its results are the memories of the puts. It does not modify the batch.
 func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
-	p := &planner{Snapshot: state, claimed: map[string]bool{}, added: map[string]*pb.Memory{}}
+	p := newPlanner(state)
 	p.turns = turnCache{byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}}
-	p.plan = &txn.Plan{ResultIDs: make([]string, len(b.Puts)), Final: true, Atomic: true, ShowDeletes: true}
+	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {
 		if _, m := p.resolve(ref, element("checks", i)); m == nil && ref.IfVersion == nil {
-			p.ok(changed(element("checks", i)+"key", "the memory does not exist"))
+			p.OK(changed(element("checks", i)+"key", "the memory does not exist"))
 		}
 	}
 	for i, ref := range b.deletes {
@@ -64,12 +65,12 @@ func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
 	}
 	for i, put := range b.Puts {
 		if put.Key != "" || put.Supersedes != "" {
-			p.plan.ResultIDs[i] = p.put(put).Id
+			ids[i] = p.put(put).Id
 		}
 	}
 	for i, put := range b.Puts { // last, so that none of them returns a memory that the batch changes
-		if p.plan.ResultIDs[i] == "" {
-			p.plan.ResultIDs[i] = p.putUnlessKnown(put)
+		if ids[i] == "" {
+			ids[i] = p.putUnlessKnown(put)
 		}
 	}
 	for i, ref := range b.refreshes {
@@ -78,20 +79,18 @@ func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
 			p.replace(s.Node, "")
 		}
 	}
-	return p.plan, p.err
-}
-
-func (p *planner) ok(err error) bool {
-	if p.err == nil {
-		p.err = err
-	}
-	return p.err == nil
+	plan := p.Plan()
+	plan.ResultIDs = ids
+	plan.Final = true
+	plan.Atomic = true
+	plan.ShowDeletes = true
+	return plan, p.Err
 }
 
 func (p *planner) spend(bytes, rows int) {
 	p.bytes, p.rows = p.bytes+bytes, p.rows+rows
 	if p.bytes > maxPlanBytes || p.rows > maxPlanRows {
-		p.ok(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
+		p.OK(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"the request reads more than %d MiB or changes more than %d rows: split it, or delete superseded memories by id first", maxPlanBytes>>20, maxPlanRows)})
 	}
 }
@@ -100,43 +99,43 @@ func (p *planner) spend(bytes, rows int) {
 func (p *planner) watch(s stored.Node) {
 	if s.Node != nil {
 		p.spend(len(s.Record.Wire), 0)
-		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.Id, Digest: graph.NodeDigest(s.Record)})
+		p.RequireUnchanged(s.Id, s.Record)
 	}
 }
 
 // watchKey makes the plan depend on the newest node with a lookup key, and returns that node.
 func (p *planner) watchKey(key []byte) (newest stored.Node) {
-	for s, err := range underKey(p.Graph, key) {
-		if p.ok(err) {
+	for s, err := range underKey(p.Snap.Graph, key) {
+		if p.OK(err) {
 			newest = s
 		}
 		break
 	}
-	p.plan.Keys = append(p.plan.Keys, &logpb.KeyCondition{Key: key, Newest: uint64(newest.Record.Position)})
+	p.RequireNewest(key, newest.Record.Position)
 	p.watch(newest)
 	return newest
 }
 
 // resolve reads the node of a reference and checks its if_version. The memory is nil if it is absent or expired.
 func (p *planner) resolve(ref *pb.MemoryRef, path string) (s stored.Node, m *pb.Memory) {
-	if p.err != nil {
+	if p.Err != nil {
 		return s, nil
 	}
 	if ref.Id == "" {
 		s = p.watchKey(graph.MemoryKey(ref.Namespace, ref.Key, false))
-	} else if found, err := find(p.Graph, ref); p.ok(err) {
+	} else if found, err := find(p.Snap.Graph, ref); p.OK(err) {
 		s = found
 		p.watch(s)
 	}
-	m = unexpired(s, p.Now)
-	p.ok(checkVersion(m, ref.IfVersion, path))
+	m = unexpired(s, p.Snap.Now)
+	p.OK(checkVersion(m, ref.IfVersion, path))
 	return s, m
 }
 
 // claim refuses a second write of an id or a key.
 func (p *planner) claim(name, path string) {
 	if p.claimed[name] {
-		p.ok(graph.Invalidf(path+"key", "names a memory that the batch changes already"))
+		p.OK(graph.Invalidf(path+"key", "names a memory that the batch changes already"))
 	}
 	p.claimed[name] = true
 }
@@ -144,7 +143,7 @@ func (p *planner) claim(name, path string) {
 func (p *planner) write(n *pb.Node, path string, w *logpb.RecordWrite) {
 	p.claim(n.Id, path)
 	p.spend(0, rowsPerMemory+len(graph.OriginOf(n).SourceIds)+len(graph.OriginOf(n).SessionIds))
-	p.plan.Steps = append(p.plan.Steps, &txn.Step{RecordWrite: w})
+	p.Append(w)
 }
 
 func (p *planner) replace(n *pb.Node, path string) {
@@ -160,13 +159,13 @@ func (p *planner) delete(s stored.Node, path string) {
 func (p *planner) deleteRef(ref *pb.MemoryRef, path string) {
 	s, _ := p.resolve(ref, path)
 	p.forget(s, path)
-	if ref.Id != "" || p.err != nil {
+	if ref.Id != "" || p.Err != nil {
 		return
 	}
 	p.claim(string(graph.MemoryKey(ref.Namespace, ref.Key, false)), path)
-	for earlier, err := range underKey(p.Graph, graph.MemoryKey(ref.Namespace, ref.Key, true)) {
+	for earlier, err := range underKey(p.Snap.Graph, graph.MemoryKey(ref.Namespace, ref.Key, true)) {
 		p.spend(len(earlier.Record.Wire), 0)
-		if !p.ok(err) {
+		if !p.OK(err) {
 			return
 		}
 		p.forget(earlier, path)
@@ -177,9 +176,9 @@ func (p *planner) deleteRef(ref *pb.MemoryRef, path string) {
 func (p *planner) pin(ref *pb.MemoryRef, pinned bool, path string) {
 	switch s, m := p.resolve(ref, path); {
 	case m == nil:
-		p.ok(NotFound(ref.Id))
+		p.OK(NotFound(ref.Id))
 	case m.SupersededBy != "":
-		p.ok(changed(path+"id", "the memory is superseded, by "+m.SupersededBy))
+		p.OK(changed(path+"id", "the memory is superseded, by "+m.SupersededBy))
 	case m.Pinned == pinned:
 		p.claim(m.Id, path)
 	default:
@@ -193,7 +192,7 @@ func (p *planner) expiry(m *pb.Memory) *timestamppb.Timestamp {
 	if m.TtlSeconds == 0 {
 		return m.ExpiresAt
 	}
-	return timestamppb.New(p.Now.Add(time.Duration(m.TtlSeconds * float64(time.Second))))
+	return timestamppb.New(p.Snap.Now.Add(time.Duration(m.TtlSeconds * float64(time.Second))))
 }
 
 // put plans a put and returns its memory.
@@ -201,8 +200,8 @@ func (p *planner) put(put *Put) *pb.Memory {
 	m := proto.CloneOf(put.Memory)
 	n := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: m, SubjectDigests: slices.Clone(put.SubjectDigests)}}
 	m.Key, m.ExpiresAt = cmp.Or(m.Key, m.Id), p.expiry(m)
-	if stored.Expired(put.Memory, p.Now) {
-		p.ok(graph.Invalidf(put.Path+"expires_at", "is in the past"))
+	if stored.Expired(put.Memory, p.Snap.Now) {
+		p.OK(graph.Invalidf(put.Path+"expires_at", "is in the past"))
 	}
 	p.claim(string(graph.MemoryKey(m.Namespace, m.Key, false)), put.Path)
 	current, old := p.resolve(&pb.MemoryRef{Namespace: m.Namespace, Key: m.Key, IfVersion: put.ifVersion}, put.Path)
@@ -223,7 +222,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.inherit(n, current.Node)
 		p.noteWriter(n, current.Node)
 	}
-	if put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n) && keepsOwnership(p.Snapshot) && !(inPlace && wasWrittenByRun(current.Node)) {
+	if put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n) && keepsOwnership(p.Snap) && !(inPlace && wasWrittenByRun(current.Node)) {
 		stored.EditOwnership(n).Derived = true
 	}
 	n.Recording.SourceDigests = p.sourceDigests(n, current.GetRecording().GetSourceDigests())
@@ -234,7 +233,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 	if superseded != nil {
 		stored.Memory(superseded).Pinned = false
 	}
-	p.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
+	p.Snap.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
 	if inPlace {
 		p.replace(n, put.Path)
 	} else {
@@ -246,7 +245,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 // setSaidAt stores a time, which may be nil, in the field that the feature level has for it.
 func (p *planner) setSaidAt(m *pb.Memory, at *timestamppb.Timestamp) {
 	m.SaidAt = at
-	if at != nil && !keepsHistory(p.Snapshot) {
+	if at != nil && !keepsHistory(p.Snap) {
 		m.SaidAt = nil
 		m.UpdatedAt = at
 	}
@@ -255,7 +254,7 @@ func (p *planner) setSaidAt(m *pb.Memory, at *timestamppb.Timestamp) {
 // inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
 // from the old one, and a caller that passes masked metadata back cannot name the subject again.
 func (p *planner) inherit(n, old *pb.Node) {
-	dropped := p.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
+	dropped := p.Snap.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
 	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
 	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())
 }
@@ -263,14 +262,14 @@ func (p *planner) inherit(n, old *pb.Node) {
 // inheritMetadata gives each successor that names no metadata that of its predecessor, so that it stays with the same
 // user. It runs before the plugins, which may have been enabled since the predecessor was stored.
 func (b *Batch) inheritMetadata(state *txn.Snapshot) error {
-	p := &planner{Snapshot: state, plan: &txn.Plan{}}
+	p := newPlanner(state)
 	for _, put := range b.Puts {
 		if put.inherits() {
 			_, put.predecessor = p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
 			put.Metadata = stored.SuccessorMetadata(put.predecessor)
 		}
 	}
-	return p.err
+	return p.Err
 }
 
 // supersede plans the end of the memory that a put supersedes, and returns it.
@@ -278,11 +277,11 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 	s, m := p.resolve(&pb.MemoryRef{Id: put.Supersedes}, put.Path)
 	switch {
 	case m == nil:
-		p.ok(NotFound(put.Supersedes))
+		p.OK(NotFound(put.Supersedes))
 	case m.SupersededBy != "":
-		p.ok(changed(put.Path+"supersedes", "the memory is superseded already, by "+m.SupersededBy))
+		p.OK(changed(put.Path+"supersedes", "the memory is superseded already, by "+m.SupersededBy))
 	case put.predecessor != nil && !maps.Equal(put.predecessor.Metadata, m.Metadata):
-		p.ok(changed(put.Path+"supersedes", "the memory got other metadata in the meantime"))
+		p.OK(changed(put.Path+"supersedes", "the memory got other metadata in the meantime"))
 	default:
 		m.SupersededBy, m.Version = successor, 0
 		p.replace(s.Node, put.Path)
@@ -296,7 +295,7 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 func (p *planner) putUnlessKnown(put *Put) string {
 	key := graph.MemoryValueKey(put.Memory)
 	same := string(graph.Encode(&pb.Memory{Metadata: put.sent, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt})) + string(key)
-	if m := p.added[same]; m != nil || p.err != nil {
+	if m := p.added[same]; m != nil || p.Err != nil {
 		if m != nil && put.pinned != nil {
 			m.Pinned = put.Pinned
 		}
@@ -307,7 +306,7 @@ func (p *planner) putUnlessKnown(put *Put) string {
 	}
 	s := p.watchKey(key)
 	m := stored.Memory(s.Node)
-	if !stored.Current(m, p.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node, p.NewLookup()) {
+	if !stored.Current(m, p.Snap.Now) || p.claimed[m.Id] || !put.isCoveredBy(s.Node, p.Snap.NewLookup()) {
 		p.added[same] = p.put(put)
 		return p.added[same].Id
 	}
@@ -359,25 +358,25 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 			keepsOld = true
 			continue
 		}
-		s, err := stored.Decode(p.Graph.NodeByID(id))
+		s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
 		p.spend(len(s.Record.Wire), 0)
-		if !p.ok(err) {
+		if !p.OK(err) {
 			return
 		}
 		if s.Node == nil || graph.Hidden(s.Type) && !slices.Contains([]pb.NodeType{Type, stored.MessageType, stored.DocumentType}, s.Type) {
-			p.ok(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
+			p.OK(&graph.Error{Kind: graph.NotFound, Field: path + "source_ids", ResourceType: "node", ResourceName: id, Message: path + "source_ids: Node not found: " + id})
 			return
 		}
-		p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: id})
+		p.RequireNode(id)
 		m.SessionIds = append(m.SessionIds, stored.Memory(s.Node).GetSessionIds()...)
 		if s.SessionId != "" {
 			m.SessionIds = append(m.SessionIds, s.SessionId)
-			p.plan.Nodes = append(p.plan.Nodes, &logpb.NodeCondition{Id: s.SessionId}) // a merge deletes it
-			s, err = stored.Decode(p.Graph.NodeAt(s.Record.Session))
-			p.ok(err)
+			p.RequireNode(s.SessionId) // a merge deletes it
+			s, err = stored.Decode(p.Snap.Graph.NodeAt(s.Record.Session))
+			p.OK(err)
 		}
-		digests, err := p.Digester().Of(p.Graph, s)
-		p.ok(err)
+		digests, err := p.Snap.Digester().Of(p.Snap.Graph, s)
+		p.OK(err)
 		r.SubjectDigests = append(r.SubjectDigests, digests...)
 		subject.AddNames(n, s.GetRecording().GetOwnership().GetUsers())
 	}
@@ -388,12 +387,12 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 	slices.SortFunc(r.SubjectDigests, bytes.Compare)
 	m.SessionIds, r.SubjectDigests = slices.Compact(m.SessionIds), slices.CompactFunc(r.SubjectDigests, bytes.Equal)
 	if len(r.SubjectDigests) > maxSubjectDigests {
-		p.ok(graph.Invalidf(path+"source_ids", "lead to %d distinct metadata entries, at most %d", len(r.SubjectDigests), maxSubjectDigests))
+		p.OK(graph.Invalidf(path+"source_ids", "lead to %d distinct metadata entries, at most %d", len(r.SubjectDigests), maxSubjectDigests))
 	}
 	if keepsOld {
 		p.inherit(n, old)
 	}
-	p.ok(graph.Moved(graph.CheckMemory(m), "", path))
+	p.OK(graph.Moved(graph.CheckMemory(m), "", path))
 }
 
 // A Removal collects the deletions of one command.

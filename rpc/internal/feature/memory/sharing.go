@@ -31,12 +31,12 @@ func (p *planner) noteWriter(n, old *pb.Node) {
 	}
 	// The last writer may have gained its user since, and an import leaves out the subjects of a source that it has.
 	if wasWrittenByRun(old) && !slices.Equal(stored.Memory(old).SessionIds, stored.Memory(n).SessionIds) {
-		writer, err := stored.Decode(p.Graph.NodeByID(stored.Memory(old).SessionIds[0]))
-		digests, otherErr := p.Digester().Of(p.Graph, writer)
-		p.ok(cmp.Or(err, otherErr))
+		writer, err := stored.Decode(p.Snap.Graph.NodeByID(stored.Memory(old).SessionIds[0]))
+		digests, otherErr := p.Snap.Digester().Of(p.Snap.Graph, writer)
+		p.OK(cmp.Or(err, otherErr))
 		n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, digests, nil)
 	}
-	if keepsOwnership(p.Snapshot) && stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
+	if keepsOwnership(p.Snap) && stored.IsStoreItem(n) && wasWrittenByRun(n) != wasWrittenByRun(old) {
 		stored.EditOwnership(n).Shared = true
 	}
 }
@@ -46,7 +46,7 @@ func (p *planner) noteWriter(n, old *pb.Node) {
 func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string, memories []*pb.Memory) error {
 	byWriter := map[string][]string{}
 	err := t.View(func(st *txn.Snapshot) error {
-		p := &planner{Snapshot: st}
+		p := newPlanner(st)
 		for _, read := range memories {
 			if !keepsOwnership(st) || read.Json == "" || len(read.SessionIds) == 0 {
 				continue
@@ -55,7 +55,7 @@ func (m *Service) noteReader(ctx context.Context, t *txn.Txn, sessionKey string,
 				byWriter[s.WrittenBy] = append(byWriter[s.WrittenBy], s.Id)
 			}
 		}
-		return p.err
+		return p.Err
 	})
 	for writer, ids := range byWriter {
 		ctx := txn.ForTenant(ctx, txn.TenantOf(ctx))
@@ -80,19 +80,19 @@ func (m *Service) addReader(ctx context.Context, sessionKey string, ids []string
 
 // withReader returns an unmarked store item with a further reader, or no node if that adds nothing.
 func (p *planner) withReader(id, sessionKey string) (none stored.Node) {
-	d := p.Digester()
-	s, err := stored.Decode(p.Graph.NodeByID(id))
-	if !p.ok(err) || !wasWrittenByRun(s.Node) || s.Recording.Ownership.GetShared() {
+	d := p.Snap.Digester()
+	s, err := stored.Decode(p.Snap.Graph.NodeByID(id))
+	if !p.OK(err) || !wasWrittenByRun(s.Node) || s.Recording.Ownership.GetShared() {
 		return none
 	}
-	metadata, digests, err := subject.Entries(p.Graph, s.Node)
+	metadata, digests, err := subject.Entries(p.Snap.Graph, s.Node)
 	thread := d.Digest(stored.SessionKeyMetadata, sessionKey)
 	isMarked := slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
-	if !p.ok(err) || isMarked || slices.Contains(digests, thread) {
+	if !p.OK(err) || isMarked || slices.Contains(digests, thread) {
 		return none
 	}
-	readers, err := routing.UsersOfKey(p.Snapshot, sessionKey)
-	p.ok(err)
+	readers, err := routing.UsersOfKey(p.Snap, sessionKey)
+	p.OK(err)
 	writers, o := d.Users(nil, digests), stored.EditOwnership(s.Node)
 	before := len(o.ReaderDigests)
 	o.Shared = readers.Differ(writers)

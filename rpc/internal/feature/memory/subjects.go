@@ -48,11 +48,11 @@ func (m *Service) KeepSubjects(ctx context.Context, sessionID string) error {
 func editEach(t *txn.Txn, count int, edit func(p *planner, i int)) (err error) {
 	for done, next := 0, 0; err == nil && done < count; done = next {
 		_, err = t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
-			p := &planner{Snapshot: st, claimed: map[string]bool{}, plan: &txn.Plan{}}
+			p := newPlanner(st)
 			for next = done; next < count && p.bytes < txn.MaxCommandBytes/4 && p.rows < graph.MaxRowsPerApply; next++ {
 				edit(p, next)
 			}
-			return p.plan, p.err
+			return p.Plan(), p.Err
 		})
 	}
 	return err
@@ -60,8 +60,8 @@ func editEach(t *txn.Txn, count int, edit func(p *planner, i int)) (err error) {
 
 // addSubjects plans a record with more subjects, if it lacks any. Its version and its times stay.
 func (p *planner) addSubjects(at graph.Position, digests [][]byte, names []string) {
-	s, err := stored.Decode(p.Graph.NodeAt(at))
-	if !p.ok(err) || graph.OriginOf(s.Node) == nil {
+	s, err := stored.Decode(p.Snap.Graph.NodeAt(at))
+	if !p.OK(err) || graph.OriginOf(s.Node) == nil {
 		return
 	}
 	all := subject.Union(s.Recording.SubjectDigests, digests, nil)
