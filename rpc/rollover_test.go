@@ -178,3 +178,15 @@ func TestWhyAndQuarantinesFollowAResentAnswerAcrossDays(t *testing.T) {
 		}
 	}
 }
+
+func TestRolloverContinuesAConversationWhoseKeyArrivesOnALaterDay(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	must[*pb.RetentionPolicy](t)(r.setPerCallPolicy())
+	r.record(obj{"call_id": "c1", "input": "hi", "output": "ho", "start_time": noonOf(0).Format(time.RFC3339)})
+	r.recordAt(noonOf(1), obj{"call_id": "c2", "previous_call_id": "c1", "input": "more", "output": "yes"})
+	if n := len(r.nodesOf(pb.NodeType_NODE_TYPE_SESSION)); n != 2 {
+		t.Errorf("got %d sessions, want one for each of two days", n)
+	}
+	r.wantContext("c2", "hi", "a:ho", "more")
+}

@@ -81,6 +81,9 @@ func forDayOfCall(d *txn.Draft, c *request.Prepared, found Candidates) (Candidat
 		return found, nil
 	case found.Named.exists():
 		found.Named = candidateOf(d, after)
+	case HasSessionKey(d, after, c): // the new day has taken the key, and the earlier day stays apart
+		found.Named = candidateOf(d, after)
+		found.Related = Candidate{}
 	default:
 		found.Related = candidateOf(d, after)
 	}
