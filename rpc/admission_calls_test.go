@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -97,15 +98,17 @@ func (r *rig) await(so func() bool) {
 // gRPC by itself would wait for the first message for ever.
 func TestCallsThatAskNothingEnd(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.RequestTimeout = 20 * time.Millisecond })
-	for _, method := range []string{
-		graphgrpc.MemoryGraphService_GetNode_FullMethodName, graphgrpc.MemoryGraphService_StreamQuery_FullMethodName,
-		graphgrpc.MemoryGraphService_StreamEvents_FullMethodName, graphgrpc.GraphTransferService_Import_FullMethodName,
-	} {
-		stream := r.silent(context.Background(), method)
-		if err := stream.RecvMsg(&pb.Node{}); status.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("%s: %v", method, err)
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, func(c *Config) { c.RequestTimeout = 20 * time.Millisecond })
+		for _, method := range []string{
+			graphgrpc.MemoryGraphService_GetNode_FullMethodName, graphgrpc.MemoryGraphService_StreamQuery_FullMethodName,
+			graphgrpc.MemoryGraphService_StreamEvents_FullMethodName, graphgrpc.GraphTransferService_Import_FullMethodName,
+		} {
+			stream := r.silent(context.Background(), method)
+			if err := stream.RecvMsg(&pb.Node{}); status.Code(err) != codes.DeadlineExceeded {
+				t.Errorf("%s: %v", method, err)
+			}
 		}
-	}
-	r.await(func() bool { return r.server.admission.Usage().Calls == 0 })
+		r.await(func() bool { return r.server.admission.Usage().Calls == 0 })
+	})
 }

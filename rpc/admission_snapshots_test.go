@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -20,34 +21,33 @@ import (
 // The reader resumes with the token in the error, and misses nothing.
 func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.StallTimeout = 30 * time.Millisecond })
-	s := r.session()
-	want := map[string]bool{s.Id: true}
-	for range 12 {
-		want[r.prompt(s.Id, strings.Repeat("x", 100_000)).Id] = true
-	}
-	conn := r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
-	cutOff := func() float64 {
-		return r.metric("memory_graph_grpc_requests_total", "method", "StreamQuery", "status", "ResourceExhausted")
-	}
-	stream := must[grpc.ServerStreamingClient[pb.Node]](t)(graphClient(conn).StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id}))
-	must[metadata.MD](t)(stream.Header())
-	r.await(func() bool { return cutOff() == 1 })
-	token, cut := readOn(t, stream, want)
-	if !cut || len(want) == 0 {
-		t.Fatalf("cut off: %t, %d nodes are left", cut, len(want))
-	}
-	for cut { // on a busy machine this reader is cut off, too, now and then
-		rest := must[grpc.ServerStreamingClient[pb.Node]](t)(r.StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id, PageToken: token}))
-		var next string
-		if next, cut = readOn(t, rest, want); next != "" {
-			token = next
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, func(c *Config) { c.StallTimeout = 30 * time.Millisecond })
+		s := r.session()
+		want := map[string]bool{s.Id: true}
+		for range 12 {
+			want[r.prompt(s.Id, strings.Repeat("x", 100_000)).Id] = true
 		}
-	}
-	if len(want) != 0 {
-		t.Errorf("missed %v", want)
-	}
-	r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
+		conn := r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+		cutOff := func() float64 {
+			return r.metric("memory_graph_grpc_requests_total", "method", "StreamQuery", "status", "ResourceExhausted")
+		}
+		stream := must[grpc.ServerStreamingClient[pb.Node]](t)(graphClient(conn).StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id}))
+		must[metadata.MD](t)(stream.Header())
+		r.await(func() bool { return cutOff() == 1 })
+		token, cut := readOn(t, stream, want)
+		if !cut || len(want) == 0 {
+			t.Fatalf("cut off: %t, %d nodes are left", cut, len(want))
+		}
+		rest := must[grpc.ServerStreamingClient[pb.Node]](t)(r.StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id, PageToken: token}))
+		if _, cut := readOn(t, rest, want); cut {
+			t.Error("a reader that keeps up was cut off")
+		}
+		if len(want) != 0 {
+			t.Errorf("missed %v", want)
+		}
+		r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
+	})
 }
 
 // readOn reads a stream and deletes its nodes from want. It returns whether the stream was cut off, and the resume

@@ -69,48 +69,50 @@ func TestAFencedNodeServesNoState(t *testing.T) {
 // again.
 func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 	t.Parallel()
-	lost, lose := context.WithCancel(context.Background())
-	var touch atomic.Pointer[context.Context]
-	touch.Store(&lost)
-	r := start(t, func(c *Config) { c.InTouch = func() context.Context { return *touch.Load() } })
-	session := r.session()
-	open := func(more ...string) grpc.ServerStreamingClient[pb.Event] {
-		t.Helper()
-		events, err := r.StreamEvents(r.ctx(more...), &pb.StreamEventsRequest{})
-		if err == nil {
-			_, err = events.Header()
+	synctest.Test(t, func(t *testing.T) {
+		lost, lose := context.WithCancel(context.Background())
+		var touch atomic.Pointer[context.Context]
+		touch.Store(&lost)
+		r := start(t, func(c *Config) { c.InTouch = func() context.Context { return *touch.Load() } })
+		session := r.session()
+		open := func(more ...string) grpc.ServerStreamingClient[pb.Event] {
+			t.Helper()
+			events, err := r.StreamEvents(r.ctx(more...), &pb.StreamEventsRequest{})
+			if err == nil {
+				_, err = events.Header()
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			return events
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		return events
-	}
-	fresh, local := open(), open("memory-graph-consistency", "local")
-	none := &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")}
-	r.log.set(func() { r.log.ready, r.log.fault = none, func() error { return none } })
-	lose()
+		fresh, local := open(), open("memory-graph-consistency", "local")
+		none := &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")}
+		r.log.set(func() { r.log.ready, r.log.fault = none, func() error { return none } })
+		lose()
 
-	began := time.Now()
-	_, err := fresh.Recv()
-	if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
-		t.Errorf("a stream: got %v, %s", err, reason)
-	}
-	_, err = r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"})
-	if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
-		t.Errorf("a write: got %v, %s", err, reason)
-	}
-	if took := time.Since(began); took > DefaultLeaderTimeout/2 {
-		t.Errorf("that took %v", took)
-	}
-	r.log.set(func() { r.log.ready, r.log.fault = nil, nil })
-	again := context.Background()
-	touch.Store(&again)
-	if _, err := r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"}); err != nil {
-		t.Errorf("a write when there is a leader again: %v", err)
-	}
-	if e, err := local.Recv(); err != nil || e.GetType() != pb.EventType_EVENT_TYPE_NODE_CREATED {
-		t.Errorf("a stream that takes what there is: got %v, %v", e, err)
-	}
+		began := time.Now()
+		_, err := fresh.Recv()
+		if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
+			t.Errorf("a stream: got %v, %s", err, reason)
+		}
+		_, err = r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"})
+		if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
+			t.Errorf("a write: got %v, %s", err, reason)
+		}
+		if took := time.Since(began); took > DefaultLeaderTimeout/2 {
+			t.Errorf("that took %v", took)
+		}
+		r.log.set(func() { r.log.ready, r.log.fault = nil, nil })
+		again := context.Background()
+		touch.Store(&again)
+		if _, err := r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"}); err != nil {
+			t.Errorf("a write when there is a leader again: %v", err)
+		}
+		if e, err := local.Recv(); err != nil || e.GetType() != pb.EventType_EVENT_TYPE_NODE_CREATED {
+			t.Errorf("a stream that takes what there is: got %v, %v", e, err)
+		}
+	})
 }
 
 // A caller whose minimum revision is ahead of this node gets NO_LEADER, marked as not proposed.
@@ -155,22 +157,24 @@ func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
 // Scans over the limit wait. A query that an index answers does not.
 func TestScansLeaveProcessorsToOthers(t *testing.T) {
 	t.Parallel()
-	r := start(t)
-	for range cap(r.server.scanning) {
-		r.server.scanning <- struct{}{}
-	}
-	ctx, cancel := context.WithTimeout(r.ctx(), 300*time.Millisecond)
-	defer cancel()
-	if _, err := r.Query(ctx, &pb.QueryRequest{Filters: map[string]string{"content": "x"}}); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("one more: got %v", err)
-	}
-	if _, err := r.Query(r.ctx(), &pb.QueryRequest{}); err != nil {
-		t.Error(err)
-	}
-	<-r.server.scanning
-	if _, err := r.Query(r.ctx(), &pb.QueryRequest{Filters: map[string]string{"content": "x"}}); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t)
+		for range cap(r.server.scanning) {
+			r.server.scanning <- struct{}{}
+		}
+		ctx, cancel := context.WithTimeout(r.ctx(), 300*time.Millisecond)
+		defer cancel()
+		if _, err := r.Query(ctx, &pb.QueryRequest{Filters: map[string]string{"content": "x"}}); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("one more: got %v", err)
+		}
+		if _, err := r.Query(r.ctx(), &pb.QueryRequest{}); err != nil {
+			t.Error(err)
+		}
+		<-r.server.scanning
+		if _, err := r.Query(r.ctx(), &pb.QueryRequest{Filters: map[string]string{"content": "x"}}); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A removed node has no leader either, but its removal is what the caller has to know.

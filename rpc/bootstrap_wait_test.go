@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -15,34 +16,36 @@ import (
 // without that key would not match its own retry.
 func TestCallsWaitForTheKeyOfTheCluster(t *testing.T) {
 	t.Parallel()
-	blank := newBlankLog(t)
-	r := startOn(t, blank)
-	create := func(ctx context.Context) (*pb.Session, error) {
-		return r.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: map[string]string{"user": "ada"}})
-	}
-	early := make(chan *pb.Session, 1)
-	go func() {
-		s, err := create(r.ctx("idempotency-key", "k"))
+	synctest.Test(t, func(t *testing.T) {
+		blank := newBlankLog(t)
+		r := startOn(t, blank)
+		create := func(ctx context.Context) (*pb.Session, error) {
+			return r.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: map[string]string{"user": "ada"}})
+		}
+		early := make(chan *pb.Session, 1)
+		go func() {
+			s, err := create(r.ctx("idempotency-key", "k"))
+			if err != nil {
+				t.Error(err)
+			}
+			early <- s
+		}()
+		for _, consistency := range []string{"linearizable", "local"} {
+			ctx, cancel := context.WithTimeout(r.ctx("memory-graph-consistency", consistency), 50*time.Millisecond)
+			_, err := r.ListSessions(ctx, &pb.ListSessionsRequest{})
+			cancel()
+			if got := status.Code(err); got != codes.DeadlineExceeded {
+				t.Errorf("a %s read before the first entry: %v, want DEADLINE_EXCEEDED", consistency, err)
+			}
+		}
+		blank.boot(t)
+		first := <-early
+		again, err := create(r.ctx("idempotency-key", "k"))
 		if err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-		early <- s
-	}()
-	for _, consistency := range []string{"linearizable", "local"} {
-		ctx, cancel := context.WithTimeout(r.ctx("memory-graph-consistency", consistency), 50*time.Millisecond)
-		_, err := r.ListSessions(ctx, &pb.ListSessionsRequest{})
-		cancel()
-		if got := status.Code(err); got != codes.DeadlineExceeded {
-			t.Errorf("a %s read before the first entry: %v, want DEADLINE_EXCEEDED", consistency, err)
+		if first.GetId() == "" || first.GetId() != again.GetId() {
+			t.Errorf("a retry made session %s, the first made %s", again.GetId(), first.GetId())
 		}
-	}
-	blank.boot(t)
-	first := <-early
-	again, err := create(r.ctx("idempotency-key", "k"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if first.GetId() == "" || first.GetId() != again.GetId() {
-		t.Errorf("a retry made session %s, the first made %s", again.GetId(), first.GetId())
-	}
+	})
 }

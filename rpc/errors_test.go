@@ -389,21 +389,23 @@ func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
 
 func TestDeadlines(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.RequestTimeout = 50 * time.Millisecond })
-	err := calling(r.GetNode, &pb.GetNodeRequest{NodeId: "x"})(metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"))
-	if status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("a call without a deadline ended with %v", err)
-	}
-	stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(
-		metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"), &pb.StreamEventsRequest{}))
-	if _, err := stream.Recv(); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("a stream without a deadline ended with %v", err)
-	}
-	ctx, cancel := context.WithCancel(r.ctx(keyMinRevision, "1000000"))
-	r.log.set(func() { r.log.fault = func() error { cancel(); return nil } })
-	if err := calling(r.ListSessions, &pb.ListSessionsRequest{})(ctx); status.Code(err) != codes.Canceled {
-		t.Errorf("a cancelled call ended with %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, func(c *Config) { c.RequestTimeout = 50 * time.Millisecond })
+		err := calling(r.GetNode, &pb.GetNodeRequest{NodeId: "x"})(metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"))
+		if status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("a call without a deadline ended with %v", err)
+		}
+		stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(
+			metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"), &pb.StreamEventsRequest{}))
+		if _, err := stream.Recv(); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("a stream without a deadline ended with %v", err)
+		}
+		ctx, cancel := context.WithCancel(r.ctx(keyMinRevision, "1000000"))
+		r.log.set(func() { r.log.fault = func() error { cancel(); return nil } })
+		if err := calling(r.ListSessions, &pb.ListSessionsRequest{})(ctx); status.Code(err) != codes.Canceled {
+			t.Errorf("a cancelled call ended with %v", err)
+		}
+	})
 }
 
 // TestCallersHearWhyTheirTimeWasNotEnough: the answer comes before they have given up.

@@ -105,11 +105,12 @@ func TestHTTPSharesTheLimitsOnCallsAndMemory(t *testing.T) {
 
 func TestHTTPClientsThatDoNotReadAreCutOff(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.StallTimeout = 50 * time.Millisecond })
-	session := r.session().Id
+	writer := start(t) // the short timeout would apply to its replies too
+	session := writer.session().Id
 	for range 4 { // more than the connection buffers
-		r.prompt(session, strings.Repeat("x", graph.MaxContentBytes))
+		writer.prompt(session, strings.Repeat("x", graph.MaxContentBytes))
 	}
+	r := startOn(t, writer.log, func(c *Config) { c.StallTimeout = 50 * time.Millisecond })
 	c := must[io.ReadWriteCloser](t)(r.lis.DialContext(r.ctx()))
 	defer c.Close()
 	must[int](t)(fmt.Fprint(c, "GET /v1/nodes:stream HTTP/1.1\r\nHost: localhost\r\n\r\n"))

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -275,28 +276,30 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 // TestAReaderThatHoldsASnapshotIsCutOff: one that leaves messages unread for too long.
 func TestAReaderThatHoldsASnapshotIsCutOff(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.StallTimeout = 20 * time.Millisecond })
-	s := r.session()
-	for range 6 {
-		r.prompt(s.Id, strings.Repeat("x", 500_000))
-	}
-	conn := r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
-	stream := must[grpc.ServerStreamingClient[pb.Node]](t)(graphClient(conn).StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id}))
-	must[metadata.MD](t)(stream.Header())
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	for ctx := r.ctx(); r.metric("memory_graph_grpc_requests_total", "method", "StreamQuery", "status", "ResourceExhausted") == 0; <-look.C {
-		if ctx.Err() != nil {
-			t.Fatal("it is not cut off")
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, func(c *Config) { c.StallTimeout = 20 * time.Millisecond })
+		s := r.session()
+		for range 6 {
+			r.prompt(s.Id, strings.Repeat("x", 500_000))
 		}
-	}
-	var err error
-	for err == nil {
-		_, err = stream.Recv()
-	}
-	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("it ended with %v", err)
-	}
+		conn := r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+		stream := must[grpc.ServerStreamingClient[pb.Node]](t)(graphClient(conn).StreamQuery(r.ctx(), &pb.QueryRequest{SessionId: &s.Id}))
+		must[metadata.MD](t)(stream.Header())
+		look := time.NewTicker(10 * time.Millisecond)
+		defer look.Stop()
+		for ctx := r.ctx(); r.metric("memory_graph_grpc_requests_total", "method", "StreamQuery", "status", "ResourceExhausted") == 0; <-look.C {
+			if ctx.Err() != nil {
+				t.Fatal("it is not cut off")
+			}
+		}
+		var err error
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		if status.Code(err) != codes.ResourceExhausted {
+			t.Errorf("it ended with %v", err)
+		}
+	})
 }
 
 // TestOneAddressLeavesRoom for others, also where nobody has given it a share.

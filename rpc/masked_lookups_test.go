@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -121,53 +122,55 @@ func (r *rig) importFrom(source *rig) int64 {
 
 func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
 	t.Parallel()
-	rollups := func(c *Config) { c.UsageMetadataKeys = []string{"user"} }
-	plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
-	plain.writeAsUsers()
-	masked.writeAsUsers()
-	imported.importFrom(masked)
-	if created := masked.importFrom(masked) + imported.importFrom(masked) + masked.importFrom(imported); created != 0 {
-		t.Errorf("repeated imports created %d nodes", created)
-	}
-	for _, user := range append(maskedUsers, "nobody") {
-		want, _ := plain.lookUp(user)
-		got, warned := masked.lookUp(user)
-		after, warnedAfter := imported.lookUp(user)
-		if diff := cmp.Diff(want, got); diff != "" || user != "nobody" && len(want) != len(warned) {
-			t.Errorf("%s: %d of %d calls find something (-plain +masked):\n%s", user, len(want), len(warned), diff)
+	synctest.Test(t, func(t *testing.T) {
+		rollups := func(c *Config) { c.UsageMetadataKeys = []string{"user"} }
+		plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
+		plain.writeAsUsers()
+		masked.writeAsUsers()
+		imported.importFrom(masked)
+		if created := masked.importFrom(masked) + imported.importFrom(masked) + masked.importFrom(imported); created != 0 {
+			t.Errorf("repeated imports created %d nodes", created)
 		}
-		for call := range warned {
-			lost := user != "nobody" && !slices.Contains([]string{"key", "exclude", "thread"}, call) // checkpoints name their thread
-			if lost {
-				want[call] = nil
+		for _, user := range append(maskedUsers, "nobody") {
+			want, _ := plain.lookUp(user)
+			got, warned := masked.lookUp(user)
+			after, warnedAfter := imported.lookUp(user)
+			if diff := cmp.Diff(want, got); diff != "" || user != "nobody" && len(want) != len(warned) {
+				t.Errorf("%s: %d of %d calls find something (-plain +masked):\n%s", user, len(want), len(warned), diff)
 			}
-			isSecondUser := user != "nobody" && (call == "sessions" || strings.HasPrefix(call, "usage"))
-			if warned[call] != isSecondUser || warnedAfter[call] != lost || !slices.Equal(after[call], want[call]) {
-				t.Errorf("%s, %s: warned %v, after the import %v and found %q, want %q", user, call, warned[call], warnedAfter[call], after[call], want[call])
+			for call := range warned {
+				lost := user != "nobody" && !slices.Contains([]string{"key", "exclude", "thread"}, call) // checkpoints name their thread
+				if lost {
+					want[call] = nil
+				}
+				isSecondUser := user != "nobody" && (call == "sessions" || strings.HasPrefix(call, "usage"))
+				if warned[call] != isSecondUser || warnedAfter[call] != lost || !slices.Equal(after[call], want[call]) {
+					t.Errorf("%s, %s: warned %v, after the import %v and found %q, want %q", user, call, warned[call], warnedAfter[call], after[call], want[call])
+				}
 			}
 		}
-	}
-	for r, want := range map[*rig]string{masked: "[mail] #1,[mail] #2,[phone] #1,[phone] #2", imported: "[mail],[phone],warning"} {
-		reply := must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{GroupBy: []string{"metadata.user"}}))
-		var got []string
-		for _, row := range reply.Rows {
-			got = append(got, row.Group["metadata.user"])
+		for r, want := range map[*rig]string{masked: "[mail] #1,[mail] #2,[phone] #1,[phone] #2", imported: "[mail],[phone],warning"} {
+			reply := must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{GroupBy: []string{"metadata.user"}}))
+			var got []string
+			for _, row := range reply.Rows {
+				got = append(got, row.Group["metadata.user"])
+			}
+			if len(reply.Warnings) > 0 {
+				got = append(got, "warning")
+			}
+			if strings.Join(got, ",") != want {
+				t.Errorf("usage by user: got %q, want %s", got, want)
+			}
 		}
-		if len(reply.Warnings) > 0 {
-			got = append(got, "warning")
+		for _, r := range []*rig{masked, imported} {
+			perThread := len(r.nodesOf(stored.CheckpointType)) / len(maskedUsers)
+			must[*pb.DeleteCheckpointsResponse](t)(r.checkpoints().Delete(r.ctx(), &pb.DeleteCheckpointsRequest{Thread: maskedUsers[0]}))
+			r.wantCheckpoints(maskedUsers[0])
+			if found, _ := r.lookUp(maskedUsers[0]); len(found["key"]) != 1 || len(r.nodesOf(stored.CheckpointType)) != perThread*(len(maskedUsers)-1) {
+				t.Errorf("after the deletion of one thread: %d checkpoints, and its key finds %q", len(r.nodesOf(stored.CheckpointType)), found["key"])
+			}
 		}
-		if strings.Join(got, ",") != want {
-			t.Errorf("usage by user: got %q, want %s", got, want)
-		}
-	}
-	for _, r := range []*rig{masked, imported} {
-		perThread := len(r.nodesOf(stored.CheckpointType)) / len(maskedUsers)
-		must[*pb.DeleteCheckpointsResponse](t)(r.checkpoints().Delete(r.ctx(), &pb.DeleteCheckpointsRequest{Thread: maskedUsers[0]}))
-		r.wantCheckpoints(maskedUsers[0])
-		if found, _ := r.lookUp(maskedUsers[0]); len(found["key"]) != 1 || len(r.nodesOf(stored.CheckpointType)) != perThread*(len(maskedUsers)-1) {
-			t.Errorf("after the deletion of one thread: %d checkpoints, and its key finds %q", len(r.nodesOf(stored.CheckpointType)), found["key"])
-		}
-	}
+	})
 }
 
 func TestAFilterOnAMaskedValueWithoutADigestSaysSo(t *testing.T) {

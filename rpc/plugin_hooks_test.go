@@ -13,10 +13,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -434,15 +434,7 @@ func TestASlowAfterHookBlocksNothing(t *testing.T) {
 		"the caller's time":    {timeout: callTimeout, deadline: 3 * time.Second},
 		"a server that stops":  {timeout: callTimeout, deadline: callTimeout, stops: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			err := c.try(t)
-			for tries := 1; tries < 5 && status.Code(err) == codes.DeadlineExceeded; tries++ { // the reply margin is short, and a busy machine may miss it
-				err = c.try(t)
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		})
+		t.Run(name, func(t *testing.T) { synctest.Test(t, c.run) })
 	}
 }
 
@@ -451,8 +443,8 @@ type slowWatcher struct {
 	stops             bool
 }
 
-// try writes a batch while a plugin's after-hook never finishes.
-func (c slowWatcher) try(t *testing.T) error {
+// run writes a batch while a plugin's after-hook never finishes.
+func (c slowWatcher) run(t *testing.T) {
 	const nodes = 60
 	looking := make(chan struct{}, nodes)
 	slow := on("slow", func(ctx context.Context, _ *sdk.Call) error {
@@ -478,7 +470,7 @@ func (c slowWatcher) try(t *testing.T) error {
 	}
 	began := time.Now()
 	if _, err := r.BatchCreateNodes(ctx, batch); err != nil {
-		return err
+		t.Fatal(err)
 	}
 	if err := <-stopped; err != nil || time.Since(began) > callTimeout/2 {
 		t.Errorf("the server stopped after %v: %v", time.Since(began), err)
@@ -486,7 +478,6 @@ func (c slowWatcher) try(t *testing.T) error {
 	if late := r.metric("memory_graph_plugin_errors_total", "plugin", "slow", "error_type", "timeout"); late != nodes {
 		t.Errorf("%v hooks timed out", late)
 	}
-	return nil
 }
 
 // The page token belongs to the query as the plugins modified it.

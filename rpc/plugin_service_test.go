@@ -77,7 +77,7 @@ func TestPluginService(t *testing.T) {
 func lagging(t *testing.T) *rig {
 	t.Helper()
 	guard := on("guard", func(context.Context, *sdk.Call) error { return sdk.Refuse("", "no") })
-	host, err := plugin.New(plugin.Options{})
+	host, err := plugin.New(plugin.Options{Timeout: callTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -92,6 +92,13 @@ func TestAPluginCanNarrowTheListOfCalls(t *testing.T) {
 	r.browser().call("GET /v1/calls", "").want(200, "apples").without("pears")
 }
 
+// usageGauge returns a usage gauge once the index has caught up. A scrape alone waits only briefly for that.
+func (r *rig) usageGauge(name string, labels ...string) float64 {
+	r.t.Helper()
+	must[*pb.UsageResponse](r.t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{}))
+	return r.metric("memory_graph_usage_"+name, labels...)
+}
+
 func TestUsageGaugesHaveBoundedLabels(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -102,7 +109,7 @@ func TestUsageGaugesHaveBoundedLabels(t *testing.T) {
 	w.call("POST /v1/calls", `{"model": "gpt-4o", "input": "q", "output": "a", "usage": {"prompt_tokens": 1000}}`).want(200)
 	for _, window := range []string{"10m", "all"} {
 		gauge := func(name, model string) float64 {
-			return r.metric("memory_graph_usage_"+name, "tenant", "default", "window", window, "model", model)
+			return r.usageGauge(name, "tenant", "default", "window", window, "model", model)
 		}
 		got := [...]float64{gauge("cost", "gpt-4o"), gauge("failed_calls", "m00"), gauge("calls", "m24"), gauge("failed_calls", "other")}
 		if want := [...]float64{0.0025, 1, 0, 6}; got != want {
@@ -118,7 +125,7 @@ func TestUsageGaugesCountEveryUnpricedCall(t *testing.T) {
 		r.record(obj{"model": model, "input": "q" + model, "output": "a", "usage": obj{"prompt_tokens": 10}})
 	}
 	for model, want := range map[string]float64{"gpt-4o": 0, "own": 1, "unknown": 2, "other": 1} {
-		if got := r.metric("memory_graph_usage_unpriced_calls", "window", "all", "model", model); got != want {
+		if got := r.usageGauge("unpriced_calls", "window", "all", "model", model); got != want {
 			t.Errorf("%s: got %v, want %v", model, got, want)
 		}
 	}
@@ -152,7 +159,7 @@ func TestUsageGaugesLeaveOutUnsweptRecords(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
 	a.archiveNow(a.recordScoredCalls("long", 300).SessionId)
-	if got := a.metric("memory_graph_usage_calls", "window", "all", "model", "gpt-4o"); got != 300 {
+	if got := a.usageGauge("calls", "window", "all", "model", "gpt-4o"); got != 300 {
 		t.Errorf("got %v calls, want 300", got)
 	}
 }
@@ -165,7 +172,7 @@ func TestUsageGaugesReportALargeSweep(t *testing.T) {
 		history = append(history, fmt.Sprint("q", i), fmt.Sprint("a:", i))
 	}
 	a.archiveNow(a.turn("long", history...).SessionId)
-	if got := a.metric("memory_graph_usage_unswept", "window", "all"); got != 1 {
+	if got := a.usageGauge("unswept", "window", "all"); got != 1 {
 		t.Errorf("got %v, want 1", got)
 	}
 }

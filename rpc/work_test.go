@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -171,20 +172,22 @@ func TestAQuotaCountsATranslatedRequestOnce(t *testing.T) {
 
 func TestASlowWriteIsNotRefusedWhileItIsInTheLog(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
-	attempts := 0
-	err := r.server.engine.RetryUntilLeader(r.ctx(), func(ctx context.Context) error {
-		attempts++
-		switch attempts {
-		case 1:
-			<-ctx.Done()
-			return &LogError{Kind: Interrupted, Err: ctx.Err()}
-		case 2:
-			return &LogError{Kind: Overloaded, NotProposed: true, Err: errors.New("proposal queue is full")}
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
+		attempts := 0
+		err := r.server.engine.RetryUntilLeader(r.ctx(), func(ctx context.Context) error {
+			attempts++
+			switch attempts {
+			case 1:
+				<-ctx.Done()
+				return &LogError{Kind: Interrupted, Err: ctx.Err()}
+			case 2:
+				return &LogError{Kind: Overloaded, NotProposed: true, Err: errors.New("proposal queue is full")}
+			}
+			return nil
+		})
+		if err != nil {
+			t.Errorf("got %v, want the result of the write", err)
 		}
-		return nil
 	})
-	if err != nil {
-		t.Errorf("got %v, want the result of the write", err)
-	}
 }
