@@ -31,3 +31,16 @@ func TestInternalGroupsImportOnlyEarlierGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestTheRootOfRPCStaysSmall(t *testing.T) {
+	const maxSourceFiles = 30
+	sources := 0
+	for _, f := range goFiles(t) {
+		if f.dir == "rpc" && !f.test {
+			sources++
+		}
+	}
+	if sources > maxSourceFiles {
+		t.Errorf("rpc has %d source files, at most %d: handlers belong in a package of rpc/internal/feature", sources, maxSourceFiles)
+	}
+}

@@ -102,7 +102,7 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/mask"},
 	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},
 	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
-	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule}},
+	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule, prometheus}},
 	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
 	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}, modules: []string{protobuf}},
 	// The read and write path knows no feature.
@@ -122,12 +122,40 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
-	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf, prometheus}},
 	{
 		dir:     "rpc/internal/feature/transfer",
 		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
 		modules: []string{protobuf, grpcModule, uuid},
 	},
+	{
+		dir: "rpc/internal/feature/archives",
+		dirs: feature("rpc/importer/jsonl", "rpc/integration/archival", "rpc/internal/datapath/record", "rpc/internal/infra/auth",
+			"rpc/internal/feature/dataset", "rpc/internal/feature/promptcache", "rpc/internal/feature/score",
+			"rpc/internal/feature/transfer", "rpc/internal/feature/usage", "rpc/internal/infra/jobfailure", "rpc/internal/infra/tenancy"),
+		modules: []string{grpcModule},
+	},
+	{dir: "rpc/internal/feature/retention", dirs: feature("rpc/internal/infra/tenancy")},
+	{dir: "rpc/internal/feature/keys", dirs: feature("rpc/internal/infra/auth", "rpc/internal/infra/tenancy"), modules: []string{protobuf}},
+	{
+		dir:     "rpc/internal/feature/tenants",
+		dirs:    feature("rpc/internal/infra/auth", "rpc/internal/infra/tenancy", "rpc/telemetry"),
+		modules: []string{protobuf},
+	},
+	{dir: "rpc/internal/feature/auditlog", dirs: feature("rpc/internal/infra/auth", "rpc/internal/datapath/audit"), modules: []string{protobuf, googleRPC}},
+	{
+		dir:     "rpc/internal/feature/graphapi",
+		dirs:    feature("rpc/internal/feature/prompt", "rpc/internal/feature/usage", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
+		modules: []string{protobuf, grpcModule},
+	},
+	{dir: "rpc/internal/feature/events", dirs: feature(), modules: []string{protobuf, grpcModule}},
+	{
+		dir:     "rpc/internal/feature/admin",
+		dirs:    []string{"rpc/integration/outbound", "rpc/integration/registry", "rpc/internal/infra/admission", "graph", "proto"},
+		modules: []string{protobuf, grpcModule},
+	},
+	{dir: graphtest, dirs: feature("rpc/internal/feature/graphapi", "rpc/internal/infra/auth"), modules: []string{protobuf, grpcModule}},
+	{dir: "rpc/internal/feature/archives/vaulttest", dirs: []string{"rpc/integration"}},
 	{dir: "rpc/internal/infra/rawjson"},
 	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},
 	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
@@ -248,6 +276,7 @@ const (
 	textfile     = "graph/textfile"
 	timetext     = "rpc/internal/infra/timetext"
 	paging       = "rpc/internal/infra/paging"
+	graphtest    = "rpc/internal/feature/graphapi/graphtest"
 	logMessages  = "proto/llm/memory/graph/log"
 	peerMessages = "proto/llm/memory/graph/peer"
 )
@@ -267,6 +296,7 @@ var (
 		"rpc/internal/feature/search": {"jepsen"},
 		"rpc/internal/protocol/mcp":   {"jepsen", "rpc/internal/feature/extract/extracttest"},
 		// The features that produce their input.
+		"rpc/internal/feature/archives":    {"rpc/internal/feature/retention", "rpc/integration"},
 		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
 		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
@@ -342,7 +372,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 		}
 		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
 		if f.test {
-			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples"})
+			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest})
 		}
 		for _, p := range f.imports {
 			if !within(p, modulePath) {

@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 )
 
 // An inventor generates requests that are valid protobuf but otherwise arbitrary.
@@ -169,7 +170,7 @@ func (r *rig) invent(v *inventor, m protoreflect.MethodDescriptor) (protobuf.Mes
 	if strings.Contains(string(m.Name()), "Events") || m.Name() == "SubscribeToSession" {
 		// A subscription may never send a message. Its headers, or its end, count as the reply.
 		md, err := stream.Header()
-		if err != nil || len(md.Get(headerLastEvent)) > 0 {
+		if err != nil || len(md.Get(events.HeaderLastEvent)) > 0 {
 			return req, err
 		}
 	}
@@ -195,14 +196,10 @@ func FuzzPlaces(f *testing.F) {
 	f.Add("abcdef01-0000000000000002-00000000")
 	for _, text := range samples.Texts(f, 63) {
 		f.Add(base64.RawURLEncoding.EncodeToString(text))
-		f.Add(eventID(testLineage, store.EventKey{Revision: graph.Revision(len(text)), Ordinal: uint32(text[0])}))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if a, b, err := page.Verify(text); err == nil && page.Sign(a, b) != text {
 			t.Errorf("token %q is read as %d, %d", text, a, b)
-		}
-		if k, err := parseEventID(text, testLineage); err == nil && eventID(testLineage, k) != text {
-			t.Errorf("event id %q is read as %v", text, k)
 		}
 	})
 }

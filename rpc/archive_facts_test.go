@@ -384,7 +384,7 @@ func TestAnUnreadableArchiveExpiresWithAWarning(t *testing.T) {
 	a := startArchiveRigAt(t, 3)
 	a.archiveNow(a.recordScoredCalls("k", 1).SessionId)
 	a.raiseToFactsLevel()
-	a.vault.open = func(m archive.Manifest, payload []byte) (archive.Manifest, []byte) { return m, payload[1:] }
+	a.vault.OnOpen = func(m archive.Manifest, payload []byte) (archive.Manifest, []byte) { return m, payload[1:] }
 	a.expireEverySession()
 	a.web(nil).call("GET /v1/usage", "").want(200, "expired without being added")
 }

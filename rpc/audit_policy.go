@@ -11,7 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -122,11 +121,6 @@ func auditOutcome(err error) (outcome, reason string, refused bool) {
 	c := code.Code(st.Code())
 	refused = c == code.Code_UNAUTHENTICATED || c == code.Code_PERMISSION_DENIED || strings.HasPrefix(reason, "QUOTA_") || reason == graph.ReasonHeld
 	return c.String(), reason, refused
-}
-
-func isAuditOutcome(name string) bool {
-	_, isCode := code.Code_value[name]
-	return isCode || name == audit.Started || name == audit.Suppressed
 }
 
 // setAuditTenant sets the tenant of a record, which decides whose admins may read it. That is the credential's tenant

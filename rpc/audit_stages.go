@@ -3,22 +3,17 @@ package rpc
 import (
 	"context"
 	"crypto/rand"
-	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/audit"
@@ -27,12 +22,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
-const (
-	// auditWait is how long a call waits for a record that it can do without. The record stays queued afterwards.
-	auditWait = 2 * time.Second
-	// maxRefusalIDs bounds the ids in the record of a refusal.
-	maxRefusalIDs = 10
-)
+// maxRefusalIDs bounds the ids in the record of a refusal.
+const maxRefusalIDs = 10
 
 // auditRefusals is the stage that records refusals. It only queues them, so it never blocks.
 func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
@@ -117,7 +108,7 @@ func (s *Server) auditUnaryRead(ctx context.Context, c *call, next chain) error 
 		return err
 	}
 	a.ids.Collect(c.unary.reply)
-	return s.commitAudit(ctx, a.recordsLocked("OK", ""))
+	return s.audit.Commit(ctx, a.recordsLocked("OK", ""))
 }
 
 // An auditedCall collects the records of one call.
@@ -173,8 +164,8 @@ func (a *auditedCall) observe(message any) error {
 	if !a.started {
 		records := a.recordsLocked(audit.Started, "")
 		if a.mode == auditRepair {
-			a.server.queueAudit(a.ctx, records)
-		} else if err := a.server.commitAudit(a.ctx, records); err != nil {
+			a.server.audit.Queue(a.ctx, records)
+		} else if err := a.server.audit.Commit(a.ctx, records); err != nil {
 			return err
 		}
 		a.started = true
@@ -202,7 +193,7 @@ func (a *auditedCall) finish(err error) {
 	}
 	st, _ := toStatus(err)
 	outcome, reason, _ := auditOutcome(st)
-	a.server.queueAudit(a.ctx, a.recordsLocked(outcome, reason))
+	a.server.audit.Queue(a.ctx, a.recordsLocked(outcome, reason))
 }
 
 // recordsLocked returns the record of an outcome, or several if the ids do not fit into one.
@@ -242,52 +233,4 @@ func (st *auditedStream) SendMsg(m any) error {
 		return err
 	}
 	return st.ServerStream.SendMsg(m)
-}
-
-// prepareAudit returns the function that commits records. Its request id makes a retry take effect once.
-func (s *Server) prepareAudit(records []*pb.AuditRecord) func(context.Context) error {
-	command, err := fsm.EncodeCommand(&logpb.Command{
-		RequestId: fsm.MintRequestID(time.Now(), rand.Reader),
-		Operation: &logpb.Command_AppendAudit{AppendAudit: &logpb.AppendAudit{Records: records, Retention: s.cfg.AuditRetention}},
-	})
-	return func(ctx context.Context) error {
-		if err != nil {
-			return err
-		}
-		return s.engine.RetryUntilLeader(ctx, func(ctx context.Context) error {
-			result, err := s.log.Propose(ctx, command)
-			if err != nil {
-				return err
-			}
-			return result.Err
-		})
-	}
-}
-
-// commitAudit commits records that a call cannot do without. Its error refuses the call, which has changed nothing.
-func (s *Server) commitAudit(ctx context.Context, records []*pb.AuditRecord) error {
-	err := s.prepareAudit(records)(ctx)
-	var log *LogError
-	if errors.As(err, &log) {
-		return &LogError{Kind: log.Kind, NotProposed: true, RetryAfter: log.RetryAfter, Err: fmt.Errorf("cannot write the audit record of this call: %w", log.Err)}
-	}
-	return err
-}
-
-// queueAudit queues records and waits briefly for their commit. An administrative record that is not committed by then
-// goes to the server's log as well, because the queue does not survive a restart.
-func (s *Server) queueAudit(ctx context.Context, records []*pb.AuditRecord) {
-	s.audit.Add(records...)
-	if records[0].Chain != fsm.AuditAdmin {
-		return
-	}
-	err := s.log.Ready()
-	if err == nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditWait)
-		defer cancel()
-		err = s.audit.Flush(ctx)
-	}
-	if err != nil {
-		s.logger.Warn("audit record is not committed yet", "record", protojson.MarshalOptions{UseProtoNames: true}.Format(records[0]), "error", err)
-	}
 }

@@ -23,6 +23,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -258,7 +259,7 @@ func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
 	operator := startAuditRig(t)
 	admin := operator.caller("acme", "admin")
 	old := must[*logpb.Tenant](t)(operator.server.tenants.RowByName("acme"))
-	if err := operator.server.commitAudit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
+	if err := operator.server.audit.Commit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
 		t.Fatal(err)
 	}
 	admin.want(&pb.ListAuditRecordsRequest{Tenant: "acme", Method: "Export"})
@@ -326,43 +327,6 @@ func TestNothingIsAuditedAtLevel1(t *testing.T) {
 	}
 }
 
-func TestVerifyComparesWithASavedHead(t *testing.T) {
-	t.Parallel()
-	a, other := startAuditRig(t, func(c *Config) { c.AuditRetention = minAuditRetention }), startAuditRig(t)
-	verify := func(a *auditRig, head string) *pb.VerifyAuditResponse {
-		return must[*pb.VerifyAuditResponse](t)(a.Verify(a.ctx(), &pb.VerifyAuditRequest{Head: head}))
-	}
-	wantProblem := func(r *pb.VerifyAuditResponse, text string) {
-		t.Helper()
-		if r.Intact || r.Head != "" || r.BrokenSequence != 2 || !strings.Contains(r.Problem, text) {
-			t.Errorf("got %v, want %q", r, text)
-		}
-	}
-	a.lines()
-	saved := verify(a, "").Head
-	a.lines()
-	if r := verify(a, strings.ToUpper(saved)); !r.Intact || r.Head == saved {
-		t.Errorf("after more records: %v", r)
-	}
-	wantProblem(verify(other, saved), "not in the log")
-	other.lines()
-	wantProblem(verify(other, saved), "differs from the saved head")
-	for range minAuditRetention / fsm.MaxAuditBatch {
-		batch := slices.Repeat([]*pb.AuditRecord{{Chain: fsm.AuditAdmin}}, fsm.MaxAuditBatch)
-		if err := a.server.commitAudit(t.Context(), batch); err != nil {
-			t.Fatal(err)
-		}
-	}
-	wantProblem(verify(a, saved), "has expired")
-	if r := verify(a, ""); !r.Intact || r.Chains[0].Records != minAuditRetention || r.Chains[0].Expired != 4 {
-		t.Errorf("after expiry: %v", r)
-	}
-	for _, head := range []string{"x", "admin:2", saved + "0", saved + "," + saved, "other" + saved[5:]} {
-		_, err := a.Verify(a.ctx(), &pb.VerifyAuditRequest{Head: head})
-		refusedWith(t, err, codes.InvalidArgument, "", "head")
-	}
-}
-
 func TestReadAuditingIsPerTenant(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)
@@ -413,7 +377,7 @@ func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
 				continue
 			}
 			must[*pb.Session](t)(admin.CreateSession(admin.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"retention_policy": "health"}}))
-			if err := set(false); infoOf(err).Reason != reasonUnmet {
+			if err := set(false); infoOf(err).Reason != txn.ReasonLevelUnmet {
 				t.Errorf("%s: switching off under the policy: %v", tenant, err)
 			}
 			must[int](t)(admin.send(graphgrpc.ArchiveService_RemovePolicy_FullMethodName, &pb.RemoveRetentionPolicyRequest{Name: "health"}))

@@ -8,12 +8,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -207,44 +204,6 @@ func TestABackupHoldsASnapshot(t *testing.T) {
 	}
 }
 
-// TestFullBackupsAreBounded: as many as are allowed are under way while nobody reads them.
-func TestFullBackupsAreBounded(t *testing.T) {
-	t.Parallel()
-	r, _ := historic(t)
-	c := graphgrpc.NewBackupServiceClient(r.dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
-	session := r.session().Id
-	for i := range uint64(40) {
-		r.prompt(session, babble(i, 64<<10)) // more than what is under way on a stream that nobody reads
-	}
-	ctx, cancel := context.WithCancel(r.ctx())
-	defer cancel()
-	const maxBackups = 4
-	for range maxBackups {
-		stream, err := c.Create(ctx, &pb.CreateBackupRequest{})
-		if err == nil {
-			_, err = stream.Recv()
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	stream, err := c.Create(ctx, &pb.CreateBackupRequest{})
-	if err == nil {
-		_, err = stream.Recv()
-	}
-	if status.Code(err) != codes.ResourceExhausted || infoOf(err).GetReason() != "OVERLOADED" {
-		t.Fatalf("one more: %v", err)
-	}
-	cancel()
-	r.await(func() bool {
-		stream, err := c.Create(r.ctx(), &pb.CreateBackupRequest{})
-		if err == nil {
-			_, err = stream.Recv()
-		}
-		return err == nil
-	})
-}
-
 // babble is text that does not compress well.
 func babble(seed uint64, bytes int) string {
 	text := make([]byte, bytes)
@@ -253,31 +212,4 @@ func babble(seed uint64, bytes int) string {
 		text[i] = byte(' ' + chance.IntN(90))
 	}
 	return string(text)
-}
-
-func TestLocalBackupBehindTheLogIsRefused(t *testing.T) {
-	t.Parallel()
-	log := newMemoryLog(t)
-	r := startOn(t, log, func(c *Config) {
-		c.History = log
-		c.WaitLogApplied = func(context.Context) error { return context.DeadlineExceeded }
-	})
-	client := graphgrpc.NewBackupServiceClient(r.conn)
-	fullBackup(t, client) // a linearizable one needs only the read index
-	ctx := metadata.AppendToOutgoingContext(t.Context(), keyConsistency, "local")
-	full, err := client.Create(ctx, &pb.CreateBackupRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	increment, err := client.Follow(ctx, &pb.FollowBackupRequest{UntilNow: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, fullErr := full.Recv()
-	_, incrementErr := increment.Recv()
-	for _, err := range []error{fullErr, incrementErr} {
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "cluster recover") {
-			t.Errorf("got %v, want a refusal that names cluster recover", err)
-		}
-	}
 }

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,16 +28,15 @@ const (
 
 // Headers of replies.
 const (
-	headerRevision  = "memory-graph-revision"
-	headerLineage   = "memory-graph-lineage"
-	headerLastEvent = "memory-graph-last-event"
+	headerRevision = "memory-graph-revision"
+	headerLineage  = "memory-graph-lineage"
 )
 
 // DefaultStaleness is the maximum staleness of a bounded read whose caller set none.
 const DefaultStaleness = 5 * time.Second
 
 // A call holds the identity, the options and the progress of one request. The stages of the chain fill it in, and
-// handlers get it with callOf.
+// handlers get their part with txn.CallOf.
 type call struct {
 	txn.Call
 	// fullMethod is the gRPC name, `/package.Service/Method`.
@@ -124,21 +122,6 @@ func isSubscription(fullMethod string) bool {
 		return true
 	}
 	return false
-}
-
-type callKey struct{}
-
-func withCall(ctx context.Context, c *call) context.Context {
-	return context.WithValue(txn.WithCall(ctx, &c.Call), callKey{}, c)
-}
-
-// callOf returns the call that ctx belongs to. Outside a call it returns the defaults.
-func callOf(ctx context.Context) *call {
-	c, ok := ctx.Value(callKey{}).(*call)
-	if !ok {
-		return newCall("")
-	}
-	return c
 }
 
 // TenantName returns "default" for the default tenant, and the id in decimal for any other. The names that operators

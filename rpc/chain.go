@@ -65,7 +65,7 @@ func (ch chain) run(ctx context.Context, c *call) error { return ch[0].run(ctx, 
 func (s *Server) serveUnary(ctx context.Context, fullMethod string, req any, handler grpc.UnaryHandler) (reply any, header metadata.MD, err error) {
 	c := newCall(fullMethod)
 	c.unary = unaryCall{request: req, handler: handler}
-	if err := s.chain.run(withCall(ctx, c), c); err != nil {
+	if err := s.chain.run(txn.WithCall(ctx, &c.Call), c); err != nil {
 		return nil, c.unary.header, err
 	}
 	return c.unary.reply, c.unary.header, nil
@@ -77,7 +77,7 @@ func (s *Server) serveUnary(ctx context.Context, fullMethod string, req any, han
 func (s *Server) serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	c := newCall(info.FullMethod)
 	c.stream = &serverStream{ServerStream: stream, server: s, call: c, service: service, handler: handler}
-	return s.chain.run(withCall(stream.Context(), c), c)
+	return s.chain.run(txn.WithCall(stream.Context(), &c.Call), c)
 }
 
 // interceptUnary is gRPC's unary interceptor.
@@ -100,7 +100,7 @@ func (s *Server) refuseGRPC(fullMethod string, refusal error) error {
 func (s *Server) refuseAt(ctx context.Context, name string, c *call, refusal error) error {
 	at := slices.IndexFunc(s.chain, func(st stage) bool { return st.name == name })
 	refuse := stage{name, func(context.Context, *call, chain) error { return refusal }}
-	return append(s.chain[:at:at], refuse).run(withCall(ctx, c), c)
+	return append(s.chain[:at:at], refuse).run(txn.WithCall(ctx, &c.Call), c)
 }
 
 // recordMetrics counts the calls of this product's services. Health checks and reflection are not load.
@@ -286,7 +286,7 @@ func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
 		return c.stream.runHandler(ctx)
 	}
 	if c.unary.reply, err = c.unary.handler(ctx, c.unary.request); err != nil {
-		return s.explainMissing(c, err)
+		return s.archives.ExplainMissing(c.Tenant, err)
 	}
 	c.unary.reply, err = withoutDigests(c.unary.reply)
 	return err

@@ -180,7 +180,7 @@ func TestClusterServiceAsksTheCluster(t *testing.T) {
 		if got := fake.asked[len(fake.asked)-1]; got != want {
 			t.Errorf("asked for %q, want %q", got, want)
 		}
-		if err := c.call(r.ctx(), client, strings.Repeat("n", maxNodeIDBytes+1)); strings.HasSuffix(c.name, " ") != (status.Code(err) == codes.InvalidArgument) {
+		if err := c.call(r.ctx(), client, strings.Repeat("n", 129)); strings.HasSuffix(c.name, " ") != (status.Code(err) == codes.InvalidArgument) {
 			t.Errorf("%s of a long name: %v", c.name, err)
 		}
 		if err := c.call(r.ctx(), client, ""); c.wants != (status.Code(err) == codes.InvalidArgument) {

@@ -18,6 +18,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -112,7 +113,7 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 	if isSubscription(name) { // it does not end, and sends its headers once it has accepted the request
 		stream := must[grpc.ClientStream](r.t)(r.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, name))
 		_ = stream.SendMsg(req)
-		if header, _ := stream.Header(); len(header.Get(headerLastEvent)) == 0 {
+		if header, _ := stream.Header(); len(header.Get(events.HeaderLastEvent)) == 0 {
 			err = stream.RecvMsg(dynamicpb.NewMessage(m.Output()))
 		}
 	} else {

@@ -1,4 +1,5 @@
-// Package rpc is the API server: the gRPC services, health checks, reflection and the metrics port.
+// Package rpc is the API server: its listeners, the request chain, health checks and the metrics port. The handlers are
+// in the packages of internal/feature, which features.go connects.
 //
 // A handler validates a request, proposes a command or reads a snapshot, and encodes the reply; it decides nothing
 // about the graph. Randomness enters here: record ids that the caller left to the server, and request ids, are generated

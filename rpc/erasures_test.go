@@ -579,3 +579,5 @@ func TestNothingIsGivenToTheVaultForLongAfterADeletion(t *testing.T) {
 		}
 	})
 }
+
+var errDied = errors.New("killed")

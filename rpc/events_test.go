@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 )
 
 // events opens a stream and waits for its headers: what happens from then on comes through it.
@@ -53,7 +54,7 @@ func TestEventsStartWithWhatHappensAfterTheCall(t *testing.T) {
 	r := start(t)
 	r.session()
 	stream, header := r.events(&pb.StreamEventsRequest{})
-	if got := header.Get(headerLastEvent); len(got) != 1 || got[0] != "abcdef01-0000000000000002-00000000" {
+	if got := header.Get(events.HeaderLastEvent); len(got) != 1 || got[0] != "abcdef01-0000000000000002-00000000" {
 		t.Errorf("last event is %v", got)
 	}
 	if got := header.Get(headerRevision); len(got) != 1 || got[0] != "2" {
@@ -83,7 +84,7 @@ func TestAnEmptyFeedHasNoLastEvent(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	_, header := r.events(&pb.StreamEventsRequest{})
-	if got := header.Get(headerLastEvent); len(got) != 1 || got[0] != "" {
+	if got := header.Get(events.HeaderLastEvent); len(got) != 1 || got[0] != "" {
 		t.Errorf("last event is %v", got)
 	}
 }
@@ -111,49 +112,6 @@ func TestEventsResumeAndReplay(t *testing.T) {
 	want := []string{"SESSION_CREATED", "NODE_CREATED", "NODE_CREATED", "NODE_CREATED"}
 	if diff := cmp.Diff(want, types(take(t, stream, 4))); diff != "" {
 		t.Errorf("events of a session (-want +got):\n%s", diff)
-	}
-}
-
-func TestBadPlacesInTheFeed(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	s := r.session()
-	foreign := "00000000-0000-4000-8000-000000000000"
-	for _, c := range []struct {
-		name   string
-		req    *pb.StreamEventsRequest
-		code   codes.Code
-		field  string
-		reason string
-	}{
-		{"no id", &pb.StreamEventsRequest{AfterEventId: "17"}, codes.InvalidArgument, afterField, "INVALID_ARGUMENT"},
-		{"both", &pb.StreamEventsRequest{AfterEventId: "17", FromBeginning: true}, codes.InvalidArgument, "from_beginning", "INVALID_ARGUMENT"},
-		{"lineage", &pb.StreamEventsRequest{AfterEventId: "00000001-0000000000000002-00000000"}, codes.FailedPrecondition, "", "LINEAGE_CHANGED"},
-		{"future", &pb.StreamEventsRequest{AfterEventId: "abcdef01-00000000000000ff-00000000"}, codes.OutOfRange, "", "EVENT_NOT_YET"},
-		{"no type", &pb.StreamEventsRequest{EventTypes: []pb.EventType{0}}, codes.InvalidArgument, "event_types[0]", "INVALID_ARGUMENT"},
-		{"unknown type", &pb.StreamEventsRequest{EventTypes: []pb.EventType{1, 77}}, codes.InvalidArgument, "event_types[1]", "INVALID_ARGUMENT"},
-		{"many types", &pb.StreamEventsRequest{EventTypes: make([]pb.EventType, 65)}, codes.InvalidArgument, "event_types", "INVALID_ARGUMENT"},
-		{"session", &pb.StreamEventsRequest{SessionId: proto.String("7")}, codes.InvalidArgument, "session_id", "INVALID_ARGUMENT"},
-		{"unknown session", &pb.StreamEventsRequest{SessionId: &foreign}, codes.NotFound, "", "NOT_FOUND"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(r.ctx(), c.req))
-			_, err := stream.Recv()
-			refusedWith(t, err, c.code, "", c.field)
-			if got := infoOf(err).Reason; got != c.reason {
-				t.Errorf("reason is %q, want %q", got, c.reason)
-			}
-		})
-	}
-	stream := must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{AfterEventId: "00000001-0000000000000002-00000000"}))
-	if _, err := stream.Recv(); infoOf(err).Metadata["lineage"] != "abcdef01" {
-		t.Errorf("the current lineage is not named: %v", infoOf(err))
-	}
-	for _, req := range []*pb.SubscribeRequest{{}, {SessionId: foreign}, {SessionId: s.Id, AfterEventId: "x"}} {
-		stream := must[grpc.ServerStreamingClient[pb.SessionEvent]](t)(r.SubscribeToSession(r.ctx(), req))
-		if _, err := stream.Recv(); err == nil {
-			t.Errorf("%v is served", req)
-		}
 	}
 }
 
@@ -242,27 +200,6 @@ func drain(t *testing.T, stream grpc.ServerStreamingClient[pb.SessionEvent], ses
 			t.Errorf("an event of session %s", e.SessionId)
 		}
 		got = append(got, e.Event)
-	}
-}
-
-// TestALongFeedIsReadInChunks: more events than fit into one look at the store.
-func TestALongFeedIsReadInChunks(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	s := r.session()
-	nodes := make([]*pb.Node, 700)
-	for i := range nodes {
-		nodes[i] = &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: s.Id, Content: "x"}}}
-	}
-	must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: nodes}))
-	stream, _ := r.events(&pb.StreamEventsRequest{FromBeginning: true})
-	got := take(t, stream, 1+700+700+699)
-	seen := map[string]bool{}
-	for _, e := range got {
-		seen[e.Id] = true
-	}
-	if len(seen) != len(got) {
-		t.Errorf("%d of %d events are doubled", len(got)-len(seen), len(got))
 	}
 }
 

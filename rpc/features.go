@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,25 +12,35 @@ import (
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/reflection"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/keys"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/tenants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -42,10 +53,12 @@ import (
 func (s *Server) newEngine() *txn.Engine {
 	cfg := s.cfg
 	e := &txn.Engine{
-		Log: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins, CheckSession: s.checkRetentionPolicy,
+		Log: s.log, Machine: s.machine, Tenants: s.tenants, Plugins: cfg.Plugins,
 		Metrics: s.metrics, Logger: s.logger, Clock: cfg.Clock, Stop: s.stop, RequestTimeout: cfg.RequestTimeout,
 		LeaderTimeout: cfg.LeaderTimeout, InTouch: cfg.InTouch, Limit: cfg.Limit, AwaitErasureReplay: cfg.AwaitErasureReplay,
 	}
+	s.retention = &retention.Service{Engine: e, EncryptedAtRest: cfg.EncryptedAtRest}
+	e.CheckSession = s.retention.CheckSession
 	e.Cluster, _ = s.log.(txn.Cluster)
 	if cfg.Fleet != nil {
 		e.PluginsSettled = cfg.Fleet.Settled
@@ -53,7 +66,19 @@ func (s *Server) newEngine() *txn.Engine {
 	return e
 }
 
-// registerFeatures creates the services that have a package of their own.
+// registerServices creates all services. The graph calls, transfer and administration use those of registerFeatures.
+func (s *Server) registerServices(services transports) {
+	s.registerArchives(services)
+	s.registerFeatures(services)
+	s.registerGraph(services)
+	s.registerTransfer(services)
+	s.registerAdministration(services)
+	if s.cfg.Reflection {
+		reflection.Register(services)
+	}
+}
+
+// registerFeatures creates the services that record and analyze calls, and those of memories and erasures.
 func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	e := s.engine
 	searches := &search.Service{Graph: e, Clock: s.cfg.Clock, Off: s.cfg.SearchOff, Progress: e.Indexer.Progress, Scanning: s.scanning}
@@ -66,7 +91,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	searches.OmittedMemories = s.memories.OmittedMemories
 	s.erasures = &erase.Service{
 		Engine: e, Machine: s.machine, Logger: s.logger, PendingTraces: otlp.TracesOfSubject,
-		Archiver: func() (erase.Archiver, error) { return s.loadArchiver() },
+		Archiver: func() (erase.Archiver, error) { return s.archives.Archiver() },
 	}
 	e.EraseLate = s.erasures.EraseLate
 	e.EraseTasks = s.erasures.EraseTasks
@@ -86,7 +111,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals})
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
-	s.metrics.Registry().MustRegister(&usageGauges{server: s, service: totals})
+	s.metrics.Registry().MustRegister(&usage.Collector{Engine: e, Service: totals})
 	s.sessionIndex = totals.OpenSessions
 	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
@@ -107,6 +132,46 @@ func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *request.Cac
 		s.gateway.HandleOTLP(prefix+"/v1/traces", exportTraces, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/logs", exportLogs, otlp.DecodeJSON)
 		s.gateway.HandleOTLP(prefix+"/v1/metrics", exportMetrics, otlp.DecodeJSON)
+	}
+}
+
+func (s *Server) registerGraph(services grpc.ServiceRegistrar) {
+	s.graph = &graphapi.Service{
+		Engine: s.engine, Memories: s.memories, Sessions: s.sessionIndex, OmittedSessions: s.omittedSessions, Scanning: s.scanning,
+		AnyQuarantined: s.memories.Quarantines.AffectsAny, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects,
+	}
+	s.events = &events.Service{Engine: s.engine}
+	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
+}
+
+func (s *Server) registerArchives(services grpc.ServiceRegistrar) {
+	s.archives = &archives.Service{Engine: s.engine, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects}
+	type policies = retention.Service
+	graphgrpc.RegisterArchiveServiceServer(services, struct {
+		*archives.Service
+		*policies
+	}{s.archives, s.retention})
+}
+
+func (s *Server) registerAdministration(services grpc.ServiceRegistrar) {
+	cfg := s.cfg
+	audits := &auditlog.Service{Engine: s.engine, Writer: s.audit, NodeID: cfg.NodeID}
+	for fullMethod := range methodRoles {
+		audits.Methods = append(audits.Methods, shortName(fullMethod))
+	}
+	graphgrpc.RegisterAuditServiceServer(services, audits)
+	graphgrpc.RegisterKeyServiceServer(services, &keys.Service{Engine: s.engine, CredentialsRequired: cfg.Credentials.Required})
+	graphgrpc.RegisterTenantServiceServer(services, &tenants.Service{Engine: s.engine, Erasures: s.erasures})
+	graphgrpc.RegisterEncryptionServiceServer(services, &admin.EncryptionService{Report: cfg.EncryptionStatus})
+	graphgrpc.RegisterRegistryServiceServer(services, &admin.RegistryService{Registry: cfg.Registry})
+	if cfg.Cluster != nil {
+		graphgrpc.RegisterClusterServiceServer(services, &admin.ClusterService{Cluster: cfg.Cluster})
+	}
+	if cfg.Fleet != nil {
+		graphgrpc.RegisterPluginServiceServer(services, &admin.PluginService{Fleet: cfg.Fleet})
+	}
+	if cfg.Health {
+		grpc_health_v1.RegisterHealthServer(services, &admin.HealthService{Serving: s.serving})
 	}
 }
 
@@ -185,18 +250,35 @@ func (s *Server) startIndexer() {
 	s.streams.Go(func() { s.engine.Indexer.Run(s.stop, s.machine.Changed) })
 }
 
-// Erasures is the graph as the erasure worker needs it.
-type Erasures = erase.Graph
+// keepQuarantined stores what the tenant's quarantines have reached. A failure is only logged, because deletions must also
+// work at a full quota or disk.
+func (s *Server) keepQuarantined(ctx context.Context) {
+	if err := s.memories.Quarantines.KeepReached(ctx); err != nil {
+		s.logger.Warn("a source quarantine may miss what it reached since its last refresh", "error", err)
+	}
+}
 
-// Erasures returns the graph for an [erasure.Worker].
-func (s *Server) Erasures() Erasures { return s.erasures.Graph() }
+// keepSubjects passes the subjects and quarantines of a session that is about to be deleted to the records derived from it.
+func (s *Server) keepSubjects(ctx context.Context, id string) error {
+	if !s.engine.AtLevel2() { // there are no memories
+		return nil
+	}
+	s.keepQuarantined(ctx)
+	err := errors.Join((&dataset.Service{Graph: s.engine}).KeepOrigins(ctx, id), s.memories.KeepSubjects(ctx, id))
+	var refusal *graph.Error
+	if errors.As(err, &refusal) && refusal.ResourceType == "tenant" { // a tenant that cannot write must still be able to delete
+		s.logger.Warn("an erasure by subject may miss memories of a deleted session; `memory-graph erase session --deleted` finds them",
+			"session", id, "error", err)
+		return nil
+	}
+	return err
+}
 
-// ErasureReplay is the result of applying erasures to a restored graph.
-type ErasureReplay = erase.Replay
-
-// ReplayErasures applies erasures to a store that a backup has been loaded into and that no node is using: those of the
-// receipts, which the caller has verified, and those that were in progress when the backup was taken. A server on that
-// store looks for further receipts before it serves.
-func ReplayErasures(ctx context.Context, rows *store.Store, receipts []erasure.Receipt) (ErasureReplay, error) {
-	return erase.Offline(ctx, rows, receipts)
+// omittedSessions implements [selection.Omissions] for searches and queries. A value that a plugin replaced is stored like
+// the second value of a key, which must not fail an empty stream or add a warning to every recall. So it requires a plugin.
+func (s *Server) omittedSessions(ctx context.Context, st *txn.Snapshot, rows *derived.Tx, selected *selection.Selection) ([]string, error) {
+	if s.engine.Plugins == nil || s.engine.Plugins.Idle() {
+		return nil, nil
+	}
+	return usage.OmittedSessions(ctx, st, rows, selected, usage.PluginChanges)
 }

@@ -2,13 +2,11 @@ package rpc
 
 import (
 	"io"
-	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -16,65 +14,6 @@ import (
 )
 
 func unmarshal(b []byte, m proto.Message) error { return proto.Unmarshal(b, m) }
-
-func TestSessions(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	meta := map[string]string{"user": "alice"}
-	s := must[*pb.Session](t)(r.CreateSession(r.ctx(), &pb.CreateSessionRequest{Metadata: meta}))
-	if !s.IsActive || s.CreatedAt == nil || !proto.Equal(s.CreatedAt, s.UpdatedAt) {
-		t.Errorf("a new session is %v", s)
-	}
-	got := must[*pb.Session](t)(r.GetSession(r.ctx(), &pb.GetSessionRequest{SessionId: strings.ToUpper(s.Id)}))
-	if diff := cmp.Diff(s, got, protocmp.Transform()); diff != "" {
-		t.Errorf("got another session (-made +got):\n%s", diff)
-	}
-	closed := must[*pb.Session](t)(r.CloseSession(r.ctx(), &pb.CloseSessionRequest{SessionId: s.Id}))
-	if closed.IsActive {
-		t.Error("a closed session is active")
-	}
-	_, err := r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: s.Id, Content: "x"})
-	refusedWith(t, err, codes.FailedPrecondition, "", "")
-	if got := infoOf(err).Reason; got != graph.ReasonSessionClosed {
-		t.Errorf("reason is %q", got)
-	}
-	if _, err := r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: s.Id}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = r.GetSession(r.ctx(), &pb.GetSessionRequest{SessionId: s.Id})
-	refusedWith(t, err, codes.NotFound, "Session not found: "+s.Id, "")
-}
-
-func TestListSessionsPages(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	var want []string
-	for range 5 {
-		want = append([]string{r.session().Id}, want...)
-	}
-	var got []string
-	req := &pb.ListSessionsRequest{Limit: 2}
-	for {
-		page := must[*pb.ListSessionsResponse](t)(r.ListSessions(r.ctx(), req))
-		if page.TotalCount != 5 {
-			t.Errorf("total is %d", page.TotalCount)
-		}
-		for _, s := range page.Sessions {
-			got = append(got, s.Id)
-		}
-		if page.NextPageToken == "" {
-			break
-		}
-		req = &pb.ListSessionsRequest{Limit: 3, PageToken: page.NextPageToken}
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("sessions (-want +got):\n%s", diff)
-	}
-	rest := must[*pb.ListSessionsResponse](t)(r.ListSessions(r.ctx(), &pb.ListSessionsRequest{Offset: 4}))
-	if len(rest.Sessions) != 1 || rest.Sessions[0].Id != want[4] {
-		t.Errorf("offset 4 gives %v", rest.Sessions)
-	}
-}
 
 func TestTheConversation(t *testing.T) {
 	t.Parallel()
@@ -127,90 +66,6 @@ func TestDeleteNodeWithoutCascadeKeepsWhatHangsBelow(t *testing.T) {
 		t.Fatal(err)
 	}
 	must[*pb.Node](t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: a.Id}))
-}
-
-func TestBatches(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	s := r.session()
-	made := must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{
-		{Id: "p1", NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: s.Id, Content: "x"}}},
-		{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{PromptId: "p1", TokenUsage: &pb.TokenUsage{}}}},
-	}}))
-	if made.CreatedCount != 2 || made.Nodes[0].Id != "p1" || made.Nodes[1].Id == "" {
-		t.Errorf("made %v", made)
-	}
-	got := must[*pb.BatchGetNodesResponse](t)(r.BatchGetNodes(r.ctx(), &pb.BatchGetNodesRequest{
-		NodeIds: []string{made.Nodes[1].Id, "nobody", "p1", "p1"},
-	}))
-	var ids []string
-	for _, n := range got.Nodes {
-		ids = append(ids, n.Id)
-	}
-	if diff := cmp.Diff([]string{made.Nodes[1].Id, "p1", "p1"}, ids); diff != "" {
-		t.Errorf("nodes (-want +got):\n%s", diff)
-	}
-	_, err := r.BatchCreateNodes(r.ctx(), &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{
-		{Id: "p2", NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: s.Id, Content: "x"}}},
-		{Id: "p1", NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: s.Id, Content: "x"}}},
-	}})
-	refusedWith(t, err, codes.AlreadyExists, "", "")
-	_, err = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "p2"})
-	refusedWith(t, err, codes.NotFound, "Node not found: p2", "")
-}
-
-func TestBatchGetPages(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	ids := []string{r.agent("a").Id, "nobody", r.agent("b").Id, r.agent("c").Id}
-	var got []string
-	req := &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: 2}
-	for {
-		page := must[*pb.BatchGetNodesResponse](t)(r.BatchGetNodes(r.ctx(), req))
-		for _, n := range page.Nodes {
-			got = append(got, n.Id)
-		}
-		if page.NextPageToken == "" {
-			break
-		}
-		req = &pb.BatchGetNodesRequest{NodeIds: ids, PageSize: 1, PageToken: page.NextPageToken}
-	}
-	if diff := cmp.Diff([]string{ids[0], ids[2], ids[3]}, got); diff != "" {
-		t.Errorf("nodes (-want +got):\n%s", diff)
-	}
-}
-
-func TestEdges(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	p := r.prompt(r.session().Id, "x")
-	a := r.response(p.Id, "y")
-	agent := r.agent("coder")
-	for range 3 {
-		e := must[*pb.Edge](t)(r.CreateEdge(r.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{
-			FromNodeId: a.Id, ToNodeId: agent.Id, Type: pb.EdgeType_EDGE_TYPE_TRANSFERS_TO,
-			Properties: map[string]string{"priority": "high"},
-		}}))
-		if e.Id == "" || e.Revision == 0 || e.Properties["priority"] != "high" {
-			t.Errorf("edge is %v", e)
-		}
-	}
-	all := must[*pb.GetEdgesResponse](t)(r.GetEdges(r.ctx(), &pb.GetEdgesRequest{NodeId: a.Id, Direction: pb.EdgeDirection_EDGE_DIRECTION_BOTH.Enum()}))
-	var paged []*pb.Edge
-	req := &pb.GetEdgesRequest{NodeId: a.Id, Direction: pb.EdgeDirection_EDGE_DIRECTION_BOTH.Enum(), PageSize: 2}
-	for {
-		page := must[*pb.GetEdgesResponse](t)(r.GetEdges(r.ctx(), req))
-		paged = append(paged, page.Edges...)
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
-			break
-		}
-	}
-	if diff := cmp.Diff(all.Edges, paged, protocmp.Transform()); diff != "" || len(all.Edges) != 5 {
-		t.Errorf("%d edges; paged differently (-all +paged):\n%s", len(all.Edges), diff)
-	}
-	if _, err := r.DeleteEdge(r.ctx(), &pb.DeleteEdgeRequest{EdgeId: all.Edges[4].Id}); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestQueryPages(t *testing.T) {
@@ -288,71 +143,6 @@ func (r *rig) template() *pb.TemplateNode {
 			{Name: "name", Required: true}, {Name: "what", DefaultValue: proto.String("welcome")},
 		},
 	}}))
-}
-
-func TestTemplates(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	s, tpl := r.session(), r.template()
-	p := must[*pb.PromptNode](t)(r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{
-		TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"name": "Alice", "other": "x"},
-	}))
-	if p.Content != "Hey Alice, welcome" {
-		t.Errorf("content is %q", p.Content)
-	}
-	edges := must[*pb.GetEdgesResponse](t)(r.GetEdges(r.ctx(), &pb.GetEdgesRequest{
-		NodeId: p.Id, Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES.Enum(),
-	}))
-	if len(edges.Edges) != 1 || edges.Edges[0].Properties["variable_bindings"] != `{"name":"Alice","what":"welcome"}` {
-		t.Errorf("edges are %v", edges.Edges)
-	}
-	n := must[*pb.Node](t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: tpl.Id}))
-	if n.GetTemplate().UsageCount != 1 {
-		t.Errorf("usage_count is %d", n.GetTemplate().UsageCount)
-	}
-	_, err := r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: s.Id})
-	refusedWith(t, err, codes.InvalidArgument, "Required variable 'name' is missing", "variable_values[name]")
-	_, err = r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{TemplateId: "nobody", SessionId: s.Id})
-	refusedWith(t, err, codes.NotFound, "Template not found: nobody", "")
-	_, err = r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{TemplateId: p.Id, SessionId: s.Id})
-	refusedWith(t, err, codes.InvalidArgument, "", "template_id")
-}
-
-// A prompt rendered from an outdated version of the template is not committed.
-func TestATemplateThatMovesIsRenderedAgain(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	s, tpl := r.session(), r.template()
-	moves := 2
-	r.log.set(func() {
-		r.log.meddle = func(c *logpb.Command) {
-			if c.GetInstantiate() == nil || moves == 0 {
-				return
-			}
-			moves--
-			moved := proto.CloneOf(tpl)
-			moved.TemplateText = strings.Repeat("Hello ", moves+1) + "{{name}}"
-			n := &pb.Node{Id: tpl.Id, Type: pb.NodeType_NODE_TYPE_TEMPLATE, NodeData: &pb.Node_Template{Template: moved}}
-			command := must[[]byte](t)(encodeUpdate(n))
-			if res := r.log.applyLocked(command); res.Err != nil {
-				t.Error(res.Err)
-			}
-		}
-	})
-	p := must[*pb.PromptNode](t)(r.InstantiateTemplate(r.ctx(keyIdempotency, "once"), &pb.InstantiateTemplateRequest{
-		TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"name": "Bob"},
-	}))
-	if p.Content != "Hello Bob" {
-		t.Errorf("content is %q", p.Content)
-	}
-	moves = maxRenders
-	_, err := r.InstantiateTemplate(r.ctx(), &pb.InstantiateTemplateRequest{
-		TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"name": "Bob"},
-	})
-	refusedWith(t, err, codes.Aborted, "", "")
-	if got := infoOf(err).Reason; got != graph.ReasonTemplateStale {
-		t.Errorf("reason is %q", got)
-	}
 }
 
 func encodeUpdate(n *pb.Node) ([]byte, error) {

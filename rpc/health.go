@@ -1,18 +1,110 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"net/http"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
+
+// A healthLog is a [Log] that holds the health state of its node (cluster.Health), and computes it continuously.
+type healthLog interface {
+	// SetServiceChecks adds the checks that depend on the server.
+	SetServiceChecks(func() (read, indexes error))
+	// Health returns the checks that probes use.
+	Health() (read, write, indexes error)
+}
+
+// startHealth connects the server to the node's health state, and mounts the probe for load balancers.
+func (s *Server) startHealth() {
+	if node, ok := s.log.(healthLog); ok {
+		node.SetServiceChecks(s.serviceChecks)
+	}
+	s.gateway.Mount("/v1/ready", readOnly(http.HandlerFunc(s.serveBalancerProbe)))
+}
+
+// health returns the checks that probes use. Each is nil if it passes.
+func (s *Server) health() (read, write, indexes error) {
+	if node, ok := s.log.(healthLog); ok {
+		return node.Health()
+	}
+	read, indexes = s.serviceChecks()
+	return read, read, indexes
+}
+
+// serviceChecks checks the indexes only once the node can read, so that they must cover the log that it had to catch up on.
+func (s *Server) serviceChecks() (read, indexes error) {
+	if err := s.serving(); err != nil {
+		return err, nil
+	}
+	return nil, s.engine.Indexer.Ready()
+}
+
+// electionTime is how long a node without a leader still reports that it serves. Otherwise all nodes would report
+// NOT_SERVING during every election, and clients that use health checks would fail instead of waiting.
+const electionTime = time.Second
+
+// serving is the read check. It passes if this node is ready, or lost its leader less than electionTime ago.
+func (s *Server) serving() error {
+	if s.stop.Err() != nil {
+		return txn.ErrStopping
+	}
+	err, now := s.log.Ready(), int64(time.Since(s.started))
+	if err == nil && s.engine.ErasureReplayPending() {
+		return txn.ErrErasureReplay
+	}
+	if err == nil {
+		s.served.Store(true)
+		s.lostLeader.Store(0)
+		return nil
+	}
+	var log *LogError
+	if !errors.As(err, &log) || log.Kind != NoLeader || !s.served.Load() {
+		return err
+	}
+	s.lostLeader.CompareAndSwap(0, now)
+	if since := s.lostLeader.Load(); since == 0 || now-since < int64(electionTime) {
+		return nil
+	}
+	return err
+}
+
+// ready returns why an orchestrator should not send traffic to this node or restart the next one, or nil. An orchestrator
+// has no fallback when all nodes fail, so this ignores the lasting faults that replicas share: a full disk, and an index
+// that has failed repeatedly.
+func (s *Server) ready() error {
+	err, _, indexes := s.health()
+	if s.engine.Indexer.Failures.Load() <= 1 {
+		err = cmp.Or(err, indexes)
+	}
+	if err == nil && s.cfg.Awaits != nil {
+		return s.cfg.Awaits()
+	}
+	return err
+}
+
+// serveBalancerProbe answers 204 if this node can serve every kind of request, and otherwise 503, or 403 if the query asks
+// for it: on a 403 nginx tries the next node without taking this one out of service. The probe bypasses admission, because
+// load is no fault, and gives no cause, because it needs no credential.
+func (s *Server) serveBalancerProbe(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store")
+	switch unready := r.URL.Query().Get("unready"); {
+	case unready != "" && unready != "403" && unready != "503":
+		http.Error(w, "unready must be 403 or 503", http.StatusBadRequest)
+	case cmp.Or(s.health()) == nil:
+		w.WriteHeader(http.StatusNoContent)
+	case unready == "403":
+		w.WriteHeader(http.StatusForbidden)
+	default:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+}
 
 // Health reports whether this node can serve.
 func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, error) {
@@ -23,96 +115,4 @@ func (s *Server) Health(context.Context, *emptypb.Empty) (*pb.HealthResponse, er
 	return &pb.HealthResponse{
 		Status: status, Version: s.cfg.Version, UptimeSeconds: int64(time.Since(s.started) / time.Second),
 	}, nil
-}
-
-// GetMetrics returns the record counts of the caller's tenant, and this node's latency and the tenant's load on it over
-// the last minute.
-func (s *Server) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.MetricsResponse, error) {
-	st, err := s.engine.BeginRead(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer st.Close()
-	counts, err := txn.CountsOf(st.Graph)
-	if err != nil {
-		return nil, err
-	}
-	minute := s.metrics.LastMinute()
-	if minute.RequestsPerSecond, err = s.visibleRequestRate(callOf(ctx), minute.RequestsPerSecond); err != nil {
-		return nil, err
-	}
-	return &pb.MetricsResponse{
-		TotalNodes: counts.Nodes, TotalEdges: counts.Edges, TotalSessions: counts.Sessions, ActiveSessions: counts.ActiveSessions,
-		AvgWriteLatencyMs: minute.Write.Seconds() * 1e3, AvgReadLatencyMs: minute.Read.Seconds() * 1e3,
-		RequestsPerSecond: minute.RequestsPerSecond,
-	}, nil
-}
-
-// healthService implements grpc.health.v1, for Kubernetes and load balancers.
-type healthService struct {
-	grpc_health_v1.UnimplementedHealthServer
-	server *Server
-}
-
-// watchInterval is how often Watch polls the serving status.
-const watchInterval = 500 * time.Millisecond
-
-// healthServices returns the service names that can be checked; "" is the whole server.
-func healthServices() []string {
-	return []string{"", graphgrpc.MemoryGraphService_ServiceDesc.ServiceName, graphgrpc.GraphTransferService_ServiceDesc.ServiceName}
-}
-
-func (h *healthService) status(service string) (status grpc_health_v1.HealthCheckResponse_ServingStatus, known bool) {
-	for _, name := range healthServices() {
-		if name != service {
-			continue
-		}
-		if h.server.serving() != nil {
-			return grpc_health_v1.HealthCheckResponse_NOT_SERVING, true
-		}
-		return grpc_health_v1.HealthCheckResponse_SERVING, true
-	}
-	return grpc_health_v1.HealthCheckResponse_SERVICE_UNKNOWN, false
-}
-
-// Check returns the status of one service.
-func (h *healthService) Check(_ context.Context, req *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
-	status, known := h.status(req.GetService())
-	if !known {
-		return nil, &graph.Error{Kind: graph.NotFound, Message: "unknown service", ResourceType: "service", ResourceName: req.GetService()}
-	}
-	return &grpc_health_v1.HealthCheckResponse{Status: status}, nil
-}
-
-// List returns the status of all services.
-func (h *healthService) List(context.Context, *grpc_health_v1.HealthListRequest) (*grpc_health_v1.HealthListResponse, error) {
-	reply := &grpc_health_v1.HealthListResponse{Statuses: map[string]*grpc_health_v1.HealthCheckResponse{}}
-	for _, name := range healthServices() {
-		status, _ := h.status(name)
-		reply.Statuses[name] = &grpc_health_v1.HealthCheckResponse{Status: status}
-	}
-	return reply, nil
-}
-
-// Watch sends the status at once and whenever it changes. On shutdown it sends NOT_SERVING before the stream ends.
-func (h *healthService) Watch(req *grpc_health_v1.HealthCheckRequest, stream grpc.ServerStreamingServer[grpc_health_v1.HealthCheckResponse]) error {
-	ctx, lastSent := stream.Context(), grpc_health_v1.HealthCheckResponse_UNKNOWN
-	ticker := time.NewTicker(watchInterval)
-	defer ticker.Stop()
-	for {
-		if status, _ := h.status(req.GetService()); status != lastSent {
-			lastSent = status
-			if err := stream.Send(&grpc_health_v1.HealthCheckResponse{Status: status}); err != nil {
-				return err
-			}
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			if status, known := h.status(req.GetService()); known && status != lastSent {
-				_ = stream.Send(&grpc_health_v1.HealthCheckResponse{Status: status}) // fails if the peer has disconnected
-			}
-			return context.Cause(ctx)
-		}
-	}
 }

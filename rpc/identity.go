@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/keys"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -59,8 +60,10 @@ func (c Credentials) validate() error {
 
 func (s *Server) newAuthenticator() (*auth.Authenticator, error) {
 	c := s.cfg.Credentials
+	barrier := func(ctx context.Context) error { return s.engine.Barrier(ctx) } // the engine is created later
+	cache := &keys.Cache{Store: s.machine.Store(), Barrier: barrier}
 	return auth.New(auth.Config{
-		Required: c.Required, StaticKeys: c.StaticKeys, OIDC: c.oidc(), Keys: &keyCache{server: s}, Now: s.cfg.Clock, Logger: s.logger,
+		Required: c.Required, StaticKeys: c.StaticKeys, OIDC: c.oidc(), Keys: cache, Now: s.cfg.Clock, Logger: s.logger,
 		TicketKeys: s.ticketKeys,
 	})
 }
@@ -115,7 +118,7 @@ func (s *Server) refuseUnauthenticated(ctx context.Context, fullMethod string) e
 		return nil
 	}
 	c := newCall(fullMethod)
-	if _, err := s.authenticate(withCall(ctx, c), c); err != nil {
+	if _, err := s.authenticate(txn.WithCall(ctx, &c.Call), c); err != nil {
 		return s.refuseAt(ctx, "identity", c, err)
 	}
 	return nil

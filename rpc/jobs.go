@@ -56,14 +56,6 @@ func (s *Server) refreshQuarantines(ctx context.Context) error {
 	return s.eachTenant(ctx, s.memories.Quarantines.Refresh)
 }
 
-// keepQuarantined stores what the tenant's quarantines have reached. A failure is only logged, because deletions must also
-// work at a full quota or disk.
-func (s *Server) keepQuarantined(ctx context.Context) {
-	if err := s.memories.Quarantines.KeepReached(ctx); err != nil {
-		s.logger.Warn("a source quarantine may miss what it reached since its last refresh", "error", err)
-	}
-}
-
 // eachTenant runs tasks for each tenant. A suspended tenant accepts only deletions: its other work waits, without failing.
 func (s *Server) eachTenant(ctx context.Context, tasks ...func(context.Context) error) error {
 	return s.Archives().EachTenant(ctx, func(ctx context.Context) (failure error) {

@@ -12,6 +12,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
@@ -31,7 +32,7 @@ func TestTenantJobsRunAndReportFailuresWithoutTheirText(t *testing.T) {
 		r := start(t, func(c *Config) { c.Cluster = cluster })
 		r.putMemory(&pb.PutMemoryRequest{Key: "gone", Text: "x", TtlSeconds: 60})
 		r.log.set(func() { r.log.stamp += int64(time.Hour) })
-		r.server.startTenantJob("broken", func(context.Context) error { return errors.Join(errors.New("private"), errNoVault) })
+		r.server.startTenantJob("broken", func(context.Context) error { return errors.Join(errors.New("private"), archives.ErrNoVault) })
 		time.Sleep(2*tenantJobInterval + time.Second)
 		if left := r.nodesOf(memory.Type); len(left) > 0 {
 			t.Errorf("not expired: %v", left)

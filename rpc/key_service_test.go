@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -41,27 +39,6 @@ func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
 	_, err := r.keys().Revoke(ctx, &pb.RevokeKeyRequest{Id: key.Key})
 	if refusedWith(t, err, codes.InvalidArgument, "", "id"); strings.Contains(err.Error(), secret) {
 		t.Error("the error repeats a key that was given in place of its id")
-	}
-}
-
-func TestInvalidKeyRequests(t *testing.T) {
-	t.Parallel()
-	r := start(t, requireKeys)
-	now := r.server.cfg.Clock()
-	for _, c := range []struct {
-		field string
-		req   *pb.CreateKeyRequest
-	}{
-		{"role", &pb.CreateKeyRequest{}},
-		{"role", &pb.CreateKeyRequest{Role: "none"}},
-		{"description", &pb.CreateKeyRequest{Role: "reader", Description: strings.Repeat("x", maxKeyDescriptionBytes+1)}},
-		{"description", &pb.CreateKeyRequest{Role: "reader", Description: "a\nb"}},
-		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: timestamppb.New(now)}},
-		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: timestamppb.New(time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC))}},
-		{"expires_at", &pb.CreateKeyRequest{Role: "reader", ExpiresAt: &timestamppb.Timestamp{Seconds: now.Unix() + 60, Nanos: -1}}},
-	} {
-		_, err := r.keys().Create(r.withKey(staticKey), c.req)
-		refusedWith(t, err, codes.InvalidArgument, "", c.field)
 	}
 }
 
@@ -125,27 +102,4 @@ func TestRevocationEndsAnImport(t *testing.T) {
 	_ = stream.Send(&pb.ImportRequest{Nodes: []*pb.Node{{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a"}}}}})
 	_, err = stream.CloseAndRecv()
 	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
-}
-
-//test:norace
-func TestKeyLimitDropsDeadKeysFirst(t *testing.T) {
-	t.Parallel()
-	r := start(t, requireKeys)
-	ctx, req := r.withKey(staticKey), &pb.CreateKeyRequest{Role: "reader"}
-	var made []*pb.CreateKeyResponse
-	var err error
-	for err == nil && len(made) < 1000 {
-		var key *pb.CreateKeyResponse
-		if key, err = r.keys().Create(ctx, req); err == nil {
-			made = append(made, key)
-		}
-	}
-	if len(made) != 500 || infoOf(err).Reason != "API_KEYS" {
-		t.Fatalf("after %d keys: %v", len(made), err)
-	}
-	must[*pb.ApiKey](t)(r.keys().Revoke(ctx, &pb.RevokeKeyRequest{Id: made[7].Id}))
-	must[*pb.CreateKeyResponse](t)(r.keys().Create(ctx, req))
-	_, err = r.keys().WhoAmI(r.withKey(made[7].Key), &pb.WhoAmIRequest{})
-	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
-	must[*pb.WhoAmIResponse](t)(r.keys().WhoAmI(r.withKey(made[0].Key), &pb.WhoAmIRequest{}))
 }

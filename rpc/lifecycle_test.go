@@ -44,7 +44,7 @@ func TestStandardHealth(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	client := grpc_health_v1.NewHealthClient(r.conn)
-	for _, service := range healthServices() {
+	for _, service := range []string{"", "llm.memory.graph.v1.MemoryGraphService", "llm.memory.graph.v1.GraphTransferService"} {
 		got := must[*grpc_health_v1.HealthCheckResponse](t)(client.Check(r.ctx(), &grpc_health_v1.HealthCheckRequest{Service: service}))
 		if got.Status != grpc_health_v1.HealthCheckResponse_SERVING {
 			t.Errorf("%q is %v", service, got.Status)

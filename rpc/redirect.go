@@ -220,5 +220,5 @@ func redirectedCall(ctx context.Context, request *peerpb.ExecuteRequest) (contex
 	if address, err := netip.ParseAddrPort(request.Address); err == nil {
 		ctx = peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(address)})
 	}
-	return withCall(tenantctx.With(ctx, c.Tenant), c), c
+	return txn.WithCall(tenantctx.With(ctx, c.Tenant), &c.Call), c
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // startPCI returns a server that has the policy `cards` of level pci.
 func startPCI(t *testing.T) *archiveRig {
 	a := startArchiveRig(t, guarded(t, "mask"))
 	set, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: &logpb.PluginSetting{
-		Name: cardPlugin, Digest: "1.0.0", Enabled: true, OnError: "refuse", Config: []byte("{}"),
+		Name: "pii_redactor", Digest: "1.0.0", Enabled: true, OnError: "refuse", Config: []byte("{}"),
 	}}}})
 	if err = errors.Join(err, a.log.apply(set).Err); err != nil {
 		t.Fatal(err)
@@ -34,7 +35,7 @@ func TestPCISessionsRefuseCheckpoints(t *testing.T) {
 		req := checkpointOf(thread, "2", testCard)
 		req.SessionMetadata = metadata
 		_, err := a.checkpoints().Put(a.ctx(), req)
-		wantRefusal(t, err, codes.FailedPrecondition, reasonUnmet, "refuses checkpoints")
+		wantRefusal(t, err, codes.FailedPrecondition, txn.ReasonLevelUnmet, "refuses checkpoints")
 	}
 	unmet := func() string {
 		return must[*pb.ListRetentionPoliciesResponse](t)(a.ListPolicies(a.ctx(), &pb.ListRetentionPoliciesRequest{})).Policies[0].Unmet
@@ -65,12 +66,12 @@ func TestPCISessionsRefuseImportsThatPluginsDoNotRead(t *testing.T) {
 	plain := must[*pb.ImportResponse](t)(a.importChunks(&pb.ImportRequest{Nodes: chat("plain").Nodes, WithoutPlugins: true}))
 	a.policy(&pb.RetentionPolicy{Name: "cards", Level: "pci", IsDefault: true})
 	_, err := a.importChunks(chunks...)
-	wantRefusal(t, err, codes.FailedPrecondition, reasonUnmet, "refuses checkpoints")
+	wantRefusal(t, err, codes.FailedPrecondition, txn.ReasonLevelUnmet, "refuses checkpoints")
 	response := &pb.ResponseNode{PromptId: a.prompt(a.under("cards"), "a").Id, Content: testCard, TokenUsage: &pb.TokenUsage{}}
 	_, err = a.importChunks(&pb.ImportRequest{WithoutPlugins: true, Nodes: []*pb.Node{
 		{Id: "r", Type: pb.NodeType_NODE_TYPE_RESPONSE, NodeData: &pb.Node_Response{Response: response}},
 	}})
-	wantRefusal(t, err, codes.FailedPrecondition, reasonUnmet, "refuses an import without plugins")
+	wantRefusal(t, err, codes.FailedPrecondition, txn.ReasonLevelUnmet, "refuses an import without plugins")
 	again := must[*pb.ImportResponse](t)(a.importChunks(&pb.ImportRequest{Nodes: chat("plain").Nodes, WithoutPlugins: true}))
 	if again.NodesUnchanged != plain.NodesCreated || a.logged(testCard) > 0 {
 		t.Errorf("a repeated import: %v; %d commands have the card", again, a.logged(testCard))

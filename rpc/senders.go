@@ -33,7 +33,7 @@ func (s *Server) registerSenders(services grpc.ServiceRegistrar) *tally.Table {
 	}
 	own := s.cfg.Senders
 	graphgrpc.RegisterSenderServiceServer(services, &senders.Service{Graph: s.engine, Table: own.table, NodeID: s.cfg.NodeID, Peers: own.peers})
-	s.metrics.Registry().MustRegister(newSenderCounters(s))
+	s.metrics.Registry().MustRegister(senders.NewCollector(s.engine, own.table))
 	return own.table
 }
 

@@ -14,19 +14,22 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/reflection"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/audit"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/tenants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/portmux"
@@ -52,6 +55,10 @@ const (
 	agedGrace = time.Minute
 )
 
+// scansPerProcessor bounds the queries that scan records one by one. Hundreds of them would starve Raft's heartbeats of
+// CPU and cause an election.
+const scansPerProcessor = 4
+
 // Server serves the API on one listener.
 type Server struct {
 	graphgrpc.UnimplementedMemoryGraphServiceServer
@@ -62,35 +69,35 @@ type Server struct {
 	metrics *telemetry.Metrics
 	logger  hclog.Logger
 	chain   chain
-	// audit queues the audit records that no call waits for.
-	audit *audit.Recorder
+	// audit commits the records of the audit stages.
+	audit *auditlog.Writer
 	// authenticator identifies callers.
 	authenticator *auth.Authenticator
 	// admission enforces the limits on calls, memory and snapshots.
 	admission *admission.Controller
 	// scanning is a semaphore for the queries that scan records one by one.
 	scanning chan struct{}
-	// engine is the read and write path. memories and erasures are the features that also work in the background.
+	// engine is the read and write path. The services below it are those that the server or other features call.
 	engine       *txn.Engine
+	graph        *graphapi.Service
+	events       *events.Service
+	archives     *archives.Service
+	retention    *retention.Service
 	memories     *memory.Service
 	erasures     *erase.Service
 	sessionIndex selection.Index
 	// embedding is nil unless an embedding endpoint is configured.
 	embedding *embedding.Job
 	extractor *extract.Extractor
-	// eventStreams counts the open event streams.
-	eventStreams atomic.Int64
-	grpc         *admission.GRPCServer
-	gateway      *gateway.Gateway
-	web          *http.Server
-	tls          *serverTLS
-	started      time.Time
+	grpc      *admission.GRPCServer
+	gateway   *gateway.Gateway
+	web       *http.Server
+	tls       *serverTLS
+	started   time.Time
 	// served is true once the node has been seen ready. lostLeader is when it was first seen without a leader, in
 	// nanoseconds since started, and 0 while it has one.
 	served     atomic.Bool
 	lostLeader atomic.Int64
-	// archiver implements ArchiveService. It is nil if no vault is configured.
-	archiver atomic.Pointer[Archiver]
 	// tenants caches the rows of tenants, and holds their load on this node.
 	tenants *tenancy.Directory
 
@@ -120,8 +127,10 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
 	s.metrics = telemetry.New(telemetry.Options{
-		Methods: methods(), Counts: s.counts, Tenants: s.tenantGauges, Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members,
+		Methods: methods(), Cache: s.cache, Disk: cfg.Disk, Members: cfg.Members,
 		Events: cfg.Events, Plugins: s.pluginSeries,
+		Counts:  func() (telemetry.Counts, error) { return tenants.Counts(s.engine) },
+		Tenants: func() ([]telemetry.Tenant, error) { return tenants.Gauges(s.engine) },
 	})
 	if cfg.Plugins != nil {
 		cfg.Plugins.Watch(plugin.Events{Begin: tracing.Hook, Ran: s.metrics.PluginRan, Failed: s.metrics.PluginFailed})
@@ -149,10 +158,10 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.mountMCP()
 	s.mountLangfuse()
 	s.web = s.newGatewayServer()
-	s.audit = audit.NewRecorder(s.prepareAudit, s.logger)
-	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.engine = s.newEngine()
+	s.audit = auditlog.NewWriter(s.engine, cfg.AuditRetention)
+	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
@@ -172,31 +181,6 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
-}
-
-func (s *Server) registerServices(services transports) {
-	cfg := s.cfg
-	graphgrpc.RegisterMemoryGraphServiceServer(services, s)
-	s.registerFeatures(services)
-	s.registerTransfer(services)
-	graphgrpc.RegisterKeyServiceServer(services, &keyService{server: s})
-	graphgrpc.RegisterEncryptionServiceServer(services, &encryptionService{status: cfg.EncryptionStatus})
-	if cfg.Cluster != nil {
-		graphgrpc.RegisterClusterServiceServer(services, &clusterService{cluster: cfg.Cluster})
-	}
-	if cfg.Fleet != nil {
-		graphgrpc.RegisterPluginServiceServer(services, &pluginService{fleet: cfg.Fleet})
-	}
-	graphgrpc.RegisterArchiveServiceServer(services, &archiveService{Server: s})
-	graphgrpc.RegisterAuditServiceServer(services, &auditService{Server: s})
-	graphgrpc.RegisterTenantServiceServer(services, &tenantService{Server: s})
-	graphgrpc.RegisterRegistryServiceServer(services, &registryService{Registry: cfg.Registry})
-	if cfg.Health {
-		grpc_health_v1.RegisterHealthServer(services, &healthService{server: s})
-	}
-	if cfg.Reflection {
-		reflection.Register(services)
-	}
 }
 
 func (s *Server) grpcOptions() []grpc.ServerOption {

@@ -19,6 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -191,10 +193,10 @@ func sentinelRows() []struct {
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
 		{txn.ErrErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
 		{derived.ErrBehind, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
-		{errNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
-		{errVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
-		{errNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},
-		{errRegistryDown, statusRow{codes.Unavailable, "REGISTRY_UNAVAILABLE", 30 * time.Second}, ""},
+		{archives.ErrNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
+		{archives.ErrVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
+		{admin.ErrNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},
+		{admin.ErrRegistryDown, statusRow{codes.Unavailable, "REGISTRY_UNAVAILABLE", 30 * time.Second}, ""},
 		{errStalled, statusRow{codes.ResourceExhausted, "READ_TOO_SLOWLY", 0}, ""},
 		{context.DeadlineExceeded, statusRow{codes.DeadlineExceeded, "DEADLINE_EXCEEDED", 0}, ""},
 		{context.Canceled, statusRow{codes.Canceled, "CANCELLED", 0}, "the call was cancelled"},

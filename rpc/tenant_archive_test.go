@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/vaulttest"
 )
 
 // twin creates a tenant with a copy of the graph of `default`, ids included, and returns its admin.
@@ -52,11 +53,11 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 	if err := errors.Join(err, payload.Close()); err != nil {
 		t.Fatal(err)
 	}
-	a.vault.open = func(archive.Manifest, []byte) (archive.Manifest, []byte) { return m, body }
+	a.vault.OnOpen = func(archive.Manifest, []byte) (archive.Manifest, []byte) { return m, body }
 	if _, err := acme.Restore(a.ctx(), &pb.RestoreSessionRequest{SessionId: id}); err == nil || !strings.Contains(err.Error(), "another session or tenant") {
 		t.Errorf("restore from another tenant's archive: %v", err)
 	}
-	a.vault.open = nil
+	a.vault.OnOpen = nil
 	acme.restoreNow(id)
 	a.restoreNow(id)
 }
@@ -66,7 +67,7 @@ func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
 	a := startArchiveRig(t)
 	acme := a.twin("acme")
 	theirs := a.archiveNow(a.session().Id)
-	a.config.Vault = emptyVault(t)
+	a.config.Vault = vaulttest.Empty(t)
 	a.server.SetArchiver(archival.New(a.config))
 	_, err := acme.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: acme.session().Id})
 	wantRefusal(t, err, codes.FailedPrecondition, "OTHER_VAULT", "wrong vault")
@@ -107,7 +108,7 @@ func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
 	a := startArchiveRig(t)
 	id := a.session().Id
 	acme := a.twin("acme")
-	if _, err := a.server.Archives().Look(t.Context(), id); !errors.Is(err, errNoTenant) {
+	if _, err := a.server.Archives().Look(t.Context(), id); err == nil || !strings.Contains(err.Error(), "names no tenant") {
 		t.Errorf("work without a tenant: %v", err)
 	}
 	runUntil := func(run func(context.Context), done func() bool) {

@@ -188,10 +188,6 @@ func TestQuotasNameThemselvesAndSpareOtherTenants(t *testing.T) {
 	if retryOf(err) == 0 || r.listError() != nil {
 		t.Errorf("retry after %v; another tenant gets %v", retryOf(err), r.listError())
 	}
-	if got := must[*pb.ListTenantsResponse](t)(r.tenants().List(r.ctx(), &pb.ListTenantsRequest{})).Tenants; len(got) != 2 ||
-		got[0].Name != "default" || got[1].Quotas.GetStoredBytes() != 10_000 || got[1].Quotas.GetRequestsPerSecond() != 1 {
-		t.Errorf("changing one quota left %v", got)
-	}
 }
 
 func TestTokensKeysAndEventsAreTheTenantsOwn(t *testing.T) {

@@ -125,3 +125,5 @@ func TestArchiveAndRestoreKeepWrittenBy(t *testing.T) {
 		t.Errorf("the graph was\n%s\nand is\n%s", before, got)
 	}
 }
+
+const noSuchSession = "00000000-0000-4000-8000-000000000000"

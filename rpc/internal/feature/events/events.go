@@ -1,0 +1,410 @@
+// Package events streams the committed events of a tenant or a session, in order and from any retained position.
+//
+// It queues nothing for a slow reader, and holds no snapshot while it sends.
+package events
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// Limits on what a follower reads from one snapshot before it closes it. Nothing is queued for a slow follower: it
+// continues from the store later.
+const (
+	maxChunkEvents = 512
+	maxChunkBytes  = 1 << 20
+	maxChunkRows   = 1 << 14 // those that are not of the wanted types included
+)
+
+// HeaderLastEvent is the reply header with the id of the tenant's newest event.
+const HeaderLastEvent = "memory-graph-last-event"
+
+// Service implements the event streams of MemoryGraphService.
+type Service struct {
+	Engine *txn.Engine
+	// followers counts the open streams.
+	followers atomic.Int64
+}
+
+// StreamEvents streams the events of the caller's tenant in commit order.
+func (s *Service) StreamEvents(req *pb.StreamEventsRequest, stream grpc.ServerStreamingServer[pb.Event]) error {
+	ctx := stream.Context()
+	if err := checkEventTypes(req.GetEventTypes()); err != nil {
+		return err
+	}
+	f := &follower{service: s, tenant: txn.TenantOf(ctx), types: req.GetEventTypes()}
+	f.send = stream.Send
+	session := ""
+	if req.SessionId != nil {
+		id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+		if err != nil {
+			return err
+		}
+		session = id
+	}
+	if err := f.start(ctx, stream, session, req.GetAfterEventId(), req.GetFromBeginning()); err != nil {
+		return err
+	}
+	return f.follow(ctx)
+}
+
+// SubscribeToSession streams the events of a session until it is deleted.
+func (s *Service) SubscribeToSession(req *pb.SubscribeRequest, stream grpc.ServerStreamingServer[pb.SessionEvent]) error {
+	ctx := stream.Context()
+	id, err := graph.CheckSessionID("session_id", req.GetSessionId())
+	if err != nil {
+		return err
+	}
+	f := &follower{service: s, tenant: txn.TenantOf(ctx), ends: true}
+	f.send = func(e *pb.Event) error { return stream.Send(&pb.SessionEvent{Event: e, SessionId: id}) }
+	if err := f.start(ctx, stream, id, req.GetAfterEventId(), req.GetFromBeginning()); err != nil {
+		return err
+	}
+	return f.follow(ctx)
+}
+
+func checkEventTypes(types []pb.EventType) error {
+	if err := txn.AtMost("event_types", len(types), graph.MaxEventTypesInFilter); err != nil {
+		return err
+	}
+	for i, t := range types {
+		if _, known := pb.EventType_name[int32(t)]; !known || t == pb.EventType_EVENT_TYPE_UNSPECIFIED {
+			return graph.Invalidf(txn.At("event_types", i), "%v is not an event type", t)
+		}
+	}
+	return nil
+}
+
+// A follower sends the events after a cursor to one caller.
+type follower struct {
+	service *Service
+	tenant  graph.Tenant
+	// session restricts the stream to the events of one session; 0 means all.
+	session graph.Position
+	types   []pb.EventType // empty for all
+	// after is the cursor: everything up to it has been sent.
+	after store.EventKey
+	// ends is true if the stream ends with the deletion of the session, and over once that event has been sent.
+	ends, over bool
+	// send passes an event on.
+	send func(*pb.Event) error
+}
+
+// start determines the starting cursor and sends the headers.
+func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session, afterID string, fromBeginning bool) error {
+	if afterID != "" && fromBeginning {
+		return graph.Invalidf("from_beginning", "cannot be combined with "+afterField)
+	}
+	st, err := f.service.Engine.BeginStreamRead(ctx)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	sys := st.System()
+	if afterID != "" {
+		if f.after, err = parseEventID(afterID, sys.Lineage); err != nil {
+			return err
+		}
+		if f.after.Revision > st.Revision {
+			return noSuchEventYet(afterID, st.Revision)
+		}
+		if seeded.ResumeRepeatsEvent {
+			f.after = before(f.after)
+		}
+	}
+	created := store.EventKey{}
+	if session != "" {
+		if created, err = f.restrict(st, session, afterID != ""); err != nil {
+			return err
+		}
+	}
+	switch {
+	case afterID != "":
+	case fromBeginning:
+		if session != "" {
+			f.after = before(created)
+		}
+		if f.after.Less(sys.Trimmed) {
+			f.after = sys.Trimmed
+		}
+	default:
+		f.after = endOf(st.Revision)
+	}
+	if err := f.checkRetained(st.Snapshot); err != nil {
+		return err
+	}
+	return sendHeaders(stream, st.Snapshot, f.tenant)
+}
+
+// restrict restricts the follower to a session and returns the key of the session's first event. A follower that
+// resumes may name a session that has since been deleted; its stream ends with the deletion.
+func (f *follower) restrict(st *txn.Snapshot, session string, resumes bool) (created store.EventKey, err error) {
+	_, rec, missing := stored.GetSession(st.Graph, session)
+	if missing == nil {
+		f.session = rec.Position
+		return store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal}, nil
+	}
+	var refusal *graph.Error
+	if !resumes || !errors.As(missing, &refusal) {
+		return store.EventKey{}, missing
+	}
+	if err := f.checkRetained(st.Snapshot); err != nil {
+		return store.EventKey{}, err
+	}
+	for row, err := range st.Events(f.tenant, before(f.after), 0) {
+		if err != nil {
+			return store.EventKey{}, err
+		}
+		stored := &logpb.StoredEvent{}
+		if row.Key != f.after || row.Session == 0 {
+			break
+		}
+		if err := proto.Unmarshal(row.Body, stored); err != nil {
+			return store.EventKey{}, fmt.Errorf("event %s: %w", eventID(st.System().Lineage, row.Key), err)
+		}
+		if stored.SessionId != session {
+			break
+		}
+		f.session = row.Session
+		f.ends = true
+		f.over = deletes(stored)
+		return store.EventKey{}, nil
+	}
+	return store.EventKey{}, missing
+}
+
+// deletes reports whether an event is the deletion of a session, which is its last.
+func deletes(e *logpb.StoredEvent) bool {
+	return e.Type == pb.EventType_EVENT_TYPE_SESSION_CLOSED && e.Reason == "deleted"
+}
+
+// sendHeaders sends the headers of an event stream at once. A caller that has received them misses no later event.
+func sendHeaders(stream grpc.ServerStream, snap *store.Snapshot, t graph.Tenant) error {
+	last := ""
+	key, ok, err := snap.LastEvent(t)
+	if err != nil {
+		return err
+	}
+	if ok {
+		last = eventID(snap.System().Lineage, key)
+	}
+	return stream.SendHeader(metadata.Pairs(HeaderLastEvent, last))
+}
+
+// checkRetained returns an error if events after the follower's cursor have been trimmed.
+func (f *follower) checkRetained(snap *store.Snapshot) error {
+	if !f.after.Less(snap.System().Trimmed) {
+		return nil
+	}
+	oldest, ok, err := snap.FirstEvent(f.tenant)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return trimmedEvents("")
+	}
+	return trimmedEvents(eventID(snap.System().Lineage, oldest))
+}
+
+// A blocked follower keeps the chunk that it has read. All followers together hold at most maxHeldEvents.
+const (
+	maxHeldEvents  = 256 << 10
+	minChunkEvents = 8
+)
+
+// chunkEvents returns how many events a follower may read at a time, given the number of followers.
+func (s *Service) chunkEvents() int {
+	return int(min(max(maxHeldEvents/max(s.followers.Load(), 1), minChunkEvents), maxChunkEvents))
+}
+
+// follow sends events as they come, until the last one or until the stream ends.
+func (f *follower) follow(ctx context.Context) error {
+	f.service.followers.Add(1)
+	defer f.service.followers.Add(-1)
+	for !f.over {
+		changed := f.service.Engine.Machine.Changed()
+		chunk, more, err := f.chunk()
+		if err != nil {
+			return err
+		}
+		for _, e := range chunk {
+			if err := f.send(e); err != nil {
+				return err
+			}
+		}
+		if f.over {
+			return nil
+		}
+		if more && ctx.Err() == nil {
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// skipUnrelated advances the cursor without opening a snapshot if no new event concerns this follower, which is the
+// common case, and reports whether it did.
+func (f *follower) skipUnrelated() bool {
+	upTo, quiet := f.service.Engine.Machine.Store().Quiet(f.after, func(m store.Mark) bool {
+		inSession := f.session == 0 || m.Session == f.session
+		return m.Tenant == f.tenant && inSession && f.shows(m.Type)
+	})
+	if end := endOf(upTo); quiet && f.after.Less(end) {
+		f.after = end
+	}
+	return quiet
+}
+
+// shows reports whether an event type was requested or may end the stream.
+func (f *follower) shows(t pb.EventType) bool {
+	mayEnd := f.ends && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
+	return len(f.types) == 0 || slices.Contains(f.types, t) || mayEnd
+}
+
+// chunk reads the next events from the current state and advances the cursor. more is true if others remain.
+func (f *follower) chunk() (events []*pb.Event, more bool, err error) {
+	if skipped := f.skipUnrelated(); skipped {
+		return nil, false, nil
+	}
+	snap := f.service.Engine.Machine.Store().Snapshot()
+	defer snap.Close()
+	if err := snap.Err(); err != nil {
+		return nil, false, err
+	}
+	if err := f.checkRetained(snap); err != nil {
+		return nil, false, err
+	}
+	decoder, err := fsm.NewTeller(snap)
+	if err != nil {
+		return nil, false, err
+	}
+	most := f.service.chunkEvents()
+	lineage := snap.System().Lineage
+	size := 0
+	rows := 0
+	for row, err := range snap.Events(f.tenant, f.after, f.session) {
+		if err != nil {
+			return nil, false, err
+		}
+		if len(events) == most || size > maxChunkBytes || rows == maxChunkRows {
+			return events, true, nil
+		}
+		f.after = row.Key
+		rows++
+		if f.session != 0 && row.Session != f.session {
+			continue
+		}
+		if !f.shows(row.Type) {
+			continue
+		}
+		wanted := len(f.types) == 0 || slices.Contains(f.types, row.Type)
+		stored, err := decoder.Event(row.Key, f.tenant, row.Body)
+		if err != nil {
+			return nil, false, err
+		}
+		if wanted {
+			size += len(row.Body)
+			events = append(events, EventOf(lineage, row.Key, stored))
+		}
+		f.over = f.ends && deletes(stored)
+		if f.over {
+			return events, false, nil
+		}
+	}
+	if end := endOf(fsm.Revision(snap.System())); f.after.Less(end) {
+		f.after = end
+	}
+	return events, false, nil
+}
+
+// EventOf converts a stored event to its API form.
+func EventOf(lineage uint32, k store.EventKey, e *logpb.StoredEvent) *pb.Event {
+	return &pb.Event{
+		Id: eventID(lineage, k), Type: e.Type, Timestamp: graph.Timestamp(e.Instant), Payload: graph.EventPayload(e),
+		Revision: uint64(k.Revision), Chain: e.Chain,
+	}
+}
+
+const afterField = "after_event_id"
+
+// eventID returns `<lineage 8 hex>-<revision 16 hex>-<ordinal 8 hex>`, which sorts as text within a lineage.
+func eventID(lineage uint32, k store.EventKey) string {
+	return fmt.Sprintf("%08x-%016x-%08x", lineage, uint64(k.Revision), k.Ordinal)
+}
+
+var eventIDShape = regexp.MustCompile(`^([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{8})$`)
+
+// parseEventID reads the id of an event of this lineage.
+func parseEventID(id string, lineage uint32) (store.EventKey, error) {
+	parts := eventIDShape.FindStringSubmatch(id)
+	if parts == nil {
+		return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", txn.ClipField(id))
+	}
+	var n [3]uint64
+	for i := range n {
+		v, err := strconv.ParseUint(parts[i+1], 16, 64)
+		if err != nil {
+			return store.EventKey{}, graph.Invalidf(afterField, "%q is not an event id", id)
+		}
+		n[i] = v
+	}
+	if uint32(n[0]) != lineage {
+		return store.EventKey{}, txn.LineageChanged(afterField, uint32(n[0]), lineage)
+	}
+	return store.EventKey{Revision: graph.Revision(n[1]), Ordinal: uint32(n[2])}, nil
+}
+
+// endOf returns the cursor after all events of a revision.
+func endOf(r graph.Revision) store.EventKey {
+	return store.EventKey{Revision: r, Ordinal: math.MaxUint32}
+}
+
+// before returns the cursor just before an event.
+func before(k store.EventKey) store.EventKey {
+	if k.Ordinal > 0 {
+		return store.EventKey{Revision: k.Revision, Ordinal: k.Ordinal - 1}
+	}
+	return endOf(k.Revision - 1)
+}
+
+// noSuchEventYet refuses to resume after an event that has not happened.
+func noSuchEventYet(id string, last graph.Revision) error {
+	return &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENT_NOT_YET",
+		Message: fmt.Sprintf("%s: %s does not exist yet: the graph is at revision %d", afterField, id, last)}
+}
+
+// trimmedEvents refuses to resume where events are missing, and names the oldest one that is still there.
+func trimmedEvents(oldest string) error {
+	message := "events after the given one are no longer retained"
+	if oldest != "" {
+		message += "; the oldest is " + oldest
+	}
+	return &txn.MetadataError{
+		Err:      &graph.Error{Kind: graph.OutOfRange, Field: afterField, Reason: "EVENTS_TRIMMED", Message: message},
+		Metadata: map[string]string{"oldest_event_id": oldest},
+	}
+}
