@@ -17,7 +17,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// A Graph is an engine whose log applies each command at once. It is for one goroutine.
+// A Graph is an engine whose log applies each command at once. Commands may be concurrent, but a test uses the
+// fields only between calls.
 type Graph struct {
 	*txn.Engine
 	// Now is the clock. Each command advances it by a second.
@@ -26,6 +27,14 @@ type Graph struct {
 	Commands [][]byte
 
 	t testing.TB
+	// applying serializes commands. ticking guards Now while they run.
+	applying, ticking sync.Mutex
+}
+
+func (g *Graph) clock() time.Time {
+	g.ticking.Lock()
+	defer g.ticking.Unlock()
+	return g.Now
 }
 
 // New returns an empty graph that maintains the consumers' data. When the test ends, it checks the state's consistency.
@@ -38,7 +47,7 @@ func New(t testing.TB, consumers ...derived.Consumer) *Graph {
 func NewOn(t testing.TB, rows *store.Store, consumers ...derived.Consumer) *Graph {
 	t.Helper()
 	g := &Graph{Now: time.Date(2026, 3, 1, 12, 0, 1, 0, time.UTC), t: t}
-	g.Engine = Must(txn.OpenOn(t.Context(), rows, func() time.Time { return g.Now }))(t)
+	g.Engine = Must(txn.OpenOn(t.Context(), rows, g.clock))(t)
 	g.Log, g.Indexer = log{g.Log, g}, derived.New(rows, g.Logger, consumers...)
 
 	var indexing sync.WaitGroup
@@ -98,6 +107,12 @@ type log struct {
 }
 
 func (l log) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
-	l.graph.Now, l.graph.Commands = l.graph.Now.Add(time.Second), append(l.graph.Commands, command)
+	g := l.graph
+	g.applying.Lock()
+	defer g.applying.Unlock()
+	g.Commands = append(g.Commands, command)
+	g.ticking.Lock()
+	g.Now = g.Now.Add(time.Second)
+	g.ticking.Unlock()
 	return l.Log.Propose(ctx, command)
 }
