@@ -163,7 +163,8 @@ func newestRecords(st *txn.Snapshot, chain string, below uint64) iter.Seq2[*pb.A
 			return
 		}
 		advance := func(s *source) (ok bool) {
-			if s.record, err, _ = s.next(); err != nil {
+			s.record, err, _ = s.next()
+			if err != nil {
 				yield(nil, err)
 			}
 			return err == nil

@@ -121,7 +121,8 @@ func (f *follower) start(ctx context.Context, stream grpc.ServerStream, session,
 	defer st.Close()
 	sys := st.System()
 	if afterID != "" {
-		if f.after, err = parseEventID(afterID, sys.Lineage); err != nil {
+		f.after, err = parseEventID(afterID, sys.Lineage)
+		if err != nil {
 			return err
 		}
 		if f.after.Revision > st.Revision {

@@ -119,10 +119,12 @@ func (q *parsedQuery) finish(nodes int) {
 func parseQuery(req *pb.QueryRequest, defaultLimit int) (*parsedQuery, error) {
 	q := &parsedQuery{}
 	var err error
-	if q.Query, err = graph.NewQuery(req); err != nil {
+	q.Query, err = graph.NewQuery(req)
+	if err != nil {
 		return nil, err
 	}
-	if q.sessions, err = selection.NewMetadata(nil, req.GetSessionKey(), req.GetUser()); err != nil {
+	q.sessions, err = selection.NewMetadata(nil, req.GetSessionKey(), req.GetUser())
+	if err != nil {
 		return nil, err
 	}
 	q.limit, q.offset, err = checkPaging(req.GetLimit(), req.GetOffset(), defaultLimit)

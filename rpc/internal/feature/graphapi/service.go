@@ -54,7 +54,8 @@ func (s *Service) GetMetrics(ctx context.Context, _ *emptypb.Empty) (*pb.Metrics
 		return nil, err
 	}
 	minute := s.Engine.Metrics.LastMinute()
-	if minute.RequestsPerSecond, err = s.visibleRequestRate(txn.CallOf(ctx), minute.RequestsPerSecond); err != nil {
+	minute.RequestsPerSecond, err = s.visibleRequestRate(txn.CallOf(ctx), minute.RequestsPerSecond)
+	if err != nil {
 		return nil, err
 	}
 	return &pb.MetricsResponse{

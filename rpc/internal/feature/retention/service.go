@@ -42,7 +42,8 @@ func (s *Service) ListPolicies(ctx context.Context, _ *pb.ListRetentionPoliciesR
 			return nil, err
 		}
 		if shown.Unmet == "" && p.Level == policy.PCI {
-			if shown.Unmet, err = earlierCheckpoints(st, all, p); err != nil {
+			shown.Unmet, err = earlierCheckpoints(st, all, p)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -21,11 +21,13 @@ func Gauges(e *txn.Engine) (gauges []telemetry.Tenant, err error) {
 		view := snap.View(id)
 		g := telemetry.Tenant{Name: t.Row.Name, StoredBytes: -1, MaxStoredBytes: t.Row.MaxStoredBytes}
 		_, g.Streams = t.Current(time.Now())
-		if g.Counts, err = txn.CountsOf(view); err != nil {
+		g.Counts, err = txn.CountsOf(view)
+		if err != nil {
 			return nil, err
 		}
 		if id != graph.DefaultTenant { // `default` has no counter to read
-			if g.StoredBytes, err = view.StoredBytes(); err != nil {
+			g.StoredBytes, err = view.StoredBytes()
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -158,12 +158,13 @@ func (s *Service) Delete(ctx context.Context, req *pb.DeleteTenantRequest) (*pb.
 			name = txn.NewID()
 			err = s.Erasures.DeleteTenant(ctx, t, name)
 		}
-		if err == nil {
-			return s.Erasures.Show(withoutTenantCheck(ctx), &pb.ShowErasureRequest{ErasureId: name})
+		if errors.Is(err, graph.Stale) && try < maxDeleteTries {
+			continue
 		}
-		if !errors.Is(err, graph.Stale) || try == maxDeleteTries {
+		if err != nil {
 			return nil, err
 		}
+		return s.Erasures.Show(withoutTenantCheck(ctx), &pb.ShowErasureRequest{ErasureId: name})
 	}
 }
 

@@ -109,10 +109,11 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 	ex.partial = true
 	take := func(at graph.Position) error {
 		fit, err := fits(at)
-		if fit && err == nil {
-			ex.chosen = append(ex.chosen, at)
+		if err != nil || !fit {
+			return err
 		}
-		return err
+		ex.chosen = append(ex.chosen, at)
+		return nil
 	}
 	for _, id := range ids {
 		_, rec, err := stored.GetSession(ex.view, id)

@@ -42,20 +42,9 @@ func (s *Service) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.
 	ctx := stream.Context()
 	im := &importStream{service: s, tenant: txn.TenantOf(ctx)}
 	defer func() { _ = im.wait() }() // also after a panic; on other paths the error has been returned
-	for {
-		req, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err == nil {
-			err = im.chunk(ctx, req)
-		}
-		// The error of an earlier chunk takes precedence, and the resume token must count the chunk in flight.
-		if err != nil {
-			return im.withResumeToken(txn.WithCancelCause(ctx, cmp.Or(im.wait(), err)))
-		}
-	}
-	if err := im.wait(); err != nil {
+	received := im.receive(stream)
+	// The error of an earlier chunk takes precedence, and the resume token must count the chunk in flight.
+	if err := cmp.Or(im.wait(), received); err != nil {
 		return im.withResumeToken(txn.WithCancelCause(ctx, err))
 	}
 	if im.chunks < im.skip {
@@ -64,6 +53,22 @@ func (s *Service) Import(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.
 	s.KeepQuarantined(ctx) // imported documents have the lookup keys of another cluster
 	im.done.ResumeToken = im.token()
 	return stream.SendAndClose(&im.done)
+}
+
+// receive handles the messages of a stream until it ends. The last chunk may still be in flight afterwards.
+func (im *importStream) receive(stream grpc.ClientStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+	for {
+		req, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := im.chunk(stream.Context(), req); err != nil {
+			return err
+		}
+	}
 }
 
 // withResumeToken adds to an error the resume token and the totals of the chunks committed so far.
