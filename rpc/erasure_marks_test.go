@@ -15,7 +15,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -74,7 +74,7 @@ func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
 	}
 	f.session()
 	take("long before")
-	f.log.set(func() { f.log.stamp += int64(2 * record.PendingTTL) })
+	f.log.set(func() { f.log.stamp += int64(2 * pending.TTL) })
 	f.ingest(spans(chatSpan(1, 2, 1, "zebra", "a:r")))
 	take("before the merge")
 	f.ingest(spans(chatSpan(2, 2, 1, "q", "a:r"), keySpan(2, 1, 0, "k")), spans(keySpan(1, 1, 0, "k")))
@@ -173,7 +173,7 @@ func testUserOfTrace(t *testing.T, attributes obj) {
 		must[*pb.Media](f.t)(graphgrpc.NewTraceServiceClient(f.conn).PutMedia(f.ctx(), req))
 	}
 	expire := func(f *forgetful) {
-		f.log.set(func() { f.log.stamp += int64(2 * record.PendingTTL) })
+		f.log.set(func() { f.log.stamp += int64(2 * pending.TTL) })
 		if err := f.server.expire(f.t.Context()); err != nil {
 			f.t.Fatal(err)
 		}

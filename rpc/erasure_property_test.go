@@ -22,7 +22,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -332,7 +332,7 @@ func (f *forgetful) markersIn() map[string]bool {
 		}
 	}
 	st := must[*txn.Snapshot](f.t)(f.server.engine.OpenSnapshot(f.t.Context()))
-	err := errors.Join(f.server.engine.Indexer.CatchUp(), record.EachPending(st, func(p *record.Pending) { search(p.Data) }))
+	err := errors.Join(f.server.engine.Indexer.CatchUp(), pending.Each(st, func(p *pending.Entry) { search(p.Data) }))
 	st.Close()
 	snap := f.log.machine.Store().Snapshot()
 	defer snap.Close()

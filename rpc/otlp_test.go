@@ -26,6 +26,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -241,7 +242,7 @@ func TestOTLPPendingPartsExpire(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.wantCounts(1, 1, 1, 0)
-	r.log.set(func() { r.log.stamp += int64(record.PendingTTL) })
+	r.log.set(func() { r.log.stamp += int64(pending.TTL) })
 	if err := r.server.expire(t.Context()); err != nil || r.pendingNodes() > 0 {
 		t.Errorf("%d pending nodes are left; %v", r.pendingNodes(), err)
 	}
@@ -253,7 +254,7 @@ func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
 	r := start(t)
 	r.ingest(messageLogs(1, 2, "s:rules", "q", "a:never sent")[:2]...)
 	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "no span", "a:r")[0])
-	r.log.set(func() { r.log.stamp += int64(record.PendingTTL) })
+	r.log.set(func() { r.log.stamp += int64(pending.TTL) })
 	var warnings []string
 	err := otlp.Expire(t.Context(), r.server.engine, func(message string) { warnings = append(warnings, message) })
 	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "dropped") {
@@ -313,7 +314,7 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 	r.ingest(messageLogs(1, 2, "zebra asks", callsTools("c1"))...)
 	store := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(t.Context()))
 	defer store.Close()
-	for _, p := range must[[]*record.Pending](t)(record.LoadPending(store, []string{strings.Repeat("01", 16)})) {
+	for _, p := range must[[]*pending.Entry](t)(pending.Load(store, []string{strings.Repeat("01", 16)})) {
 		if bytes.Contains(p.Data, []byte("zebra asks")) {
 			t.Errorf("unmasked text waits: %s", p.Data)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -21,7 +22,7 @@ func (it *item) digest() []byte { return stored.PlainKey("item", it.name) }
 
 // markIncomplete begins the plan with a mark for each part that its first command may leave unfinished, and ends it with the
 // deletion of those that it finishes. It returns the marks of the parts that the caller of [Run] finishes.
-func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result) (kept []*Pending) {
+func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result) (kept []*pending.Entry) {
 	if len(results) == 1 && b.NeedsMore == nil {
 		return nil
 	}
@@ -53,7 +54,7 @@ func (p *planner) markIncomplete(b Batch, parts []*plannedPart, results []Result
 		switch {
 		case !isPlanned || ids == nil:
 		case needsMore:
-			kept = append(kept, &Pending{TraceID: part.traceID, ids: ids})
+			kept = append(kept, &pending.Entry{TraceID: part.traceID, NodeIDs: ids})
 		default:
 			for _, id := range ids {
 				p.draft.Append(txn.Delete(id)).Continued = true
@@ -85,7 +86,7 @@ func incompleteMarks(d *txn.Draft, t *part) (ids []string) {
 		return nil
 	}
 	byDigest := map[string][]string{}
-	for _, at := range d.Positions(0, recorded.IncompleteKey(t.traceID), MaxPendingOfTrace) {
+	for _, at := range d.Positions(0, recorded.IncompleteKey(t.traceID), pending.MaxOfTrace) {
 		if n := d.NodeAt(at); n != nil {
 			digest := string(n.GetRecording().GetPending())
 			byDigest[digest] = append(byDigest[digest], n.Id)

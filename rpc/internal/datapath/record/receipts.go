@@ -1,6 +1,6 @@
 package record
 
-// This file remembers for PendingTTL which memories a read returned, so that any node can link a later call to exactly
+// This file remembers for pending.TTL which memories a read returned, so that any node can link a later call to exactly
 // those. Equal words alone would not distinguish the memories of two users, or two versions. A receipt holds no text.
 
 import (
@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -159,12 +160,12 @@ func putReceipt(d *txn.Draft, name, sessionKey string, items []readItem) {
 		return
 	}
 	total, err := d.View.CountNodes(0, stored.PendingType)
-	if d.OK(err) && total >= MaxPendingOfTenant/2 {
+	if d.OK(err) && total >= pending.MaxOfTenant/2 {
 		d.OK(&graph.Error{Kind: graph.Exhausted, Message: "the tenant has too many recent reads and pending parts of traces"})
 	}
 	data, err := json.Marshal(receipt{Items: items})
 	if d.OK(err) {
-		putPending(d, sealer(d), &Pending{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
+		pending.Put(d, &pending.Entry{TraceID: name, SessionKeys: []string{sessionKey}, Data: data})
 	}
 }
 
@@ -175,8 +176,8 @@ func receipts(d *txn.Draft, name string) (all []receipt) {
 		if n.GetType() != stored.PendingType {
 			continue
 		}
-		r := receipt{fresh: d.Snap.Now.Sub(d.TimeOf(n)) < PendingTTL/2}
-		if json.Unmarshal(unseal(d, sealer(d), []*pb.Node{n})[0].Data, &r) == nil {
+		r := receipt{fresh: d.Snap.Now.Sub(d.TimeOf(n)) < pending.TTL/2}
+		if json.Unmarshal(pending.DataOf(d, n), &r) == nil {
 			all = append(all, r)
 		}
 	}

@@ -2,6 +2,7 @@ package record
 
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 )
@@ -22,8 +23,8 @@ type Batch struct {
 // Results has one entry for each call, execution and span of a batch.
 type Results struct {
 	Calls, Executions, Spans []Result
-	// Marks show the traces that need more as incomplete. The caller removes them with [UpdatePending].
-	Marks []*Pending
+	// Marks show the traces that need more as incomplete. The caller removes them with [pending.Update].
+	Marks []*pending.Entry
 }
 
 // Result is what became of one call, execution or span.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -23,12 +24,12 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		return b.runInOrder(t)
 	}
 	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
-	var marks []*Pending
+	var marks []*pending.Entry
 	races := &contention{limit: len(results)}
 	for items := b.items(); len(items) > 0; {
 		var parts []*plannedPart
 		var left []*item
-		var kept []*Pending
+		var kept []*pending.Entry
 		_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 			p := races.newPlanner(t, snap)
 			parts, left = p.planItems(b, items, races.limit, results)

@@ -17,7 +17,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -73,7 +73,7 @@ func (p *erasurePlan) addMarks() {
 		}
 	}
 	p.draft.DigestsIncomplete = p.draft.DigestsIncomplete || p.findings.Incomplete
-	first := p.findings.FirstTraced.Add(-record.PendingTTL)
+	first := p.findings.FirstTraced.Add(-pending.TTL)
 	if !p.findings.FirstTraced.IsZero() && (p.draft.FirstTime.IsZero() || first.Before(p.draft.FirstTime)) {
 		p.draft.FirstTime = first
 	}

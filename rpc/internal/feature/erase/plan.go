@@ -14,7 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -58,7 +58,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	p.markSubject(st.Digester(), key, value)
 	for _, mark := range slices.Sorted(maps.Keys(s.Marks)) {
 		p.addMark(&p.draft.CallDigests, maxCallMarks, []byte(mark))
-		p.draft.FirstTime = time.Now().Add(-record.PendingTTL)
+		p.draft.FirstTime = time.Now().Add(-pending.TTL)
 	}
 	if err := p.addOwned(st, s); err != nil {
 		return err

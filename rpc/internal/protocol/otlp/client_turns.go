@@ -11,7 +11,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -100,7 +100,7 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 		switch e.step {
 		case promptStep:
 			// Later requests read the prompt as plugins left it in its span, and only equal texts are one prompt.
-			if err := record.ScreenPendingTexts(store, []*string{&e.text}); err != nil {
+			if err := pending.ScreenTexts(store, []*string{&e.text}); err != nil {
 				return err
 			}
 			l.turns = append(l.turns, turn{spanID: e.id, prompt: e.text, start: e.start})

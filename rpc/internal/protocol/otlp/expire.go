@@ -11,14 +11,15 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// expire deletes what has waited for [record.PendingTTL].
+// expire deletes what has waited for [pending.TTL].
 func expire(store *txn.Txn, warn func(string)) error {
 	for {
-		expired, err := record.ExpiredPending(store)
+		expired, err := pending.Expired(store)
 		if err != nil || len(expired) == 0 {
 			return err
 		}
@@ -29,17 +30,17 @@ func expire(store *txn.Txn, warn func(string)) error {
 		if err != nil && !errors.Is(err, graph.Exhausted) { // a full quota must not keep them
 			return err
 		}
-		if err := record.UpdatePending(store, nil, expired); err != nil {
+		if err := pending.Update(store, nil, expired); err != nil {
 			return err
 		}
 	}
 }
 
-func tracesWithLinks(all []*record.Pending) (traceIDs []string) {
-	for _, pending := range all {
+func tracesWithLinks(all []*pending.Entry) (traceIDs []string) {
+	for _, entry := range all {
 		var p parts
-		if json.Unmarshal(pending.Data, &p) == nil && len(p.Links) > 0 {
-			traceIDs = append(traceIDs, pending.TraceID)
+		if json.Unmarshal(entry.Data, &p) == nil && len(p.Links) > 0 {
+			traceIDs = append(traceIDs, entry.TraceID)
 		}
 	}
 	return traceIDs
@@ -47,17 +48,17 @@ func tracesWithLinks(all []*record.Pending) (traceIDs []string) {
 
 // recordExpired gives a tool run that no call has named to the response before it in its trace, and an input without a
 // choice to the call of its span.
-func recordExpired(store *txn.Txn, expired []*record.Pending, warn func(string)) error {
+func recordExpired(store *txn.Txn, expired []*pending.Entry, warn func(string)) error {
 	var batch record.Batch
 	spansByTrace := map[string][]string{}
 	hasUnendedCall := false
-	for _, pending := range expired {
+	for _, entry := range expired {
 		var p parts
-		if json.Unmarshal(pending.Data, &p) != nil {
+		if json.Unmarshal(entry.Data, &p) != nil {
 			continue
 		}
 		for _, f := range p.Fragments {
-			spansByTrace[pending.TraceID] = append(spansByTrace[pending.TraceID], f.Span)
+			spansByTrace[entry.TraceID] = append(spansByTrace[entry.TraceID], f.Span)
 		}
 		if e := p.Execution; e != nil {
 			hasUnendedCall = hasUnendedCall || !e.Requested.IsZero()
@@ -95,11 +96,11 @@ func recordExpired(store *txn.Txn, expired []*record.Pending, warn func(string))
 
 // unansweredInputs returns an amendment with the waiting input of each of some spans that has no choice.
 func unansweredInputs(snap *txn.Snapshot, traceID string, spanIDs []string) (amendments []*request.Call, _ error) {
-	all, err := record.LoadPending(snap, []string{traceID})
+	all, err := pending.Load(snap, []string{traceID})
 	t := newTrace(traceID)
-	for _, pending := range all {
+	for _, entry := range all {
 		var p parts
-		if json.Unmarshal(pending.Data, &p) == nil {
+		if json.Unmarshal(entry.Data, &p) == nil {
 			t.add(p)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -38,7 +39,7 @@ func (r *Request) Ingest(store *txn.Txn) error {
 			}
 		}
 	}
-	if err := record.ScreenPending(store, messages, nil); err != nil {
+	if err := pending.Screen(store, messages, nil); err != nil {
 		return err
 	}
 	for i := 0; i < maxRounds && len(r.order) > 0; i++ {
@@ -108,14 +109,14 @@ func (r *Request) load(snap *txn.Snapshot, first bool) error {
 			t.add(parts{Links: t.arrived.Links})
 		}
 	}
-	all, err := record.LoadPending(snap, ids)
+	all, err := pending.Load(snap, ids)
 	if err != nil {
 		return err
 	}
-	for _, pending := range all {
+	for _, entry := range all {
 		var p parts
-		if t := r.traces[pending.TraceID]; t != nil && json.Unmarshal(pending.Data, &p) == nil {
-			t.addStored(p, pending)
+		if t := r.traces[entry.TraceID]; t != nil && json.Unmarshal(entry.Data, &p) == nil {
+			t.addStored(p, entry)
 		}
 	}
 	for _, t := range r.order {
@@ -323,14 +324,14 @@ func (r *round) move() error {
 
 // storeScopes lets the new session keys and users of kept spans wait. They are stored before the spans, which refer to them.
 func (r *round) storeScopes() error {
-	var add []*record.Pending
+	var add []*pending.Entry
 	for _, t := range r.traces {
 		var p parts
 		for _, l := range t.newScopes() {
 			p.Scopes = append(p.Scopes, &link{Span: l.Span, Parent: l.Parent, scope: l.scope, Call: l.Call, Model: l.Model, NoContent: l.NoContent, Failed: l.Failed, End: l.End})
 		}
 		if t.keeps && p.Scopes != nil {
-			add = append(add, p.pending(t.id))
+			add = append(add, p.entry(t.id))
 		}
 	}
 	return r.storePending(add, nil, nil)
@@ -402,7 +403,7 @@ func mergeSessions(store *txn.Txn, results []record.Result) (bool, error) {
 // updatePending stores what must wait. It deletes the executions that have found their invocations, the links that are kept
 // now, and the marks of incomplete traces. The spans of the unplaced traces are not kept.
 func (r *round) updatePending(results record.Results, unplaced map[string]bool) error {
-	var add []*record.Pending
+	var add []*pending.Entry
 	remove := results.Marks
 	var unmatched []*request.Execution
 	for i, result := range results.Executions {
@@ -416,13 +417,13 @@ func (r *round) updatePending(results record.Results, unplaced map[string]bool) 
 			unmatched = append(unmatched, e.Execution)
 		}
 	}
-	if err := record.ScreenPending(r.store, nil, unmatched); err != nil {
+	if err := pending.Screen(r.store, nil, unmatched); err != nil {
 		return err
 	}
 	// items counts what is lost if a record cannot wait. A kept span is not, and neither is a call whose link cannot.
-	items := map[*record.Pending]int{}
+	items := map[*pending.Entry]int{}
 	for _, e := range unmatched {
-		add = append(add, parts{Execution: e}.pending(e.TraceID))
+		add = append(add, parts{Execution: e}.entry(e.TraceID))
 		if !r.keepsSpans {
 			items[add[len(add)-1]] = 1
 		}
@@ -433,11 +434,11 @@ func (r *round) updatePending(results record.Results, unplaced map[string]bool) 
 		for _, l := range p.Links {
 			texts = append(texts, &l.Name, &l.Error)
 		}
-		if err := record.ScreenPendingTexts(r.store, texts); err != nil {
+		if err := pending.ScreenTexts(r.store, texts); err != nil {
 			return err
 		}
 		if len(p.Links)+len(p.Fragments) > 0 {
-			add = append(add, p.pending(t.id))
+			add = append(add, p.entry(t.id))
 			items[add[len(add)-1]] = len(p.Fragments)
 		}
 		if unplaced[t.id] {
@@ -457,14 +458,14 @@ func (r *round) mustWait(t *trace, l *link, unplaced bool) bool {
 	return l.Kind == "" && (!t.keeps || unplaced)
 }
 
-// storePending is [record.UpdatePending]. For a record that cannot wait, it rejects as many items as that has.
-func (r *round) storePending(add, remove []*record.Pending, items map[*record.Pending]int) error {
-	if err := record.UpdatePending(r.store, add, remove); err != nil {
+// storePending is [pending.Update]. For a record that cannot wait, it rejects as many items as that has.
+func (r *round) storePending(add, remove []*pending.Entry, items map[*pending.Entry]int) error {
+	if err := pending.Update(r.store, add, remove); err != nil {
 		return err
 	}
-	for _, pending := range add {
-		if pending.Err != nil {
-			r.reject(items[pending], "", fmt.Errorf("a part of trace %s cannot wait for the rest: %w", pending.TraceID, pending.Err))
+	for _, entry := range add {
+		if entry.Err != nil {
+			r.reject(items[entry], "", fmt.Errorf("a part of trace %s cannot wait for the rest: %w", entry.TraceID, entry.Err))
 		}
 	}
 	return nil

@@ -113,7 +113,7 @@ func (r *Request) Store(ctx context.Context, g Graph, store *txn.Txn) error {
 	return r.storeEvaluations(ctx, g, store)
 }
 
-// Expire deletes the parts of a tenant's traces that have waited for [record.PendingTTL]. It calls warn if that loses data.
+// Expire deletes the parts of a tenant's traces that have waited for [pending.TTL]. It calls warn if that loses data.
 func Expire(ctx context.Context, g Graph, warn func(message string)) error {
 	st, err := g.OpenSnapshot(ctx)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -130,10 +130,10 @@ func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, er
 	names := func(l *link) bool {
 		return key == recorded.UserMetadata && l.User == value || key == recorded.SessionKeyMetadata && l.Session == value
 	}
-	err = record.EachPending(st, func(pending *record.Pending) {
+	err = pending.Each(st, func(entry *pending.Entry) {
 		var p parts
-		if json.Unmarshal(pending.Data, &p) == nil && slices.ContainsFunc(append(p.Links, p.Scopes...), names) {
-			traceIDs = append(traceIDs, pending.TraceID)
+		if json.Unmarshal(entry.Data, &p) == nil && slices.ContainsFunc(append(p.Links, p.Scopes...), names) {
+			traceIDs = append(traceIDs, entry.TraceID)
 		}
 	})
 	return traceIDs, err
@@ -256,7 +256,7 @@ type trace struct {
 	spans []*request.Span
 	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted held the links among spans.
 	keeps   bool
-	adopted []*record.Pending
+	adopted []*pending.Entry
 	// scopes has the scopes that wait.
 	scopes []*link
 	// answers are the amendments that give calls the output of their parents.
@@ -281,7 +281,7 @@ type trace struct {
 
 type waitingExecution struct {
 	*request.Execution
-	pending *record.Pending
+	pending *pending.Entry
 }
 
 // executionID identifies an execution in its trace. One that is taken from a call's input has no span.
@@ -316,7 +316,7 @@ func (t *trace) add(p parts) {
 }
 
 // addStored takes in what waits.
-func (t *trace) addStored(p parts, from *record.Pending) {
+func (t *trace) addStored(p parts, from *pending.Entry) {
 	t.add(p)
 	t.scopes = append(t.scopes, p.Scopes...)
 	for _, l := range p.Links {
@@ -411,18 +411,18 @@ func (t *trace) unstored(mustWait func(*link) bool) (p parts) {
 	return p
 }
 
-// pending returns the record in which parts of a trace wait.
-func (p parts) pending(traceID string) *record.Pending {
+// entry returns the record in which parts of a trace wait.
+func (p parts) entry(traceID string) *pending.Entry {
 	data, _ := json.Marshal(p) // it holds only strings, numbers and times in range
-	pending := &record.Pending{TraceID: traceID, Data: data, Date: p.date()}
+	entry := &pending.Entry{TraceID: traceID, Data: data, Date: p.date()}
 	if p.Execution != nil {
-		pending.SessionKeys = []string{p.Execution.SessionKey}
+		entry.SessionKeys = []string{p.Execution.SessionKey}
 	}
 	for _, l := range slices.Concat(p.Links, p.Scopes) {
-		pending.Scope = pending.Scope || l.Session+l.User != ""
-		if l.Session != "" && len(pending.SessionKeys) < graph.MaxLookupKeys && !slices.Contains(pending.SessionKeys, l.Session) {
-			pending.SessionKeys = append(pending.SessionKeys, l.Session)
+		entry.Scope = entry.Scope || l.Session+l.User != ""
+		if l.Session != "" && len(entry.SessionKeys) < graph.MaxLookupKeys && !slices.Contains(entry.SessionKeys, l.Session) {
+			entry.SessionKeys = append(entry.SessionKeys, l.Session)
 		}
 	}
-	return pending
+	return entry
 }

@@ -1,4 +1,7 @@
-package record
+// Package pending stores data that waits for a later request: the parts of traces, and the receipts of recalled memories.
+//
+// It seals the data and enforces the limits, but does not interpret it.
+package pending
 
 import (
 	"crypto/aes"
@@ -24,25 +27,25 @@ import (
 
 // Limits of pending nodes.
 const (
-	PendingTTL         = time.Hour
-	MaxPendingOfTenant = 1_000_000
-	MaxPendingOfTrace  = 2000
-	MaxPendingBytes    = 64 << 20 // of a trace
+	TTL         = time.Hour
+	MaxOfTenant = 1_000_000
+	MaxOfTrace  = 2000
+	maxBytes    = 64 << 20 // of a trace
 	// maxLoadedBytes bounds what is read at once.
-	maxLoadedBytes = 4 * MaxPendingBytes
-	// smallPendingBytes is the size up to which a part is only counted, so that it costs no read of the others.
-	smallPendingBytes = 16 << 10
-	pieceBytes        = 900 << 10
-	pendingAtOnce     = 1000
+	maxLoadedBytes = 4 * maxBytes
+	// smallBytes is the size up to which a part is only counted, so that it costs no read of the others.
+	smallBytes  = 16 << 10
+	pieceBytes  = 900 << 10
+	nodesAtOnce = 1000
 )
 
-// A Pending is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
+// An Entry is parts of a trace that wait for others. It is stored in hidden nodes outside any session, which are
 // deleted with a session that has a response of the trace or one of SessionKeys.
 //
 // The data is sealed with AES-GCM under a key derived from the cluster's, because it holds session keys and metadata
 // that plugins see only when a session is written. It is then cut into pieces. Each node holds 16 bytes that all
 // its pieces share, and one piece.
-type Pending struct {
+type Entry struct {
 	TraceID     string
 	SessionKeys []string
 	Data        []byte
@@ -50,9 +53,10 @@ type Pending struct {
 	Date time.Time
 	// Scope marks the session keys and users of a trace. They may wait when the trace is at its limit of other parts.
 	Scope bool
-	// Err is set by [UpdatePending] if a limit or an erasure refuses it.
+	// Err is set by [Update] if a limit or an erasure refuses it.
 	Err error
-	ids []string
+	// NodeIDs are those of a stored entry.
+	NodeIDs []string
 }
 
 func sealer(d *txn.Draft) cipher.AEAD {
@@ -62,14 +66,15 @@ func sealer(d *txn.Draft) cipher.AEAD {
 	return aead
 }
 
-// pendingOf returns the pending nodes of a trace, oldest first, and their size.
-func pendingOf(d *txn.Draft, traceID string) (nodes []*pb.Node, bytes int) {
+// nodesOf returns the pending nodes of a trace, oldest first, and their size.
+func nodesOf(d *txn.Draft, traceID string) (nodes []*pb.Node, bytes int) {
 	for at, err := range d.Snap.Graph.Lookup(0, graph.PendingKey(recorded.TraceKey(traceID))) {
 		if !d.OK(err) {
 			break
 		}
 		if n := d.Decode(d.View.NodeAt(at)); n.GetType() == stored.PendingType {
-			nodes, bytes = append(nodes, n), bytes+len(n.Recording.Pending)
+			nodes = append(nodes, n)
+			bytes += len(n.Recording.Pending)
 		}
 	}
 	slices.Reverse(nodes)
@@ -77,52 +82,55 @@ func pendingOf(d *txn.Draft, traceID string) (nodes []*pb.Node, bytes int) {
 }
 
 // unseal joins pieces, which are in the order of their creation. Data is nil where pieces are missing.
-func unseal(d *txn.Draft, aead cipher.AEAD, nodes []*pb.Node) (all []*Pending) {
-	groups := map[string]*Pending{}
+func unseal(aead cipher.AEAD, nodes []*pb.Node) (all []*Entry) {
+	groups := map[string]*Entry{}
 	for _, n := range nodes {
 		piece := n.GetRecording().GetPending()
 		group := string(piece[:min(len(piece), graph.LookupKeyBytes)])
 		if groups[group] == nil {
-			groups[group] = &Pending{}
+			groups[group] = &Entry{}
 			all = append(all, groups[group])
 		}
 		g := groups[group]
-		g.ids, g.Data = append(g.ids, n.Id), append(g.Data, piece[len(group):]...)
+		g.NodeIDs = append(g.NodeIDs, n.Id)
+		g.Data = append(g.Data, piece[len(group):]...)
 	}
 	for _, g := range all {
 		plain, err := aead.Open(nil, nil, g.Data, nil)
 		g.Data = nil
 		if err == nil {
 			length, n := binary.Uvarint(plain)
-			g.TraceID, g.Data = string(plain[n:n+int(length)]), plain[n+int(length):]
+			g.TraceID = string(plain[n : n+int(length)])
+			g.Data = plain[n+int(length):]
 		}
 	}
 	return all
 }
 
-// LoadPending returns what waits in some traces, oldest first within each.
-func LoadPending(snap *txn.Snapshot, traceIDs []string) (all []*Pending, err error) {
+// Load returns what waits in some traces, oldest first within each.
+func Load(snap *txn.Snapshot, traceIDs []string) (all []*Entry, err error) {
 	if count, err := snap.Graph.CountNodes(0, stored.PendingType); err != nil || count == 0 {
 		return nil, err
 	}
 	d := snap.Draft()
-	aead, total := sealer(d), 0
+	aead := sealer(d)
+	total := 0
 	for _, id := range traceIDs {
-		nodes, bytes := pendingOf(d, id)
+		nodes, bytes := nodesOf(d, id)
 		total += bytes
 		if total > maxLoadedBytes {
 			return nil, &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 				"the traces of the request have more than %d bytes of pending parts: send smaller batches", maxLoadedBytes)}
 		}
-		all = append(all, unseal(d, aead, nodes)...)
+		all = append(all, unseal(aead, nodes)...)
 	}
-	return slices.DeleteFunc(all, func(g *Pending) bool { return g.Data == nil }), d.Err
+	return slices.DeleteFunc(all, func(g *Entry) bool { return g.Data == nil }), d.Err
 }
 
-// ExpiredPending returns some of what has waited for PendingTTL, oldest first.
-func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
+// Expired returns some of what has waited for TTL, oldest first.
+func Expired(t *txn.Txn) (all []*Entry, err error) {
 	err = txn.RunDraft(t, func(d *txn.Draft) {
-		for some := range pendingUntil(d, d.Snap.Now.Add(-PendingTTL).UnixNano()) {
+		for some := range storedUntil(d, d.Snap.Now.Add(-TTL).UnixNano()) {
 			all = some
 			break
 		}
@@ -130,77 +138,54 @@ func ExpiredPending(t *txn.Txn) (all []*Pending, err error) {
 	return all, err
 }
 
-// EachPending visits all that waits in a tenant.
-func EachPending(snap *txn.Snapshot, visit func(*Pending)) error {
+// Each visits all that waits in a tenant.
+func Each(snap *txn.Snapshot, visit func(*Entry)) error {
 	d := snap.Draft()
-	for some := range pendingUntil(d, math.MaxInt64) {
-		for _, pending := range some {
-			visit(pending)
+	for some := range storedUntil(d, math.MaxInt64) {
+		for _, entry := range some {
+			visit(entry)
 		}
 	}
 	return d.Err
 }
 
-// pendingUntil yields what was stored up to a time, oldest first, in portions of bounded size.
-func pendingUntil(d *txn.Draft, until int64) iter.Seq[[]*Pending] {
-	return func(yield func([]*Pending) bool) {
+// storedUntil yields what was stored up to a time, oldest first, in portions of bounded size.
+func storedUntil(d *txn.Draft, until int64) iter.Seq[[]*Entry] {
+	return func(yield func([]*Entry) bool) {
 		var nodes []*pb.Node
-		aead, bytes, last := sealer(d), 0, int64(0)
+		var bytes int
+		var last int64
+		aead := sealer(d)
 		for e, err := range d.View.Walk(graph.Walk{Type: stored.PendingType, OldestFirst: true}) {
 			if !d.OK(err) || e.Time > until {
 				break
 			}
-			if (len(nodes) >= pendingAtOnce || bytes > MaxPendingBytes) && e.Time != last { // the pieces of one command stay together
-				if !yield(unseal(d, aead, nodes)) {
+			if (len(nodes) >= nodesAtOnce || bytes > maxBytes) && e.Time != last { // the pieces of one command stay together
+				if !yield(unseal(aead, nodes)) {
 					return
 				}
-				nodes, bytes = nil, 0
+				nodes = nil
+				bytes = 0
 			}
 			if n := d.Decode(d.View.NodeAt(e.Position)); n != nil && !stored.HasKey(n, recorded.AnyIncompleteKey()) {
-				nodes, bytes, last = append(nodes, n), bytes+len(n.GetRecording().GetPending()), e.Time
+				nodes = append(nodes, n)
+				bytes += len(n.GetRecording().GetPending())
+				last = e.Time
 			}
 		}
-		yield(unseal(d, aead, nodes))
+		yield(unseal(aead, nodes))
 	}
 }
 
-// UpdatePending stores some pending parts and deletes others.
-func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
+// Update stores some entries and deletes others.
+func Update(t *txn.Txn, add, remove []*Entry) error {
 	if len(add)+len(remove) == 0 {
 		return nil
 	}
 	return txn.RunDraft(t, func(d *txn.Draft) {
-		total, err := d.View.CountNodes(0, stored.PendingType)
-		d.OK(err)
-		type usage struct{ nodes, bytes int }
-		aead, used := sealer(d), map[string]usage{}
-		for _, g := range add {
-			u, known := used[g.TraceID]
-			if !known && len(g.Data) > smallPendingBytes {
-				nodes, bytes := pendingOf(d, g.TraceID)
-				u = usage{len(nodes), bytes}
-			} else if !known {
-				u.nodes = len(d.Positions(0, graph.PendingKey(recorded.TraceKey(g.TraceID)), 2*MaxPendingOfTrace))
-			}
-			pieces, most := len(g.Data)/pieceBytes+1, MaxPendingOfTrace
-			if g.Scope {
-				most *= 2
-			}
-			switch refusal := erased.CheckTrace(d, g.TraceID, g.Date); {
-			case refusal != nil && !g.Date.IsZero():
-				g.Err = refusal
-			case total >= MaxPendingOfTenant:
-				g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
-			case u.nodes+pieces > most || u.bytes+len(g.Data) > MaxPendingBytes:
-				g.Err = fmt.Errorf("its trace is at the limit of %d pending parts or %d bytes", MaxPendingOfTrace, MaxPendingBytes)
-			default:
-				putPending(d, aead, g)
-				u, total = usage{u.nodes + pieces, u.bytes + len(g.Data)}, total+int64(pieces)
-			}
-			used[g.TraceID] = u
-		}
+		putWithinLimits(d, add)
 		for _, g := range remove { // last, because the mark of an incomplete trace must outlast the other writes
-			for _, id := range g.ids {
+			for _, id := range g.NodeIDs {
 				d.Delete(id)
 			}
 		}
@@ -210,7 +195,48 @@ func UpdatePending(t *txn.Txn, add, remove []*Pending) error {
 	})
 }
 
-func putPending(d *txn.Draft, aead cipher.AEAD, g *Pending) {
+func putWithinLimits(d *txn.Draft, entries []*Entry) {
+	total, err := d.View.CountNodes(0, stored.PendingType)
+	d.OK(err)
+	type usage struct{ nodes, bytes int }
+	used := map[string]usage{}
+	aead := sealer(d)
+	for _, g := range entries {
+		u, known := used[g.TraceID]
+		if !known && len(g.Data) > smallBytes {
+			nodes, bytes := nodesOf(d, g.TraceID)
+			u = usage{len(nodes), bytes}
+		} else if !known {
+			u.nodes = len(d.Positions(0, graph.PendingKey(recorded.TraceKey(g.TraceID)), 2*MaxOfTrace))
+		}
+		pieces := len(g.Data)/pieceBytes + 1
+		most := MaxOfTrace
+		if g.Scope {
+			most *= 2
+		}
+		switch refusal := erased.CheckTrace(d, g.TraceID, g.Date); {
+		case refusal != nil && !g.Date.IsZero():
+			g.Err = refusal
+		case total >= MaxOfTenant:
+			g.Err = fmt.Errorf("the tenant has %d pending parts, which is the limit", total)
+		case u.nodes+pieces > most || u.bytes+len(g.Data) > maxBytes:
+			g.Err = fmt.Errorf("its trace is at the limit of %d pending parts or %d bytes", MaxOfTrace, maxBytes)
+		default:
+			put(d, aead, g)
+			u = usage{u.nodes + pieces, u.bytes + len(g.Data)}
+			total += int64(pieces)
+		}
+		used[g.TraceID] = u
+	}
+}
+
+// Put plans an entry. The caller checks the limits.
+func Put(d *txn.Draft, g *Entry) { put(d, sealer(d), g) }
+
+// DataOf returns the data of an entry that is one node.
+func DataOf(d *txn.Draft, n *pb.Node) []byte { return unseal(sealer(d), []*pb.Node{n})[0].Data }
+
+func put(d *txn.Draft, aead cipher.AEAD, g *Entry) {
 	keys := [][]byte{graph.PendingKey(recorded.TraceKey(g.TraceID))}
 	for _, key := range g.SessionKeys[:min(len(g.SessionKeys), graph.MaxLookupKeys-1)] {
 		if key != "" {
@@ -225,9 +251,9 @@ func putPending(d *txn.Draft, aead cipher.AEAD, g *Pending) {
 	}
 }
 
-// ScreenPending passes the texts of messages and executions that are about to wait to the plugins, and changes them in
+// Screen passes the texts of messages and executions that are about to wait to the plugins, and changes them in
 // place. A message keeps its digest, so that it still matches. A refused text is dropped.
-func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
+func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
 	if !t.HasPlugins() || len(messages)+len(executions) == 0 {
 		return nil
 	}
@@ -243,7 +269,8 @@ func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*reques
 		}
 		for _, m := range messages {
 			digest := d.Digests().Message(*m)
-			changed, refused = false, false
+			changed = false
+			refused = false
 			screen(&m.Name)
 			for i := range m.Parts {
 				if m.Role == message.Tool {
@@ -269,8 +296,8 @@ func ScreenPending(t *txn.Txn, messages []*message.Message, executions []*reques
 	})
 }
 
-// ScreenPendingTexts is [ScreenPending] for other texts.
-func ScreenPendingTexts(t *txn.Txn, texts []*string) error {
+// ScreenTexts is [Screen] for other texts.
+func ScreenTexts(t *txn.Txn, texts []*string) error {
 	owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
 	for _, text := range texts {
 		refusal, err := t.ScreenText(owner, "pending", text)
