@@ -170,8 +170,8 @@ var layers = []layer{
 		modules: []string{protobuf, otelProto},
 	},
 	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/protocol/ingest", dirs: feature("rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/infra/python", "rpc/internal/protocol/ingest", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
+	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{

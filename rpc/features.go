@@ -18,13 +18,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/admin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/checkpoint"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
@@ -45,8 +45,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
 
 // newEngine returns the read and write path of the features and of the original calls.
@@ -99,8 +99,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
 	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
-	calls := &record.Service{Graph: e, Cache: cache, CallError: callError}
-	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: calls, Table: s.registerSenders(services)})
+	recorder := &calls.Service{Graph: e, Cache: cache, CallError: callError}
+	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: recorder, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
 	s.connectExtractor()
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})
@@ -180,7 +180,7 @@ func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
 	transfers := &transfer.Service{
 		Engine: s.engine, Owned: s.erasures.Owned, KeepQuarantined: s.keepQuarantined,
 		RecordTraffic: func(ctx context.Context, req *pb.ImportRequest, done *pb.ImportResponse) error {
-			return ingest.Traffic(ctx, s.engine, otlp.Options{WithoutContent: cfg.SpanContentOff}, req, done)
+			return traffic.Import(ctx, s.engine, otlp.Options{WithoutContent: cfg.SpanContentOff}, req, done)
 		},
 	}
 	graphgrpc.RegisterGraphTransferServiceServer(services, transfers)

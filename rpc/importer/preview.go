@@ -19,8 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
 
 // A preview is counted and begun anew after so many bytes or events. A session on both sides then counts twice.
@@ -66,7 +66,7 @@ func (p *preview) add(
 		}
 	}
 	reply := &pb.ImportResponse{}
-	return reply, ingest.Traffic(txn.ForTenant(ctx, graph.DefaultTenant), p.engine, otlp.Options{}, req, reply)
+	return reply, traffic.Import(txn.ForTenant(ctx, graph.DefaultTenant), p.engine, otlp.Options{}, req, reply)
 }
 
 // close adds the records to the summary, checks them, and discards the graph.

@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
 
 // newEngine returns a graph in memory whose clock is after every sample.
@@ -27,7 +27,7 @@ func newEngine(t *testing.T) *txntest.Graph {
 }
 
 func ingestInto(t *testing.T, g *txntest.Graph, req *pb.ImportRequest, reply *pb.ImportResponse) error {
-	return ingest.Traffic(txn.ForTenant(t.Context(), graph.DefaultTenant), g.Engine, otlp.Options{}, req, reply)
+	return traffic.Import(txn.ForTenant(t.Context(), graph.DefaultTenant), g.Engine, otlp.Options{}, req, reply)
 }
 
 // sessionsOf returns the listed records of a graph by session, in the order of their creation and without the times that

@@ -4,21 +4,19 @@ import (
 	"context"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// Plain returns a service that parses and matches every message.
-func Plain(g Graph) *Service { return &Service{Graph: g, matchAll: true} }
-
 // Cost plans a call without committing it. It returns the nodes and the index ranges that the plan read, and the messages
 // that were recognized.
-func (s *Service) Cost(ctx context.Context, req *pb.RecordCallRequest) (reads, recognized int, err error) {
-	tenant, _ := s.Graph.Digester(ctx)
-	c, _, err := s.Cache.For(tenant).ReadRequest(ctx, req)
+func Cost(ctx context.Context, e *txn.Engine, cache *request.Cache, req *pb.RecordCallRequest) (reads, recognized int, err error) {
+	tenant, _ := e.Digester(ctx)
+	c, _, err := cache.For(tenant).ReadRequest(ctx, req)
 	if err != nil {
 		return 0, 0, err
 	}
-	t, err := s.Graph.Begin(ctx, "", nil)
+	t, err := e.Begin(ctx, "", nil)
 	if err != nil {
 		return 0, 0, err
 	}

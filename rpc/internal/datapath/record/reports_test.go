@@ -202,7 +202,7 @@ func TestEqualCallsOfOneReporterDoNotReadEachOther(t *testing.T) {
 	var reads []int
 	for i := range 20 {
 		call := obj{"session_key": fmt.Sprint(i), "input": "Hi", "output": "Hello", "end_time": report("a").End}
-		n, _, err := r.service.Cost(t.Context(), callRequest(t, call))
+		n, _, err := record.Cost(t.Context(), r.Engine, r.service.Cache, callRequest(t, call))
 		reads = append(reads, txntest.Must(n, err)(t))
 		r.record(call)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 )
 
 // An application makes the calls of one conversation, with the habits of real ones.
@@ -212,7 +213,7 @@ func recordAll(t *testing.T, calls []*pb.RecordCallRequest, cache *request.Cache
 	r := start(t)
 	r.service.Cache = cache
 	if cache == nil {
-		r.service = record.Plain(r.Graph)
+		r.service.MatchAll = true
 	}
 	for _, req := range calls {
 		seen := r.context(txntest.Must(r.service.RecordCall(t.Context(), req))(t).ResponseId)
@@ -290,7 +291,7 @@ func TestAContinuedCallCostsWhatIsNewInIt(t *testing.T) {
 			}
 			next()
 			allocations = append(allocations, testing.AllocsPerRun(runs, next))
-			reads, recognized, err := r.service.Cost(t.Context(), calls[0])
+			reads, recognized, err := record.Cost(t.Context(), r.Engine, r.service.Cache, calls[0])
 			if err != nil || reads > maxReads || recognized < messages {
 				t.Errorf("%s, %d messages: %d reads, at most %d; %d messages recognized; %v", name, messages, reads, maxReads, recognized, err)
 			}
@@ -303,14 +304,14 @@ func TestAContinuedCallCostsWhatIsNewInIt(t *testing.T) {
 }
 
 // atLevel2 is a node that has not applied `cluster finalize` yet, and takes fingerprints as release 0.2.0 does.
-type atLevel2 struct{ record.Graph }
+type atLevel2 struct{ calls.Graph }
 
 func (atLevel2) FeatureLevel() uint32 { return 2 }
 
 func TestARetryTakesEffectOnceInAnyFormAndAtAnyLevel(t *testing.T) {
 	r := start(t)
-	warm := &record.Service{Graph: r.Graph, Cache: request.NewCache(1 << 20)}
-	services := []*record.Service{warm, {Graph: r.Graph}, {Graph: atLevel2{r.Graph}}}
+	warm := &calls.Service{Graph: r.Graph, Cache: request.NewCache(1 << 20)}
+	services := []*calls.Service{warm, {Graph: r.Graph}, {Graph: atLevel2{r.Graph}}}
 	forms := []func(testing.TB, obj) *pb.RecordCallRequest{asText, asValues}
 	for first := range len(services) * len(forms) {
 		call, ctx := agentCall(10+2*first), r.Keyed(fmt.Sprint("key ", first))
@@ -346,7 +347,7 @@ func TestTheCacheIsBoundedAndPerTenant(t *testing.T) {
 			}
 			return cache.For(subject.Digester{Tenant: tenant}).History("values", hashes).Known
 		}
-		if _, _, err := r.service.Cost(t.Context(), asValues(t, call)); err != nil {
+		if _, _, err := record.Cost(t.Context(), r.Engine, r.service.Cache, asValues(t, call)); err != nil {
 			t.Fatal(err)
 		}
 		if own, other := known(txn.TenantOf(t.Context())), known(tenant); own != 97 || other != 0 || cache.Bytes() > limit {

@@ -16,8 +16,8 @@ type Batch struct {
 	// NeedsMore, if set, reports whether the caller has more to commit for an item, whose trace is incomplete until then.
 	// index counts through the calls, the executions and the spans.
 	NeedsMore func(traceID string, index int, r Result) bool
-	// sequence, if not nil, sets the order of all items instead.
-	sequence *sequence
+	// Sequence, if not nil, sets the order of all items instead.
+	Sequence *Sequence
 }
 
 // Results has one entry for each call, execution and span of a batch.

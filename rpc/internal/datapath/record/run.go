@@ -20,7 +20,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 		return Results{}, err
 	}
 	defer unlock()
-	if b.sequence != nil {
+	if b.Sequence != nil {
 		return b.runInOrder(t)
 	}
 	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))

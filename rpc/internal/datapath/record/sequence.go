@@ -12,18 +12,18 @@ import (
 // planPluginTime ends a plan that waits for slow plugins, so that a request makes progress before its deadline.
 const planPluginTime = time.Second
 
-// A sequence is the order of a batch's items, and how their errors are handled.
-type sequence struct {
-	// order has indexes like [Batch.order].
-	order       []int
-	stopOnError bool
-	// isRefusal reports whether one item can cause an error. Any other error fails the batch.
-	isRefusal func(error) bool
+// A Sequence is the order of a batch's items, and how their errors are handled.
+type Sequence struct {
+	// Order has indexes that count through the calls and then the spans.
+	Order       []int
+	StopOnError bool
+	// IsRefusal reports whether one item can cause an error. Any other error fails the batch.
+	IsRefusal func(error) bool
 }
 
 // runInOrder is [Run] for a batch that has a sequence, and no executions.
 func (b Batch) runInOrder(t *txn.Txn) (Results, error) {
-	results := make([]Result, len(b.sequence.order))
+	results := make([]Result, len(b.Sequence.Order))
 	if err := b.commitInOrder(t, results); err != nil {
 		return Results{}, err
 	}
@@ -36,7 +36,7 @@ func (b Batch) runInOrder(t *txn.Txn) (Results, error) {
 
 // commitInOrder commits the items. A plan that is refused is made again with fewer, until the item at fault is alone.
 func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
-	order := b.sequence.order
+	order := b.Sequence.Order
 	races := &contention{limit: len(order)}
 	for limit := len(order); len(order) > 0; {
 		planned, aborted, err := b.commitPrefix(t, order[:min(limit, len(order))], races, results)
@@ -44,7 +44,7 @@ func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 		switch {
 		case err == nil:
 			limit = max(limit, 2*planned)
-		case planned == 0 || !b.sequence.isRefusal(err):
+		case planned == 0 || !b.Sequence.IsRefusal(err):
 			return err
 		case planned == 1:
 			results[order[0]] = Result{Err: err}
@@ -59,7 +59,7 @@ func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 		if err := b.changeSessions(t, last, results); err != nil {
 			return err
 		}
-		if results[last].Err != nil && b.sequence.stopOnError {
+		if results[last].Err != nil && b.Sequence.StopOnError {
 			break
 		}
 		order = order[planned:]
@@ -88,7 +88,7 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 			p.batchItem(b, i, &results[i])
 			planned = n + 1
 			p.draft.Seal()
-			if b.sequence.endsPlan(p.draft, &results[i]) || t.HasPlugins() && time.Since(began) > planPluginTime {
+			if b.Sequence.endsPlan(p.draft, &results[i]) || t.HasPlugins() && time.Since(began) > planPluginTime {
 				break
 			}
 		}
@@ -100,23 +100,23 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 }
 
 // endsPlan reports whether the item that was just planned must be the last of its plan.
-func (s *sequence) endsPlan(d *txn.Draft, last *Result) bool {
+func (s *Sequence) endsPlan(d *txn.Draft, last *Result) bool {
 	full := d.Bytes+d.ConditionBytes() >= planBytes || len(d.Steps) >= planWrites
 	changesSessions := last.Merge != nil || last.hasErasedReport() // after the commit
-	failed := d.Err != nil || s.stopOnError && last.Err != nil
+	failed := d.Err != nil || s.StopOnError && last.Err != nil
 	return full || changesSessions || failed
 }
 
-// findStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not
+// FindStored returns the results of a batch that an earlier request has completed. It commits nothing, so a retry does not
 // bring back what was deleted since.
-func findStored(t *txn.Txn, b Batch) (Results, error) {
-	results := make([]Result, len(b.sequence.order))
+func FindStored(t *txn.Txn, b Batch) (Results, error) {
+	results := make([]Result, len(b.Sequence.Order))
 	_, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 		for i := range results {
 			p := newPlanner(t, snap)
 			p.batchItem(b, i, &results[i])
 			switch w := p.draft.StepOf(results[i].NodeID); {
-			case p.draft.Err != nil && !b.sequence.isRefusal(p.draft.Err):
+			case p.draft.Err != nil && !b.Sequence.IsRefusal(p.draft.Err):
 				return nil, p.draft.Err
 			case p.draft.Err != nil:
 				results[i].Err = p.draft.Err

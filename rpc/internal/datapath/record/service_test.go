@@ -11,19 +11,19 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 )
 
 type rig struct {
 	*txntest.Graph
 	t       *testing.T
-	service *record.Service
+	service *calls.Service
 }
 
 func start(t *testing.T) *rig {
 	g := txntest.New(t)
-	return &rig{Graph: g, t: t, service: &record.Service{Graph: g}}
+	return &rig{Graph: g, t: t, service: &calls.Service{Graph: g}}
 }
 
 // obj is a JSON object.

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
 
@@ -56,7 +56,7 @@ func (f *fixture) want(want string, values ...any) {
 }
 
 func (f *fixture) record(call string) *pb.RecordCallResponse {
-	return do(f, (&record.Service{Graph: f.g, Cache: request.NewCache(1 << 20)}).RecordCall, "%s", call)
+	return do(f, (&calls.Service{Graph: f.g, Cache: request.NewCache(1 << 20)}).RecordCall, "%s", call)
 }
 
 func TestAnUpdateKeepsOtherFieldsAndTheEarlierVersion(t *testing.T) {

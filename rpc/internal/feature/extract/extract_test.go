@@ -18,10 +18,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
@@ -85,7 +85,7 @@ func (h *harness) record(call obj) *pb.RecordCallResponse {
 	if req.SessionMetadata == nil {
 		req.SessionMetadata = map[string]string{"user": "ada"}
 	}
-	return txntest.Must((&record.Service{Graph: h.Graph}).RecordCall(h.t.Context(), req))(h.t)
+	return txntest.Must((&calls.Service{Graph: h.Graph}).RecordCall(h.t.Context(), req))(h.t)
 }
 
 func (h *harness) say(text string) *pb.RecordCallResponse {
@@ -294,7 +294,7 @@ func TestTheRecordedCallHasNoTextOfAnotherSessionAndIsNeverRecalled(t *testing.T
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.ResponseType, OldestFirst: true}) {
 		call = txntest.Must(n, err)(t).Node
 	}
-	seen := txntest.Must((&record.Service{Graph: h.Graph}).GetContext(t.Context(), &pb.GetContextRequest{ResponseId: call.Id}))(t).String()
+	seen := txntest.Must((&calls.Service{Graph: h.Graph}).GetContext(t.Context(), &pb.GetContextRequest{ResponseId: call.Id}))(t).String()
 	if !strings.Contains(seen, "I keep bees") || !strings.Contains(seen, "Invented unicorn") || !strings.Contains(seen, known.Id) || strings.Contains(seen, "walrus") {
 		t.Errorf("the recorded call is %s", seen)
 	}

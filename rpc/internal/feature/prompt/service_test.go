@@ -10,10 +10,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 )
 
 type fixture struct {
@@ -58,8 +58,8 @@ func (f fixture) record(id string, template *pb.CallTemplate) *pb.Node {
 		f.Fatal(err)
 	}
 	req.Template = template
-	calls := &record.Service{Graph: f.g, Cache: request.NewCache(1 << 20)}
-	return f.node(txntest.Must(calls.RecordCall(f.Context(), req))(f).ResponseId)
+	recorder := &calls.Service{Graph: f.g, Cache: request.NewCache(1 << 20)}
+	return f.node(txntest.Must(recorder.RecordCall(f.Context(), req))(f).ResponseId)
 }
 
 func (f fixture) node(id string) *pb.Node {

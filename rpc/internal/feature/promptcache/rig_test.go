@@ -15,9 +15,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
@@ -94,7 +94,7 @@ func (c call) request(t testing.TB) *pb.RecordCallRequest {
 type rig struct {
 	*txntest.Graph
 	t       testing.TB
-	calls   *record.Service
+	calls   *calls.Service
 	service *promptcache.Service
 }
 
@@ -106,7 +106,7 @@ func on(t testing.TB, g *txntest.Graph) *rig {
 		{Model: "large", Input: new(3.0), CachedInput: new(0.3), Output: new(15.0)},
 		{Model: "small", Input: new(0.2), CachedInput: new(0.1), Output: new(1.0)},
 	}}))(t)
-	calls := &record.Service{Graph: g, Cache: request.NewCache(request.DefaultCacheBytes)}
+	recorder := &calls.Service{Graph: g, Cache: request.NewCache(request.DefaultCacheBytes)}
 	return &rig{g, t, calls, &promptcache.Service{Graph: g, Usage: totals}}
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
@@ -82,7 +82,7 @@ func (w *world) answer(key, source string, recalled ...string) string {
 	if source != "" {
 		req.Documents = []*pb.Document{{Source: source, Text: fmt.Sprint("page ", len(w.nodes)%3)}}
 	}
-	reply := txntest.Must((&record.Service{Graph: w}).RecordCall(w.t.Context(), req))(w.t)
+	reply := txntest.Must((&calls.Service{Graph: w}).RecordCall(w.t.Context(), req))(w.t)
 	c.nodes = append(c.nodes, w.add(reply.PromptId))
 	c.nodes = append(c.nodes, w.add(reply.ResponseId, slices.Concat(c.nodes, recalled, []string{source})...))
 	c.id, w.chats[key] = reply.SessionId, c

@@ -12,10 +12,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -41,7 +41,7 @@ func (f *fixture) call(id, fields string) *pb.RecordCallResponse {
 	f.t.Helper()
 	req := parse(f.t, &pb.RecordCallRequest{}, `"call_id": %q, "model": "m", "input": [{"role": "user", "content": %[1]q}],
 		"output": {"role": "assistant", "content": "Yes."}, %s`, id, fields)
-	return txntest.Must((&record.Service{Graph: f}).RecordCall(f.t.Context(), req))(f.t)
+	return txntest.Must((&calls.Service{Graph: f}).RecordCall(f.t.Context(), req))(f.t)
 }
 
 func (f *fixture) put(format string, args ...any) *pb.Score {

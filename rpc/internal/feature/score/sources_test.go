@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
@@ -117,7 +118,7 @@ func TestSourcesCostTheSameWithLongerContextsAndOlderScores(t *testing.T) {
 		for i := range 10 * size {
 			call := parse(t, &pb.RecordCallRequest{}, `"call_id": %q, "session_key": %[1]q, "documents": [{"source": "a.md"}],
 				"input": [%s{"role": "user", "content": "q"}], "output": "a"`, strconv.Itoa(i), history)
-			txntest.Must((&record.Service{Graph: f}).RecordCall(t.Context(), call))(t)
+			txntest.Must((&calls.Service{Graph: f}).RecordCall(t.Context(), call))(t)
 			f.put(`"name": "n", "value": 0, "call_id": "%d", "timestamp": "2026-02-%dT12:00:00Z"`, i, 20-i/10)
 		}
 		const lastDay = `"name": "n", "after": "2026-02-20T00:00:00Z"`

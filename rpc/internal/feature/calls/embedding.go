@@ -1,9 +1,10 @@
-package record
+package calls
 
 import (
 	"context"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -24,7 +25,7 @@ func (s *Service) recordEmbedding(ctx context.Context, req *pb.RecordCallRequest
 	if t.Replayed != nil {
 		return replayedCall(txn.FirstNode(*t.Replayed)), nil
 	}
-	results, err := Run(t, Batch{Spans: []*request.Span{span}})
+	results, err := record.Run(t, record.Batch{Spans: []*request.Span{span}})
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package record
+package calls
 
 // This file implements RecordCalls.
 
@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -23,7 +24,7 @@ type batchCall struct {
 	call *request.Call
 	// span is set for an embedding call.
 	span   *request.Span
-	result Result
+	result record.Result
 }
 
 // RecordCalls stores what RecordCall would for each call in turn.
@@ -37,7 +38,7 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 	}
 	calls, outline := s.readBatch(ctx, tenant, req)
 	if callersKey(ctx) == "" {
-		return s.storeBatch(ctx, calls, req.StopOnError, Run)
+		return s.storeBatch(ctx, calls, req.StopOnError, record.Run)
 	}
 	// The key has its own command: with one that is refused, it would store one call's error for the whole batch.
 	keyed, err := s.Graph.Begin(ctx, "recording calls", outline)
@@ -45,9 +46,9 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 		return nil, err
 	}
 	if keyed.Replayed != nil {
-		return s.storeBatch(ctx, calls, req.StopOnError, findStored)
+		return s.storeBatch(ctx, calls, req.StopOnError, record.FindStored)
 	}
-	reply, err := s.storeBatch(ctx, calls, req.StopOnError, Run)
+	reply, err := s.storeBatch(ctx, calls, req.StopOnError, record.Run)
 	if err == nil {
 		_, err = keyed.Run(func(*txn.Snapshot) (*txn.Plan, error) { return &txn.Plan{Final: true, Atomic: true}, nil })
 	}
@@ -83,7 +84,7 @@ func reserveBatch(ctx context.Context, calls []*pb.RecordCallRequest) error {
 	return txn.CallOf(ctx).ReserveReply(bytes + values*request.BytesPerValue)
 }
 
-// readBatch translates the calls. outline stands for the request, like that of [Recognizer.ReadRequest].
+// readBatch translates the calls. outline stands for the request, like that of [request.Recognizer.ReadRequest].
 func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *pb.RecordCallsRequest) (calls []*batchCall, outline *pb.RecordCallsRequest) {
 	outline = &pb.RecordCallsRequest{StopOnError: req.StopOnError}
 	recognizer := s.Cache.For(tenant)
@@ -93,7 +94,7 @@ func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *p
 			read = recognizer.ReadContinuation
 		}
 		call, short, err := read(ctx, one)
-		calls = append(calls, &batchCall{call: call, result: Result{Err: err}})
+		calls = append(calls, &batchCall{call: call, result: record.Result{Err: err}})
 		outline.Calls = append(outline.Calls, cmp.Or(short, &pb.RecordCallRequest{}))
 	}
 	// An embedding call without ids gets the same ones whenever its batch is sent.
@@ -113,7 +114,7 @@ func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *p
 	return calls, outline
 }
 
-type runner func(*txn.Txn, Batch) (Results, error)
+type runner func(*txn.Txn, record.Batch) (record.Results, error)
 
 // storeBatch runs the calls that could be read, and returns the results of all.
 func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnError bool, run runner) (*pb.RecordCallsResponse, error) {
@@ -134,7 +135,7 @@ func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnErro
 		}
 	}
 	b, order := batchOf(accepted)
-	b.sequence = &sequence{order: order, stopOnError: stopOnError, isRefusal: isRefusal}
+	b.Sequence = &record.Sequence{Order: order, StopOnError: stopOnError, IsRefusal: isRefusal}
 	results, err := run(t, b)
 	if err != nil {
 		return nil, err
@@ -147,7 +148,7 @@ func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnErro
 }
 
 // batchOf returns the batch of some calls, and the index of each among its items.
-func batchOf(calls []*batchCall) (b Batch, order []int) {
+func batchOf(calls []*batchCall) (b record.Batch, order []int) {
 	order = make([]int, len(calls))
 	for i, c := range calls {
 		if c.span == nil {
@@ -169,7 +170,7 @@ func (s *Service) batchReply(calls []*batchCall, stopOnError bool) (*pb.RecordCa
 	reply := &pb.RecordCallsResponse{}
 	for _, c := range calls {
 		if c.result.Err == nil {
-			reply.Results = append(reply.Results, &pb.RecordCallResult{Call: c.result.reply()})
+			reply.Results = append(reply.Results, &pb.RecordCallResult{Call: replyOf(c.result)})
 			continue
 		}
 		refusal := s.CallError(c.result.Err)

@@ -1,7 +1,7 @@
-// Package ingest records imported spans and calls through the same code as live ones.
+// Package traffic records imported spans and calls through the same code as live ones.
 //
 // The server and the importer's dry run both call it, on different engines. It knows no file format.
-package ingest
+package traffic
 
 import (
 	"cmp"
@@ -28,8 +28,8 @@ const (
 	maxWarnings = 1000
 )
 
-// Traffic records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
-func Traffic(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
+// Import records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
+func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
 	if len(req.Nodes)+len(req.Edges) > 0 || len(req.Traffic.Calls) > graph.MaxImportRecords {
 		return graph.Invalidf("traffic", "allows no nodes or edges beside it, and at most %d calls", graph.MaxImportRecords)
 	}

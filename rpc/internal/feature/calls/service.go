@@ -1,4 +1,5 @@
-package record
+// Package calls implements CallService: it translates RecordCall and RecordCalls for the recording pipeline, and serves GetContext.
+package calls
 
 import (
 	"context"
@@ -8,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -31,8 +33,8 @@ type Service struct {
 	Cache *request.Cache
 	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
 	CallError func(error) *pb.RecordCallError
-	// MatchAll is that of every [Call].
-	matchAll bool
+	// MatchAll is that of every [request.Call].
+	MatchAll bool
 }
 
 // RecordCall stores what is new in a model call.
@@ -55,7 +57,7 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 	if req.GetEmbedding() {
 		return s.recordEmbedding(ctx, req, call)
 	}
-	call.MatchAll = s.matchAll
+	call.MatchAll = s.MatchAll
 	if txn.CallOf(ctx).IdempotencyKey == "" {
 		return s.record(ctx, call, nil)
 	}
@@ -85,9 +87,9 @@ func (s *Service) record(ctx context.Context, call *request.Call, req proto.Mess
 	if err == nil {
 		err = requireLevel(t, call, false)
 	}
-	var results Results
+	var results record.Results
 	if err == nil && t.Replayed == nil {
-		results, err = Run(t, Batch{Calls: []*request.Call{call}})
+		results, err = record.Run(t, record.Batch{Calls: []*request.Call{call}})
 	}
 	switch {
 	case err != nil:
@@ -99,7 +101,7 @@ func (s *Service) record(ctx context.Context, call *request.Call, req proto.Mess
 		}
 		return reply, nil
 	}
-	return results.Calls[0].reply(), results.Calls[0].Err
+	return replyOf(results.Calls[0]), results.Calls[0].Err
 }
 
 // requireLevel refuses a call that the feature level of the cluster cannot store.
@@ -113,7 +115,7 @@ func requireLevel(t *txn.Txn, c *request.Call, embedding bool) error {
 	return nil
 }
 
-func (r Result) reply() *pb.RecordCallResponse {
+func replyOf(r record.Result) *pb.RecordCallResponse {
 	reply := &pb.RecordCallResponse{SessionId: r.SessionID, ResponseId: r.NodeID, PromptId: r.PromptID, ToolInvocationIds: r.ToolInvocationIDs}
 	reply.ContinuationToken = r.ContinuationToken
 	reply.Warnings = r.Warnings
