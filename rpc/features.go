@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -81,6 +82,7 @@ func (s *Server) registerServices(services transports) {
 // registerFeatures creates the services that record and analyze calls, and those of memories and erasures.
 func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	e := s.engine
+	s.pipeline = ingest.Pipeline{StoreScores: score.Store, StoreRun: dataset.StoreRun, Warn: s.newIngestWarnings()}
 	searches := &search.Service{Graph: e, Clock: s.cfg.Clock, Off: s.cfg.SearchOff, Progress: e.Indexer.Progress, Scanning: s.scanning}
 	if s.embedding != nil {
 		searches.Embed = s.embedding.Embed
@@ -90,7 +92,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	searches.OmittedSessions = s.omittedSessions
 	searches.OmittedMemories = s.memories.OmittedMemories
 	s.erasures = &erase.Service{
-		Engine: e, Machine: s.machine, Logger: s.logger, PendingTraces: otlp.TracesOfSubject,
+		Engine: e, Machine: s.machine, Logger: s.logger,
 		Archiver: func() (erase.Archiver, error) { return s.archives.Archiver() },
 	}
 	e.EraseLate = s.erasures.EraseLate
@@ -99,7 +101,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
 	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
-	recorder := &calls.Service{Graph: e, Cache: cache, CallError: callError}
+	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError}
 	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: recorder, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
 	s.connectExtractor()
@@ -116,16 +118,13 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
-	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals, KeepWaitingSpans: otlp.KeepWaitingSpans})
+	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals, Pipeline: s.pipeline})
 	s.registerOTLP(services, cache)
 }
 
 func (s *Server) registerOTLP(services grpc.ServiceRegistrar, cache *request.Cache) {
-	options := otlp.Options{WithoutContent: s.cfg.SpanContentOff, Warn: s.newIngestWarnings(), Senders: s.cfg.Senders.table}
-	tracecollector.RegisterTraceServiceServer(services, dataset.SpanRuns{
-		TraceServiceServer: &otlp.TraceService{Graph: s.engine, Options: options, Cache: cache},
-		Service:            &dataset.Service{Graph: s.engine},
-	})
+	options := otlp.Options{Pipeline: s.pipeline, WithoutContent: s.cfg.SpanContentOff, Warn: s.pipeline.Warn, Senders: s.cfg.Senders.table}
+	tracecollector.RegisterTraceServiceServer(services, &otlp.TraceService{Graph: s.engine, Options: options, Cache: cache})
 	logscollector.RegisterLogsServiceServer(services, &otlp.LogsService{Graph: s.engine, Options: options})
 	metricscollector.RegisterMetricsServiceServer(services, &otlp.MetricsService{Senders: options.Senders})
 	for _, prefix := range []string{"", "/api/public/otel"} { // the second is Langfuse's
@@ -180,7 +179,7 @@ func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
 	transfers := &transfer.Service{
 		Engine: s.engine, Owned: s.erasures.Owned, KeepQuarantined: s.keepQuarantined,
 		RecordTraffic: func(ctx context.Context, req *pb.ImportRequest, done *pb.ImportResponse) error {
-			return traffic.Import(ctx, s.engine, otlp.Options{WithoutContent: cfg.SpanContentOff}, req, done)
+			return traffic.Import(ctx, s.engine, otlp.Options{Pipeline: s.pipeline, WithoutContent: cfg.SpanContentOff}, req, done)
 		},
 	}
 	graphgrpc.RegisterGraphTransferServiceServer(services, transfers)

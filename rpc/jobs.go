@@ -9,7 +9,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // jobResults returns the function to which a background job of the service reports its attempts.
@@ -45,7 +44,7 @@ func (s *Server) expire(ctx context.Context) error {
 	s.forgetDeletedSenders()
 	return s.eachTenant(ctx,
 		func(ctx context.Context) error {
-			return otlp.Expire(ctx, s.engine, func(message string) { s.logger.Warn(message) })
+			return s.pipeline.Expire(ctx, s.engine, func(message string) { s.logger.Warn(message) })
 		},
 		s.memories.Expire,
 		func(ctx context.Context) error { return score.Expire(ctx, s.engine, s.cfg.Clock()) })

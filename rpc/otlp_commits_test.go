@@ -14,7 +14,6 @@ import (
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // exportUpTo sends a request to a log that fails after some commits, and reports whether it was acknowledged.
@@ -90,7 +89,7 @@ func TestATraceIsIncompleteUntilItsRequestHasFinished(t *testing.T) {
 			// Neither another request of the trace nor time completes it.
 			r.ingest(spans(chatSpan(1, 99, 1, "other", "a:call")))
 			r.log.set(func() { r.log.stamp += int64(2 * time.Hour) })
-			if err := otlp.Expire(t.Context(), r.server.engine, func(message string) { t.Error(message) }); err != nil {
+			if err := r.server.pipeline.Expire(t.Context(), r.server.engine, func(message string) { t.Error(message) }); err != nil {
 				t.Fatal(err)
 			}
 			for _, want := range []bool{true, false} {

@@ -256,7 +256,7 @@ func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
 	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "no span", "a:r")[0])
 	r.log.set(func() { r.log.stamp += int64(pending.TTL) })
 	var warnings []string
-	err := otlp.Expire(t.Context(), r.server.engine, func(message string) { warnings = append(warnings, message) })
+	err := r.server.pipeline.Expire(t.Context(), r.server.engine, func(message string) { warnings = append(warnings, message) })
 	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "dropped") {
 		t.Errorf("got the warnings %q, %v", warnings, err)
 	}

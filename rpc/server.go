@@ -18,6 +18,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives"
@@ -79,6 +80,7 @@ type Server struct {
 	scanning chan struct{}
 	// engine is the read and write path. The services below it are those that the server or other features call.
 	engine       *txn.Engine
+	pipeline     ingest.Pipeline
 	graph        *graphapi.Service
 	events       *events.Service
 	archives     *archives.Service

@@ -16,9 +16,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/traffic"
 )
@@ -66,7 +68,8 @@ func (p *preview) add(
 		}
 	}
 	reply := &pb.ImportResponse{}
-	return reply, traffic.Import(txn.ForTenant(ctx, graph.DefaultTenant), p.engine, otlp.Options{}, req, reply)
+	options := otlp.Options{Pipeline: ingest.Pipeline{StoreScores: score.Store}} // runs need the server's datasets
+	return reply, traffic.Import(txn.ForTenant(ctx, graph.DefaultTenant), p.engine, options, req, reply)
 }
 
 // close adds the records to the summary, checks them, and discards the graph.

@@ -132,7 +132,7 @@ func (r *Result) describe(response *pb.Node, report *dedup.Report) {
 	r.NodeID = response.GetId()
 	r.PromptID = response.GetResponse().GetPromptId()
 	r.ToolInvocationIDs = response.GetRecording().GetToolInvocationIds()
-	r.hasOtherReports = len(stored.Call(response).GetReports()) > 1
+	r.HasOtherReports = len(stored.Call(response).GetReports()) > 1
 	r.Merged = report.Merged
 	r.LikelyDuplicateOf = report.LikelyDuplicateOf
 	if report.Unguarded {
@@ -151,7 +151,7 @@ func (r *Result) warnIfInOtherSession(d *txn.Draft, c *request.Prepared, respons
 	if response.GetRecording().GetInferred() { // the call counts in its archived session
 		return
 	}
-	merges := c.Reporter != request.RecordCallReporter || r.hasOtherReports // see joinSessions
+	merges := c.Reporter != request.RecordCallReporter || r.HasOtherReports // see ingest.Batch.KeepsSessions
 	if m := r.Merge; m != nil && merges {
 		if _, _, ok := routing.Mergeable(d, *m); ok {
 			return

@@ -2,6 +2,7 @@ package record
 
 import (
 	"cmp"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
@@ -35,6 +36,19 @@ func (r *Result) noteErased(d *txn.Draft, sessionID string, c *request.Prepared)
 
 func (r *Result) hasErasedReport() bool { return r.erasedSessionID+r.erasedResponseID != "" }
 
+// EraseLate erases what the items of a committed batch have shown to belong to an erasure, and refuses those items.
+func EraseLate(t *txn.Txn, results Results) error {
+	for i := range results.all {
+		if err := results.all[i].EraseEarlierReport(t); err != nil {
+			return err
+		}
+	}
+	if !slices.ContainsFunc(results.all, func(r Result) bool { return r.checked != nil }) {
+		return nil
+	}
+	return eraseRacing(t, results.all)
+}
+
 // eraseRacing refuses and erases the committed items whose subject was marked after they were planned. A mark is no
 // condition of a plan. The erasure itself finds the items that were committed before its mark.
 func eraseRacing(t *txn.Txn, results []Result) error {
@@ -57,18 +71,20 @@ func eraseRacing(t *txn.Txn, results []Result) error {
 		return d.Err
 	})
 	for _, r := range racing {
-		err = cmp.Or(err, r.eraseEarlierReport(t))
+		err = cmp.Or(err, r.EraseEarlierReport(t))
 	}
 	return err
 }
 
-// eraseEarlierReport erases what a refused call has shown to belong to an earlier erasure.
-func (r *Result) eraseEarlierReport(t *txn.Txn) error {
+// EraseEarlierReport erases what a refused call has shown to belong to an earlier erasure, once.
+func (r *Result) EraseEarlierReport(t *txn.Txn) (err error) {
 	switch {
 	case r.erasedSessionID != "":
-		return t.EraseSession(r.erasedSessionID)
+		err = t.EraseSession(r.erasedSessionID)
 	case r.erasedResponseID != "":
-		return t.EraseTasks([]*pb.DatasetRunItem{{CallIds: []string{r.erasedResponseID}}})
+		err = t.EraseTasks([]*pb.DatasetRunItem{{CallIds: []string{r.erasedResponseID}}})
 	}
-	return nil
+	r.erasedSessionID = ""
+	r.erasedResponseID = ""
+	return err
 }

@@ -20,11 +20,22 @@ type Batch struct {
 	Sequence *Sequence
 }
 
+// Len returns the number of items.
+func (b Batch) Len() int { return len(b.Calls) + len(b.Executions) + len(b.Spans) }
+
+// split divides the results of all items by their kind.
+func (b Batch) split(all []Result, marks []*pending.Entry) Results {
+	spans := len(b.Calls) + len(b.Executions)
+	return Results{Calls: all[:len(b.Calls)], Executions: all[len(b.Calls):spans], Spans: all[spans:], Marks: marks, all: all}
+}
+
 // Results has one entry for each call, execution and span of a batch.
 type Results struct {
 	Calls, Executions, Spans []Result
 	// Marks show the traces that need more as incomplete. The caller removes them with [pending.Update].
 	Marks []*pending.Entry
+	// all is the array that the three lists share.
+	all []Result
 }
 
 // Result is what became of one call, execution or span.
@@ -45,8 +56,8 @@ type Result struct {
 	LikelyDuplicateOf string
 	// Merge, if not nil, says that two existing sessions are one conversation. [MergeSessions] merges them.
 	Merge *routing.Merge
-	// hasOtherReports is true if the response has reports of several reporters.
-	hasOtherReports bool
+	// HasOtherReports is true if the response has reports of several reporters.
+	HasOtherReports bool
 	// checked is the call as the plan compared it with the erased subjects, if it has session metadata.
 	checked *request.Prepared
 	// unguarded is the report, if some of its evidence was no condition of the plan.

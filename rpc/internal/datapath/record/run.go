@@ -7,23 +7,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// Run stores a batch. It is the one entry point of RecordCall and of OTLP ingestion, and returns when all that it stored
-// is committed. An error concerns the whole batch, of which some traces may be stored, each whole or marked as
-// incomplete. Sending the batch again is safe.
+// Run plans and commits a batch. It is one stage of package ingest, which has the steps that must follow. An error concerns
+// the whole batch, of which some traces may be stored, each whole or marked as incomplete. Sending the batch again is safe.
 func Run(t *txn.Txn, b Batch) (Results, error) {
 	unlock, err := t.Lock(b.conversations()...)
 	if err != nil {
 		return Results{}, err
 	}
 	defer unlock()
+	results := make([]Result, b.Len())
 	if b.Sequence != nil {
-		return b.runInOrder(t)
+		err := b.commitInOrder(t, results)
+		return b.split(results, nil), err
 	}
-	results := make([]Result, len(b.Calls)+len(b.Executions)+len(b.Spans))
 	var marks []*pending.Entry
 	races := &contention{limit: len(results)}
 	for items := b.items(); len(items) > 0; {
@@ -55,20 +54,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 	if err := races.warnOfRaces(t, results); err != nil {
 		return Results{}, err
 	}
-	for _, result := range results {
-		if err := result.eraseEarlierReport(t); err != nil {
-			return Results{}, err
-		}
-	}
-	if err := eraseRacing(t, results); err != nil {
-		return Results{}, err
-	}
-	if err := b.joinSessions(t, results); err != nil {
-		return Results{}, err
-	}
-	_ = b.attachScores(t) // the batch is stored whatever happens to them, and score.Expire tries again
-	calls, executions := len(b.Calls), len(b.Calls)+len(b.Executions)
-	return Results{Calls: results[:calls], Executions: results[calls:executions], Spans: results[executions:], Marks: marks}, nil
+	return b.split(results, marks), nil
 }
 
 // conversations names the sessions that a batch is likely to write to.
@@ -87,7 +73,7 @@ func (b Batch) conversations() (names []string) {
 
 // order returns the indexes of the calls, and then those of the executions and the spans, in the order to plan them in.
 func (b Batch) order() []int {
-	order := make([]int, len(b.Calls)+len(b.Executions)+len(b.Spans))
+	order := make([]int, b.Len())
 	for i := range order {
 		order[i] = i
 	}
@@ -141,28 +127,4 @@ func innerSpansFirst(calls []*request.Call, order []int) {
 	}
 	visit(order)
 	copy(order, sorted)
-}
-
-// joinSessions moves each RecordCall that completed a span without a session key into the session that it names.
-func (b Batch) joinSessions(t *txn.Txn, results []Result) error {
-	for i, c := range b.Calls {
-		result := &results[i]
-		if c.Reporter != request.RecordCallReporter || result.Merge == nil || !result.hasOtherReports {
-			continue
-		}
-		if err := MergeSessions(t, *result.Merge); err != nil {
-			return err
-		}
-		err := t.View(func(snap *txn.Snapshot) error {
-			n, err := stored.Decode(snap.Graph.NodeByID(result.NodeID))
-			result.SessionID = n.GetSessionId()
-			result.PromptID = n.GetResponse().GetPromptId()
-			result.ToolInvocationIDs = n.GetRecording().GetToolInvocationIds()
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -251,9 +251,9 @@ func AttachScores(t *txn.Txn, scores []graph.Position) error {
 	return nil
 }
 
-// attachScores attaches the scores that await a committed batch. A concurrent put is either visible here, or planned again
+// AttachScores attaches the scores that await a committed batch. A concurrent put is either visible here, or planned again
 // because its target has appeared.
-func (b Batch) attachScores(t *txn.Txn) error {
+func (b Batch) AttachScores(t *txn.Txn) error {
 	var scores []graph.Position
 	err := t.View(func(snap *txn.Snapshot) error {
 		if count, err := snap.Graph.CountNodes(0, stored.ScoreType); err != nil || count == 0 {

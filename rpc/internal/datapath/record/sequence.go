@@ -19,19 +19,8 @@ type Sequence struct {
 	StopOnError bool
 	// IsRefusal reports whether one item can cause an error. Any other error fails the batch.
 	IsRefusal func(error) bool
-}
-
-// runInOrder is [Run] for a batch that has a sequence, and no executions.
-func (b Batch) runInOrder(t *txn.Txn) (Results, error) {
-	results := make([]Result, len(b.Sequence.Order))
-	if err := b.commitInOrder(t, results); err != nil {
-		return Results{}, err
-	}
-	if err := eraseRacing(t, results); err != nil {
-		return Results{}, err
-	}
-	_ = b.attachScores(t) // score.Expire tries again
-	return Results{Calls: results[:len(b.Calls)], Spans: results[len(b.Calls):]}, nil
+	// AfterPlan gets the last item of each plan. An item that needs a merge or an erasure ends its plan.
+	AfterPlan func(*Result) error
 }
 
 // commitInOrder commits the items. A plan that is refused is made again with fewer, until the item at fault is alone.
@@ -56,7 +45,7 @@ func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 			continue
 		}
 		last := order[planned-1]
-		if err := b.changeSessions(t, last, results); err != nil {
+		if err := b.Sequence.AfterPlan(&results[last]); err != nil {
 			return err
 		}
 		if results[last].Err != nil && b.Sequence.StopOnError {
@@ -65,17 +54,6 @@ func (b Batch) commitInOrder(t *txn.Txn, results []Result) error {
 		order = order[planned:]
 	}
 	return races.warnOfRaces(t, results)
-}
-
-// changeSessions does what must follow the commit of an item, and precede the next one.
-func (b Batch) changeSessions(t *txn.Txn, i int, results []Result) error {
-	if results[i].hasErasedReport() {
-		return results[i].eraseEarlierReport(t)
-	}
-	if i >= len(b.Calls) {
-		return nil
-	}
-	return Batch{Calls: b.Calls[i : i+1]}.joinSessions(t, results[i:])
 }
 
 // commitPrefix commits one plan for the first items, and returns their number. aborted means that the error occurred
@@ -127,5 +105,5 @@ func FindStored(t *txn.Txn, b Batch) (Results, error) {
 		}
 		return &txn.Plan{}, nil
 	})
-	return Results{Calls: results[:len(b.Calls)], Spans: results[len(b.Calls):]}, err
+	return b.split(results, nil), err
 }

@@ -104,7 +104,11 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 	if err != nil || m.From == "" {
 		return false, err
 	}
-	if _, err := Run(t, Batch{Calls: []*request.Call{amendment}}); err != nil {
+	results, err := Run(t, Batch{Calls: []*request.Call{amendment}})
+	if err != nil {
+		return true, err
+	}
+	if err := EraseLate(t, results); err != nil {
 		return true, err
 	}
 	return true, MergeSessions(t, m)

@@ -22,7 +22,10 @@ var errRedirected error = &LogError{Kind: Overloaded, NotProposed: true, Err: er
 // redirect requests the redirect if it is allowed, and reports whether it is.
 func (t *Txn) redirect() bool {
 	c := CallOf(t.ctx)
-	if c.Redirect == nil || c.committed.Load() && !c.Redirect.Repeatable {
+	if c.Redirect == nil || t.staysLocal {
+		return false
+	}
+	if c.committed.Load() && !c.Redirect.Repeatable {
 		return false
 	}
 	c.Redirect.Wanted = true

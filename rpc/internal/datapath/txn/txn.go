@@ -32,6 +32,8 @@ type Txn struct {
 	locked []lockName
 	// sawDeferred is true once the deferred writes of all members have been awaited.
 	sawDeferred bool
+	// staysLocal forbids a [Redirect].
+	staysLocal bool
 }
 
 // Totals are the listed nodes and the edges that plans created, and the sessions that they depended on.
@@ -83,6 +85,23 @@ func (t *Txn) View(read func(*Snapshot) error) error {
 		return err
 	}
 	return t.viewLocal(read)
+}
+
+// Peek is View for a read before the first plan that need not be linearizable. On the leader it costs no read index.
+func (t *Txn) Peek(read func(*Snapshot) error) error {
+	if !t.current && t.engine.Cluster != nil && t.engine.Cluster.UnconfirmedBarrier(t.ctx) != 0 {
+		return t.viewLocal(read)
+	}
+	return t.View(read)
+}
+
+// EndKeyed lets further plans follow the final one. They carry no idempotency key, and stay on this node, because the
+// leader would only replay the result.
+func (t *Txn) EndKeyed() {
+	if t.keyed != nil {
+		t.keyed = nil
+		t.staysLocal = true
+	}
 }
 
 // catchUp waits for a read index, unless this node is known to be current.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -38,7 +39,7 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 	}
 	calls, outline := s.readBatch(ctx, tenant, req)
 	if callersKey(ctx) == "" {
-		return s.storeBatch(ctx, calls, req.StopOnError, record.Run)
+		return s.storeBatch(ctx, calls, req.StopOnError, s.store)
 	}
 	// The key has its own command: with one that is refused, it would store one call's error for the whole batch.
 	keyed, err := s.Graph.Begin(ctx, "recording calls", outline)
@@ -46,12 +47,13 @@ func (s *Service) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (
 		return nil, err
 	}
 	if keyed.Replayed != nil {
-		return s.storeBatch(ctx, calls, req.StopOnError, record.FindStored)
+		return s.storeBatch(ctx, calls, req.StopOnError, findStored)
 	}
-	reply, err := s.storeBatch(ctx, calls, req.StopOnError, record.Run)
-	if err == nil {
-		_, err = keyed.Run(func(*txn.Snapshot) (*txn.Plan, error) { return &txn.Plan{Final: true, Atomic: true}, nil })
+	reply, err := s.storeBatch(ctx, calls, req.StopOnError, s.store)
+	if err != nil {
+		return nil, err
 	}
+	_, err = keyed.Run(func(*txn.Snapshot) (*txn.Plan, error) { return &txn.Plan{Final: true, Atomic: true}, nil })
 	return reply, err
 }
 
@@ -114,7 +116,13 @@ func (s *Service) readBatch(ctx context.Context, tenant subject.Digester, req *p
 	return calls, outline
 }
 
-type runner func(*txn.Txn, record.Batch) (record.Results, error)
+type runner func(context.Context, *txn.Txn, record.Batch) (ingest.Results, error)
+
+// findStored is the runner of a retry.
+func findStored(_ context.Context, t *txn.Txn, b record.Batch) (ingest.Results, error) {
+	results, err := record.FindStored(t, b)
+	return ingest.Results{Calls: results.Calls, Spans: results.Spans}, err
+}
 
 // storeBatch runs the calls that could be read, and returns the results of all.
 func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnError bool, run runner) (*pb.RecordCallsResponse, error) {
@@ -136,7 +144,7 @@ func (s *Service) storeBatch(ctx context.Context, calls []*batchCall, stopOnErro
 	}
 	b, order := batchOf(accepted)
 	b.Sequence = &record.Sequence{Order: order, StopOnError: stopOnError, IsRefusal: isRefusal}
-	results, err := run(t, b)
+	results, err := run(ctx, t, b)
 	if err != nil {
 		return nil, err
 	}

@@ -16,16 +16,16 @@ func (s *Service) recordEmbedding(ctx context.Context, req *pb.RecordCallRequest
 		return nil, err
 	}
 	t, err := s.Graph.Begin(ctx, "recording an embedding call", req)
-	if err == nil {
-		err = requireLevel(t, c, true)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := requireLevel(t, c, true); err != nil {
 		return nil, err
 	}
 	if t.Replayed != nil {
 		return replayedCall(txn.FirstNode(*t.Replayed)), nil
 	}
-	results, err := record.Run(t, record.Batch{Spans: []*request.Span{span}})
+	results, err := s.store(ctx, t, record.Batch{Spans: []*request.Span{span}})
 	if err != nil {
 		return nil, err
 	}

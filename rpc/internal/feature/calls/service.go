@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -28,7 +29,8 @@ type Graph interface {
 // Service implements CallService.
 type Service struct {
 	graphgrpc.UnimplementedCallServiceServer
-	Graph Graph
+	Graph    Graph
+	Pipeline ingest.Pipeline
 	// Cache may be nil.
 	Cache *request.Cache
 	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
@@ -84,12 +86,15 @@ func (s *Service) RecordCall(ctx context.Context, req *pb.RecordCallRequest) (*p
 // record stores a call. req is what its fingerprint is taken of.
 func (s *Service) record(ctx context.Context, call *request.Call, req proto.Message) (*pb.RecordCallResponse, error) {
 	t, err := s.Graph.Begin(ctx, "recording a call", req)
-	if err == nil {
-		err = requireLevel(t, call, false)
+	if err != nil {
+		return nil, err
 	}
-	var results record.Results
-	if err == nil && t.Replayed == nil {
-		results, err = record.Run(t, record.Batch{Calls: []*request.Call{call}})
+	if err := requireLevel(t, call, false); err != nil {
+		return nil, err
+	}
+	var results ingest.Results
+	if t.Replayed == nil {
+		results, err = s.store(ctx, t, record.Batch{Calls: []*request.Call{call}})
 	}
 	switch {
 	case err != nil:
@@ -102,6 +107,11 @@ func (s *Service) record(ctx context.Context, call *request.Call, req proto.Mess
 		return reply, nil
 	}
 	return replyOf(results.Calls[0]), results.Calls[0].Err
+}
+
+// store passes calls to the pipeline.
+func (s *Service) store(ctx context.Context, t *txn.Txn, items record.Batch) (ingest.Results, error) {
+	return s.Pipeline.Store(ctx, t, &ingest.Batch{Items: items, KeepsSessions: true})
 }
 
 // requireLevel refuses a call that the feature level of the cluster cannot store.

@@ -176,11 +176,7 @@ func (r *reader) hasAny(t pb.NodeType) bool {
 }
 
 // eraseLate erases the calls of the results whose items were erased while their tasks ran, and returns the other results.
-func (s *Service) eraseLate(ctx context.Context, results []*pb.DatasetRunItem) (others []*pb.DatasetRunItem, err error) {
-	t, err := s.Graph.Begin(ctx, action, nil)
-	if err != nil {
-		return nil, err
-	}
+func eraseLate(ctx context.Context, t *txn.Txn, results []*pb.DatasetRunItem) (others []*pb.DatasetRunItem, err error) {
 	if possible, err := t.MayBeErased(); err != nil || !possible {
 		return results, err
 	}

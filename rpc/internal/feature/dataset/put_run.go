@@ -83,7 +83,11 @@ func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb
 	}
 	reply, err := write(ctx, s, req, c)
 	if errors.Is(err, graph.NotFound) {
-		_, lateErr := s.eraseLate(ctx, req.Items)
+		t, lateErr := s.Graph.Begin(ctx, action, nil)
+		if lateErr != nil {
+			return nil, lateErr
+		}
+		_, lateErr = eraseLate(ctx, t, req.Items)
 		err = cmp.Or(lateErr, err)
 	}
 	return reply, err

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -26,47 +24,21 @@ const (
 	expectedOutputKey = experimentPrefix + "item.expected_output"
 )
 
-// SpanRuns wraps OTLP ingestion, and stores the runs that the spans describe.
-type SpanRuns struct {
-	tracecollector.TraceServiceServer
-	Service *Service
-}
-
-// Export stores spans and then their runs. Both are idempotent, so an exporter may retry after an error in between.
-func (s SpanRuns) Export(
-	ctx context.Context, req *tracecollector.ExportTraceServiceRequest,
-) (*tracecollector.ExportTraceServiceResponse, error) {
-	puts := runsIn(req)
-	reply, err := s.TraceServiceServer.Export(ctx, req)
+// StoreRun stores a run that spans describe. It is idempotent, so an exporter may retry.
+func StoreRun(ctx context.Context, t *txn.Txn, put *pb.PutDatasetRunRequest) (err error) {
+	if err := checkRun(put); err != nil {
+		return err
+	}
+	put.Items, err = eraseLate(ctx, t, put.Items)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	var refused error
-	for _, put := range puts {
-		err := checkRun(put)
-		if err == nil {
-			put.Items, err = s.Service.eraseLate(ctx, put.Items)
-		}
-		if err == nil {
-			_, err = write(ctx, s.Service, nil, putRun(put, true))
-		}
-		var unavailable *txn.LogError
-		if errors.As(err, &unavailable) || ctx.Err() != nil {
-			return nil, cmp.Or(err, ctx.Err())
-		}
-		if err != nil {
-			refused = fmt.Errorf("experiment %.80q was not stored as a run: %w", put.Run.Name, err)
-		}
-	}
-	if refused != nil {
-		partial := cmp.Or(reply.PartialSuccess, &tracecollector.ExportTracePartialSuccess{})
-		partial.ErrorMessage = strings.TrimPrefix(partial.ErrorMessage+"; "+refused.Error(), "; ")
-		reply.PartialSuccess = partial
-	}
-	return reply, nil
+	_, err = writeIn(ctx, t, putRun(put, true))
+	return err
 }
 
-func runsIn(req *tracecollector.ExportTraceServiceRequest) (puts []*pb.PutDatasetRunRequest) {
+// RunsIn returns the runs that some spans describe.
+func RunsIn(req *tracecollector.ExportTraceServiceRequest) (puts []*pb.PutDatasetRunRequest) {
 	byID := map[string]*pb.PutDatasetRunRequest{}
 	for _, resource := range req.ResourceSpans {
 		for _, scope := range resource.GetScopeSpans() {

@@ -47,6 +47,10 @@ func write[T any](ctx context.Context, s *Service, req proto.Message, c change[T
 	if err != nil {
 		return reply, err
 	}
+	return writeIn(ctx, t, c)
+}
+
+func writeIn[T any](ctx context.Context, t *txn.Txn, c change[T]) (reply T, err error) {
 	if err := t.RequireLevel(txn.TraceLevel, action); err != nil {
 		return reply, err
 	}

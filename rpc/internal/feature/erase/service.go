@@ -50,8 +50,6 @@ type Service struct {
 	Archiver func() (Archiver, error)
 	// ForgetSession, if not nil, deletes a session from the model registry.
 	ForgetSession func(ctx context.Context, id string) (bool, error)
-	// PendingTraces returns the traces whose waiting spans name a subject.
-	PendingTraces func(st *txn.Snapshot, key, value string) ([]string, error)
 
 	// replaying serializes replays.
 	replaying sync.Mutex

@@ -14,6 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -44,13 +45,13 @@ func (a *Service) Owned(ctx context.Context, st *txn.Snapshot, key, value string
 // named returns the subject with a metadata entry, with the marks of the traces that name it but may have no call yet.
 func (a *Service) named(st *txn.Snapshot, key, value string) (ownership.Subject, error) {
 	s, err := ownership.Named(st, key, value)
-	if err != nil || a.PendingTraces == nil {
+	if err != nil {
 		return s, err
 	}
 	if key == subject.User { // a span names its user under this key only
 		key = recorded.UserMetadata
 	}
-	traceIDs, err := a.PendingTraces(st, key, value)
+	traceIDs, err := ingest.TracesOfSubject(st, key, value)
 	for _, id := range traceIDs {
 		s.Marks[string(recorded.TraceMark(id))] = true
 	}

@@ -20,6 +20,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -219,7 +220,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	if err == nil {
 		facts, err = parseFacts(answer.text)
 	}
-	if err := a.record(input(a.passages, memories, false), start, answer, err); err != nil {
+	if err := a.record(ctx, input(a.passages, memories, false), start, answer, err); err != nil {
 		return err
 	}
 	if err != nil {
@@ -280,7 +281,7 @@ func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) 
 }
 
 // record stores the model call in the session. failure is why it has no usable answer, or nil.
-func (a *attempt) record(input string, start time.Time, answer answer, failure error) error {
+func (a *attempt) record(ctx context.Context, input string, start time.Time, answer answer, failure error) error {
 	call := &request.Call{
 		Aside: true, SessionID: a.reply.SessionId, CallID: a.CallId, Service: stored.ExtractionService, Agent: stored.ExtractionService,
 		Input:     []message.Message{message.NewText(message.System, instructions), message.NewText(message.User, input)},
@@ -298,7 +299,7 @@ func (a *attempt) record(input string, start time.Time, answer answer, failure e
 	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !isOutage(failure) {
 		call.Error += ": " + status.Text
 	}
-	results, err := record.Run(a.t, record.Batch{Calls: []*request.Call{call}})
+	results, err := ingest.Pipeline{}.Store(ctx, a.t, &ingest.Batch{Items: record.Batch{Calls: []*request.Call{call}}})
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func (s *Service) PutMedia(ctx context.Context, req *pb.PutMediaRequest) (*pb.Me
 		err = putMedia(t, m, req)
 	}
 	if err == nil && req.TraceId != "" {
-		err = s.KeepWaitingSpans(t, req.TraceId)
+		err = s.Pipeline.Adopt(ctx, t, req.TraceId)
 	}
 	if err != nil {
 		return nil, err

@@ -20,6 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -43,8 +44,8 @@ type Service struct {
 	Graph Graph
 	// Index has the rows of traces.
 	Index *usage.Service
-	// KeepWaitingSpans stores the spans that arrived before their traces had a session.
-	KeepWaitingSpans func(t *txn.Txn, traceIDs ...string) error
+	// Pipeline stores the spans that arrived before their traces had a session.
+	Pipeline ingest.Pipeline
 }
 
 const (

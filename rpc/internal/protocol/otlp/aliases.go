@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -23,12 +24,9 @@ const (
 	targetCount
 )
 
-// A rank says how surely an attribute names the end user or the conversation. A lower one outranks a higher one, also from
-// a span further up. Ranks are stored while a link waits: never renumber.
-type rank int
-
+// Ranks are stored while a link waits: never renumber.
 const (
-	tenantRank rank = iota - 1
+	tenantRank ingest.Rank = iota - 1
 	statedRank
 	inferredRank
 	// providerRank is the id that a request passes to the provider, which is often a hash.
@@ -40,7 +38,7 @@ const (
 // separators; or "." and the last segment of a key. A member of metadata has the key ATTRIBUTE.MEMBER.
 type alias struct {
 	target target
-	rank   rank
+	rank   ingest.Rank
 	// level is the feature level from which the row applies, so that every node picks the same session for a span.
 	level uint32
 	names []string
@@ -150,7 +148,7 @@ func matches(name, key string, words []string) bool {
 // A candidate is a value that an alias matched. row and column are the place of the name in its table.
 type candidate struct {
 	key, value  string
-	rank        rank
+	rank        ingest.Rank
 	row, column int
 }
 
@@ -170,7 +168,7 @@ type aliasSearch struct {
 }
 
 // identify returns the session key, the user and the framework's agent that a span names.
-func (s *span) identify() scope {
+func (s *span) identify() ingest.Scope {
 	search := aliasSearch{aliases: s.aliases, onlyStated: s.isLeaf()}
 	if search.own != nil { // a resource describes a process, so only the tenant can say that it has one user
 		search.addAll("", s.resource, 0)
@@ -182,7 +180,7 @@ func (s *span) identify() scope {
 	search.addAll("", s.attributes, 0)
 	search.addAll(requestPath+".", s.request, 1)
 	session, user := search.best[sessionTarget], search.best[userTarget]
-	sc := scope{
+	sc := ingest.Scope{
 		Session: session.value, SessionRank: session.rank, User: clip(user.value, graph.MaxNameBytes), UserRank: user.rank,
 		Agent: search.best[agentTarget].value,
 	}
@@ -190,9 +188,9 @@ func (s *span) identify() scope {
 		return sc
 	}
 	if session.rank == statedRank && session.row > 0 { // a run's group outranks a thread in its metadata
-		return s.logfireScope().or(sc)
+		return s.logfireScope().Or(sc)
 	}
-	return sc.or(s.logfireScope())
+	return sc.Or(s.logfireScope())
 }
 
 func (a *aliasSearch) addAll(prefix string, members object, depth int) {
@@ -245,7 +243,7 @@ func isForeign(key string, words []string, v any) bool {
 }
 
 // rankOf returns the rank of a key that the row matches.
-func (row alias) rankOf(words []string) rank {
+func (row alias) rankOf(words []string) ingest.Rank {
 	switch {
 	case row.target != userTarget || row.rank != inferredRank || hasAny(words, "end", "enduser"):
 		return row.rank
@@ -265,7 +263,7 @@ func (row alias) identifier(v any) string {
 		id = unquote(id)
 	}
 	switch {
-	case id == redacted, strings.HasPrefix(id, "[Scrubbed due to "):
+	case id == message.Redacted, strings.HasPrefix(id, "[Scrubbed due to "):
 		return ""
 	case row.rank == statedRank:
 		return id

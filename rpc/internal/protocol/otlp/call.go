@@ -53,7 +53,7 @@ func (s *span) call() *request.Call {
 		c.Parameters = message.Parameters(s.request)
 	}
 	s.own = s.scope()
-	s.own.apply(c)
+	s.own.Apply(c)
 	if member := cmp.Or(message.Referenced(asked), message.Referenced(s.request), reply.referenced); member != "" {
 		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
 	}

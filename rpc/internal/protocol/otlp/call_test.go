@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -41,19 +41,23 @@ func describe(messages []message.Message) (text string) {
 	return text
 }
 
-func translate(t testing.TB, text string) (got string) {
-	r, err := FromTraces(&tracecollector.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{
-		{ScopeSpans: []*tracepb.ScopeSpans{{Spans: []*tracepb.Span{spanOf(text)}}}},
-	}}, Options{}, nil)
-	if err != nil {
-		t.Fatal(err)
+func translate(text string) (got string) {
+	r := &Request{}
+	raw := spanOf(text)
+	r.addEvaluations(raw, nil)
+	read := r.readSpan(raw, nil)
+	r.addSpan(read)
+	var executions []*request.Execution
+	if read.execution != nil {
+		executions = append(executions, read.execution)
 	}
-	for _, c := range r.order[0].calls {
+	if c := read.call; c != nil {
+		executions = unpairedResults(c)
 		if got += c.SessionKey + c.CallID + describe(c.Input) + " ->" + describe(c.Output); c.Usage != nil {
 			got += fmt.Sprintf(" %d+%d", c.Usage.Prompt, c.Usage.Completion)
 		}
 	}
-	for _, e := range r.order[0].executions {
+	for _, e := range executions {
 		result, _ := json.Marshal(e.Result) // a string or nil
 		got += fmt.Sprintf("%s %s%s %s", e.ToolCallID, e.Name, e.Arguments, result)
 	}
@@ -165,7 +169,7 @@ var conventions = map[string]struct{ span, want string }{
 
 func TestConventions(t *testing.T) {
 	for name, c := range conventions {
-		if got := translate(t, c.span); got != c.want {
+		if got := translate(c.span); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, c.want)
 		}
 	}
@@ -179,7 +183,7 @@ func FuzzTranslationIsDeterministic(f *testing.F) {
 		f.Add(c.span)
 	}
 	f.Fuzz(func(t *testing.T, span string) {
-		if a, b := translate(t, span), translate(t, span); a != b {
+		if a, b := translate(span), translate(span); a != b {
 			t.Errorf("got %q, then %q", a, b)
 		}
 	})

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -76,8 +76,6 @@ func (l *timeline) requestBefore(t time.Time) time.Time {
 	return l.requests[next-1]
 }
 
-const unendedCallWarning = "Codex did not report the end of a call: its tokens are missing, and its tools join a neighboring call"
-
 // followsUnendedCall reports whether the call before the one that was sent at a time ran tools and never ended.
 func (l *timeline) followsUnendedCall(sent time.Time) bool {
 	previous := l.requestBefore(sent)
@@ -100,7 +98,7 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 		switch e.step {
 		case promptStep:
 			// Later requests read the prompt as plugins left it in its span, and only equal texts are one prompt.
-			if err := pending.ScreenTexts(store, []*string{&e.text}); err != nil {
+			if err := ingest.ScreenTexts(store, &e.text); err != nil {
 				return err
 			}
 			l.turns = append(l.turns, turn{spanID: e.id, prompt: e.text, start: e.start})
@@ -155,7 +153,7 @@ func (r *Request) loadTimeline(t recorded.Trace, l *timeline) error {
 	for _, s := range calls {
 		end := s.EndTime.AsTime()
 		if in := l.turns.at(end); hasNewTurn && in.prompt+in.host != "" {
-			r.addCall(&request.Call{Amendment: true, TraceID: t.ID, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
+			r.batch.AddCall(&request.Call{Amendment: true, TraceID: t.ID, SpanID: s.SpanId, End: end, Input: in.input(), Host: in.host, Incomplete: true})
 		}
 	}
 	return nil
@@ -209,11 +207,6 @@ func (l *timeline) order() {
 	}
 }
 
-func (r *Request) addCall(c *request.Call) {
-	t := r.trace(c.TraceID)
-	t.calls = append(t.calls, c)
-}
-
 func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	in := l.turns.at(e.end)
 	isRoot := e.step == promptStep || e.step == startStep
@@ -221,7 +214,7 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 		e.parentID = in.spanID
 	}
 	if e.step == requestStep && l.followsUnendedCall(e.end) {
-		e.warn(tokens, unendedCallWarning)
+		e.warn(tokens, ingest.UnendedCallWarning)
 	}
 	r.counter.sender = e.sender
 	got := r.translate(e.span, nil)
@@ -251,7 +244,7 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 			CallID: e.attributes.name("request_id"), Model: e.attributes.name("model"), Incomplete: true,
 			Output: []message.Message{message.NewText(message.Assistant, e.text)},
 		}
-		got.link.apply(c)
-		r.addCall(c)
+		got.link.Apply(c)
+		r.batch.AddCall(c)
 	}
 }

@@ -11,12 +11,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// redacted is what OpenInference sends in place of content that it is told to hide.
-const redacted = "__REDACTED__"
-
 // parse reads messages. One that it cannot read is kept as JSON, with a warning.
 func (s *span) parse(what string, v any, fallback message.Role) []message.Message {
-	if v == redacted {
+	if v == message.Redacted {
 		return nil
 	}
 	messages, err := message.Parse(v, fallback)
@@ -67,10 +64,6 @@ func (s *span) decodeAttribute(key string) any {
 	}
 	return v
 }
-
-func hasSubstance(m message.Message) bool { return hasContent(m) || len(m.ToolCalls) > 0 }
-
-func hasContent(m message.Message) bool { return len(m.Parts) > 0 && m.Text() != redacted }
 
 // input returns the whole input of a call, or nil. It sets the call's tools if only the request body has them.
 func (s *span) input(c *request.Call, body requestBody, r reply) []message.Message {
@@ -123,7 +116,7 @@ func (s *span) input(c *request.Call, body requestBody, r reply) []message.Messa
 	if len(input) == 0 {
 		input, isRaw = s.plainInput(c, body)
 	}
-	if !slices.ContainsFunc(input, hasContent) { // without content, the roles alone would match every other call
+	if !slices.ContainsFunc(input, message.HasContent) { // without content, the roles alone would match every other call
 		return nil
 	}
 	input = s.withSystem(input, system)
@@ -191,10 +184,10 @@ func firstValue(values ...any) any {
 // statedOutput returns the output in the attributes or events that conventions have for output messages.
 func (s *span) statedOutput(callID string) []message.Message {
 	messages := s.choices(callID)
-	if !slices.ContainsFunc(messages, hasSubstance) {
+	if !slices.ContainsFunc(messages, message.HasSubstance) {
 		messages = s.vercelOutput()
 	}
-	if !slices.ContainsFunc(messages, hasSubstance) {
+	if !slices.ContainsFunc(messages, message.HasSubstance) {
 		messages = s.eventMessages(true)
 	}
 	return messages
@@ -216,8 +209,8 @@ func (s *span) output(c *request.Call, r reply) (best []message.Message) {
 	stated := func() []message.Message { return s.statedOutput(c.CallID) }
 	for _, source := range []func() []message.Message{stated, flattened, fromBody, s.completion} {
 		messages := source()
-		isHidden := slices.ContainsFunc(messages, func(m message.Message) bool { return m.Text() == redacted })
-		best = fuller(best, asOutput(messages))
+		isHidden := slices.ContainsFunc(messages, func(m message.Message) bool { return m.Text() == message.Redacted })
+		best = fuller(best, message.AsOutput(messages))
 		if isHidden || !lacksOutput(best, c.FinishReason) {
 			break
 		}
@@ -239,15 +232,4 @@ func fuller(output, other []message.Message) []message.Message {
 		output[0].ToolCalls = other[0].ToolCalls
 	}
 	return output
-}
-
-// asOutput drops messages whose content was not captured, and corrects roles that an output cannot have.
-func asOutput(messages []message.Message) []message.Message {
-	messages = slices.DeleteFunc(messages, func(m message.Message) bool { return !hasSubstance(m) })
-	for i, m := range messages {
-		if m.Role != message.Tool {
-			messages[i].Role = message.Assistant
-		}
-	}
-	return messages
 }

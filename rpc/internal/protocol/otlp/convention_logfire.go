@@ -1,6 +1,10 @@
 package otlp
 
-import "time"
+import (
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+)
 
 // logfire is the attributes of Pydantic Logfire.
 var logfire = convention{
@@ -32,12 +36,12 @@ func (s *span) restoreStreamStart() {
 }
 
 // logfireScope returns the group of a run of the OpenAI Agents SDK, or the agent of one of its turns.
-func (s *span) logfireScope() scope {
+func (s *span) logfireScope() ingest.Scope {
 	switch a := s.attributes; {
 	case a["agent_trace_id"] != nil && !isAbsent(a["group_id"]):
-		return scope{Session: a.text("group_id")}
+		return ingest.Scope{Session: a.text("group_id")}
 	case a["logfire.span_type"] != nil && a["turn"] != nil:
-		return scope{Agent: a.name("agent_name")}
+		return ingest.Scope{Agent: a.name("agent_name")}
 	}
-	return scope{}
+	return ingest.Scope{}
 }

@@ -4,9 +4,7 @@ package otlp
 
 import (
 	"cmp"
-	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,20 +17,17 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
 
 const evaluationEvent = "gen_ai.evaluation.result"
 
-// An evaluation is a score, and where it was reported.
+// An evaluation is a score without its id.
 type evaluation struct {
-	*pb.Score
+	reported ingest.Score
 	// identity distinguishes it from other results with its name and target.
-	identity, spanID string
-	// items is 1 for a log record, which is rejected with its score, and 0 for a part of a span.
-	items int
+	identity string
 }
 
 // addEvaluations adds the scores in the attributes and the events of a span.
@@ -144,38 +139,15 @@ func (r *Request) addEvaluation(s *span, fields object, to *pb.Score, items int)
 	if identity == "" {
 		identity = fmt.Sprint(s.traceID, s.id, s.end.UnixNano(), to.Source, value, to.Label, to.Comment)
 	}
-	r.evaluations = append(r.evaluations, evaluation{to, identity, s.id, items})
+	r.evaluations = append(r.evaluations, evaluation{ingest.Score{Score: to, SpanID: s.id, Items: items}, identity})
 }
 
-// storeEvaluations stores the scores of a request, after its spans.
-func (r *Request) storeEvaluations(ctx context.Context, g Graph, store *txn.Txn) error {
-	if len(r.evaluations) == 0 {
-		return nil
+// addScores adds the evaluations to the batch. An id is a keyed digest, because a plugin may mask what it is taken of.
+func (r *Request) addScores() {
+	for _, e := range r.evaluations {
+		s := e.reported.Score
+		digest := r.options.tenant.Sum("evaluation", e.identity, s.Name, s.CallId, s.TraceId, s.SpanId, s.SessionKey)
+		s.Id = hex.EncodeToString(digest[:16])
+		r.batch.Scores = append(r.batch.Scores, e.reported)
 	}
-	tenant, err := g.Digester(ctx)
-	if err != nil {
-		return err
-	}
-	var scores []*pb.Score
-	for _, e := range r.evaluations { // the digest is keyed, because a plugin may mask what it is taken of
-		e.Id = hex.EncodeToString(tenant.Sum("evaluation", e.identity, e.Name, e.CallId, e.TraceId, e.SpanId, e.SessionKey)[:16])
-		scores = append(scores, e.Score)
-	}
-	results, err := score.Store(ctx, store, scores)
-	if err != nil && !txn.HasReason(err, "FEATURE_LEVEL") {
-		return err
-	}
-	for i, e := range r.evaluations {
-		if err != nil {
-			results[i].Error = err.Error()
-		}
-		if results[i].Error != "" {
-			r.reject(e.items, e.spanID, errors.New("an evaluation was not stored as a score: "+results[i].Error))
-		}
-		if id := results[i].AwaitsRestoreOf; id != "" {
-			message := "a new or changed evaluation counts only after `memory-graph archive restore " + id + "`"
-			r.warn(e.spanID, &pb.Warning{Reason: recorded.AwaitsRestoreReason, Message: message}, true)
-		}
-	}
-	return nil
 }

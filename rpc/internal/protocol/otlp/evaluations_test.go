@@ -10,6 +10,7 @@ import (
 	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
@@ -34,6 +35,7 @@ func TestEvaluationsInOTLPBecomeScores(t *testing.T) {
 	const traceID, spanID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 	const ids, event = `"traceId": "` + traceID + `", "spanId": "` + spanID + `"`, `"gen_ai.evaluation.result"`
 	const name, value = "gen_ai.evaluation.name", "gen_ai.evaluation.score.value"
+	options := otlp.Options{Pipeline: ingest.Pipeline{StoreScores: score.Store}}
 	logs, spans := &logscollector.ExportLogsServiceRequest{}, &tracecollector.ExportTraceServiceRequest{}
 	txntest.Must(0, otlp.DecodeJSON([]byte(`{"resourceLogs": [{"scopeLogs": [{"logRecords": [
 		{"eventName": `+event+`, `+attributes(name, "by id", value, 4, "gen_ai.response.id", "c")+`},
@@ -52,11 +54,11 @@ func TestEvaluationsInOTLPBecomeScores(t *testing.T) {
 		"openinference.span.kind", "EVALUATOR", "evaluations.0.evaluation.name", "later", "evaluations.0.evaluation.label", "bad",
 	)+`}]}]}]}`), spans))(t)
 	for range 2 {
-		reply := txntest.Must((&otlp.LogsService{Graph: f}).Export(t.Context(), logs))(t).PartialSuccess
+		reply := txntest.Must((&otlp.LogsService{Graph: f, Options: options}).Export(t.Context(), logs))(t).PartialSuccess
 		if reply.GetRejectedLogRecords() != 1 || !strings.Contains(reply.ErrorMessage, "target") {
 			t.Errorf("got %v, want the record without a target rejected", reply)
 		}
-		txntest.Must((&otlp.TraceService{Graph: f}).Export(t.Context(), spans))(t)
+		txntest.Must((&otlp.TraceService{Graph: f, Options: options}).Export(t.Context(), spans))(t)
 	}
 	var got []string
 	for _, s := range txntest.Must((&score.Service{Graph: f}).List(t.Context(), &pb.ListScoresRequest{SessionKey: "k"}))(t).Scores {

@@ -9,9 +9,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -90,22 +89,8 @@ func (s *span) eventMessages(output bool) (all []message.Message) {
 	return message.Merge(all)
 }
 
-// A fragment is the log record of one message of a call. Its JSON is stored while it waits.
-type fragment struct {
-	// ID is the same when the record is sent again.
-	ID       string            `json:"id"`
-	Span     string            `json:"span"`
-	Service  string            `json:"service,omitempty"`
-	Time     time.Time         `json:"time"`
-	Output   bool              `json:"output,omitempty"`
-	Choice   int64             `json:"choice,omitempty"`
-	Messages []message.Message `json:"messages"`
-	// Instrumentation is the name of the record's scope.
-	Instrumentation string `json:"instrumentation,omitempty"`
-}
-
 // newFragment returns nil for an event that is not a message. repeats counts the identical records of the request.
-func newFragment(s *span, body any, repeats map[string]int) (*fragment, error) {
+func newFragment(s *span, body any, repeats map[string]int) (*ingest.Fragment, error) {
 	if s.name != choiceEvent && eventRoles[s.name] == "" {
 		return nil, nil
 	}
@@ -122,46 +107,7 @@ func newFragment(s *span, body any, repeats map[string]int) (*fragment, error) {
 	sum := sha256.Sum256(fmt.Append(nil, s.traceID, s.id, s.name, s.end.UnixNano(), message.JSONText(map[string]any(o))))
 	id := hex.EncodeToString(sum[:12])
 	repeats[id]++
-	f := &fragment{ID: fmt.Sprint(id, repeats[id]), Span: s.id, Service: s.resource.name("service.name"), Time: s.end, Output: s.name == choiceEvent, Messages: messages}
+	f := &ingest.Fragment{ID: fmt.Sprint(id, repeats[id]), Span: s.id, Service: s.resource.name("service.name"), Time: s.end, Output: s.name == choiceEvent, Messages: messages}
 	f.Choice, _ = o.count("index")
 	return f, nil
-}
-
-// assemble returns the call that the fragments of a span describe, or nil if a choice may yet arrive. Its input
-// is left out while it is certain that a part of it is missing.
-func assemble(fragments []*fragment, hasEnded bool) *request.Call {
-	fragments = slices.Clone(fragments)
-	slices.SortStableFunc(fragments, func(a, b *fragment) int { return cmp.Or(cmp.Compare(a.Choice, b.Choice), a.Time.Compare(b.Time)) })
-	c := &request.Call{Assembled: true, SpanID: fragments[0].Span, Service: fragments[0].Service, Start: fragments[0].Time}
-	c.Instrumentation = fragments[0].Instrumentation
-	choices := int64(0)
-	for _, f := range fragments {
-		if !f.Output {
-			c.Input = append(c.Input, f.Messages...)
-		} else if f.Choice <= choices {
-			c.Output, choices = append(c.Output, f.Messages...), f.Choice+1
-		}
-	}
-	if choices == 0 && !hasEnded {
-		return nil
-	}
-	c.Input, c.Output = message.Merge(c.Input), asOutput(message.Merge(c.Output))
-	if !mayBeWhole(c.Input) {
-		c.Input = nil
-	}
-	c.MarkHandoffs(nil, true)
-	return c
-}
-
-// mayBeWhole reports whether a provider could have accepted an input: it has content beside system prompts, and no tool
-// result comes before the first reply.
-func mayBeWhole(input []message.Message) bool {
-	for _, m := range input {
-		if m.Role == message.Tool {
-			return false
-		} else if m.Role == message.Assistant {
-			break
-		}
-	}
-	return slices.ContainsFunc(input, func(m message.Message) bool { return !m.Role.IsInstruction() && (hasContent(m) || m.Screened != nil) })
 }

@@ -8,12 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -102,24 +101,9 @@ func (s *span) labels(ai bool) recorded.Labels {
 	return l.Or(recorded.Labels{})
 }
 
-// bare returns what is kept of any span.
-func (l *link) bare(traceID string) *request.Span {
-	return &request.Span{StoredSpan: &pb.StoredSpan{
-		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
-		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
-	}}
-}
-
-func timestampOf(t time.Time) *timestamppb.Timestamp {
-	if t.IsZero() {
-		return nil
-	}
-	return timestamppb.New(t)
-}
-
 // kept returns what is kept of a span. c is its call, or nil.
-func (s *span) kept(l *link, c *request.Call, raw *tracepb.Span, withContent bool) *request.Span {
-	kept := l.bare(s.traceID)
+func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withContent bool) *request.Span {
+	kept := l.Bare(s.traceID)
 	kept.OfCall = c != nil
 	switch l.Kind {
 	case "":

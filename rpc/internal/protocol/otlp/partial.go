@@ -15,7 +15,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -54,7 +53,7 @@ func (r *Request) addPartials(spans []*tracepb.Span, resource object) (whole []*
 		ids := [2]string{attribute(raw, legacy.TraceKey).GetStringValue(), attribute(raw, legacy.SpanKey).GetStringValue()}
 		if ids[0] == "" || ids[1] == "" ||
 			max(len(ids[0]), len(ids[1]), len(attribute(raw, legacy.ParentKey).GetStringValue())) > graph.MaxNameBytes {
-			r.reject(1, "", errors.New("the ids of a partial span must have 1 to 256 bytes"))
+			r.Reject(1, "", errors.New("the ids of a partial span must have 1 to 256 bytes"))
 			continue
 		}
 		if byID[ids] == nil {
@@ -132,35 +131,6 @@ func (r *Request) readPartial(p *partial, resource object) reading {
 		}
 	}
 	return got
-}
-
-// retryUpdate records a call again if a concurrent request has stored the input that it replaces.
-func (r *round) retryUpdate(c *request.Call, result *record.Result) error {
-	batch := record.Batch{Calls: []*request.Call{c}}
-	for i := 0; i < maxRounds && errors.Is(result.Err, record.ErrInputKept); i++ {
-		if err := record.RetractInputs(r.store, batch.Calls); err != nil {
-			return err
-		}
-		again, err := record.Run(r.store, batch)
-		if err != nil {
-			return err
-		}
-		*result = again.Calls[0]
-	}
-	return nil
-}
-
-// mergeRoot completes the link of a Langfuse trace with what another update said. The first session key that was
-// stored stays, because two keyed sessions never merge.
-func (t *trace) mergeRoot(other *link) {
-	known := t.links[other.Span]
-	merged := *known
-	merged.scope = known.or(other.scope)
-	merged.Session = cmp.Or(other.Session, known.Session)
-	t.ignoresKey = t.ignoresKey || t.own[other.Span] && known.Session != "" && known.Session != merged.Session
-	if !merged.equal(known.scope) {
-		t.links[other.Span], t.changed[other.Span] = &merged, true
-	}
 }
 
 // formOf returns the form in which one of Langfuse's attributes has the messages of a call.

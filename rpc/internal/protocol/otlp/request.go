@@ -1,7 +1,6 @@
-// Package otlp translates OpenTelemetry spans and log records into the calls, tool executions and spans of package record.
+// Package otlp translates OpenTelemetry spans and log records into a batch of package ingest.
 //
-// It recognizes conventions, not libraries, and keeps nothing in memory between requests: what must wait for another
-// part of its trace is stored through the log. It knows no transport. See DESIGN.md.
+// It recognizes conventions, not libraries. It commits nothing itself, and knows no transport. See DESIGN.md.
 package otlp
 
 import (
@@ -18,7 +17,10 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/dataset"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
@@ -35,6 +37,8 @@ const (
 
 // Options configure ingestion.
 type Options struct {
+	// Pipeline stores the requests.
+	Pipeline ingest.Pipeline
 	// WithoutContent keeps no attributes, input or output of spans.
 	WithoutContent bool
 	// Senders, if not nil, counts what the services are sent. tally is that of one request.
@@ -44,6 +48,7 @@ type Options struct {
 	Warn func(reason, message string)
 	// aliases are those of the tenant, at the feature level of the cluster.
 	aliases aliases
+	tenant  subject.Digester
 }
 
 // A Request is the translation of an export request, and its outcome.
@@ -52,14 +57,10 @@ type Request struct {
 	Rejected int64
 	problems []string
 	options  Options
-	// keepsSpans is true from feature level 3 on.
-	keepsSpans bool
 	// hasUpdates is true if the request has a partial span.
 	hasUpdates bool
 
-	traces map[string]*trace
-	// order has the traces as they first appear.
-	order []*trace
+	batch ingest.Batch
 	// definitions is shared by the spans.
 	definitions map[string]any
 	// recognizer is nil if every span is read whole.
@@ -74,30 +75,30 @@ type Request struct {
 // Message explains the rejections, and warns of parts that were left out. It is empty if everything was stored.
 func (r *Request) Message() string { return strings.Join(r.problems, "; ") }
 
-// reject counts items as rejected. With 0 it only warns.
-func (r *Request) reject(items int, spanID string, err error) {
+// HasRejected reports whether any item was rejected.
+func (r *Request) HasRejected() bool { return r.Rejected > 0 }
+
+// Reject counts items as rejected. With 0 it only warns.
+func (r *Request) Reject(items int, spanID string, err error) {
 	r.Rejected += int64(items)
 	w := &pb.Warning{Reason: refused, Message: clip(err.Error(), 300)}
 	if items == 0 {
-		r.warn(spanID, w, true)
+		r.Warn(spanID, w, true)
 		return
 	}
 	r.counter.count(spanID, tally.Rejected, items)
 	r.publish(spanID, w, true)
 }
 
-// warn counts a warning for its sender, and publishes it.
-func (r *Request) warn(spanID string, w *pb.Warning, inReply bool) {
+// Warn counts a warning for its sender, and publishes it.
+func (r *Request) Warn(spanID string, w *pb.Warning, inReply bool) {
 	r.counter.count(spanID, tally.OutcomeOf(w.Reason), 1)
 	r.publish(spanID, w, inReply)
 }
 
 // publish reports a warning to the operator and, if inReply is true, to the exporter.
 func (r *Request) publish(spanID string, w *pb.Warning, inReply bool) {
-	problem := w.Message
-	if spanID != "" {
-		problem = "span " + spanID + ": " + problem
-	}
+	problem := ingest.Describe(spanID, w)
 	if r.options.Warn != nil {
 		r.options.Warn(w.Reason, problem)
 	}
@@ -108,16 +109,8 @@ func (r *Request) publish(spanID string, w *pb.Warning, inReply bool) {
 
 func (r *Request) addWarnings(s *span) {
 	for _, w := range s.warnings {
-		r.warn(s.id, w, !slices.Contains(s.notes, w))
+		r.Warn(s.id, w, !slices.Contains(s.notes, w))
 	}
-}
-
-func (r *Request) trace(id string) *trace {
-	if r.traces[id] == nil {
-		r.traces[id] = newTrace(id)
-		r.order = append(r.order, r.traces[id])
-	}
-	return r.traces[id]
 }
 
 func checkCount(items int, what string) error {
@@ -140,7 +133,7 @@ var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all 
 
 // FromTraces translates spans. recognizer may be nil. The error refuses the whole request.
 func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *request.Recognizer) (*Request, error) {
-	r, items := &Request{traces: map[string]*trace{}, options: options, recognizer: recognizer}, 0
+	r, items := &Request{options: options, recognizer: recognizer}, 0
 	for _, resource := range req.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
 			items += len(scope.GetSpans())
@@ -150,6 +143,7 @@ func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, 
 		return nil, err
 	}
 	r.counter.tally = options.tally
+	r.batch.Runs = dataset.RunsIn(req)
 	r.addTraces(req)
 	return r, nil
 }
@@ -161,7 +155,7 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 			r.counter.beginSpans(shared, scope.GetScope(), len(scope.GetSpans()))
 			for _, raw := range r.addPartials(scope.GetSpans(), shared) {
 				if hexID(raw.GetTraceId(), traceIDBytes) == "" || hexID(raw.GetSpanId(), spanIDBytes) == "" {
-					r.reject(1, "", errIDs)
+					r.Reject(1, "", errIDs)
 				} else {
 					r.addEvaluations(raw, shared)
 					r.addSpan(r.readSpan(raw, shared))
@@ -175,7 +169,7 @@ func (r *Request) addTraces(req *tracecollector.ExportTraceServiceRequest) {
 type reading struct {
 	span      *span
 	kind      kind
-	link      *link
+	link      *ingest.Link
 	call      *request.Call
 	execution *request.Execution
 	kept      *request.Span
@@ -205,10 +199,10 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		s.definitions = r.definitions
 		c := s.call()
 		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
-		l.scope = l.or(s.own)
+		l.Scope = l.Or(s.own)
 		s.checkSearch(c)
 		s.checkAnswer(c)
-		l.setOutcome(s.warnings)
+		l.SetOutcome(s.warnings)
 	case suspectSpan:
 		s.checkSearch(nil)
 		s.warn(unreadable, "the span looks like a model call, but none could be read from it; unless another span reports the call, "+
@@ -217,7 +211,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		got.execution = s.execution()
 	}
 	if k != modelSpan && k != toolSpan && s.mayAnswer() {
-		l.source = s
+		l.Answer = s.answer
 	}
 	got.ofCall = len(s.warnings)
 	got.kept = s.kept(l, got.call, raw, !r.options.WithoutContent)
@@ -230,25 +224,28 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 func (r *Request) addSpan(got reading) {
 	r.counter.addSpan(got)
 	s, l := got.span, got.link
-	t := r.trace(s.traceID)
 	if got.call != nil {
 		got.call.Reporter = "scope " + cmp.Or(r.counter.sender.Instrumentation, s.attributes.text("otel.scope.name", "otel.library.name"))
-		t.calls, t.executions = append(t.calls, got.call), append(t.executions, unpairedResults(got.call)...)
+		r.batch.AddCall(got.call)
+		r.batch.AddExecutions(s.traceID, unpairedResults(got.call)...)
 	} else if got.execution != nil {
-		t.executions = append(t.executions, got.execution)
+		r.batch.AddExecutions(s.traceID, got.execution)
 	}
-	t.spans = append(t.spans, got.kept)
 	for i, w := range s.warnings {
 		// The invocation has the whole of what a tool span cuts.
-		r.warn(s.id, w, (i < got.ofCall || got.kind != toolSpan) && !slices.Contains(s.notes, w))
+		r.Warn(s.id, w, (i < got.ofCall || got.kind != toolSpan) && !slices.Contains(s.notes, w))
 	}
-	t.arrived.Links, t.own[s.id] = append(t.arrived.Links, l), true
-	l.transient = l.Call && l.Parent == "" && !l.NoContent || !l.Call && l.scope.equal(scope{}) && (l.Parent == "" || s.isLeaf())
+	if l.Call {
+		l.Transient = l.Parent == "" && !l.NoContent
+	} else {
+		l.Transient = l.Equal(ingest.Scope{}) && (l.Parent == "" || s.isLeaf())
+	}
+	r.batch.AddSpan(l, got.kept)
 }
 
 // FromLogs translates log records. It rejects those that are events of neither GenAI nor a coding client.
 func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Request, error) {
-	r, items := &Request{traces: map[string]*trace{}, options: options}, 0
+	r, items := &Request{options: options}, 0
 	for _, resource := range req.GetResourceLogs() {
 		for _, scope := range resource.GetScopeLogs() {
 			items += len(scope.GetLogRecords())
@@ -330,11 +327,10 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 		s.addAttributes(asObject(body))
 		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
 			s.failed = s.attributes["error.type"] != nil
-			t := r.trace(s.traceID)
 			c := s.call()
 			c.Labels = s.labels(true)
 			c.Instrumentation = r.counter.sender.Instrumentation
-			t.calls = append(t.calls, c)
+			r.batch.AddCall(c)
 		} else {
 			s.warn(unreadable, "a log record %s was left out: it is no model call", detailsEvent)
 			r.ignoreLog()
@@ -345,14 +341,13 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	f, err := newFragment(s, body, repeats)
 	switch {
 	case err != nil:
-		r.reject(1, s.id, err)
+		r.Reject(1, s.id, err)
 	case f == nil:
 		r.rejectUnknownEvent(s)
 	case s.id == "":
-		r.reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
+		r.Reject(1, "", fmt.Errorf("%s needs a trace id and a span id to be joined with its call", s.name))
 	default:
-		t := r.trace(s.traceID)
 		f.Instrumentation = clip(r.counter.sender.Instrumentation, graph.MaxNameBytes)
-		t.arrived.Fragments = append(t.arrived.Fragments, f)
+		r.batch.AddFragment(s.traceID, f)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 type export = tracecollector.ExportTraceServiceRequest
@@ -136,7 +137,7 @@ func TestTheCacheChangesNoGeneratedTrace(t *testing.T) {
 			case 2:
 				round[1] = chat{"role": "user", "content": []any{chat{"type": "image_url", "image_url": chat{"url": "https://example.com/a.png"}}}}
 			case 3:
-				round[1]["content"] = redacted
+				round[1]["content"] = message.Redacted
 			case 4:
 				round[1] = chat{"role": "unknown"}
 			case 5:

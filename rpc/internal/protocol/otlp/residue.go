@@ -13,6 +13,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
 
@@ -57,7 +58,7 @@ func (s *span) residue(raw *tracepb.Span, c *request.Call, documents []*pb.Docum
 	if s.status != "" && s.status != clip(s.errorText(), maxErrorBytes) {
 		a[statusKey] = s.status
 	}
-	if c == nil && documents == nil || hasReason(s.warnings, unreadable) {
+	if c == nil && documents == nil || ingest.HasReason(s.warnings, unreadable) {
 		return a
 	}
 	held := &textSet{texts: map[string]bool{}}

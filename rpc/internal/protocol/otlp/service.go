@@ -9,18 +9,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // Graph is what the services need of a [txn.Engine].
 type Graph interface {
 	Begin(ctx context.Context, action string, req proto.Message) (*txn.Txn, error)
-	RequireLevel(ctx context.Context, level uint32, action string) error
-	OpenSnapshot(context.Context) (*txn.Snapshot, error)
-	Digester(context.Context) (subject.Digester, error)
 }
 
 // TraceService implements the OTLP service for spans.
@@ -34,11 +30,7 @@ type TraceService struct {
 
 // Export stores spans.
 func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTraceServiceRequest) (*tracecollector.ExportTraceServiceResponse, error) {
-	tenant, err := t.Graph.Digester(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r, err := ingest(ctx, t.Graph, t.Options, func(o Options) (*Request, error) { return FromTraces(req, o, t.Cache.For(tenant)) })
+	r, err := serve(ctx, t.Graph, t.Options, func(o Options) (*Request, error) { return FromTraces(req, o, t.Cache.For(o.tenant)) })
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +41,12 @@ func (t *TraceService) Export(ctx context.Context, req *tracecollector.ExportTra
 	return reply, nil
 }
 
-// For returns the options with the aliases of a transaction's tenant, at the feature level of its cluster.
+// For returns the options with the aliases and the digester of a transaction's tenant, at the feature level of its cluster.
 func (o Options) For(store *txn.Txn) (Options, error) {
 	err := store.View(func(snap *txn.Snapshot) error {
 		own, err := snap.Aliases(snap.Tenant)
 		o.aliases = newAliases(snap.System().FeatureLevel, own)
+		o.tenant = snap.Digester()
 		return err
 	})
 	return o, err
@@ -68,7 +61,7 @@ type LogsService struct {
 
 // Export stores log records.
 func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsServiceRequest) (*logscollector.ExportLogsServiceResponse, error) {
-	r, err := ingest(ctx, l.Graph, l.Options, func(o Options) (*Request, error) { return FromLogs(req, o) })
+	r, err := serve(ctx, l.Graph, l.Options, func(o Options) (*Request, error) { return FromLogs(req, o) })
 	if err != nil {
 		return nil, err
 	}
@@ -81,52 +74,45 @@ func (l *LogsService) Export(ctx context.Context, req *logscollector.ExportLogsS
 
 const action = "OTLP ingestion"
 
-// ingest translates a request with the options of its tenant, and stores it.
-func ingest(ctx context.Context, g Graph, o Options, translate func(Options) (*Request, error)) (*Request, error) {
+// serve translates a request with the options of its tenant, and stores it.
+func serve(ctx context.Context, g Graph, o Options, translate func(Options) (*Request, error)) (*Request, error) {
 	store, err := g.Begin(ctx, action, nil)
-	if err == nil {
-		o, err = o.For(store)
+	if err != nil {
+		return nil, err
 	}
+	o, err = o.For(store)
 	if err != nil {
 		return nil, err
 	}
 	o.tally = txn.BeginTally(ctx, o.Senders)
 	r, err := translate(o)
-	if err == nil {
-		err = r.Store(ctx, g, store)
+	if err != nil {
+		o.tally.End(err)
+		return nil, err
 	}
+	results, err := r.Store(ctx, store)
 	o.tally.End(err)
 	if errors.Is(err, graph.Stale) { // over HTTP that would be 409, after which an exporter drops the batch
 		return nil, &txn.LogError{Kind: txn.Overloaded, Err: errors.New(err.Error())}
 	}
+	if results.RunRefusal != nil {
+		r.problems = append(r.problems, results.RunRefusal.Error())
+	}
 	return r, err
 }
 
-// Store is [Request.Ingest], and also stores the evaluations of the request as scores.
-func (r *Request) Store(ctx context.Context, g Graph, store *txn.Txn) error {
+// Store completes the batch of a request, and passes it to the pipeline. The request's options must come from [Options.For].
+func (r *Request) Store(ctx context.Context, store *txn.Txn) (ingest.Results, error) {
+	if r.hasUpdates {
+		if err := store.RequireLevel(txn.TraceLevel, "Langfuse's ingestion API"); err != nil {
+			return ingest.Results{}, err
+		}
+	}
 	if err := r.addClientSpans(store); err != nil {
-		return err
+		return ingest.Results{}, err
 	}
-	if err := r.Ingest(store); err != nil {
-		return err
-	}
-	return r.storeEvaluations(ctx, g, store)
-}
-
-// Expire deletes the parts of a tenant's traces that have waited for [pending.TTL]. It calls warn if that loses data.
-func Expire(ctx context.Context, g Graph, warn func(message string)) error {
-	st, err := g.OpenSnapshot(ctx)
-	if err != nil {
-		return err
-	}
-	count, err := st.Graph.CountNodes(0, stored.PendingType)
-	st.Close()
-	if err != nil || count == 0 {
-		return err
-	}
-	t, err := g.Begin(ctx, action, nil)
-	if err != nil {
-		return err
-	}
-	return expire(t, warn)
+	r.addScores()
+	r.batch.Reporter = r
+	r.batch.ReadAnswer = keptAnswer
+	return r.options.Pipeline.Store(ctx, store, &r.batch)
 }

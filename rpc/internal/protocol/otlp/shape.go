@@ -212,7 +212,7 @@ func (e *evidence) addMessages(list []any, at position) bool {
 		return false
 	}
 	messages, err := message.Parse(list, "")
-	if err != nil || !slices.ContainsFunc(messages, hasSubstance) {
+	if err != nil || !slices.ContainsFunc(messages, message.HasSubstance) {
 		if err != nil && (at.isInput || at.isOutput || len(list) > 1) {
 			e.unread = cmp.Or(e.unread, at.path)
 		}
@@ -280,7 +280,7 @@ func (e *evidence) addReply(o object, at position) bool {
 		return false
 	}
 	messages, err := message.Parse(r.messages, message.Assistant)
-	return err == nil && e.addAnswer(asOutput(messages), r, at)
+	return err == nil && e.addAnswer(message.AsOutput(messages), r, at)
 }
 
 // decodedParts decodes content that is the JSON text of typed parts. Any other JSON stays text: the model may have written it.
@@ -309,7 +309,7 @@ func (e *evidence) addStream(list []any, at position) bool {
 			"cached_tokens": u.Cached, "cache_creation_tokens": u.CacheCreation,
 		}
 	}
-	return ok && e.addAnswer(asOutput(whole.Messages), r, at)
+	return ok && e.addAnswer(message.AsOutput(whole.Messages), r, at)
 }
 
 func (e *evidence) addAnswer(messages []message.Message, r reply, at position) bool {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -16,7 +17,7 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	c.Output = s.output(c, r)
 	warnings, wasIncomplete := len(s.warnings), s.incomplete
 	c.Input = s.input(c, request, r)
-	needsInput := c.Input == nil || hasReason(s.warnings[warnings:], unreadable)
+	needsInput := c.Input == nil || ingest.HasReason(s.warnings[warnings:], unreadable)
 	needsOutput := !s.failed && lacksOutput(c.Output, c.FinishReason) || s.isRawText(c.Output)
 	hasMore := s.hasForeignMessages()
 	if !needsInput && !needsOutput && !hasMore && c.Model != "" && (c.Usage != nil || s.failed) {
@@ -40,7 +41,7 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	if needsOutput {
 		s.useFoundOutput(c)
 	}
-	if e.unread != "" && (c.Input == nil || len(c.Output) == 0 && !s.failed) && !hasReason(s.warnings, cutBySender) {
+	if e.unread != "" && (c.Input == nil || len(c.Output) == 0 && !s.failed) && !ingest.HasReason(s.warnings, cutBySender) {
 		s.warn(unreadable, "%.100s has messages that could not be parsed; send them as JSON with role and content", e.unread)
 	}
 }
@@ -48,7 +49,7 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 // hidesContent reports whether the application told its instrumentation to hide a part of the call.
 func (s *span) hidesContent() bool {
 	for key, v := range s.attributes {
-		if v == redacted && isCarrier(key) {
+		if v == message.Redacted && isCarrier(key) {
 			return true
 		}
 	}
@@ -138,7 +139,7 @@ func (s *span) checkAnswer(c *request.Call) {
 	case message.NormalizeFinishReason(c.FinishReason) == "tool_calls":
 		s.warn(unreadable, "the model called tools, but the span has no tool call that could be read")
 	case !s.succeeded && c.Usage == nil && c.CallID == "" && c.FinishReason == "" && c.FirstToken == 0:
-		s.note(noAnswer, noReplyWarning)
+		s.note(noAnswer, ingest.NoReplyWarning)
 	default:
 		s.note(noAnswer, "the span has no output; the call takes the answer of the parent span, if that has one")
 	}

@@ -10,6 +10,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -182,7 +183,7 @@ func TestADKWarnsOnlyOfModelsWhoseReasoningItDoubles(t *testing.T) {
 		{"openai/o3", "0", false}, {"openai/o3", "20", false}, {"gemini-2.5-pro", "5", false}, {"claude-sonnet-4-5", "5", false},
 	} {
 		got := readText(span+c.reasoning+"\ngen_ai.request.model="+c.model, Options{}).span.warnings
-		if hasReason(got, tokens) != c.want {
+		if ingest.HasReason(got, tokens) != c.want {
 			t.Errorf("%+v: got the warnings %v", c, got)
 		}
 	}
@@ -197,7 +198,7 @@ func TestASearchThatMayHaveMissedACallWarns(t *testing.T) {
 		bothBodies + deep:        false,
 		"name=checkout\n" + deep: false,
 	} {
-		if got := readText(text, Options{}).span.warnings; hasReason(got, cutByServer) != want {
+		if got := readText(text, Options{}).span.warnings; ingest.HasReason(got, cutByServer) != want {
 			t.Errorf("%s: got the warnings %v", text, got)
 		}
 	}

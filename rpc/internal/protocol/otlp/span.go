@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 )
 
 // A span is one that is being translated.
@@ -54,7 +55,7 @@ type span struct {
 	// request is the raw request of its call, or nil.
 	request object
 	// own is the scope of its call, once that is read.
-	own scope
+	own ingest.Scope
 	// found is what the span's values are by their shape, or nil if the conventions sufficed.
 	found *evidence
 }
@@ -131,7 +132,7 @@ func (s *span) addAttributes(more object) {
 func (s *span) isLeaf() bool { return s.attributes.value("db.system", "db.system.name") != nil }
 
 // scope returns what the span says about the calls at and below it.
-func (s *span) scope() scope {
+func (s *span) scope() ingest.Scope {
 	sc := s.identify()
 	sc.Agent = cmp.Or(s.attributes.name(keysOf[agentName]...), sc.Agent)
 	return sc
@@ -147,13 +148,13 @@ func (s *span) ownAgent() string {
 }
 
 // link returns the link of a span of a kind.
-func (s *span) link(k kind) *link {
-	l := &link{
+func (s *span) link(k kind) *ingest.Link {
+	l := &ingest.Link{
 		Span: s.id, Parent: s.parentID, Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
 		Failed: s.failed, Error: clip(s.errorText(), maxErrorBytes),
 	}
 	if k != modelSpan { // the request of a call may name its user
-		l.scope = s.scope()
+		l.Scope = s.scope()
 	}
 	l.Labels = s.labels(l.Kind != "")
 	if k == agentSpan {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 var (
@@ -84,7 +86,7 @@ func (s *span) checkCallValues() {
 // isAbsent reports whether a value is none, also in the words of a library that serializes or masks it.
 func isAbsent(v any) bool {
 	text, isText := v.(string)
-	return v == nil || isText && (text == "" || text == "null" || text == "None" || text == redacted || strings.HasPrefix(text, "[Scrubbed due to "))
+	return v == nil || isText && (text == "" || text == "null" || text == "None" || text == message.Redacted || strings.HasPrefix(text, "[Scrubbed due to "))
 }
 
 func (s *span) checkAmount(what string, o object, key string) {

@@ -12,14 +12,12 @@ import (
 
 // keptOf returns the warnings of a span, and all that would be stored of it.
 func keptOf(raw *tracepb.Span) (warnings, kept string) {
-	r := &Request{traces: map[string]*trace{}}
-	r.addSpan(r.read(raw, nil))
-	t := r.order[0]
-	for _, w := range t.spans[0].Warnings {
+	got := (&Request{}).read(raw, nil)
+	for _, w := range got.kept.Warnings {
 		warnings += w.Reason + ": " + w.Message + "\n"
 	}
-	kept = fmt.Sprint(t.spans[0].Input, t.spans[0].Output, t.spans[0].Attributes, t.spans[0].Documents, t.arrived.Links[0].Labels)
-	for _, c := range t.calls {
+	kept = fmt.Sprint(got.kept.Input, got.kept.Output, got.kept.Attributes, got.kept.Documents, got.link.Labels)
+	if c := got.call; c != nil {
 		kept += fmt.Sprint(c.Parameters, c.Metadata, c.Tools, describe(c.Input))
 	}
 	return warnings, kept

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
@@ -23,11 +24,11 @@ const (
 	// incomplete: the model saw something that the span does not have.
 	incomplete = "incomplete"
 	// refused: the span is invalid or erased, or a plugin refused a part of it.
-	refused = "refused"
+	refused = ingest.RefusedReason
 	// credential: an attribute held a credential, which is not stored.
 	credential = "credential"
 	// noAnswer: a call succeeded, and its span has the input but not the output.
-	noAnswer = "no_answer"
+	noAnswer = ingest.NoAnswerReason
 )
 
 // Reasons lists the reasons of warnings.
@@ -84,8 +85,4 @@ func (s *span) short(what, text string) string {
 		s.warn(cutByServer, "%s was cut to %d bytes", what, graph.MaxNameBytes)
 	}
 	return clip(text, graph.MaxNameBytes)
-}
-
-func hasReason(warnings []*pb.Warning, reason string) bool {
-	return slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return w.Reason == reason })
 }

@@ -1,4 +1,4 @@
-// Package traffic records imported spans and calls through the same code as live ones.
+// Package traffic translates imported spans and calls for the same pipeline as live ones.
 //
 // The server and the importer's dry run both call it, on different engines. It knows no file format.
 package traffic
@@ -15,6 +15,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -40,13 +41,14 @@ func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRe
 	if err != nil {
 		return err
 	}
-	t.Totals, done.Traffic = &txn.Totals{Sessions: map[string]bool{}}, &pb.ImportTrafficResult{}
+	t.Totals = &txn.Totals{Sessions: map[string]bool{}}
+	done.Traffic = &pb.ImportTrafficResult{}
 	tenant, err := e.Digester(ctx)
 	if err != nil {
 		return err
 	}
 	var noCache *request.Cache // an import would evict the histories of live conversations
-	r := recorder{e, t, noCache.For(tenant), done.Traffic}
+	r := recorder{o.Pipeline, t, noCache.For(tenant), done.Traffic}
 	o, err = o.For(t)
 	if err != nil {
 		return err
@@ -63,7 +65,7 @@ func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRe
 }
 
 type recorder struct {
-	engine     *txn.Engine
+	pipeline   ingest.Pipeline
 	txn        *txn.Txn
 	recognizer *request.Recognizer
 	result     *pb.ImportTrafficResult
@@ -76,18 +78,23 @@ func (r recorder) warn(w *pb.ImportWarning) {
 }
 
 func (r recorder) telemetry(ctx context.Context, traffic *pb.ImportTraffic, o otlp.Options) error {
-	traces, logs := &tracecollector.ExportTraceServiceRequest{}, &logscollector.ExportLogsServiceRequest{}
+	traces := &tracecollector.ExportTraceServiceRequest{}
+	logs := &logscollector.ExportLogsServiceRequest{}
 	if err := cmp.Or(proto.Unmarshal(traffic.Traces, traces), proto.Unmarshal(traffic.Logs, logs)); err != nil {
 		return graph.Invalidf("traffic", "has traces or logs that are not an OTLP export request: %v", err)
 	}
 	o.Warn = func(reason, message string) {
-		r.warn(&pb.ImportWarning{Message: message + " (" + reason + ")", Refused: reason == "refused"})
+		r.warn(&pb.ImportWarning{Message: message + " (" + reason + ")", Refused: reason == ingest.RefusedReason})
 	}
 	store := func(req *otlp.Request, err error) error {
 		if err != nil {
 			return err
 		}
-		return req.Store(ctx, r.engine, r.txn)
+		results, err := req.Store(ctx, r.txn)
+		if results.RunRefusal != nil {
+			r.warn(&pb.ImportWarning{Message: results.RunRefusal.Error()})
+		}
+		return err
 	}
 	if err := store(otlp.FromTraces(traces, o, r.recognizer)); err != nil {
 		return err
@@ -112,9 +119,10 @@ func (r recorder) calls(ctx context.Context, requests []*pb.RecordCallRequest) e
 			refuse(i, err.Error())
 			continue
 		}
-		batch.Calls, indexes = append(batch.Calls, call), append(indexes, i)
+		batch.Calls = append(batch.Calls, call)
+		indexes = append(indexes, i)
 	}
-	results, err := record.Run(r.txn, batch)
+	results, err := r.pipeline.Store(ctx, r.txn, &ingest.Batch{Items: batch, KeepsSessions: true})
 	for i, result := range results.Calls {
 		if result.Err != nil {
 			refuse(indexes[i], result.Err.Error())

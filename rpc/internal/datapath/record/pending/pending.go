@@ -295,18 +295,3 @@ func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execu
 		}
 	})
 }
-
-// ScreenTexts is [Screen] for other texts.
-func ScreenTexts(t *txn.Txn, texts []*string) error {
-	owner := &pb.Node{Id: txn.NewID(), SessionId: txn.NewID()}
-	for _, text := range texts {
-		refusal, err := t.ScreenText(owner, "pending", text)
-		if err != nil {
-			return err
-		}
-		if refusal != nil {
-			*text = ""
-		}
-	}
-	return nil
-}

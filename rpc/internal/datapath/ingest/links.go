@@ -1,4 +1,4 @@
-package otlp
+package ingest
 
 // This file reads the links of kept spans. A request reads only those that its own parts can affect, so the cost of a span
 // does not depend on the length of its trace.
@@ -14,14 +14,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
 // maxCallsWithoutContent bounds the model spans that are read to decide whether a tool run waits for its call.
 const maxCallsWithoutContent = 16
 
 // loadLinks adds the kept spans that the request's parts inherit from, and those that inherit from its spans.
-func (t *trace) loadLinks(kept recorded.Trace) error {
+func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 	visited := map[string]bool{"": true}
 	for _, id := range t.concerned() {
 		if err := t.loadAncestors(kept, id, visited); err != nil {
@@ -35,18 +34,18 @@ func (t *trace) loadLinks(kept recorded.Trace) error {
 		}
 	}
 	// The first key of a trace reaches every span whose ancestors have none. This walk starts one level above the roots.
-	if slices.ContainsFunc(t.scopes, func(l *link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0 {
-		if err := t.loadHeirs(kept, "", scope{Session: now.only}, maxAncestors+1); err != nil {
+	if slices.ContainsFunc(t.scopes, func(l *Link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0 {
+		if err := t.loadHeirs(kept, "", Scope{Session: now.only}, maxAncestors+1); err != nil {
 			return err
 		}
 	}
 	// The session and the user of a Langfuse trace also reach the observations whose parent is missing.
-	if slices.ContainsFunc(t.newScopes(), func(l *link) bool { return l.Span == legacy.RootID(t.id) }) {
+	if slices.ContainsFunc(t.newScopes(), func(l *Link) bool { return l.Span == rootID(t.id) }) {
 		if err := t.addKept(kept.Spans(""), -1, nil); err != nil {
 			return err
 		}
 	}
-	if err := t.findAnswers(kept); err != nil {
+	if err := t.findAnswers(kept, read); err != nil {
 		return err
 	}
 	if !t.hasBareExecution() {
@@ -83,7 +82,7 @@ func (t *trace) hasBareExecution() bool {
 func (t *trace) loadAncestors(kept recorded.Trace, id string, visited map[string]bool) error {
 	for depth := 0; depth < maxAncestors && !visited[id]; depth++ {
 		visited[id] = true
-		if t.links[id] == nil || id == legacy.RootID(t.id) {
+		if t.links[id] == nil || id == rootID(t.id) {
 			n, err := kept.Span(id)
 			if err != nil || n == nil {
 				return err
@@ -96,19 +95,19 @@ func (t *trace) loadAncestors(kept recorded.Trace, id string, visited map[string
 }
 
 // loadHeirs adds the spans below one, as far as they lack a part of its scope.
-func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited scope, depth int) error {
-	if inherited.equal(scope{}) || depth == 0 {
+func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited Scope, depth int) error {
+	if inherited.Equal(Scope{}) || depth == 0 {
 		return nil
 	}
-	var children []*link
-	if err := t.addKept(kept.Below(id), -1, func(l *link) { children = append(children, l) }); err != nil {
+	var children []*Link
+	if err := t.addKept(kept.Below(id), -1, func(l *Link) { children = append(children, l) }); err != nil {
 		return err
 	}
 	for _, l := range children {
 		if t.own[l.Span] && id != "" { // the walk starts there too
 			continue
 		}
-		if err := t.loadHeirs(kept, l.Span, inherited.without(l.scope), depth-1); err != nil {
+		if err := t.loadHeirs(kept, l.Span, inherited.without(l.Scope), depth-1); err != nil {
 			return err
 		}
 	}
@@ -116,7 +115,7 @@ func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited scope, depth
 }
 
 // addKept adds the links of some spans, all of them if most is negative. visit may be nil.
-func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit func(*link)) error {
+func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit func(*Link)) error {
 	for n, err := range spans {
 		if err != nil || most == 0 {
 			return err
@@ -133,23 +132,26 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 }
 
 // linkOf returns the link of a kept span. Its session key and its user are known for as long as they wait.
-func (t *trace) linkOf(s *pb.StoredSpan) *link {
-	l := &link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
-	l.Agent, l.Labels = s.Agent, recorded.LabelsOf(s.Labels)
-	l.setOutcome(s.Warnings)
+func (t *trace) linkOf(s *pb.StoredSpan) *Link {
+	l := &Link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
+	l.Agent = s.Agent
+	l.Labels = recorded.LabelsOf(s.Labels)
+	l.SetOutcome(s.Warnings)
 	if s.EndTime != nil {
 		l.End = s.EndTime.AsTime()
 	}
 	if first := t.links[s.ScopeSpanId]; first != nil {
-		l.Session, l.User = first.Session, first.User
-		l.SessionRank, l.UserRank = first.SessionRank, first.UserRank
+		l.Session = first.Session
+		l.User = first.User
+		l.SessionRank = first.SessionRank
+		l.UserRank = first.UserRank
 	}
 	return l
 }
 
 // scopeSpans returns the first span that has each pair of a session key and a user: one that waits, or else one to be kept.
-func (t *trace) scopeSpans() map[[2]string]*link {
-	first := map[[2]string]*link{}
+func (t *trace) scopeSpans() map[[2]string]*Link {
+	first := map[[2]string]*Link{}
 	links := slices.Clone(t.scopes)
 	for _, s := range t.spans {
 		links = append(links, t.links[s.SpanId])
@@ -163,13 +165,13 @@ func (t *trace) scopeSpans() map[[2]string]*link {
 }
 
 // newScopes returns the links of the spans to be kept whose session key and user must wait and do not yet.
-func (t *trace) newScopes() (links []*link) {
+func (t *trace) newScopes() (links []*Link) {
 	for _, l := range t.scopeSpans() {
-		if !l.transient && !slices.Contains(t.scopes, l) {
+		if !l.Transient && !slices.Contains(t.scopes, l) {
 			links = append(links, l)
 		}
 	}
-	slices.SortFunc(links, func(a, b *link) int { return strings.Compare(a.Span, b.Span) })
+	slices.SortFunc(links, func(a, b *Link) int { return strings.Compare(a.Span, b.Span) })
 	return links
 }
 
@@ -177,11 +179,14 @@ func (t *trace) newScopes() (links []*link) {
 func (t *trace) placeSpans(now tree) []*request.Span {
 	first := t.scopeSpans()
 	for _, s := range t.spans {
-		own, inherited := t.links[s.SpanId], now.scopeOf(s.SpanId)
+		own := t.links[s.SpanId]
+		inherited := now.scopeOf(s.SpanId)
 		if l := first[[2]string{own.Session, own.User}]; l != nil {
 			s.ScopeSpanId = l.Span
 		}
-		s.SessionKey, s.User, s.Labels = inherited.Session, inherited.User, own.Labels.Stored()
+		s.SessionKey = inherited.Session
+		s.User = inherited.User
+		s.Labels = own.Labels.Stored()
 		s.Unattributed = now.sessions > 0 && s.SessionKey == ""
 		s.SeveralUsers = now.users > 1
 	}
@@ -200,12 +205,16 @@ func (t *trace) placeSpans(now tree) []*request.Span {
 
 // moves returns the kept spans that have gained a session key.
 func (t *trace) moves(now tree) (spans []*request.Span) {
-	before, placed := newTree(t.before), map[string]bool{}
+	before := newTree(t.before)
+	placed := map[string]bool{}
 	for _, s := range t.spans {
 		placed[s.SpanId] = true
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
-		if key := now.scopeOf(id).Session; key != "" && !placed[id] && !t.links[id].Call && key != before.scopeOf(id).Session {
+		if placed[id] || t.links[id].Call {
+			continue
+		}
+		if key := now.scopeOf(id).Session; key != "" && key != before.scopeOf(id).Session {
 			spans = append(spans, &request.Span{StoredSpan: &pb.StoredSpan{TraceId: t.id, SpanId: id}, SessionKey: key, Move: true})
 		}
 	}
@@ -221,6 +230,7 @@ func (t *trace) mayShareSpans(now tree) bool {
 		return true
 	}
 	return slices.ContainsFunc(t.spans, func(s *request.Span) bool {
-		return !s.OfCall && (s.ParentSpanId == "" || now.users <= fewUsers && (s.User == "" || s.ScopeSpanId != ""))
+		mayChangeOwners := now.users <= fewUsers && (s.User == "" || s.ScopeSpanId != "")
+		return !s.OfCall && (s.ParentSpanId == "" || mayChangeOwners)
 	})
 }

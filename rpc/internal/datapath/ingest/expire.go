@@ -1,10 +1,11 @@
-package otlp
+package ingest
 
 // This file stores what it can of the parts that have waited in vain, and deletes them.
 
 import (
-	"encoding/json"
+	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -13,24 +14,40 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// expire deletes what has waited for [pending.TTL].
-func expire(store *txn.Txn, warn func(string)) error {
+// UnendedCallWarning is about the tool runs of a call that a coding client sent, and never reported.
+const UnendedCallWarning = "Codex did not report the end of a call: its tokens are missing, and its tools join a neighboring call"
+
+// Expire deletes the parts of a tenant's traces that have waited for [pending.TTL]. It calls warn if that loses data.
+func (p Pipeline) Expire(ctx context.Context, e *txn.Engine, warn func(message string)) error {
+	snap, err := e.OpenSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	count, err := snap.Graph.CountNodes(0, stored.PendingType)
+	snap.Close()
+	if err != nil || count == 0 {
+		return err
+	}
+	t, err := e.Begin(ctx, "expiring the parts of traces", nil)
+	if err != nil {
+		return err
+	}
 	for {
-		expired, err := pending.Expired(store)
+		expired, err := pending.Expired(t)
 		if err != nil || len(expired) == 0 {
 			return err
 		}
-		err = recordExpired(store, expired, warn)
-		if err == nil {
-			err = KeepWaitingSpans(store, tracesWithLinks(expired)...)
-		}
-		if err != nil && !errors.Is(err, graph.Exhausted) { // a full quota must not keep them
+		err = p.storeExpired(ctx, t, expired, warn)
+		if errors.Is(err, graph.Exhausted) { // a full quota must not keep them
+			p.warnOfLoss("", fmt.Errorf("parts of traces waited for an hour, and were not stored: %w", err))
+		} else if err != nil {
 			return err
 		}
-		if err := pending.Update(store, nil, expired); err != nil {
+		if err := pending.Update(t, nil, expired); err != nil {
 			return err
 		}
 	}
@@ -38,36 +55,32 @@ func expire(store *txn.Txn, warn func(string)) error {
 
 func tracesWithLinks(all []*pending.Entry) (traceIDs []string) {
 	for _, entry := range all {
-		var p parts
-		if json.Unmarshal(entry.Data, &p) == nil && len(p.Links) > 0 {
+		if len(partsOf(entry).Links) > 0 {
 			traceIDs = append(traceIDs, entry.TraceID)
 		}
 	}
 	return traceIDs
 }
 
-// recordExpired gives a tool run that no call has named to the response before it in its trace, and an input without a
-// choice to the call of its span.
-func recordExpired(store *txn.Txn, expired []*pending.Entry, warn func(string)) error {
+// storeExpired gives a tool run that no call has named to the response before it in its trace, and an input without a
+// choice to the call of its span. It then adopts the spans whose traces have a session.
+func (p Pipeline) storeExpired(ctx context.Context, t *txn.Txn, expired []*pending.Entry, warn func(string)) error {
 	var batch record.Batch
 	spansByTrace := map[string][]string{}
 	hasUnendedCall := false
 	for _, entry := range expired {
-		var p parts
-		if json.Unmarshal(entry.Data, &p) != nil {
-			continue
-		}
-		for _, f := range p.Fragments {
+		waited := partsOf(entry)
+		for _, f := range waited.Fragments {
 			spansByTrace[entry.TraceID] = append(spansByTrace[entry.TraceID], f.Span)
 		}
-		if e := p.Execution; e != nil {
+		if e := waited.Execution; e != nil {
 			hasUnendedCall = hasUnendedCall || !e.Requested.IsZero()
 			e.Create = e.Name != ""
 			e.Requested = time.Time{}
 			batch.Executions = append(batch.Executions, e)
 		}
 	}
-	err := store.View(func(snap *txn.Snapshot) error {
+	err := t.View(func(snap *txn.Snapshot) error {
 		for _, id := range slices.Sorted(maps.Keys(spansByTrace)) {
 			inputs, err := unansweredInputs(snap, id, spansByTrace[id])
 			if err != nil {
@@ -77,37 +90,33 @@ func recordExpired(store *txn.Txn, expired []*pending.Entry, warn func(string)) 
 		}
 		return nil
 	})
-	if err != nil || len(batch.Calls)+len(batch.Executions) == 0 {
+	if err != nil {
 		return err
 	}
-	results, err := record.Run(store, batch)
+	results, err := p.Store(ctx, t, &Batch{Items: batch})
 	if err != nil {
 		return err
 	}
 	if hasUnendedCall {
-		warn(unendedCallWarning)
+		warn(UnendedCallWarning)
 	}
 	if slices.ContainsFunc(results.Calls, func(r record.Result) bool { return r.NodeID == "" }) {
 		warn("input messages in log records were dropped: after an hour they had neither a gen_ai.choice nor a model span")
 	}
-	_, err = mergeSessions(store, results.Calls)
-	return err
+	return p.Adopt(ctx, t, tracesWithLinks(expired)...)
 }
 
 // unansweredInputs returns an amendment with the waiting input of each of some spans that has no choice.
 func unansweredInputs(snap *txn.Snapshot, traceID string, spanIDs []string) (amendments []*request.Call, _ error) {
-	all, err := pending.Load(snap, []string{traceID})
+	all, err := waitingIn(snap, traceID)
 	t := newTrace(traceID)
-	for _, entry := range all {
-		var p parts
-		if json.Unmarshal(entry.Data, &p) == nil {
-			t.add(p)
-		}
+	for _, p := range all {
+		t.add(p)
 	}
 	for _, id := range spanIDs {
 		fragments := t.fragments[id]
 		delete(t.fragments, id)
-		if len(fragments) == 0 || slices.ContainsFunc(fragments, func(f *fragment) bool { return f.Output && f.Choice == 0 }) {
+		if len(fragments) == 0 || slices.ContainsFunc(fragments, func(f *Fragment) bool { return f.Output && f.Choice == 0 }) {
 			continue
 		}
 		c := assemble(fragments, true)

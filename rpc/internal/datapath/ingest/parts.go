@@ -1,0 +1,131 @@
+package ingest
+
+// This file has the stored form of what waits. The next release reads its JSON: add members, and rename none.
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A Link is a span without its content. Its JSON is stored while it waits.
+type Link struct {
+	Span   string `json:"span"`
+	Parent string `json:"parent,omitempty"`
+	Scope
+	Name   string    `json:"name,omitempty"`
+	Kind   string    `json:"kind,omitempty"`
+	Start  time.Time `json:"start,omitzero"`
+	End    time.Time `json:"end,omitzero"`
+	Failed bool      `json:"failed,omitempty"`
+	Error  string    `json:"error,omitempty"`
+	// The rest is set for a model span.
+	Call      bool   `json:"call,omitempty"`
+	Model     string `json:"model,omitempty"`
+	NoContent bool   `json:"no_content,omitempty"`
+	// Transient: no other part needs the link to find its scope.
+	Transient bool `json:"-"`
+	// unanswered: the span has the input of a call that succeeded, but not its output.
+	unanswered bool
+	// mayHaveFailed: the call is unanswered, and nothing shows that the provider replied.
+	mayHaveFailed bool
+	// Answer returns the model's reply in the span. It is nil unless the span is of this batch, and may have that of a call below it.
+	Answer func() []message.Message `json:"-"`
+}
+
+// Bare returns what is kept of any span.
+func (l *Link) Bare(traceID string) *request.Span {
+	return &request.Span{StoredSpan: &pb.StoredSpan{
+		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
+		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
+	}}
+}
+
+func timestampOf(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return timestamppb.New(t)
+}
+
+// parts is the stored form of what waits: the links, the scopes or the fragments of one request, or one execution.
+type parts struct {
+	// Links are spans that are not kept, because their trace has no AI span yet or the cluster is at feature level 2.
+	Links []*Link `json:"links,omitempty"`
+	// Scopes are the links of the kept spans that first had a session key or a user.
+	Scopes    []*Link            `json:"scopes,omitempty"`
+	Fragments []*Fragment        `json:"fragments,omitempty"`
+	Execution *request.Execution `json:"execution,omitempty"`
+}
+
+// date returns the time of the oldest fragment, or the zero time.
+func (p parts) date() (oldest time.Time) {
+	for _, f := range p.Fragments {
+		if oldest.IsZero() || f.Time.Before(oldest) {
+			oldest = f.Time
+		}
+	}
+	return oldest
+}
+
+// entry returns the record in which parts of a trace wait.
+func (p parts) entry(traceID string) *pending.Entry {
+	data, _ := json.Marshal(p) // it holds only strings, numbers and times in range
+	entry := &pending.Entry{TraceID: traceID, Data: data, Date: p.date()}
+	if p.Execution != nil {
+		entry.SessionKeys = []string{p.Execution.SessionKey}
+	}
+	for _, l := range slices.Concat(p.Links, p.Scopes) {
+		entry.Scope = entry.Scope || l.Session+l.User != ""
+		if l.Session != "" && len(entry.SessionKeys) < graph.MaxLookupKeys && !slices.Contains(entry.SessionKeys, l.Session) {
+			entry.SessionKeys = append(entry.SessionKeys, l.Session)
+		}
+	}
+	return entry
+}
+
+// partsOf decodes an entry. One that is no part of a trace, such as a receipt, has none.
+func partsOf(entry *pending.Entry) (p parts) {
+	if json.Unmarshal(entry.Data, &p) != nil {
+		return parts{}
+	}
+	return p
+}
+
+// waitingIn returns what waits in a trace.
+func waitingIn(snap *txn.Snapshot, traceID string) (all []parts, _ error) {
+	entries, err := pending.Load(snap, []string{traceID})
+	for _, entry := range entries {
+		all = append(all, partsOf(entry))
+	}
+	return all, err
+}
+
+// TracesOfSubject returns the traces with a waiting span that would give its session a metadata entry.
+func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, err error) {
+	if value == "" || key != recorded.UserMetadata && key != recorded.SessionKeyMetadata {
+		return nil, nil
+	}
+	names := func(l *Link) bool {
+		if key == recorded.UserMetadata {
+			return l.User == value
+		}
+		return l.Session == value
+	}
+	err = pending.Each(st, func(entry *pending.Entry) {
+		if p := partsOf(entry); slices.ContainsFunc(append(p.Links, p.Scopes...), names) {
+			traceIDs = append(traceIDs, entry.TraceID)
+		}
+	})
+	return traceIDs, err
+}

@@ -1,0 +1,209 @@
+package ingest
+
+// This file decides which session, user, agent and labels a span inherits.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// maxAncestors bounds the walk from a span to its root, which may be a cycle.
+const maxAncestors = 256
+
+// A Rank says how surely an attribute names the end user or the conversation. A lower one outranks a higher one, also from
+// a span further up.
+type Rank int
+
+// A Scope is what a call inherits from the nearest span above it that has it, or from one that outranks that.
+type Scope struct {
+	Session string `json:"session,omitempty"`
+	User    string `json:"user,omitempty"`
+	Agent   string `json:"agent,omitempty"`
+	// The tags are those of all the spans above.
+	Labels      recorded.Labels `json:"labels,omitzero"`
+	SessionRank Rank            `json:"session_rank,omitempty"`
+	UserRank    Rank            `json:"user_rank,omitempty"`
+}
+
+// Or completes a scope with that of a span above.
+func (s Scope) Or(other Scope) Scope {
+	if other.Session != "" && (s.Session == "" || other.SessionRank < s.SessionRank) {
+		s.Session = other.Session
+		s.SessionRank = other.SessionRank
+	}
+	if other.User != "" && (s.User == "" || other.UserRank < s.UserRank) {
+		s.User = other.User
+		s.UserRank = other.UserRank
+	}
+	s.Agent = cmp.Or(s.Agent, other.Agent)
+	s.Labels = s.Labels.Or(other.Labels)
+	return s
+}
+
+// Equal ignores the ranks.
+func (s Scope) Equal(other Scope) bool {
+	sameOwner := s.Session == other.Session && s.User == other.User
+	return sameOwner && s.Agent == other.Agent && s.Labels.Equal(other.Labels)
+}
+
+// without returns the part of a scope that passes a span with its own.
+func (s Scope) without(own Scope) Scope {
+	unless := func(value, own string) string {
+		if own != "" {
+			return ""
+		}
+		return value
+	}
+	tags := slices.DeleteFunc(slices.Clone(s.Labels.Tags), func(tag string) bool { return slices.Contains(own.Labels.Tags, tag) })
+	if own.SessionRank <= s.SessionRank {
+		s.Session = unless(s.Session, own.Session)
+	}
+	if own.UserRank <= s.UserRank {
+		s.User = unless(s.User, own.User)
+	}
+	s.Agent = unless(s.Agent, own.Agent)
+	s.Labels = recorded.Labels{
+		Environment: unless(s.Labels.Environment, own.Labels.Environment), Release: unless(s.Labels.Release, own.Labels.Release), Tags: tags,
+	}
+	return s
+}
+
+// Apply gives a call what it lacks.
+func (s Scope) Apply(c *request.Call) {
+	c.SessionKey = cmp.Or(c.SessionKey, s.Session)
+	c.Agent = cmp.Or(c.Agent, s.Agent)
+	c.Labels = c.Labels.Or(s.Labels)
+	if s.User != "" && c.SessionMetadata == nil {
+		c.SessionMetadata = map[string]string{recorded.UserMetadata: s.User}
+	}
+}
+
+// A tree is the known spans of a trace.
+type tree struct {
+	links map[string]*Link
+	// sessions counts the distinct session keys, and only is the key if there is just one.
+	sessions int
+	only     string
+	// users counts the distinct users if spans name several, and userOfOnly is the user of the spans with the only key.
+	users      int
+	userOfOnly string
+	// root is the scope of a Langfuse trace, which also holds below a span that is missing.
+	root Scope
+}
+
+func newTree(links map[string]*Link) tree {
+	keys := map[string]bool{}
+	users := map[string]bool{}
+	t := tree{links: links}
+	for _, l := range links {
+		if l.Parent == "" && strings.HasPrefix(l.Span, rootID("")) {
+			t.root = l.Scope
+		}
+		if l.Session != "" {
+			keys[l.Session] = true
+			t.only = l.Session
+		}
+		if l.User != "" {
+			users[l.User] = true
+		}
+	}
+	t.sessions = len(keys)
+	if len(users) > 1 {
+		t.countUsers()
+	}
+	if t.sessions > 1 {
+		t.only = ""
+	}
+	return t
+}
+
+// countUsers sets users and userOfOnly. A user whom an ancestor outranks does not count.
+func (t *tree) countUsers() {
+	users := map[string]bool{}
+	for id, l := range t.links {
+		if l.User != "" {
+			users[t.scopeOf(id).User] = true
+		}
+		if l.Session != "" && t.sessions == 1 {
+			t.userOfOnly = max(t.userOfOnly, t.scopeOf(id).User)
+		}
+	}
+	t.users = len(users)
+}
+
+// scopeOf returns the scope of a span. A span that has no session up to its root takes that of the trace, if it has one.
+// It never takes the session of another user.
+func (t tree) scopeOf(spanID string) (s Scope) {
+	for range maxAncestors {
+		l := t.links[spanID]
+		if l == nil {
+			break
+		}
+		above := l.Scope
+		isOtherUser := s.User != "" && above.User != "" && s.User != above.User
+		if isOtherUser && above.UserRank >= s.UserRank {
+			above.Session = ""
+		}
+		s = s.Or(above)
+		spanID = l.Parent
+		if spanID == "" && t.users > 1 && s.User != t.userOfOnly {
+			return s
+		}
+		if spanID == "" {
+			s.Session = cmp.Or(s.Session, t.only)
+			return s
+		}
+	}
+	return s.Or(t.root)
+}
+
+// scopeAround is scopeOf for a span that may not have arrived. That has the scope of the root, unless the trace has several users.
+func (t tree) scopeAround(spanID string) Scope {
+	if s := t.scopeOf(spanID); s.User != "" || t.users > 1 {
+		return s
+	}
+	for _, id := range slices.Sorted(maps.Keys(t.links)) {
+		if l := t.links[id]; l.Parent == "" && l.User != "" {
+			return l.Scope
+		}
+	}
+	return Scope{}
+}
+
+// isTooDeep reports whether scopeOf leaves out some ancestors of a span.
+func (t tree) isTooDeep(spanID string) bool {
+	for range maxAncestors {
+		l := t.links[spanID]
+		if l == nil {
+			return false
+		}
+		spanID = l.Parent
+	}
+	return spanID != ""
+}
+
+// place gives a call its scope. A trace may hold several conversations, so once it has a key, sharing the trace is no
+// longer evidence that a call without one belongs to that session.
+func (t tree) place(c *request.Call) *request.Call {
+	if own := t.links[c.SpanID]; own != nil { // an ancestor may outrank what the span says
+		if c.SessionKey == own.Session {
+			c.SessionKey = ""
+		}
+		if own.User != "" && c.SessionMetadata[recorded.UserMetadata] == own.User {
+			c.SessionMetadata = nil
+		}
+	}
+	t.scopeOf(c.SpanID).Apply(c)
+	c.IgnoreTrace = t.sessions > 1 || t.sessions == 1 && c.SessionKey == ""
+	c.SeveralUsers = t.users > 1
+	return c
+}
+
+// rootID returns the id of the span that stands for a Langfuse trace itself.
+func rootID(traceID string) string { return stored.LangfuseRootPrefix + traceID }

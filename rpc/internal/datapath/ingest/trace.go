@@ -1,0 +1,213 @@
+package ingest
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+)
+
+// A trace is what one request knows of a trace: its own parts, and those that wait.
+type trace struct {
+	id string
+	// calls, executions and arrived are those of the request, until the first round has handled them.
+	calls      []*request.Call
+	executions []*request.Execution
+	arrived    parts
+	// own has the ids of the request's spans. spans are those that are not kept yet, with the links that waited for an AI span.
+	own   map[string]bool
+	spans []*request.Span
+	// keeps is true once the trace has an AI span or a call, from feature level 3 on. adopted held the links among spans.
+	keeps   bool
+	adopted []*pending.Entry
+	// scopes has the scopes that wait.
+	scopes []*Link
+	// answers are the amendments that give calls the output of their parents.
+	answers []*request.Call
+
+	links     map[string]*Link
+	fragments map[string][]*Fragment
+	// known has the ids of the fragments, and of the executions that waited. stored has the ids of the links
+	// and fragments that wait.
+	known, stored map[string]bool
+	// before has the links whose effect is recorded. changed has the spans with a link or a fragment whose effect is not.
+	before  map[string]*Link
+	changed map[string]bool
+	waiting []waitingExecution
+	// retry: a waiting execution is new, or may match now.
+	retry bool
+	// ignoresKey: the request gives a Langfuse trace a second session key.
+	ignoresKey bool
+	// warnedOfDepth: the reply already reports a span with too many ancestors.
+	warnedOfDepth bool
+}
+
+type waitingExecution struct {
+	*request.Execution
+	pending *pending.Entry
+}
+
+// executionID identifies an execution in its trace. One that is taken from a call's input has no span.
+func executionID(e *request.Execution) string { return cmp.Or(e.SpanID, "call "+e.ToolCallID) }
+
+func newTrace(id string) *trace {
+	return &trace{
+		id: id, links: map[string]*Link{}, fragments: map[string][]*Fragment{},
+		own: map[string]bool{}, known: map[string]bool{}, stored: map[string]bool{}, changed: map[string]bool{},
+	}
+}
+
+func (t *trace) addLink(l *Link) {
+	if t.links[l.Span] == nil {
+		t.links[l.Span] = l
+		t.changed[l.Span] = true
+	} else if l.Span == rootID(t.id) {
+		t.mergeRoot(l)
+	}
+}
+
+// add takes in links and fragments, and marks the spans of those that are new.
+func (t *trace) add(p parts) {
+	for _, l := range slices.Concat(p.Links, p.Scopes) {
+		t.addLink(l)
+	}
+	for _, f := range p.Fragments {
+		if !t.known[f.ID] {
+			t.known[f.ID] = true
+			t.changed[f.Span] = true
+			t.fragments[f.Span] = append(t.fragments[f.Span], f)
+		}
+	}
+}
+
+// addStored takes in what waits.
+func (t *trace) addStored(p parts, from *pending.Entry) {
+	t.add(p)
+	t.scopes = append(t.scopes, p.Scopes...)
+	for _, l := range p.Links {
+		t.stored[l.Span] = true
+		if l.Call { // release 0.2.0 stored no kind
+			l.Kind = "llm"
+		}
+		if t.keeps {
+			t.spans = append(t.spans, l.Bare(t.id))
+		}
+	}
+	if t.keeps && len(p.Links) > 0 {
+		t.adopted = append(t.adopted, from)
+	}
+	for _, f := range p.Fragments {
+		t.stored[f.ID] = true
+	}
+	if e := p.Execution; e != nil {
+		t.retry = t.retry || !t.known[executionID(e)]
+		t.known[executionID(e)] = true
+		t.waiting = append(t.waiting, waitingExecution{e, from})
+	}
+}
+
+// begin takes in the request's own parts, after those that waited. Other requests answer for the effect of those. Its
+// own count as new even if they are stored, because an earlier attempt may have failed halfway.
+func (t *trace) begin() {
+	t.before = maps.Clone(t.links)
+	t.retry = true
+	clear(t.changed)
+	t.add(t.arrived)
+	for _, l := range t.arrived.Links {
+		delete(t.before, l.Span)
+		t.changed[l.Span] = true
+	}
+	for _, f := range t.arrived.Fragments {
+		t.changed[f.Span] = true
+	}
+}
+
+// derivedCalls returns the calls that new fragments make, and amendments to earlier calls whose scope has changed.
+func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
+	reported := map[string]bool{}
+	for _, c := range t.calls {
+		reported[c.SpanID] = true
+	}
+	for _, id := range slices.Sorted(maps.Keys(t.fragments)) {
+		if l := cmp.Or(t.links[id], &Link{}); t.changed[id] {
+			if c := assemble(t.fragments[id], l.Failed); c != nil {
+				c.TraceID = t.id
+				c.Model = l.Model
+				assembled = append(assembled, now.place(c))
+			}
+		}
+	}
+	before := newTree(t.before)
+	for _, id := range slices.Sorted(maps.Keys(t.links)) {
+		if l := t.links[id]; l.Call && !reported[id] && !now.scopeOf(id).Equal(before.scopeOf(id)) {
+			amendments = append(amendments, now.place(&request.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
+		}
+	}
+	for _, c := range t.answers {
+		amendments = append(amendments, now.place(c))
+	}
+	return assembled, amendments
+}
+
+// prepare completes an execution with what the trace says. If content is not captured, no call will ever name the tool,
+// so the execution does not wait for one.
+func (t *trace) prepare(e *request.Execution, now tree) *request.Execution {
+	e.SessionKey = cmp.Or(e.SessionKey, now.scopeOf(e.SpanID).Session)
+	if now.users > 1 {
+		e.User = now.scopeOf(e.SpanID).User
+	}
+	if e.Arguments == "" && e.Result == nil && len(t.fragments) == 0 {
+		for _, l := range t.links {
+			e.Create = e.Create || l.NoContent && !l.End.After(e.Start)
+		}
+	}
+	return e
+}
+
+// unstored returns the request's fragments that must wait and do not yet, and those of its links that mustWait accepts.
+func (t *trace) unstored(mustWait func(*Link) bool) (p parts) {
+	for _, l := range t.arrived.Links {
+		if mustWait(l) && !t.stored[l.Span] {
+			p.Links = append(p.Links, l)
+		}
+	}
+	for _, f := range t.arrived.Fragments {
+		if !t.stored[f.ID] {
+			p.Fragments = append(p.Fragments, f)
+		}
+	}
+	return p
+}
+
+// mergeRoot completes the link of a Langfuse trace with what another update said. The first session key that was
+// stored stays, because two keyed sessions never merge.
+func (t *trace) mergeRoot(other *Link) {
+	known := t.links[other.Span]
+	merged := *known
+	merged.Scope = known.Or(other.Scope)
+	merged.Session = cmp.Or(other.Session, known.Session)
+	if t.own[other.Span] && known.Session != "" && known.Session != merged.Session {
+		t.ignoresKey = true
+	}
+	if !merged.Equal(known.Scope) {
+		t.links[other.Span] = &merged
+		t.changed[other.Span] = true
+	}
+}
+
+// endRound forgets the parts whose effect is recorded. hasMerged is true if the round merged any sessions.
+func (t *trace) endRound(hasMerged bool) {
+	t.before = maps.Clone(t.links)
+	t.retry = hasMerged && len(t.waiting) > 0
+	clear(t.changed)
+	// A request that could not see these fragments yet may have recorded a shorter input meanwhile.
+	for _, f := range t.arrived.Fragments {
+		t.changed[f.Span] = true
+	}
+	t.calls = nil
+	t.executions = nil
+	t.spans = nil
+	t.arrived = parts{}
+}
