@@ -117,9 +117,9 @@ var layers = []layer{
 	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
 	{dir: "rpc/internal/datapath/ownership", dirs: feature("rpc/internal/datapath/record")},
 	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf}},
+	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
-	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
+	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/feature/search", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
 	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache", "rpc/internal/datapath/record"), modules: []string{protobuf, prometheus}},
@@ -161,7 +161,9 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/memory", dirs: feature("rpc/internal/feature/quarantine", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/feature/search"), modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/message", dirs: []string{"rpc/internal/infra/rawjson"}, modules: []string{xtext}},
 	{dir: "rpc/internal/datapath/record", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
-	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/infra/python", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/internal/datapath/ingest", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/message"), modules: []string{protobuf}},
+	{dir: callService, dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/record", "rpc/internal/infra/rawjson"), modules: []string{protobuf}},
+	{dir: "rpc/internal/protocol/otlp", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/feature/dataset", "rpc/internal/infra/python", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/feature/score", "rpc/internal/datapath/record", "rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, otelProto}},
 	{dir: "rpc/internal/infra/textdiff", modules: []string{udiff}},
 	{dir: "rpc/internal/feature/score", dirs: feature("rpc/internal/feature/usage", "rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/feature/quarantine", dirs: feature("rpc/internal/feature/provenance", "rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
@@ -170,8 +172,8 @@ var layers = []layer{
 		modules: []string{protobuf, otelProto},
 	},
 	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
-	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
+	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/datapath/ingest", "rpc/internal/feature/score", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/record", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{
@@ -277,6 +279,7 @@ const (
 	timetext     = "rpc/internal/infra/timetext"
 	paging       = "rpc/internal/infra/paging"
 	graphtest    = "rpc/internal/feature/graphapi/graphtest"
+	callService  = "rpc/internal/feature/calls"
 	logMessages  = "proto/llm/memory/graph/log"
 	peerMessages = "proto/llm/memory/graph/peer"
 )
@@ -372,7 +375,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 		}
 		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
 		if f.test {
-			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest})
+			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService})
 		}
 		for _, p := range f.imports {
 			if !within(p, modulePath) {

@@ -182,7 +182,7 @@ func testUserOfTrace(t *testing.T, attributes obj) {
 		"file, span": {sendFile, sendSpan},
 		"span, file": {sendSpan, sendFile},
 		"call, span": {sendCall, sendSpan},
-		"span, call": {sendSpan, sendCall, expire},
+		"span, call": {sendSpan, sendCall},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := startForgetful(t)

@@ -254,7 +254,7 @@ func put(d *txn.Draft, aead cipher.AEAD, g *Entry) {
 // Screen passes the texts of messages and executions that are about to wait to the plugins, and changes them in
 // place. A message keeps its digest, so that it still matches. A refused text is dropped.
 func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execution) error {
-	if !t.HasPlugins() || len(messages)+len(executions) == 0 {
+	if len(messages)+len(executions) == 0 || !t.HasPlugins() {
 		return nil
 	}
 	return txn.RunDraft(t, func(d *txn.Draft) {
