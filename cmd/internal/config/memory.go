@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"math"
@@ -8,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/raftlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
@@ -21,8 +21,14 @@ const (
 	unmanagedBytes = 76 << 20
 	// fixedBytes is what a busy node needs besides the caches and budgets that are sized here. It includes unmanagedBytes.
 	fixedBytes = 128 << 20
-	// defaultGoLimit is the Go memory limit without --memory: the cache and memtables, plus requests and replies.
+	// defaultGoLimit is the least Go memory limit without --memory: the cache and memtables, plus requests and replies.
 	defaultGoLimit = 560 << 20
+	// maxAutoGoLimit is the highest: enough for full caches and the default --max-connections.
+	maxAutoGoLimit = 1280 << 20
+	// goLimitPerLiveByte leaves the collector as much headroom as there is live memory.
+	goLimitPerLiveByte = 2
+	// maxLogCache holds the entries that are being replicated. A follower that lags further is served from the log file.
+	maxLogCache = 16 << 20
 	// bytesPerAppendEntry is the memory for each log entry that Raft may read or apply at once. An entry of an import
 	// has 2 to 4 MiB, and is copied several times.
 	bytesPerAppendEntry = 48 << 20
@@ -40,6 +46,8 @@ type memory struct {
 	// detected is the limit that auto found, or 0. source names where.
 	detected int64
 	source   string
+	// physical is the memory of the machine. Only auto sets it.
+	physical int64
 }
 
 func (m *memory) Type() string { return "size" }
@@ -74,6 +82,7 @@ func (m *memory) detect(root fs.FS, goMemLimit string) (warnings []string) {
 	if m.limit != 0 {
 		return nil
 	}
+	m.physical = physicalMemory(root)
 	if n := cgroupMemoryLimit(root); n > 0 {
 		m.detected, m.source = n, "the cgroup limit of "+formatSize(n)
 	}
@@ -97,8 +106,8 @@ type MemoryPlan struct {
 	// Total is the memory that is divided, or 0 if there is no limit. Source says where that number comes from.
 	Total  Size
 	Source string
-	// GoLimit is the soft memory limit of the Go runtime.
-	GoLimit Size
+	// GoLimit is the soft memory limit of the Go runtime. It may rise to MaxGoLimit: see [MemoryPlan.GoLimitFor].
+	GoLimit, MaxGoLimit Size
 	// Cache is the store's block cache, which includes its memtables.
 	Cache, memTable, logCache, requests Size
 	// appendEntries is cluster.Config.AppendEntries.
@@ -107,10 +116,28 @@ type MemoryPlan struct {
 	indexStep, callCache int
 }
 
+// GoLimitFor returns the Go memory limit for an amount of live memory. Near a fixed limit, full caches or many connections
+// would make the collector run continuously.
+func (p MemoryPlan) GoLimitFor(live Size) Size {
+	return max(p.GoLimit, min(goLimitPerLiveByte*live, p.MaxGoLimit))
+}
+
 func (m *memory) plan() MemoryPlan {
+	p := m.divide()
+	// auto leaves a quarter of the cgroup or the machine to other processes.
+	available := Size(cmp.Or(m.detected, m.physical))/4*3 - unmanagedBytes
+	if cacheOutsideHeap {
+		available -= p.Cache
+	}
+	p.MaxGoLimit = max(p.GoLimit, min(available, maxAutoGoLimit))
+	return p
+}
+
+// divide returns the sizes with which the server starts.
+func (m *memory) divide() MemoryPlan {
 	p := MemoryPlan{
 		Total: m.limit, Source: "--memory", GoLimit: defaultGoLimit, Cache: store.DefaultCacheBytes,
-		memTable: store.DefaultMemTableBytes, logCache: raftlog.DefaultCacheBytes, requests: rpc.DefaultRequestBudget,
+		memTable: store.DefaultMemTableBytes, logCache: maxLogCache, requests: rpc.DefaultRequestBudget,
 	}
 	if m.limit == 0 {
 		p.Total, p.Source = Size(m.detected), m.source
@@ -135,7 +162,7 @@ func (m *memory) plan() MemoryPlan {
 	if cache < smallCache {
 		p.memTable = cache / 8
 	}
-	p.logCache = min(p.logCache, share(12))
+	p.logCache = min(p.logCache, share(16))
 	p.requests = min(p.requests, share(8))
 	p.appendEntries = int(min(max(share(1)/bytesPerAppendEntry, 2), 64))
 	p.indexStep = int(min(share(64), math.MaxInt32))

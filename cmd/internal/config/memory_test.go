@@ -132,6 +132,43 @@ func TestEveryMemoryLimitLeavesEnoughForTheRuntime(t *testing.T) {
 	}
 }
 
+func TestFullCachesLeaveTheCollectorHeadroomWithinEveryLimit(t *testing.T) {
+	for limit := Size(minMemory); limit < 1<<40; limit += limit / 7 {
+		for _, m := range []memory{{limit: limit}, {detected: int64(limit), physical: 1 << 40}} {
+			p := m.plan()
+			live := p.logCache + Size(p.callCache)
+			outside := Size(unmanagedBytes)
+			if cacheOutsideHeap {
+				outside += p.Cache
+			} else {
+				live += p.Cache
+			}
+			if p.GoLimitFor(live) < 2*live {
+				t.Errorf("%+v: the caches take %d bytes of a Go limit of %d", m, live, p.GoLimitFor(live))
+			}
+			if got := p.GoLimitFor(limit) + outside; got >= limit {
+				t.Errorf("%+v: the server may grow to %d bytes", m, got)
+			}
+		}
+	}
+}
+
+func TestOnlyAutoRaisesTheGoLimit(t *testing.T) {
+	auto, _ := loadMemory(t, container("max"), nil)
+	for live, want := range map[Size]Size{100 << 20: defaultGoLimit, 400 << 20: 800 << 20, 4 << 30: maxAutoGoLimit} {
+		if got := auto.Memory().GoLimitFor(live); got != want {
+			t.Errorf("%d live bytes: the limit is %d, want %d", live, got, want)
+		}
+	}
+	if got := (&memory{physical: 1 << 30}).plan().GoLimitFor(1 << 30); got+unmanagedBytes > 768<<20 {
+		t.Errorf("the limit rises to %d on a machine with 1 GiB", got)
+	}
+	fixed, _ := loadMemory(t, container("max"), nil, "--memory=256MiB")
+	if p := fixed.Memory(); p.GoLimitFor(1<<30) != p.GoLimit {
+		t.Errorf("the limit rises despite --memory: %+v", p)
+	}
+}
+
 func TestTooLittleMemoryIsRefused(t *testing.T) {
 	for value, want := range map[string]string{
 		"191MiB": "the minimum is 192MiB", "256": "the minimum is 192MiB", "0": "the minimum is 192MiB",

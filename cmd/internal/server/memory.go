@@ -1,30 +1,71 @@
 package server
 
 import (
+	"context"
 	"math"
 	"os"
 	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
-// gcPercent is the server's GOGC. The live heap is small apart from the cache, so collections would otherwise be
-// frequent and cost a fifth of the CPU.
-const gcPercent = 300
+const (
+	// gcPercent is the server's GOGC. The live heap is small apart from the cache, so collections would otherwise be
+	// frequent and cost a fifth of the CPU.
+	gcPercent = 300
+	// goLimitInterval is how often the Go memory limit is adjusted to the live memory.
+	goLimitInterval = time.Second
+)
 
-// tuneGC sets how much memory the runtime may trade for speed. GOGC and GOMEMLIMIT in the environment take precedence.
-func tuneGC(plan config.MemoryPlan, logger hclog.Logger) {
+// tuneGC sets how much memory the runtime may trade for speed, and adjusts that until stop is called. GOGC and GOMEMLIMIT
+// in the environment take precedence.
+func tuneGC(plan config.MemoryPlan, logger hclog.Logger) (stop func()) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var adjusting sync.WaitGroup
 	if debug.SetMemoryLimit(-1) == math.MaxInt64 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(plan.GoLimit))
+		adjusting.Go(func() { adjustGoLimit(ctx, plan) })
 	}
 	if plan.Total > 0 {
 		goLimit := config.Size(debug.SetMemoryLimit(-1))
 		logger.Info("sized for a memory limit", "memory", plan.Total.String(), "source", plan.Source,
 			"store_cache", plan.Cache.String(), "go_memory_limit", goLimit.String())
 	}
+	return func() {
+		cancel()
+		adjusting.Wait()
+	}
+}
+
+// adjustGoLimit makes the Go memory limit follow the live memory until ctx ends.
+func adjustGoLimit(ctx context.Context, plan config.MemoryPlan) {
+	ticker := time.NewTicker(goLimitInterval)
+	defer ticker.Stop()
+	current := plan.GoLimit
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if limit := plan.GoLimitFor(liveMemory()); limit != current { // setting it stops the world
+			debug.SetMemoryLimit(int64(limit))
+			current = limit
+		}
+	}
+}
+
+// liveMemory returns the heap that survived the last collection, plus the goroutines' stacks.
+func liveMemory() config.Size {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(samples)
+	return config.Size(samples[0].Value.Uint64() + samples[1].Value.Uint64()) // #nosec G115 -- far below 2^63
 }

@@ -59,7 +59,8 @@ type Endpoints struct {
 // the umask and the garbage collector's limits for the whole process.
 func Run(ctx context.Context, cfg config.Config, opts Options) error {
 	process.RestrictUmask()
-	tuneGC(cfg.Memory(), opts.Logger)
+	stopTuning := tuneGC(cfg.Memory(), opts.Logger)
+	defer stopTuning()
 	for _, warning := range cfg.Warnings {
 		opts.Logger.Warn(warning)
 	}
