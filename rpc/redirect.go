@@ -105,6 +105,7 @@ func (s *Server) redirectToLeader(ctx context.Context, c *call, next chain) erro
 
 // runOnLeader sets the reply of a call to the leader's. A [*LogError] means that the leader gave no final answer.
 func (s *Server) runOnLeader(ctx context.Context, c *call, encoded []byte) error {
+	defer admission.Yield(ctx)()
 	request := &peerpb.ExecuteRequest{
 		Method: c.fullMethod, Request: encoded, Tenant: uint32(c.Tenant), TenantName: c.TenantName,
 		CredentialId: c.CredentialID(), Role: uint32(c.Identity.Role), CredentialTenant: uint32(c.Identity.TenantID),

@@ -8,6 +8,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // Cluster is what a [Log] of several nodes offers to save round trips. The methods are those of cluster.Node.
@@ -57,6 +58,11 @@ func (w *Write) propose(ctx context.Context, encoded []byte) (fsm.Result, error)
 	return result, err
 }
 
+func (t *Txn) unconfirmedBarrier() (term uint64) {
+	defer admission.Yield(t.ctx)()
+	return t.engine.Cluster.UnconfirmedBarrier(t.ctx)
+}
+
 // confirm makes sure that an unconfirmed snapshot was current, when no commit has shown that. It returns errDeposed if
 // the snapshot may have been stale.
 func (t *Txn) confirm() error {
@@ -68,7 +74,7 @@ func (t *Txn) confirm() error {
 	if err := t.catchUp(); err != nil {
 		return err
 	}
-	if t.engine.Cluster.UnconfirmedBarrier(t.ctx) != term {
+	if t.unconfirmedBarrier() != term {
 		return errDeposed
 	}
 	return nil

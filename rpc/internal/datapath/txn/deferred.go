@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // This file commits plans after the reply to their request. A later plan that misses such a write, on any node, waits
@@ -116,6 +118,7 @@ func (t *Txn) RequireDeferred() error {
 }
 
 func (t *Txn) awaitDeferred() error {
+	defer admission.Yield(t.ctx)()
 	ctx, cancel := context.WithTimeout(t.ctx, maxDeferredWait)
 	defer cancel()
 	t.engine.Cluster.AwaitDeferred(ctx)

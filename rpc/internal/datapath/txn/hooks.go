@@ -118,7 +118,7 @@ func (e *Engine) runBeforeHooks(ctx context.Context, c *logpb.Command) ([]hookRe
 		if n, _ := all[i].record.Message.(*pb.Node); n != nil && all[i].record.Imported {
 			err = h.beforeImport(n, &all[i])
 		} else {
-			err = withFieldPath(e.Plugins.Before(ctx, all[i].before, h.caller, &all[i].record), all[i].path)
+			err = withFieldPath(e.runBeforeHook(ctx, all[i].before, h.caller, &all[i].record), all[i].path)
 		}
 		var refusal *sdk.Refusal
 		if all[i].record.Imported && errors.As(err, &refusal) {
@@ -133,6 +133,12 @@ func (e *Engine) runBeforeHooks(ctx context.Context, c *logpb.Command) ([]hookRe
 	return all, err
 }
 
+// runBeforeHook passes one record to the plugins. They may wait for other services, so another batch computes meanwhile.
+func (e *Engine) runBeforeHook(ctx context.Context, hook sdk.Hook, caller *plugin.Caller, r *plugin.Record) error {
+	defer admission.Yield(ctx)()
+	return e.Plugins.Before(ctx, hook, caller, r)
+}
+
 // HasActivePlugins reports whether any plugin must see writes, after waiting for the current plugin settings.
 func (e *Engine) HasActivePlugins(ctx context.Context) (bool, error) {
 	if e.Plugins == nil {
@@ -145,7 +151,7 @@ func (e *Engine) HasActivePlugins(ctx context.Context) (bool, error) {
 // runBeforeHooksOnRendered is runBeforeHooks for a prompt that was rendered from a template.
 func (e *Engine) runBeforeHooksOnRendered(ctx context.Context, op *logpb.Instantiate, one *hookRecord) error {
 	text, values := op.Prompt.GetPrompt().GetContent(), one.record.Bindings
-	err := e.Plugins.Before(ctx, one.before, callerOf(ctx), &one.record)
+	err := e.runBeforeHook(ctx, one.before, callerOf(ctx), &one.record)
 	if err != nil {
 		return withFieldPath(err, one.path)
 	}
@@ -176,6 +182,7 @@ func (e *Engine) awaitPluginSettings(ctx context.Context) error {
 	if e.PluginsSettled == nil {
 		return nil
 	}
+	defer admission.Yield(ctx)()
 	if err := e.RetryUntilLeader(ctx, func(ctx context.Context) error { return e.Log.Barrier(ctx, MaxSettingsStaleness) }); err != nil {
 		return err
 	}
@@ -203,7 +210,7 @@ func (e *Engine) runAfterHooks(ctx context.Context, all []hookRecord, done fsm.R
 
 // afterHookContext returns the context for the after-hooks of a command of size bytes. It is not cancelled when the
 // caller disconnects, but ends in time for the reply to meet the caller's deadline, and HandlerGrace after shutdown
-// begins.
+// begins. A batch yields its processor until the returned function is called.
 func (e *Engine) afterHookContext(ctx context.Context, size int) (context.Context, func()) {
 	limit, cause := e.Plugins.WatchTime(size), plugin.ErrTimeout
 	if left, set := admission.TimeLeft(ctx); set && left > 0 && left < limit {
@@ -211,7 +218,12 @@ func (e *Engine) afterHookContext(ctx context.Context, size int) (context.Contex
 	}
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), limit, cause)
 	stop := context.AfterFunc(e.Stop, func() { time.AfterFunc(HandlerGrace, cancel) })
-	return ctx, func() { stop(); cancel() }
+	resume := admission.Yield(ctx)
+	return ctx, func() {
+		stop()
+		cancel()
+		resume()
+	}
 }
 
 // callerOf returns the caller as plugins see it. Without credentials, a caller is known only by its address.

@@ -58,7 +58,7 @@ func (t *Txn) ScreenText(owner *pb.Node, part string, text *string) (refusal, er
 // ScreenSession is Screen for new metadata of a session. It also checks the retention policy that the metadata names.
 func (t *Txn) ScreenSession(s *pb.Session) (refusal, err error) {
 	if h := t.hooks; h != nil {
-		err = t.engine.Plugins.Before(t.ctx, sdk.BeforeCreateSession, h.caller, &plugin.Record{Message: s, Recorded: true})
+		err = t.engine.runBeforeHook(t.ctx, sdk.BeforeCreateSession, h.caller, &plugin.Record{Message: s, Recorded: true})
 		if err != nil {
 			return splitRefusal(err)
 		}
@@ -136,7 +136,7 @@ func (h *hooks) before(hook sdk.Hook, n *pb.Node, shown *plugin.Record) error {
 	n.Recording = nil // plugins that were built before this field must be able to return the node
 	defer func() { n.Recording = recording }()
 	shown.Message = shownAs(n)
-	return h.engine.Plugins.Before(h.ctx, hook, h.caller, shown)
+	return h.engine.runBeforeHook(h.ctx, hook, h.caller, shown)
 }
 
 // beforeText shows a text as the content of a prompt, so that every existing redactor and validator covers it. An entry
@@ -147,7 +147,7 @@ func (h *hooks) beforeText(owner *pb.Node, key, value string, text *string, show
 	}
 	n := asPrompt(owner, *text, key, value)
 	shown.Message = n
-	err := h.engine.Plugins.Before(h.ctx, sdk.BeforeCreateNode, h.caller, shown)
+	err := h.engine.runBeforeHook(h.ctx, sdk.BeforeCreateNode, h.caller, shown)
 	*text = n.GetPrompt().GetContent()
 	return err
 }
@@ -185,7 +185,7 @@ func (h *hooks) beforeMemory(m *pb.Memory, shown *plugin.Record, path string) (d
 	}
 	address := n.GetPrompt().Metadata.Custom[AddressEntry]
 	shown.Message = n
-	if err := h.engine.Plugins.Before(h.ctx, sdk.BeforeCreateNode, h.caller, shown); err != nil {
+	if err := h.engine.runBeforeHook(h.ctx, sdk.BeforeCreateNode, h.caller, shown); err != nil {
 		return nil, withFieldPath(RenameField(RenameField(err, "content", field), "metadata.custom", "metadata"), path)
 	}
 	custom := n.GetPrompt().GetMetadata().GetCustom()
@@ -208,7 +208,7 @@ func (h *hooks) beforeDeletes(p *Plan) error {
 	}
 	for _, s := range p.Steps {
 		if id := s.GetDelete(); id != "" && !h.deletable[id] {
-			if err := h.engine.Plugins.Before(h.ctx, sdk.BeforeDeleteNode, h.caller, &plugin.Record{ID: id}); err != nil {
+			if err := h.engine.runBeforeHook(h.ctx, sdk.BeforeDeleteNode, h.caller, &plugin.Record{ID: id}); err != nil {
 				return err
 			}
 			h.deletable[id] = true

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
 // A lockName stands for records of a tenant that concurrent plans are likely to conflict on.
@@ -55,6 +56,9 @@ func (l *locks) lock(ctx context.Context, all []lockName) (unlock func(), err er
 			}
 		}
 		close(released)
+	}
+	if len(ahead) > 0 {
+		defer admission.Yield(ctx)()
 	}
 	for _, other := range ahead {
 		select {

@@ -72,6 +72,7 @@ const leaderRetryDelay = 20 * time.Millisecond
 // after Config.LeaderTimeout without one. A slow log is not an error: while there is a leader, only ctx limits the
 // wait. The error has NotProposed set only if every attempt had.
 func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) error) error {
+	defer admission.Yield(ctx)()
 	notProposed, noLeaderSince := true, time.Now()
 	if e.InTouch != nil && e.InTouch().Err() != nil {
 		noLeaderSince = noLeaderSince.Add(shortLeaderWait - e.LeaderTimeout) // the node has already waited that long

@@ -13,6 +13,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
@@ -203,6 +204,7 @@ func (e *Engine) OpenDerived(ctx context.Context, consumer string) (*Snapshot, *
 }
 
 func (e *Engine) awaitDerived(ctx context.Context, consumer string) (*derived.Reader, error) {
+	defer admission.Yield(ctx)()
 	wait, cancel := context.WithTimeout(ctx, derivedWait)
 	defer cancel()
 	defer context.AfterFunc(e.Stop, cancel)()

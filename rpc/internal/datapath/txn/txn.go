@@ -158,7 +158,7 @@ func (t *Txn) Run(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, error) {
 // attempt makes one plan and commits it.
 func (t *Txn) attempt(makePlan func(*Snapshot) (*Plan, error)) (fsm.Result, error) {
 	if !t.current && t.engine.Cluster != nil {
-		t.unconfirmed = t.engine.Cluster.UnconfirmedBarrier(t.ctx)
+		t.unconfirmed = t.unconfirmedBarrier()
 	}
 	view := t.View
 	if t.unconfirmed != 0 {

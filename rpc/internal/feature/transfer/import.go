@@ -18,6 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
@@ -218,6 +219,7 @@ func CheckImport(req *pb.ImportRequest) error {
 func (im *importStream) startCommit(ctx context.Context, body [sha256.Size]byte, propose func() (fsm.Result, error)) {
 	done := make(chan chunkResult, 1)
 	im.inFlight = func() error {
+		defer admission.Yield(ctx)()
 		o := <-done
 		if o.panicked != nil {
 			panic(o.panicked)

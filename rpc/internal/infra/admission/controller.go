@@ -38,6 +38,8 @@ type Controller struct {
 	conns  *connTracker
 	// Small writes have their own queue, so that they never wait for a batch to end.
 	batches, smallWrites *workQueue
+	// processors limits how many of the batches that have a turn compute at once.
+	processors *workQueue
 	// calls counts the admitted calls, and snapshots those of them that hold a store snapshot while they send.
 	calls, snapshots atomic.Int64
 	// lastUnreadScan is when closeUnread last scanned the connections, in Unix nanoseconds.
@@ -49,7 +51,7 @@ func New(cfg Config) *Controller {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
-	c := &Controller{cfg: cfg, batches: newWorkQueue(cfg), smallWrites: newWorkQueue(cfg)}
+	c := &Controller{cfg: cfg, batches: newWorkQueue(cfg), smallWrites: newWorkQueue(cfg), processors: newProcessorQueue()}
 	c.budget = &budget{limit: cfg.RequestBudget, onFull: c.closeUnread}
 	c.conns = newConnTracker(cfg.PartialBudget, func(peer net.Addr, bytes int64) {
 		notify(cfg.OnPartialClose)

@@ -128,9 +128,13 @@ func (t *Ticket) AwaitTurn(ctx context.Context, bytes int) error {
 	if err := next.acquire(waiting); err != nil {
 		return err
 	}
+	if next.queue == t.controller.batches {
+		next.processor = claimProcessor(t.controller.processors, w, next.maxDelay)
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := cmp.Or(context.Cause(w.ctx), ctx.Err()); err != nil {
+		next.processor.pause()
 		next.release()
 		return err
 	}
@@ -155,7 +159,7 @@ func (w *work) current() *turn {
 }
 
 // DetachTurn takes the turn from the call, if it has one, for work that continues while the next message is received.
-// The caller must call release once.
+// That work holds no processor. The caller must call release once.
 func (t *Ticket) DetachTurn() (release func()) {
 	if t == nil || t.work == nil {
 		return func() {}
@@ -167,6 +171,7 @@ func (t *Ticket) DetachTurn() (release func()) {
 	if held == nil {
 		return func() {}
 	}
+	held.processor.pause()
 	return held.release
 }
 
@@ -175,9 +180,16 @@ func (t *Ticket) IsSaturated() bool { return t != nil && t.controller.batches.ha
 
 // ObserveRoundTrip reports how long a successful request to the log took.
 func ObserveRoundTrip(ctx context.Context, took time.Duration) {
-	if w, ok := ctx.Value(workKey{}).(*work); ok {
-		if held := w.current(); held != nil {
-			held.addRoundTrip(took)
-		}
+	if held := turnOf(ctx); held != nil {
+		held.addRoundTrip(took)
 	}
+}
+
+// turnOf returns the turn that the call of ctx holds, or nil.
+func turnOf(ctx context.Context) *turn {
+	w, ok := ctx.Value(workKey{}).(*work)
+	if !ok {
+		return nil
+	}
+	return w.current()
 }

@@ -50,6 +50,8 @@ type turn struct {
 	tenant      string
 	cost, bytes int
 	maxDelay    time.Duration
+	// processor is nil unless this is the turn of a batch.
+	processor *processorClaim
 
 	// The queue's mutex guards the rest. granted is closed when started is set.
 	owner   *tenantWork

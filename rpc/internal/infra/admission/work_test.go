@@ -12,7 +12,9 @@ import (
 const testBatchBytes = 700 << 10
 
 func newWorkController(budget int64) *Controller {
-	return New(Config{MaxCalls: 1000, MaxBatches: 2, RequestBudget: budget, RequestTimeout: 30 * time.Second, StallTimeout: time.Minute})
+	c := New(Config{MaxCalls: 1000, MaxBatches: 2, RequestBudget: budget, RequestTimeout: 30 * time.Second, StallTimeout: time.Minute})
+	c.processors.capacity = fullBatchCost // on any machine
+	return c
 }
 
 // inTurn makes a call that runs handle in its turn.
@@ -52,10 +54,12 @@ func simulate(t *testing.T, budget int64, roundTrip time.Duration, senders map[s
 		handle := func(ctx context.Context) {
 			for range 4 {
 				compute()
+				resume := Yield(ctx)
 				start := time.Now()
 				time.Sleep(roundTrip)
 				compute()
 				ObserveRoundTrip(ctx, time.Since(start))
+				resume()
 			}
 		}
 		var all sync.WaitGroup
