@@ -75,6 +75,8 @@ var layers = []layer{
 	{dir: "proto", dirs: []string{"proto"}, modules: []string{protobuf}},
 	{dir: "proto/llm/memory/graph/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: peerMessages + "/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
+	// Every layer may import the generated codec.
+	{dir: fastpb, dirs: []string{"proto"}, modules: []string{protobuf}, forbidden: impure},
 	{dir: "graph", dirs: []string{"graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
 	{dir: "graph/samples", dirs: []string{"graph/samples"}},
 	// Bugs that a build can switch on. Some read the clock during apply.
@@ -275,6 +277,7 @@ var layers = []layer{
 }
 
 const (
+	fastpb       = "internal/fastpb"
 	textfile     = "graph/textfile"
 	timetext     = "rpc/internal/infra/timetext"
 	paging       = "rpc/internal/infra/paging"
@@ -306,6 +309,8 @@ var (
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/importer":                     {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
+		// The reference encoder.
+		fastpb: {"graph"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.
@@ -373,7 +378,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
+		dirs := slices.Concat(r.dirs, []string{fastpb, textfile, timetext, paging})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService})
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
@@ -47,13 +48,13 @@ func EncodeCommand(c *logpb.Command) ([]byte, error) {
 	if err := checkCommand(c); err != nil {
 		return nil, err
 	}
-	return proto.Marshal(c)
+	return fastpb.Marshal(c)
 }
 
 // DecodeCommand is the inverse of EncodeCommand. It refuses a command that this release cannot apply.
 func DecodeCommand(b []byte) (*logpb.Command, error) {
 	c := &logpb.Command{}
-	if err := proto.Unmarshal(b, c); err != nil {
+	if err := fastpb.Unmarshal(b, c); err != nil {
 		return nil, fmt.Errorf("command: %w", err)
 	}
 	if err := checkCommand(c); err != nil {

@@ -6,10 +6,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/known/structpb"
 
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 )
 
 // Encode returns the canonical encoding of a message: valid protobuf wire format with known fields in declaration order
@@ -20,41 +18,14 @@ func Encode(m protoreflect.ProtoMessage) []byte { return Append(nil, m) }
 
 // Append appends the canonical encoding of m to b.
 func Append(b []byte, m protoreflect.ProtoMessage) []byte {
-	switch m := m.(type) {
-	case *pb.Node:
-		return appendNode(b, m)
-	case *pb.Edge:
-		return appendEdge(b, m)
-	case *logpb.StoredEvent:
-		return appendEvent(b, m)
-	case *logpb.Outcome:
-		return appendOutcome(b, m)
-	case *pb.AddPromptRequest:
-		return appendPromptRequest(b, m)
-	case *pb.BatchCreateNodesRequest:
-		return appendBatchRequest(b, m)
-	case *pb.ImportRequest:
-		return appendImportRequest(b, m)
-	case *structpb.Value:
-		return appendJSONValue(b, m)
-	case *structpb.Struct:
-		return appendJSONObject(b, m)
-	case *structpb.ListValue:
-		return appendJSONList(b, m)
-	case *pb.RecordCallRequest:
-		return appendFields(b, m.ProtoReflect(), appendAnyMessage)
-	default:
-		return appendMessage(b, m.ProtoReflect())
+	if encoded, ok := fastpb.AppendCanonical(b, m); ok {
+		return encoded
 	}
+	return appendMessage(b, m.ProtoReflect())
 }
 
-func appendAnyMessage(b []byte, m protoreflect.Message) []byte { return Append(b, m.Interface()) }
-
-// appendMessage encodes a message and its nested messages by reflection.
-func appendMessage(b []byte, m protoreflect.Message) []byte { return appendFields(b, m, appendMessage) }
-
-// appendFields encodes the fields of a message by reflection. inner encodes those that are single messages.
-func appendFields(b []byte, m protoreflect.Message, inner func([]byte, protoreflect.Message) []byte) []byte {
+// appendMessage encodes a message and its nested messages by reflection. It is the reference for the generated encoders.
+func appendMessage(b []byte, m protoreflect.Message) []byte {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -67,8 +38,6 @@ func appendFields(b []byte, m protoreflect.Message, inner func([]byte, protorefl
 			b = appendMap(b, f, v.Map())
 		case f.IsList():
 			b = appendList(b, f, v.List())
-		case f.Kind() == protoreflect.MessageKind:
-			b = nested(b, f.Number(), v.Message(), inner)
 		default:
 			b = appendField(b, f, v)
 		}

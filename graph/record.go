@@ -4,15 +4,15 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // Node decodes the record, with its revision.
 func (r NodeRecord) Node() (*pb.Node, error) {
 	n := &pb.Node{}
-	if err := proto.Unmarshal(r.Wire, n); err != nil {
+	if err := fastpb.Unmarshal(r.Wire, n); err != nil {
 		return nil, fmt.Errorf("node at position %d: %w", r.Position, err)
 	}
 	n.Revision = uint64(r.Modified)
@@ -35,7 +35,7 @@ const (
 // Edge decodes the record, with its revision.
 func (r EdgeRecord) Edge() (*pb.Edge, error) {
 	e := &pb.Edge{}
-	if err := proto.Unmarshal(r.Wire, e); err != nil {
+	if err := fastpb.Unmarshal(r.Wire, e); err != nil {
 		return nil, fmt.Errorf("edge at position %d: %w", r.Position, err)
 	}
 	e.Revision = uint64(r.Created)

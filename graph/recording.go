@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -179,7 +180,7 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	c.text("text", r.Text, false)
 	c.checkpointData(n)
-	if size := proto.Size(r) - len(r.Text) - len(MemoryValue(r.Memory)); size > maxRecordingBytes {
+	if size := fastpb.Size(r) - len(r.Text) - len(MemoryValue(r.Memory)); size > maxRecordingBytes {
 		c.fail("", "is %d bytes, at most %d", size, maxRecordingBytes)
 	}
 	for _, keys := range [][][]byte{r.Keys, r.SessionKeys} {

@@ -1,5 +1,6 @@
 // Command protogen compiles the protocol files of this repository and writes their Go code and their OpenAPI
-// document, without protoc. It also writes the clients' lists of the calls that are safe to retry.
+// document, without protoc. It also writes the clients' lists of the calls that are safe to retry, and the generated
+// part of internal/fastpb.
 //
 // Messages go into the Go package that the file names. Services go into a package of their own beside it (graphgrpc), so
 // that a program which needs only the messages does not link gRPC. With -descriptor it also writes the descriptor set of
@@ -32,6 +33,8 @@ import (
 const (
 	module      = "github.com/globalbusinessadvisors/llm-memory-graph/proto/"
 	stubPackage = "graphgrpc"
+	// fastpbFile is relative to the folder of the .proto files.
+	fastpbFile = "../internal/fastpb/messages.pb.go"
 )
 
 // stubSource is where the stubs say that they come from, as the generator sees it.
@@ -85,6 +88,9 @@ func run(root string) error {
 	}
 	all := closure(files)
 	if err := generate(root, "protoc-gen-go", names, all); err != nil {
+		return err
+	}
+	if err := writeFastpb(filepath.Join(root, fastpbFile), all); err != nil {
 		return err
 	}
 	stubs, withStubs := splitServices(all, names)
