@@ -10,9 +10,9 @@ import (
 
 // A Layout is what a message has besides the text in its node. Its JSON is the attachment "parts".
 type Layout struct {
-	Parts    []layoutPart `json:"parts,omitempty"`
-	Handoffs []handoff    `json:"handoffs,omitempty"`
-	Screened *message.Screened
+	Parts    []layoutPart      `json:"parts,omitempty"`
+	Handoffs []handoff         `json:"handoffs,omitempty"`
+	Screened *message.Screened `json:"-"`
 }
 
 // A layoutPart of kind text has only the Length of its share of the node's text, so the text is stored once.
