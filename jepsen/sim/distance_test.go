@@ -63,6 +63,12 @@ func (c *distantCluster) waysOf(node int) (ways []way) {
 	return ways
 }
 
+func (c *distantCluster) removeJitter() {
+	c.network.mu.Lock()
+	defer c.network.mu.Unlock()
+	c.network.steady = true
+}
+
 func (c *distantCluster) check(err error) {
 	c.t.Helper()
 	if err != nil {
@@ -141,6 +147,8 @@ func TestACallIsLinkedWhileItsReceiptIsInFlight(t *testing.T) {
 	})
 }
 
+// The leader serves writers in order of arrival. With jitter, a follower that draws a long delay misses a turn, and the
+// scheduler decides which message draws which delay. Without it, the three writers take turns.
 func TestNodesShareABusyRecord(t *testing.T) {
 	writes := map[string]func(c *distantCluster, node int, text string) error{
 		"short calls": func(c *distantCluster, node int, text string) error {
@@ -159,6 +167,7 @@ func TestNodesShareABusyRecord(t *testing.T) {
 	for name, write := range writes {
 		t.Run(name, func(t *testing.T) {
 			withDistantCluster(t, func(c *distantCluster) {
+				c.removeJitter()
 				shares := make([]int, len(c.conns))
 				end := time.Now().Add(50 * roundTrip)
 				var writers sync.WaitGroup

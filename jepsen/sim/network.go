@@ -37,6 +37,8 @@ type network struct {
 	cut map[way]bool
 	// slow is what a way takes more.
 	slow map[way]time.Duration
+	// steady turns off the jitter of slow ways.
+	steady bool
 	// changed is closed and replaced when a way or a host has changed.
 	changed chan struct{}
 	wires   map[*wire]struct{}
@@ -165,6 +167,9 @@ func (n *network) openLocked(w way) bool {
 
 func (n *network) delayLocked(w way) time.Duration {
 	d := fastest + time.Duration(n.random.Int64N(int64(slowest-fastest)))
+	if n.steady {
+		return d + n.slow[w]
+	}
 	if by := n.slow[w]; by > 0 {
 		d += by/2 + time.Duration(n.random.Int64N(int64(by)))
 	}
