@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -179,34 +181,46 @@ func (c *trio) crash(i int) {
 	}
 }
 
-// agree waits until all running nodes have applied the same index, and compares their digests.
+// agree waits until all running nodes have applied the same index, and compares their digests. It reads both from one
+// state, because an election can add an entry at any time.
 func (c *trio) agree() {
 	c.t.Helper()
 	c.until("the nodes to have applied the same", func() bool {
-		var at []uint64
+		indexes := map[uint64]bool{}
+		digests := map[[32]byte][]string{}
 		for _, n := range c.nodes {
 			if n != nil {
-				at = append(at, n.Machine().Applied())
+				state := n.Machine().Store().System()
+				digest := fsm.Digest(state)
+				indexes[state.Applied] = true
+				indexes[n.Machine().Applied()] = true // it follows the store
+				digests[digest] = append(digests[digest], n.Identity().NodeID)
 			}
 		}
-		for _, a := range at {
-			if a != at[0] {
-				return false
-			}
+		if len(indexes) > 1 {
+			return false
+		}
+		if len(digests) > 1 {
+			c.t.Errorf("these nodes have different digests at one index: %v", slices.Collect(maps.Values(digests)))
 		}
 		return true
 	})
-	var want [32]byte
-	first := true
-	for _, n := range c.nodes {
-		switch {
-		case n == nil:
-		case first:
-			want, first = digest(n), false
-		case digest(n) != want:
-			c.t.Errorf("%s: digest differs at entry %d", n.Identity().NodeID, n.Machine().Applied())
+}
+
+// changeMembers makes a configuration change on the leader, and repeats it if an election interrupts it.
+func (c *trio) changeMembers(change func(leader *Node) (uint64, error)) {
+	c.t.Helper()
+	c.until("a configuration change", func() bool {
+		leader, _ := c.leader()
+		_, err := change(leader)
+		if failure, ok := errors.AsType[*Error](err); ok && failure.Kind == NoLeader {
+			return false
 		}
-	}
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		return true
+	})
 }
 
 // repeatable returns a command that creates session i and has a request id.

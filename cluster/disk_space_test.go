@@ -215,9 +215,12 @@ func TestNodeThatCannotStartWithoutRoomSaysSo(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, n)
+	full := &reserve.FullError{}
+	for ctx := timeout(t); !errors.As(n.Ready(), &full) && ctx.Err() == nil; {
+		runtime.Gosched()
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*reserve.Interval)
 	defer cancel()
-	full := &reserve.FullError{}
 	err = n.WaitReady(ctx)
 	wantError(t, "wait", err, Interrupted, true)
 	if !errors.As(err, &full) || !errors.Is(err, context.DeadlineExceeded) {

@@ -258,34 +258,36 @@ func TestCloseIsFinal(t *testing.T) {
 }
 
 func TestProposalsThatWaitAtCloseAreFinished(t *testing.T) {
-	n := start(t, testConfig(t))
-	const many = 2000
-	var g sync.WaitGroup
-	var accepted, turnedAway atomic.Int64
-	var begun sync.WaitGroup
-	begun.Add(1)
-	once := sync.OnceFunc(begun.Done)
-	for i := range many {
-		command := createSession(t, sessionID(i))
-		g.Go(func() {
-			_, err := n.Propose(context.Background(), command)
-			switch e, ok := err.(*Error); {
-			case err == nil:
-				accepted.Add(1)
-				once()
-			case ok && e.Kind == Stopping && e.NotProposed:
-				turnedAway.Add(1)
-			default:
-				t.Errorf("session %d: %v", i, err)
-			}
-		})
-	}
-	begun.Wait()
-	stop(t, n)
-	g.Wait()
-	if accepted.Load()+turnedAway.Load() != many {
-		t.Errorf("accepted %d, turned away %d, want %d in all", accepted.Load(), turnedAway.Load(), many)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, testConfig(t))
+		const many = 2000
+		var g sync.WaitGroup
+		var accepted, turnedAway atomic.Int64
+		var begun sync.WaitGroup
+		begun.Add(1)
+		once := sync.OnceFunc(begun.Done)
+		for i := range many {
+			command := createSession(t, sessionID(i))
+			g.Go(func() {
+				_, err := n.Propose(context.Background(), command)
+				switch e, ok := err.(*Error); {
+				case err == nil:
+					accepted.Add(1)
+					once()
+				case ok && e.Kind == Stopping && e.NotProposed:
+					turnedAway.Add(1)
+				default:
+					t.Errorf("session %d: %v", i, err)
+				}
+			})
+		}
+		begun.Wait()
+		stop(t, n)
+		g.Wait()
+		if accepted.Load()+turnedAway.Load() != many {
+			t.Errorf("accepted %d, turned away %d, want %d in all", accepted.Load(), turnedAway.Load(), many)
+		}
+	})
 }
 
 func wantError(t testing.TB, what string, err error, kind Kind, notProposed bool) {

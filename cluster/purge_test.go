@@ -168,6 +168,7 @@ func TestAPurgeLeavesNothingOfWhatWasDeleted(t *testing.T) {
 		Session: &pb.Session{Id: sessionID(9), Metadata: map[string]string{"user": planted}},
 	}}}))
 	propose(t, leader, repeatable(t, 0))
+	c.agree()
 	for i, n := range c.nodes {
 		if err := n.Snapshot(); err != nil {
 			t.Fatal(err)
@@ -225,9 +226,7 @@ func TestAPurgeReachesWhoWasRemovedMeanwhile(t *testing.T) {
 	away := c.followers(at)[0]
 	id := c.nodes[away].Identity().NodeID
 	c.crash(away)
-	if _, err := leader.RemoveServer(timeout(t), id, 0); err != nil {
-		t.Fatal(err)
-	}
+	c.changeMembers(func(n *Node) (uint64, error) { return n.RemoveServer(timeout(t), id, 0) })
 	propose(t, leader, again(t, 10, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: sessionID(9)}}}))
 	index := leader.Machine().Applied()
 	c.purgeAll(leader, index, c.followers(away)...)
@@ -237,10 +236,7 @@ func TestAPurgeReachesWhoWasRemovedMeanwhile(t *testing.T) {
 		t.Fatal("who comes back does not have the text: this test shows nothing")
 	}
 	c.open(away)
-	leader, _ = c.leader()
-	if _, err := leader.AddVoter(timeout(t), id, addressOf(away), 0); err != nil {
-		t.Fatal(err)
-	}
+	c.changeMembers(func(n *Node) (uint64, error) { return n.AddVoter(timeout(t), id, addressOf(away), 0) })
 	c.agree()
 	c.purgeAll(leader, index, away)
 	c.stop()

@@ -129,44 +129,49 @@ func TestChoresTrimEvents(t *testing.T) {
 }
 
 func TestBoundedReadsRenewTheReadIndex(t *testing.T) {
-	n := start(t, testConfig(t))
-	if err := n.Barrier(timeout(t), time.Hour); err != nil {
-		t.Fatal(err)
-	}
-	asked := n.reads.freshness.requestedAt
-	if err := n.Barrier(timeout(t), time.Hour); err != nil || n.reads.freshness.requestedAt != asked {
-		t.Errorf("within the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt != asked)
-	}
-	if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.reads.freshness.requestedAt.After(asked) {
-		t.Errorf("past the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt.After(asked))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, testConfig(t))
+		if err := n.Barrier(timeout(t), time.Hour); err != nil {
+			t.Fatal(err)
+		}
+		asked := n.reads.freshness.requestedAt
+		if err := n.Barrier(timeout(t), time.Hour); err != nil || n.reads.freshness.requestedAt != asked {
+			t.Errorf("within the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt != asked)
+		}
+		time.Sleep(time.Millisecond)
+		if err := n.Barrier(timeout(t), time.Nanosecond); err != nil || !n.reads.freshness.requestedAt.After(asked) {
+			t.Errorf("past the bound: got %v, asked anew %v", err, n.reads.freshness.requestedAt.After(asked))
+		}
+	})
 }
 
 func TestReadersWaitForALeader(t *testing.T) {
-	n := start(t, testConfig(t))
-	n.leaderReady.set(0)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
-	defer cancel()
-	err := n.Barrier(ctx, 0)
-	wantError(t, "barrier", err, Interrupted, true)
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader") {
-		t.Errorf("barrier: got %v, want deadline exceeded, nobody leads", err)
-	}
-	wantError(t, "ready", n.Ready(), NoLeader, true)
-	late := make(chan error, 1)
-	go func() { late <- n.Barrier(context.Background(), 0) }()
-	n.leaderReady.set(n.raft.CurrentTerm())
-	if err := <-late; err != nil {
-		t.Errorf("barrier when a leader is back: %v", err)
-	}
-	go func() { late <- n.Barrier(context.Background(), 0) }()
-	if err := <-late; err != nil {
-		t.Error(err)
-	}
-	n.leaderReady.set(n.raft.CurrentTerm() + 1) // leaderReady disagrees with Raft's term
-	go func() { late <- n.Barrier(context.Background(), 0) }()
-	stop(t, n)
-	wantError(t, "barrier of a node that goes", <-late, Stopping, true)
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t, testConfig(t))
+		n.leaderReady.set(0)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
+		defer cancel()
+		err := n.Barrier(ctx, 0)
+		wantError(t, "barrier", err, Interrupted, true)
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader") {
+			t.Errorf("barrier: got %v, want deadline exceeded, nobody leads", err)
+		}
+		wantError(t, "ready", n.Ready(), NoLeader, true)
+		late := make(chan error, 1)
+		go func() { late <- n.Barrier(context.Background(), 0) }()
+		n.leaderReady.set(n.raft.CurrentTerm())
+		if err := <-late; err != nil {
+			t.Errorf("barrier when a leader is back: %v", err)
+		}
+		go func() { late <- n.Barrier(context.Background(), 0) }()
+		if err := <-late; err != nil {
+			t.Error(err)
+		}
+		n.leaderReady.set(n.raft.CurrentTerm() + 1) // leaderReady disagrees with Raft's term
+		go func() { late <- n.Barrier(context.Background(), 0) }()
+		stop(t, n)
+		wantError(t, "barrier of a node that goes", <-late, Stopping, true)
+	})
 }
 
 func TestReaderGivesUpWaitingForTheStateMachine(t *testing.T) {

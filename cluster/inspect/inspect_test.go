@@ -29,7 +29,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// ran returns the data directory of a stopped node that stored a session with prompts.
+// ran returns the data directory of a stopped node that stored a session with prompts. If change sets TrailingLogs,
+// the log is compacted.
 func ran(t *testing.T, prompts int, change func(c *cluster.Config)) string {
 	t.Helper()
 	config := cluster.Config{Folder: filepath.Join(t.TempDir(), "data"), Name: "test", Random: rand.Reader, SnapshotInterval: time.Hour}
@@ -56,6 +57,11 @@ func ran(t *testing.T, prompts int, change func(c *cluster.Config)) string {
 			t.Fatal(err)
 		}
 		propose(t, node, &logpb.Command{Tenant: 1, Operation: &logpb.Command_CreateNodes{CreateNodes: &logpb.CreateNodes{Nodes: []*pb.Node{n}}}})
+	}
+	if config.TrailingLogs > 0 {
+		if err := node.Snapshot(); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return config.Folder
 }
@@ -139,7 +145,7 @@ func tree(t *testing.T, dir string) map[string]string {
 
 func TestAReplayNeedsTheWholeLog(t *testing.T) {
 	folder := ran(t, 1100, func(c *cluster.Config) {
-		c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 10*time.Millisecond, 16, 1024
+		c.TrailingLogs = 1024
 	})
 	report, got := look(t, folder, inspect.Options{Replay: true})
 	if len(got) > 0 || report.Replay != inspect.ReplayTooShort || report.Log.First < 2 {
