@@ -40,6 +40,7 @@ func extractionSurvivesALeaderKill(t *testing.T, binary string) {
 	t.Cleanup(model.Close)
 	c, err := cluster.NewCluster(cluster.Config{Binary: binary, Dir: t.TempDir(), Size: 3, Args: []string{
 		"--extraction-url", model.URL, "--extraction-model", "m", "--extraction-rules", "users/{user}", "--extraction-idle", "200ms",
+		"--raft-timing", "wan", // another election would repeat a model call
 	}})
 	if err != nil {
 		t.Fatal(err)

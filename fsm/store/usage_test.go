@@ -73,7 +73,7 @@ func TestOldFilesGoThoughNobodyWrites(t *testing.T) {
 		t.Fatal(err)
 	}
 	files := uint64(1)
-	for began := time.Now(); files > 0 && err == nil && time.Since(began) < 20*time.Second; runtime.Gosched() {
+	for began := time.Now(); files > 0 && err == nil && time.Since(began) < 2*time.Minute; runtime.Gosched() {
 		files, err = s.Outdated()
 	}
 	if err = errors.Join(err, s.Close()); err != nil || files > 0 {

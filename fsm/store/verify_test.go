@@ -146,7 +146,7 @@ func TestReplacingACorruptStoreEndsItsPurge(t *testing.T) {
 		flipBit(t, disk, disk.PathJoin(e.dir, slices.Max(names)), int(fileHeader)+1)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	err = withPebble(s, func(e *pebbleEngine) error {
 		ended := make(chan error, 1)

@@ -166,9 +166,13 @@ func work(t *testing.T, address string, seed uint64, workloads []string, between
 
 // TestSilenceIsNoticed: a stream that tells nothing has no gap either.
 func TestSilenceIsNoticed(t *testing.T) {
-	load := open(t, serve(t), 1, []string{"events"}, &liar{method: "StreamEvents", message: keepsQuiet}, history.NewRecorder(io.Discard, func() time.Duration { return 0 }))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	dropAll := func(*liar, any) bool {
+		time.AfterFunc(time.Second, cancel) // only the wait for an event is limited, not the writes before it
+		return true
+	}
+	load := open(t, serve(t), 1, []string{"events"}, &liar{method: "StreamEvents", message: dropAll}, history.NewRecorder(io.Discard, func() time.Duration { return 0 }))
 	if err := load.Verify(ctx); err == nil || !strings.Contains(err.Error(), "is not told") {
 		t.Errorf("got %v, want an event that is not told", err)
 	}

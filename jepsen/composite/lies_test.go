@@ -170,9 +170,6 @@ func skips(l *liar, m any) bool {
 	return m.(*pb.Event).GetType() == pb.EventType_EVENT_TYPE_NODE_UPDATED && l.occasions%2 == 0
 }
 
-// keepsQuiet tells no event at all.
-func keepsQuiet(*liar, any) bool { return true }
-
 // tears leaves out the prompts of an export, and not their edges.
 func tears(_ *liar, m any) bool {
 	part := m.(*pb.ExportResponse)

@@ -28,7 +28,8 @@ const clusterSize = 3
 func StartCluster(t *testing.T, binary string, through Through) Target {
 	t.Helper()
 	target := Target{Binary: binary, Size: clusterSize, Through: through}
-	target.Addresses, target.MetricsAddresses = newProcess(t, target, nil).Start(t, target)
+	args := []string{"--raft-timing", "wan"} // a busy machine must not cause elections
+	target.Addresses, target.MetricsAddresses = newProcess(t, target, args).Start(t, target)
 	return target
 }
 

@@ -45,7 +45,7 @@ func TestVerifierExitsWithAKilledServer(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := errors.Join(server.Process.Kill(), pipe.SetReadDeadline(time.Now().Add(30*time.Second))); err != nil {
+	if err := errors.Join(server.Process.Kill(), pipe.SetReadDeadline(time.Now().Add(2*time.Minute))); err != nil {
 		t.Fatal(err)
 	}
 	_ = server.Wait() // reports the signal

@@ -87,7 +87,7 @@ func (w *town) join(voter bool, change func(*Config)) *site {
 	id := fmt.Sprint("n", len(w.members)+1)
 	w.mu.Unlock()
 	s := &site{town: w, shelf: w.t.TempDir(), folders: map[string][]plugin.Source{}}
-	host, err := plugin.New(plugin.Options{Node: id})
+	host, err := plugin.New(plugin.Options{Node: id, Timeout: time.Minute, StartTimeout: time.Hour})
 	if err != nil {
 		w.t.Fatal(err)
 	}

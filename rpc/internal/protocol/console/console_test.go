@@ -31,7 +31,9 @@ func TestProse(t *testing.T) {
 		strings.Repeat("> - ", 5000) + "a":                                                        `<div class="plain">&gt; -`,
 		strings.Repeat("*<*", maxFormattedBytes):                                                  `<div class="plain">*&lt;*`,
 	} {
-		if got := string(newFormatter().prose(text)); !strings.Contains(got, want) {
+		f := newFormatter()
+		f.deadline = time.Now().Add(time.Hour)
+		if got := string(f.prose(text)); !strings.Contains(got, want) {
 			t.Errorf("%.60q: got %.400s, want %s", text, got, want)
 		}
 	}

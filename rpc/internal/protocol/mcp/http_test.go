@@ -22,7 +22,8 @@ import (
 // Each request goes to the next node, as behind a load balancer without affinity.
 func TestTwentyWritersThroughThreeNodesLoseNoUpdate(t *testing.T) {
 	t.Parallel()
-	c, err := cluster.NewCluster(cluster.Config{Binary: binary, Dir: t.TempDir(), Size: 3})
+	args := []string{"--raft-timing", "wan"} // a busy machine must not cause elections
+	c, err := cluster.NewCluster(cluster.Config{Binary: binary, Dir: t.TempDir(), Size: 3, Args: args})
 	check(t, err)
 	t.Cleanup(func() { check(t, c.Kill()) })
 	check(t, c.Found(t.Context()))
