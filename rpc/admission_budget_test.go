@@ -90,9 +90,8 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 	r.wantNothingTaken()
 }
 
-// Each request is either served or refused with a retry hint.
+// Each request is either served or refused with a retry hint. The test runs alone, because it needs much memory.
 func TestManyLargeRequestsAtOnce(t *testing.T) {
-	t.Parallel()
 	r := start(t, tight)
 	s := r.session()
 	var wait sync.WaitGroup

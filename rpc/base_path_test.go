@@ -29,7 +29,7 @@ func behindEachProxy(t *testing.T, test func(*testing.T, *webClient), configure 
 				}
 				http.StripPrefix(stripped, forward).ServeHTTP(w, r)
 			}))
-			t.Cleanup(proxy.Close)
+			cleanUp(t, proxy.Close)
 			w.base = proxy.URL + testBasePath
 			test(t, w)
 		})

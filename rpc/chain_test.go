@@ -43,7 +43,7 @@ func newUnconnected(t *testing.T, configure ...func(*Config)) *rig {
 		f(&cfg)
 	}
 	server := must[*Server](t)(New(cfg, log, log.machine))
-	t.Cleanup(func() { _ = server.Close() })
+	cleanUp(t, func() { _ = server.Close() })
 	return &rig{t: t, log: log, server: server}
 }
 

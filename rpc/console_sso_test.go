@@ -38,7 +38,7 @@ func ssoIssuer(t *testing.T, claims, reply obj) func(*Config) {
 		must[int](t)(0, json.NewEncoder(w).Encode(body))
 	})
 	server.Start()
-	t.Cleanup(server.Close)
+	cleanUp(t, server.Close)
 	return func(c *Config) {
 		c.Clock, c.Console = time.Now, ConsoleConfig{OIDCClientID: "console"}
 		c.Console.SignInSecrets = func() [][]byte { return [][]byte{[]byte("shared by the nodes")} }

@@ -22,7 +22,7 @@ import (
 // browser returns a client that keeps cookies and follows redirects, also to other loopback servers.
 func (r *rig) browser() *webClient {
 	transport := &http.Transport{}
-	r.t.Cleanup(transport.CloseIdleConnections)
+	cleanUp(r.t, transport.CloseIdleConnections)
 	jar := must[*cookiejar.Jar](r.t)(cookiejar.New(nil))
 	return &webClient{r, &http.Client{Transport: transport, Jar: jar}, "http://" + r.listenTCP()}
 }
@@ -145,7 +145,7 @@ func TestConsoleSignInWithOIDC(t *testing.T) {
 		})
 	}))
 	must[int](t)(0, mock.Start(must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0")), nil))
-	t.Cleanup(func() { must[int](t)(0, mock.Shutdown()) })
+	cleanUp(t, func() { must[int](t)(0, mock.Shutdown()) })
 	browser := func(console ConsoleConfig) *webClient {
 		return start(t, func(c *Config) {
 			c.Clock, c.Console = time.Now, console

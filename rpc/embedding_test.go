@@ -38,7 +38,7 @@ type fakeEmbedder struct {
 func newFakeEmbedder(t *testing.T) *fakeEmbedder {
 	f := &fakeEmbedder{}
 	f.Server = httptest.NewServer(f)
-	t.Cleanup(f.Close)
+	cleanUp(t, f.Close)
 	return f
 }
 
@@ -106,7 +106,7 @@ func (r *rig) runEmbedding() (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() { r.server.RunEmbedding(ctx) })
 	stop = func() { cancel(); running.Wait() }
-	r.t.Cleanup(stop)
+	cleanUp(r.t, stop)
 	return stop
 }
 

@@ -41,7 +41,7 @@ type webClient struct {
 func (r *rig) listenTCP() (address string) {
 	lis, served := must[net.Listener](r.t)(net.Listen("tcp", "127.0.0.1:0")), make(chan error)
 	go func() { served <- r.server.Serve(lis) }()
-	r.t.Cleanup(func() {
+	cleanUp(r.t, func() {
 		if err := errors.Join(r.server.Close(), <-served); err != nil {
 			r.t.Error(err)
 		}
@@ -56,7 +56,7 @@ func (r *rig) web(config *tls.Config) *webClient {
 		DialContext:     func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", address) },
 		TLSClientConfig: config, ForceAttemptHTTP2: true,
 	}
-	r.t.Cleanup(transport.CloseIdleConnections)
+	cleanUp(r.t, transport.CloseIdleConnections)
 	w := &webClient{r, &http.Client{Transport: transport}, "http://localhost"}
 	if config != nil {
 		w.base = "https://localhost"
@@ -90,7 +90,7 @@ func (w *webClient) open(line string, body io.Reader, headers ...string) *http.R
 		}
 	}
 	reply := must[*http.Response](w.t)(w.client.Do(req))
-	w.t.Cleanup(func() { _ = reply.Body.Close() })
+	cleanUp(w.t, func() { _ = reply.Body.Close() })
 	return reply
 }
 

@@ -68,7 +68,7 @@ func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
+	cleanUp(t, func() {
 		if err := host.Close(context.Background()); err != nil {
 			t.Error(err)
 		}

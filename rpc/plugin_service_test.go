@@ -85,7 +85,7 @@ func lagging(t *testing.T) *rig {
 		t.Fatal(err)
 	}
 	host.Follow(nil)
-	t.Cleanup(func() {
+	cleanUp(t, func() {
 		if err := host.Close(context.Background()); err != nil {
 			t.Error(err)
 		}

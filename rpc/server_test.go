@@ -32,6 +32,15 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2/v2.runClock"))
 }
 
+// cleanUp is t.Cleanup, but drops f after the call. Package testing keeps the cleanup functions of a parallel test until
+// all tests have ended, and with them every server and store that they refer to.
+func cleanUp(t testing.TB, f func()) {
+	t.Cleanup(func() {
+		f()
+		f = nil
+	})
+}
+
 // memoryLog applies every proposal at once, in memory. It has no leader to lose: faults are put into it by hand.
 type memoryLog struct {
 	machine *fsm.Machine
@@ -64,7 +73,7 @@ func newMemoryLog(t *testing.T) *memoryLog {
 func newBlankLog(t *testing.T) *memoryLog {
 	t.Helper()
 	l := &memoryLog{machine: fsm.New(store.OpenMemory()), stamp: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC).UnixNano()}
-	t.Cleanup(func() {
+	cleanUp(t, func() {
 		if err := l.machine.Close(); err != nil {
 			t.Error(err)
 		}
@@ -184,7 +193,7 @@ func startOn(t *testing.T, log *memoryLog, configure ...func(*Config)) *rig {
 	r := &rig{t: t, log: log, server: server, lis: bufconn.Listen(1 << 20)}
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(r.lis) }()
-	t.Cleanup(func() {
+	cleanUp(t, func() {
 		if err := server.Close(); err != nil {
 			t.Error(err)
 		}
@@ -207,7 +216,7 @@ func (r *rig) dial(opts ...grpc.DialOption) *grpc.ClientConn {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.t.Cleanup(func() {
+	cleanUp(r.t, func() {
 		if err := conn.Close(); err != nil && status.Code(err) != codes.Canceled {
 			r.t.Error(err)
 		}

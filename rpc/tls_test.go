@@ -34,7 +34,7 @@ func withTLS(t *testing.T) (*harness.Security, func(*Config)) {
 // dialTLS completes a handshake with the rig's server.
 func (r *rig) dialTLS(config *tls.Config) (*tls.Conn, error) {
 	c := tls.Client(must[net.Conn](r.t)(r.lis.DialContext(r.ctx())), config)
-	r.t.Cleanup(func() { _ = c.Close() })
+	cleanUp(r.t, func() { _ = c.Close() })
 	if err := c.SetDeadline(time.Now().Add(callTimeout)); err != nil {
 		return nil, err
 	}

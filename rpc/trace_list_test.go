@@ -98,7 +98,7 @@ func (r *rig) traceRows() (rows []string) {
 func (r *rig) checkRebuiltTraces() {
 	r.t.Helper()
 	machine := fsm.New(store.OpenMemory())
-	r.t.Cleanup(func() { machine.Close() })
+	cleanUp(r.t, func() { machine.Close() })
 	r.log.set(func() { machine.Apply(r.log.entries) })
 	rebuilt := startOn(r.t, &memoryLog{machine: machine})
 	for more := true; more; {

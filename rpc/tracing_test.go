@@ -51,7 +51,7 @@ func collect(t *testing.T, share float64) (*tracesOf, *tracing.Exporter) {
 	got, server := &tracesOf{}, grpc.NewServer()
 	collector.RegisterTraceServiceServer(server, got)
 	go func() { _ = server.Serve(lis) }()
-	t.Cleanup(server.Stop)
+	cleanUp(t, server.Stop)
 	exporter, err := tracing.Open(t.Context(), tracing.Config{Endpoint: "http://" + lis.Addr().String(), Share: share, Version: "1.2.3", Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

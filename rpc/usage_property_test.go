@@ -266,7 +266,7 @@ func (h *usageHistory) compare(r *rig) {
 // compareFollower starts a replica on its directory, brings it up to date by the log or by a snapshot, and compares it.
 func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 	machine := fsm.New(must[*store.Store](t)(store.OpenPebble(dir, store.Options{CacheBytes: 16 << 20, MemTableBytes: 1 << 20})))
-	t.Cleanup(func() {
+	cleanUp(t, func() {
 		if err := errors.Join(machine.Store().Flush(), machine.Close()); err != nil {
 			t.Error(err)
 		}
