@@ -3,7 +3,9 @@ package rpc
 import (
 	"context"
 	"errors"
+	"flag"
 	"net"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -28,6 +30,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	if testing.Short() { // collecting garbage would take a third of the time; benchmarks keep the default
+		debug.SetGCPercent(400)
+		debug.SetMemoryLimit(1 << 30)
+	}
 	// The console's highlighter times its patterns with a clock goroutine, which ends by itself after a second.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/dlclark/regexp2/v2.runClock"))
 }
