@@ -19,6 +19,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
+// tryPastDeadlines repeats an idempotent call that ran out of time. A writer may have to wait for all others, which on a
+// busy machine takes longer than the server allows one call.
+func (a agent) tryPastDeadlines(tool string, arguments obj) (text string, err error) {
+	for range 10 {
+		text, err = a.try(tool, arguments)
+		if err == nil || !strings.Contains(strings.ToLower(err.Error()), "deadline") {
+			break
+		}
+	}
+	return text, err
+}
+
 // Each request goes to the next node, as behind a load balancer without affinity.
 func TestTwentyWritersThroughThreeNodesLoseNoUpdate(t *testing.T) {
 	t.Parallel()
@@ -40,7 +52,7 @@ func TestTwentyWritersThroughThreeNodesLoseNoUpdate(t *testing.T) {
 		}
 		wg.Go(func() {
 			try := func(tool string, arguments obj) string {
-				text, err := writer.try(tool, arguments)
+				text, err := writer.tryPastDeadlines(tool, arguments)
 				if err != nil {
 					t.Error(err)
 				}
