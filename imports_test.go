@@ -248,7 +248,8 @@ var layers = []layer{
 	{dir: "rpc/integration/depot", dirs: []string{"cluster/jobs", "rpc/integration/depot", "rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, hclog}},
 	{dir: "rpc/integration/vaultserver", dirs: []string{"rpc/integration"}, modules: []string{hclog}},
 	// The load generator speaks HTTP/2 directly, and also benchmarks the log store in isolation.
-	{dir: "rpc/load", dirs: []string{"rpc/load", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft}},
+	{dir: "rpc/load", dirs: []string{"rpc/load", "rpc/internal/infra/traffic", "cluster/raftlog", "proto"}, modules: []string{protobuf, hdr, xnet, raft, otelProto}},
+	{dir: "rpc/internal/infra/traffic", dirs: []string{"proto"}, modules: []string{protobuf, otelProto}},
 	{
 		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term, xnet, otel, logr, udiff},

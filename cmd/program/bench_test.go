@@ -66,6 +66,34 @@ func TestBenchEveryWorkload(t *testing.T) {
 	s.stop(t)
 }
 
+// Both workloads use one server, so the second must not repeat the sessions of the first.
+func TestBenchRecordsTheCallsThatItCounts(t *testing.T) {
+	t.Parallel()
+	s := startDev(t, on(t.TempDir())...)
+	var acknowledged int64
+	for _, workload := range []string{"calls", "traces"} {
+		var r bench.WorkloadReport
+		untilMeasured(func(duration string) bool {
+			r = parseReport(t, s.must(t, benchQuickly(workload, "--batch", "3", "--duration", duration)...))
+			acknowledged += r.Acknowledged
+			return r.Operations > 0
+		})
+		if r.Operations == 0 || r.ReadBack != r.Acknowledged {
+			t.Errorf("%s: %+v", workload, r.Result)
+		}
+	}
+	var usage struct {
+		Total struct {
+			Calls int64 `json:",string"`
+		}
+	}
+	err := json.Unmarshal([]byte(s.must(t, "usage", "-o", "json")), &usage)
+	if err != nil || usage.Total.Calls != acknowledged {
+		t.Errorf("usage counts %d calls, want %d: %v", usage.Total.Calls, acknowledged, err)
+	}
+	s.stop(t)
+}
+
 func TestBenchAsText(t *testing.T) {
 	s := startDev(t, on(t.TempDir())...)
 	var text string
@@ -90,6 +118,7 @@ func TestBenchWrongUsage(t *testing.T) {
 		{"bench", "write", "--clients", "2", "--connections", "3"},
 		{"bench", "write", "-o", "xml"},
 		{"bench", "write", "--address", "127.0.0.1:1", "--", "--in-memory"},
+		{"bench", "traces", "--batch", "151"},
 		{"bench", "etcd-put"},
 		{"bench", "write", "--pid", "1"},
 		{"bench", "write", "--address", "127.0.0.1:1,127.0.0.1:2", "--clients", "1"},

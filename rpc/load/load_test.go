@@ -101,13 +101,18 @@ func serve(t *testing.T, f *fake) string {
 // serveAs returns the address of a gRPC server that has a fake answer through another.
 func serveAs(t *testing.T, f *fake, through graphgrpc.MemoryGraphServiceServer) string {
 	t.Helper()
+	f.nodes = map[string]*pb.Node{}
+	return serveWith(t, func(s *grpc.Server) { graphgrpc.RegisterMemoryGraphServiceServer(s, through) })
+}
+
+func serveWith(t *testing.T, register func(*grpc.Server)) string {
+	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.nodes = map[string]*pb.Node{}
 	s := grpc.NewServer(grpc.MaxConcurrentStreams(callsPerConnection))
-	graphgrpc.RegisterMemoryGraphServiceServer(s, through)
+	register(s)
 	done := make(chan error, 1)
 	go func() { done <- s.Serve(lis) }()
 	t.Cleanup(func() {

@@ -30,7 +30,8 @@ type Options struct {
 	Rate float64
 	// Size is the length of a prompt's content, bytes.
 	Size int
-	// Batch is how many nodes one call of batch, import or events creates; the workload's default when 0.
+	// Batch is how many nodes one call of batch, import or events creates, or how many traces an export has; the
+	// workload's default when 0.
 	Batch int
 	// Sessions is how many sessions there are to write to and read from; the workload's default when 0.
 	Sessions int
@@ -134,6 +135,8 @@ func Workloads() []Workload {
 		{Name: "import", Short: "GraphTransferService.Import of prompts with their edges", clients: 2, batch: 333, run: (*bench).imports},
 		{Name: "connections", Short: "90 % GetNode, 10 % AddPrompt; as many connections as clients", clients: 10_000, rate: 1000, apart: true, run: (*bench).crowd},
 		{Name: "sessions", Short: "first page (100) of ListSessions", clients: 16, run: (*bench).listSessions},
+		{Name: "calls", Short: "RecordCall of an agent's conversations, with documents and tool calls", clients: 16, run: (*bench).calls},
+		{Name: "traces", Short: "the same conversations as OTLP traces; an operation is a model call", clients: 2, batch: defaultTraces, run: (*bench).traces},
 	}
 }
 
@@ -179,6 +182,7 @@ func (o *Options) fill() (Workload, error) {
 	add(o.Connections < nodes, "connections are %d, at least one to each of %d addresses", o.Connections, nodes)
 	add(o.Size < 1 || o.Size > MaxSize, "size is %d bytes, 1 to %d", o.Size, MaxSize)
 	add(o.Batch < 0 || o.Batch > 1000, "batch is %d, 1 to 1000", o.Batch)
+	add(w.Name == "traces" && o.Batch > maxTraces, "batch is %d traces, 1 to %d", o.Batch, maxTraces)
 	add(o.Sessions < 1, "sessions are %d, at least 1", o.Sessions)
 	add(o.Preload < 0, "preload is %d", o.Preload)
 	add(o.Rate < 0, "rate is %v calls a second", o.Rate)

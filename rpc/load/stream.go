@@ -30,6 +30,10 @@ const (
 	methodStreamQuery   method = service + "StreamQuery"
 	methodStreamEvents  method = service + "StreamEvents"
 	methodImport        method = transfer + "Import"
+	methodRecordCall    method = "/llm.memory.graph.v1.CallService/RecordCall"
+	methodGetContext    method = "/llm.memory.graph.v1.CallService/GetContext"
+	methodListCalls     method = "/llm.memory.graph.v1.UsageService/ListCalls"
+	methodExportTraces  method = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 )
 
 // messagePrefixBytes precede every message: whether it is compressed, and its length.

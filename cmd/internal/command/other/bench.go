@@ -43,7 +43,8 @@ Workloads:
 ` + table.String() + `
 Workloads for a running etcd, for comparison with the same client:
 ` + etcd.String(),
-		Example: `  memory-graph bench write
+		Example: `  memory-graph bench calls
+  memory-graph bench traces --batch 10
   memory-graph bench write --clients 1024 --duration 30s -o json
   memory-graph bench mixed --rate 2000 --address 127.0.0.1:50051
   memory-graph bench write --address 10.0.0.1:50051,10.0.0.2:50051,10.0.0.3:50051
@@ -92,7 +93,7 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions) {
 	flags.DurationVar(&f.Duration, "duration", load.DefaultDuration, "how long to measure")
 	flags.Float64Var(&f.Rate, "rate", 0, "calls to start per second; 0 means each client calls again as soon as it has a reply")
 	flags.IntVar(&f.Size, "size", load.DefaultSize, "content size of each prompt, in bytes")
-	flags.IntVar(&f.Batch, "batch", 0, "nodes per call, for batch workloads (default: set by the workload)")
+	flags.IntVar(&f.Batch, "batch", 0, "nodes per call for batch workloads, or traces per export (default: set by the workload)")
 	flags.IntVar(&f.Sessions, "sessions", 0, "number of sessions to use (default: set by the workload)")
 	flags.IntVar(&f.Preload, "preload", load.DefaultPreload, "prompts to load before measuring, for read workloads")
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
