@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/traffic"
 )
 
 var update = flag.Bool("update", false, "rewrite the budget; raise it only for something that users get")
@@ -100,7 +102,7 @@ func measure(t *testing.T, dir string, w workload, restarts int) (costs []cost) 
 		awaitIdle()
 	}
 	after := n.counters()
-	turns := roundsPerStart * w.sessionsPerRound * turnsPerSession
+	turns := roundsPerStart * w.sessionsPerRound * traffic.TurnsPerSession
 	n.wantRecorded((restarts + 1) * turns)
 
 	scenario := w.name
@@ -108,7 +110,7 @@ func measure(t *testing.T, dir string, w workload, restarts int) (costs []cost) 
 		scenario += "-restarted"
 	}
 	for _, m := range metrics {
-		costs = append(costs, cost{m, scenario, float64(m.total(after)-m.total(before)) / float64(turns*callsPerTurn)})
+		costs = append(costs, cost{m, scenario, float64(m.total(after)-m.total(before)) / float64(turns*traffic.CallsPerTurn)})
 	}
 	return costs
 }

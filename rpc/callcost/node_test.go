@@ -20,6 +20,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/traffic"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/nodeapi"
 )
 
@@ -66,7 +67,7 @@ func (n *node) wantRecorded(turns int) {
 	before := n.counters().store.Rows
 	usage, err := graphgrpc.NewUsageServiceClient(n.conn).Usage(n.t.Context(), &pb.UsageRequest{})
 	must(n.t, err)
-	if got, want := usage.Total.GetCalls(), int64(turns*callsPerTurn); got != want {
+	if got, want := usage.Total.GetCalls(), int64(turns*traffic.CallsPerTurn); got != want {
 		n.t.Fatalf("usage counts %d calls, want %d", got, want)
 	}
 	if late := n.counters().store.Rows - before; late > 0 {
