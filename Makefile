@@ -122,6 +122,7 @@ check: ## run everything that CI runs
 	$(MAKE) jepsen-short
 	$(MAKE) story
 	$(MAKE) test-clients
+	$(MAKE) test-answers
 	@echo 'make check: passed'
 
 # ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.

@@ -181,7 +181,7 @@ func TestTheSmokeTestExistsOnce(t *testing.T) {
 }
 
 func TestCIAndMakeCheckRunEachStepOnce(t *testing.T) {
-	steps := []string{"lint", "test", "test-e2e", "test-sdk", "jepsen-short", "story", "test-clients"}
+	steps := []string{"lint", "test", "test-e2e", "test-sdk", "jepsen-short", "story", "test-clients", "test-answers"}
 	if got := makeTargets(t)["check"]; !slices.Equal(got, steps) {
 		t.Errorf("make check runs %v, want %v", got, steps)
 	}

@@ -14,7 +14,7 @@ APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api
 COMPAT   := ./jepsen/internal/compat
 
-.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test \
+.PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test test-answers \
 	test-released-sdks test-released-sdks-changed check-released-sdk-runner
 
 check-api: ## fail if an exported Go name of a release was removed or changed
@@ -47,8 +47,16 @@ check-released-sdk-runner: $(RUFF) $(BIN)/sdk/lint/installed
 	$(RUFF) format --no-cache --check --line-length 120 .ci/released-sdk
 	$(SDK)/lint/bin/mypy --strict --cache-dir /dev/null .ci/released-sdk/run.py
 
-upgrade-test: $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
-	$(GO) test -count=1 -timeout 30m -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
+# CI must also work without history.
+test-answers: build ## compare the answers of every read with those of the last release (needs git history, or RELEASE_BIN)
+	@if [ '$(origin RELEASE_BIN)' != file ] || [ -x $(RELEASE_BIN) ] || git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null; then \
+		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) -v -run '^TestAnswersMatchTheRelease$$' $(COMPAT) -released $(RELEASE_BIN); \
+	else \
+		echo '$(RELEASE): NOT TESTED: this clone lacks the commit (git fetch --unshallow)'; \
+	fi
+
+upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
+	$(GOTEST) -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)
 
 compat-baselines: $(RELEASE_DIR)/go.mod $(RELEASE_BIN) ## add the last release to the baselines of the guards (needs git history)
 	$(APICHECK) -root $(RELEASE_DIR) -write $(API_DIR)/$(RELEASE).txt
@@ -73,5 +81,5 @@ $(RELEASE_DIR)/go.mod:
 	mv $(RELEASE_DIR).tmp $(RELEASE_DIR)
 
 $(RELEASE_DIR)/memory-graph: $(RELEASE_DIR)/go.mod
-	CGO_ENABLED=0 $(GO) -C $(RELEASE_DIR) build -buildvcs=false -trimpath -tags '$(RELEASE_TAGS)' \
+	CGO_ENABLED=0 $(COMPILE_GC) $(GO) -C $(RELEASE_DIR) build -buildvcs=false -trimpath -tags '$(RELEASE_TAGS)' \
 		-ldflags '-s -w -X main.version=$(RELEASE)' -o $@ ./cmd/memory-graph

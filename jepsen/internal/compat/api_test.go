@@ -11,13 +11,15 @@ import (
 // api is a client of a node's HTTP API. The key may be empty.
 type api struct{ address, key string }
 
-// try sends a JSON request, and returns the status and the decoded reply.
-func (a api) try(t *testing.T, method, path, body string) (status int, reply any) {
+// exchange sends a JSON request.
+func (a api) exchange(t *testing.T, method, path, body string) (status int, reply string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(bounded(t), method, "http://"+a.address+path, strings.NewReader(body))
 	must(t, err)
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set("Accept", "application/json, text/event-stream") // MCP requires both
+	if strings.HasPrefix(path, "/mcp") {
+		req.Header.Set("Accept", "application/json, text/event-stream")
+	}
 	if a.key != "" {
 		req.Header.Set("Authorization", "Bearer "+a.key)
 	}
@@ -26,11 +28,18 @@ func (a api) try(t *testing.T, method, path, body string) (status int, reply any
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	must(t, err)
-	all := values(t, string(text))
+	return response.StatusCode, string(text)
+}
+
+// try is exchange with a decoded reply.
+func (a api) try(t *testing.T, method, path, body string) (status int, reply any) {
+	t.Helper()
+	status, text := a.exchange(t, method, path, body)
+	all := values(t, text)
 	if len(all) != 1 {
-		t.Fatalf("%s %s: status %d, want one JSON value in %q", method, path, response.StatusCode, text)
+		t.Fatalf("%s %s: status %d, want one JSON value in %q", method, path, status, text)
 	}
-	return response.StatusCode, all[0]
+	return status, all[0]
 }
 
 func (a api) send(t *testing.T, method, path, body string) any {

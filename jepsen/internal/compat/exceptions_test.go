@@ -1,0 +1,27 @@
+package compat
+
+import "regexp"
+
+// An exception lets the answers of the release and of this build differ. Both patterns are regular expressions for the
+// start of a text that TestAnswersMatchTheRelease prints.
+type exception struct{ request, difference, reason string }
+
+func (e exception) covers(r read, difference string) bool {
+	return regexp.MustCompile("^(?:"+e.request+")").MatchString(r.String()) &&
+		regexp.MustCompile("^(?:"+e.difference+")").MatchString(difference)
+}
+
+// corrections are the wrong results of the last release that this build corrects. Each reason names the wrong result.
+// An entry that covers no difference fails the test.
+var corrections = []exception{}
+
+// unstable are the fields that differ between two processes of one release, or that hold the version.
+var unstable = []exception{
+	{`GET /v1/cluster|\$ cluster`, `\.members\[0\]\.(clock|usage\.\w+|version|max_feature_level) is`, "the process"},
+	{`GET /v1/cluster|\$ cluster`, `\S*\.(\w*index|applied|revision|cursor|feature_level) is`, "dev finalizes, and jobs write at any time"},
+	{`(GET /v1/|GET /api/public/|\$ )health`, `\.(uptime_seconds|version) is`, "the process"},
+	{`GET /v1/metrics|\$ stats`, `\.(avg_\w+_latency_ms|requests_per_second) is`, "measured times"},
+	{`(GET /v1/|\$ )senders`, `\S*\.since is`, "the start of the process"},
+	{`GET /v1/usage/health`, `\S*\.(after|before) is`, "the default range ends now"},
+	{`GET /api/public/media/`, `\.url(Expiry)? is`, "a signed link"},
+}
