@@ -27,7 +27,9 @@ var (
 const (
 	quickSeeds  = 3
 	pinnedSeeds = 20
-	rpcDir      = "../../../rpc"
+	// pinnedWays counts the first ways in, so that a new one changes no pin.
+	pinnedWays = 17
+	rpcDir     = "../../../rpc"
 )
 
 // A recording sends some traffic to an empty tenant.
@@ -87,7 +89,8 @@ func TestPinnedGraphsOfMoreStories(t *testing.T) {
 func storyRecordings(first, last int) (recordings []recording) {
 	for seed := first; seed <= last; seed++ {
 		recordings = append(recordings, recording{fmt.Sprintf("seed-%02d", seed), func(s *server) {
-			w := &world{story: generate(seed), epoch: time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), owners: map[string]*session{}}
+			epoch := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+			w := &world{story: generateFor(seed, waysIn[:pinnedWays]), epoch: epoch, owners: map[string]*session{}}
 			for _, step := range w.story.Steps {
 				for _, c := range step.Conversations {
 					s.deliver(w.newSession(c).unsent, c.Has(Split))

@@ -26,8 +26,10 @@ var (
 // shrinkTime is how long shrinking may start new runs.
 const shrinkTime = 2 * time.Minute
 
-func generate(seed int) Story {
-	ways := each(waysIn, func(way wayIn) Way { return Way{Name: way.name, Lacks: way.lacks} })
+func generate(seed int) Story { return generateFor(seed, waysIn) }
+
+func generateFor(seed int, some []wayIn) Story {
+	ways := each(some, func(way wayIn) Way { return Way{Name: way.name, Lacks: way.lacks} })
 	return Generate(uint64(seed), ways, each(events, func(e event) Event { return e.Event }))
 }
 

@@ -34,6 +34,7 @@ var waysIn = []wayIn{
 	{"two-instrumentations", twoInstrumentations, Features{FailedRetrieval}},
 	{"record-call-and-otlp", recordCallsAndOTLP, Features{FailedRetrieval}},
 	{"record-batch", recordBatch, Features{FailedRetrieval}},
+	{"record-call-in-span", recordCallsInSpans, Features{FailedRetrieval}},
 }
 
 // part is the smallest unit that a sender can deliver: a call, a span, an event or a line.
@@ -171,6 +172,23 @@ func recordCallsAndOTLP(s *Session) []part {
 		for _, c := range t.Calls {
 			p := recordCall(s, t, c)
 			p.body["trace_id"] = traceID(t)
+			parts = append(parts, p)
+		}
+	}
+	return parts
+}
+
+// recordCallsInSpans names the user only on the span of a web request. That is no AI span, so it waits for the calls.
+func recordCallsInSpans(s *Session) (parts []part) {
+	for _, sp := range spans(s) {
+		if !sp.isRoot() {
+			continue
+		}
+		parts = append(parts, sp.export(object{"user.id": s.User}))
+		for _, c := range sp.trace.Calls {
+			p := recordCall(s, sp.trace, c)
+			p.body["trace_id"] = traceID(sp.trace)
+			delete(p.body, "session_metadata")
 			parts = append(parts, p)
 		}
 	}
