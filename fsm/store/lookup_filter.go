@@ -14,7 +14,7 @@ const (
 	filteredPrefixBytes = tenantPrefixBytes + 8 + 8
 	// lookupFilterShare is the size of the block cache divided by that of the filter.
 	lookupFilterShare = 32
-	// rowsPerFill is how many stored rows each commit adds to a filter that is not complete yet.
+	// rowsPerFill is how many stored rows one cursor adds to the filter. A cursor pins files, so it must not live long.
 	rowsPerFill = 1024
 )
 
@@ -22,7 +22,7 @@ const (
 // for which Pebble's filters are of no use. The filter has every key that any state has had since the engine was opened,
 // so it serves all snapshots. Its size is fixed: in a very large store it excludes fewer lookups.
 //
-// Only the writer calls add and fill. Readers may call excludes at the same time.
+// It is safe for concurrent use, but one goroutine at a time calls fill.
 type lookupFilter struct {
 	seed  maphash.Seed
 	size  int64
@@ -30,6 +30,8 @@ type lookupFilter struct {
 	// resume is where fill continues. complete is set once it has read the index of every tenant.
 	resume   []byte
 	complete atomic.Bool
+	// filling is set while a goroutine other than the writer calls fill.
+	filling atomic.Bool
 }
 
 func newLookupFilter(cacheBytes int64) *lookupFilter {
@@ -57,17 +59,41 @@ func (f *lookupFilter) add(key []byte) {
 		return
 	}
 	if f.words.Load() == nil {
-		f.words.Store(new(make([]atomic.Uint64, f.size)))
+		f.words.CompareAndSwap(nil, new(make([]atomic.Uint64, f.size)))
 	}
 	word, mask := f.bits(key)
 	(*f.words.Load())[word].Or(mask)
 }
 
-// fill adds the next stored rows. After a failed read it stays incomplete, so lookups still meet that error.
-func (f *lookupFilter) fill(rows reader) {
+// fillLookups starts to fill the filter, unless it is complete or being filled. Only the writer calls it. A small index
+// takes one step. A larger one is read in the background until the engine is replaced or closed. After a failed read,
+// the next call resumes.
+func (e *pebbleEngine) fillLookups() {
+	f := e.lookups
+	if f.complete.Load() || f.filling.Load() {
+		return
+	}
+	step := func() (more bool) {
+		rows := &pebbleReader{o: &e.o.Options, from: e.db, lookups: f, counters: &e.counters}
+		more = e.inService.Err() == nil && f.fill(rows)
+		e.o.report(closeSnapshot(rows))
+		f.filling.Store(more)
+		return more
+	}
+	if step() {
+		e.background.Go(func() {
+			for step() {
+			}
+		})
+	}
+}
+
+// fill adds the next stored rows, and reports whether to continue. After a failed read the filter stays incomplete, so
+// lookups still meet that error.
+func (f *lookupFilter) fill(rows reader) bool {
 	c, err := rows.open(prefixRange([]byte{spaceTenant}), false)
 	if err != nil {
-		return
+		return false
 	}
 	defer c.close()
 	more := c.seek(f.resume)
@@ -85,7 +111,10 @@ func (f *lookupFilter) fill(rows reader) {
 	if more {
 		f.resume = bytes.Clone(c.key())
 	}
-	f.complete.Store(!more && c.err() == nil)
+	if !more && c.err() == nil {
+		f.complete.Store(true)
+	}
+	return more
 }
 
 // excludes reports whether a range certainly has no row.

@@ -47,9 +47,10 @@ type pebbleEngine struct {
 	purge      purgeProgress
 	garbage    garbageCount
 	boundaries *tableBoundaries
-	// inService ends when another engine replaces this one.
+	// inService ends when another engine replaces this one, or it is closed. That stops the goroutines in background.
 	inService  context.Context
 	endService context.CancelFunc
+	background sync.WaitGroup
 }
 
 // openEngine opens the database in dir. If fresh is set it creates one; otherwise a missing database means corruption.
@@ -233,11 +234,7 @@ func (e *pebbleEngine) apply(writes iter.Seq[*write]) (err error) {
 	if err := b.Commit(pebble.NoSync); err != nil || system == nil {
 		return err
 	}
-	if !e.lookups.complete.Load() {
-		rows := e.live()
-		e.lookups.fill(rows)
-		e.o.report(closeSnapshot(rows))
-	}
+	e.fillLookups()
 	return e.rotateFilter(system)
 }
 
@@ -279,7 +276,11 @@ func (e *pebbleEngine) retire() { e.endService() }
 
 func (e *pebbleEngine) flush() error { return e.db.Flush() }
 
-func (e *pebbleEngine) close() error { return e.db.Close() }
+func (e *pebbleEngine) close() error {
+	e.endService()
+	e.background.Wait()
+	return e.db.Close()
+}
 
 func (e *pebbleEngine) checkpoint(name string) (frozen, error) {
 	// Pebble copies the MANIFEST record by record, with new checksums.
