@@ -82,9 +82,9 @@ func readDerivedState(rows reader) (*derivedState, error) {
 
 func derivedHash(key, value []byte) (hash [4]uint64) {
 	h := sha256.New()
-	h.Write(appendBytes(nil, key))
+	h.Write(appendBytes(make([]byte, 0, 128), key)) // most keys fit on the stack
 	h.Write(value)
-	sum := h.Sum(nil)
+	sum := h.Sum(make([]byte, 0, sha256.Size))
 	for i := range hash {
 		hash[i] = binary.BigEndian.Uint64(sum[8*i:])
 	}

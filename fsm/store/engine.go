@@ -11,6 +11,8 @@ type reader interface {
 	get(key []byte) ([]byte, bool, error)
 	// open returns a forward or reverse cursor over a range. It is unpositioned until the first seek or first.
 	open(r keyRange, reverse bool) (cursor, error)
+	// lacks reports whether it is known, without a read, that no key begins with a prefix of the lookup index.
+	lacks(prefix []byte) bool
 }
 
 // cursor moves over rows in one direction.

@@ -38,10 +38,6 @@ func newLookupFilter(cacheBytes int64) *lookupFilter {
 	return &lookupFilter{seed: maphash.MakeSeed(), size: max(cacheBytes/lookupFilterShare/8, 1), resume: []byte{spaceTenant}}
 }
 
-func isLookup(key []byte) bool {
-	return len(key) >= tenantPrefixBytes && class(key) == spaceTenant+kindLookup
-}
-
 func isFiltered(key []byte) bool {
 	return len(key) >= filteredPrefixBytes && isLookup(key)
 }
@@ -117,27 +113,12 @@ func (f *lookupFilter) fill(rows reader) bool {
 	return more
 }
 
-// excludes reports whether a range certainly has no row.
-func (f *lookupFilter) excludes(r keyRange) bool {
-	if !isFiltered(r.lower) || !f.complete.Load() {
-		return false
-	}
-	prefix := r.lower[:filteredPrefixBytes]
-	if !bytes.HasPrefix(r.upper, prefix) && !bytes.Equal(r.upper, successor(prefix)) {
+// excludes reports whether certainly no key begins with a prefix.
+func (f *lookupFilter) excludes(prefix []byte) bool {
+	if !isFiltered(prefix) || !f.complete.Load() {
 		return false
 	}
 	words := f.words.Load()
 	word, mask := f.bits(prefix)
 	return words == nil || (*words)[word].Load()&mask != mask
 }
-
-// emptyCursor is the cursor of a range without rows.
-type emptyCursor struct{}
-
-func (emptyCursor) seek([]byte) bool       { return false }
-func (emptyCursor) first() bool            { return false }
-func (emptyCursor) next() bool             { return false }
-func (emptyCursor) key() []byte            { return nil }
-func (emptyCursor) value() ([]byte, error) { return nil, nil }
-func (emptyCursor) err() error             { return nil }
-func (emptyCursor) close()                 {}

@@ -58,7 +58,7 @@ func TestTheLookupFilterIsFilledWithoutFurtherCommits(t *testing.T) {
 					t.Error("the filter is incomplete")
 				}
 				for i := range rows {
-					if e.lookups.excludes(prefixRange(testLookupPrefix(i))) {
+					if e.lookups.excludes(testLookupPrefix(i)) {
 						return fmt.Errorf("the filter excludes the stored key %d", i)
 					}
 				}
@@ -79,7 +79,7 @@ func TestTheLookupFilterExcludesOnlyAbsentKeys(t *testing.T) {
 			key := prefix(i)
 			c, err := sn.reader().open(prefixRange(key[:len(key)-cut]), false)
 			f.must(err)
-			if !c.first() {
+			if !c.first() || sn.reader().lacks(key[:len(key)-cut]) {
 				t.Errorf("key %d is not found without its last %d bytes", i, cut)
 			}
 			c.close()
@@ -101,7 +101,7 @@ func TestTheLookupFilterExcludesOnlyAbsentKeys(t *testing.T) {
 	f.must(withPebble(f.s, func(e *pebbleEngine) error {
 		e.background.Wait()
 		for i := range 1000 {
-			if !e.lookups.excludes(prefixRange(prefix(2*rows + i))) {
+			if !e.lookups.excludes(prefix(2*rows + i)) {
 				sought++
 			}
 		}

@@ -87,6 +87,8 @@ func (s memorySnapshot) get(key []byte) ([]byte, bool, error) {
 	return r.value, ok, nil
 }
 
+func (memorySnapshot) lacks([]byte) bool { return false }
+
 func (s memorySnapshot) open(r keyRange, reverse bool) (cursor, error) {
 	return &memoryCursor{iter: s.tree.Iter(), r: r, reverse: reverse}, nil
 }

@@ -10,7 +10,6 @@ import (
 // writes made while it is open if they are ahead of its position.
 type mergedCursor struct {
 	o       *overlay
-	order   *btree.BTreeG[*write]
 	r       keyRange
 	reverse bool
 	base    cursor
@@ -63,7 +62,7 @@ func (c *mergedCursor) again() bool {
 func (c *mergedCursor) place(key []byte) {
 	c.changes = c.o.changes
 	c.iter.Release()
-	c.iter.Init(c.order, false)
+	c.iter.Init(c.o.ordered(class(c.r.lower)), false)
 	pivot := c.o.pivot(key)
 	var ok bool
 	switch {

@@ -11,8 +11,8 @@ import (
 // overlay buffers the writes of a batch on top of a base state. Reads see both, and all writes since the last savepoint
 // can be rolled back. It copies the keys and values passed to it.
 //
-// Writes are indexed by hash, because most rows of a batch are written once and never scanned. The sorted index of a
-// key class is built when a cursor first needs it, and is maintained from then on.
+// Writes are indexed by hash, because most rows of a batch are written once and never scanned. A write enters the
+// sorted index of its key class only when a cursor needs that index.
 type overlay struct {
 	base  reader
 	seed  maphash.Seed
@@ -20,6 +20,8 @@ type overlay struct {
 	// writes are in order of first access. Some only cache a read of the base state.
 	writes []*write
 	order  [classes]*btree.BTreeG[*write] // nil until a cursor is opened on that class
+	// unsorted holds the writes that are not in order yet.
+	unsorted [classes][]*write
 	// undo is the undo log since the last savepoint.
 	undo []undone
 	// changes counts modifications, so that an open cursor can detect them.
@@ -63,6 +65,9 @@ func newOverlay() *overlay {
 // reset empties the overlay and keeps its buffers for reuse. Copied keys and values stay valid.
 func (o *overlay) reset() {
 	o.base, o.order, o.remembered = nil, [classes]*btree.BTreeG[*write]{}, 0
+	for c := range o.unsorted {
+		o.unsorted[c] = o.unsorted[c][:0]
+	}
 	for _, w := range o.writes {
 		*w = write{}
 	}
@@ -73,6 +78,7 @@ func (o *overlay) reset() {
 	}
 	if o.free = append(o.free, o.writes...); len(o.free) > maxFree {
 		o.free, o.writes, o.undo, o.sorted = nil, nil, nil, nil
+		clear(o.unsorted[:])
 	}
 	if cap(o.undo) > maxUndo {
 		o.undo = nil
@@ -198,9 +204,8 @@ func (o *overlay) before(key []byte) (value []byte, w *write, err error) {
 func (o *overlay) change(w *write, value []byte, deleted bool) {
 	o.undo = append(o.undo, undone{w, w.value, w.deleted, w.void})
 	if w.void {
-		if order := o.order[class(w.key)]; order != nil {
-			order.Set(w)
-		}
+		c := class(w.key)
+		o.unsorted[c] = append(o.unsorted[c], w)
 	}
 	w.value, w.deleted, w.void = value, deleted, false
 	o.changes++
@@ -227,16 +232,22 @@ func (o *overlay) revert() {
 	o.changes++
 }
 
-// classes is how many classes of keys there are: the keyspaces, and the kinds of rows of tenants.
-const classes = spaceTenant + tenantKinds
+// classes is how many classes of keys there are: the keyspaces, the kinds of rows of tenants, and those of derived rows.
+const classes = spaceTenant + tenantKinds + derivedClasses
+
+// derivedClasses is how many classes the kinds of derived rows share, so that a scan of one kind sorts few others.
+const derivedClasses = 0x20
 
 // tenantKinds exceeds every kind of row of a tenant. Two kinds must not share a class.
 const tenantKinds = 0x60
 
-// class returns the class of a key: its keyspace or, for a tenant's row, its kind.
+// class returns the class of a key: its keyspace or, for a tenant's row or a derived one, its kind.
 func class(key []byte) int {
 	if key[0] == spaceTenant {
 		return spaceTenant + int(key[tenantPrefixBytes-1])%tenantKinds
+	}
+	if key[0] == spaceDerived && len(key) > 1 {
+		return spaceTenant + tenantKinds + int(key[1])%derivedClasses
 	}
 	return int(key[0]) % spaceTenant
 }
@@ -269,18 +280,16 @@ func (o *overlay) all() []*write {
 	return out
 }
 
-// ordered returns the sorted index of a class's writes, building it on first use.
+// ordered brings the sorted index of a class's writes up to date, and returns it.
 func (o *overlay) ordered(c int) *btree.BTreeG[*write] {
-	if o.order[c] != nil {
-		return o.order[c]
+	if o.order[c] == nil {
+		less := func(a, b *write) bool { return bytes.Compare(a.key, b.key) < 0 }
+		o.order[c] = btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 	}
-	less := func(a, b *write) bool { return bytes.Compare(a.key, b.key) < 0 }
-	o.order[c] = btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
-	for _, w := range o.writes {
-		if !w.void && class(w.key) == c {
-			o.order[c].Set(w)
-		}
+	for _, w := range o.unsorted[c] {
+		o.order[c].Set(w)
 	}
+	o.unsorted[c] = o.unsorted[c][:0]
 	return o.order[c]
 }
 
@@ -290,12 +299,22 @@ func (o *overlay) pivot(key []byte) *write {
 	return &o.probe
 }
 
+func (o *overlay) lacks(prefix []byte) bool {
+	lacks := o.base.lacks(prefix)
+	if lacks {
+		o.ordered(class(prefix)).Ascend(o.pivot(prefix), func(next *write) bool {
+			lacks = !bytes.HasPrefix(next.key, prefix)
+			return false
+		})
+	}
+	return lacks
+}
+
 // open starts a cursor over a range, which must lie in one class.
 func (o *overlay) open(r keyRange, reverse bool) (cursor, error) {
 	base, err := o.base.open(r, reverse)
 	if err != nil {
 		return nil, err
 	}
-	order := o.ordered(class(r.lower))
-	return &mergedCursor{o: o, order: order, r: r, reverse: reverse, base: base, iter: order.Iter()}, nil
+	return &mergedCursor{o: o, r: r, reverse: reverse, base: base}, nil
 }

@@ -384,10 +384,9 @@ func (r *pebbleReader) keep(list *[]*pebble.Iterator, it *pebble.Iterator) {
 	*list = append(*list, it)
 }
 
+func (r *pebbleReader) lacks(prefix []byte) bool { return r.lookups.excludes(prefix) }
+
 func (r *pebbleReader) open(k keyRange, reverse bool) (cursor, error) {
-	if r.lookups.excludes(k) {
-		return emptyCursor{}, nil
-	}
 	r.mu.Lock()
 	if n := len(r.free); n > 0 {
 		it := r.free[n-1]

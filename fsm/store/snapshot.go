@@ -344,4 +344,5 @@ func corruptRow(key []byte, what string) error {
 type brokenReader struct{ err error }
 
 func (b brokenReader) get([]byte) ([]byte, bool, error)    { return nil, false, b.err }
+func (b brokenReader) lacks([]byte) bool                   { return false }
 func (b brokenReader) open(keyRange, bool) (cursor, error) { return nil, b.err }

@@ -93,7 +93,7 @@ func NotFound(resource, label, id string) error {
 // PlainKey returns a lookup key for values that the same node stores in the clear. It needs no secret, so it still works
 // after an import into another cluster. Lookup keys are stored, so the encoding must not change.
 func PlainKey(fields ...string) []byte {
-	sum := sha256.Sum256(AppendFields(nil, fields))
+	sum := sha256.Sum256(AppendFields(make([]byte, 0, 160), fields)) // most fields fit on the stack
 	return sum[:graph.LookupKeyBytes]
 }
 
