@@ -103,6 +103,9 @@ func DerivedKey(kind byte, t graph.Tenant, rest []byte) []byte {
 type DerivedBatch struct {
 	// Sets is stored by Commit. The caller may modify it.
 	Sets []DerivedSet
+	// CacheReads makes Get keep the rows that it reads, so that Commit need not read them again. Calls of Get must then
+	// not be concurrent.
+	CacheReads bool
 
 	sn    *Snapshot
 	rows  *overlay
@@ -145,7 +148,11 @@ func (d *DerivedBatch) Get(key []byte) ([]byte, error) {
 	if w, _ := d.rows.find(key); w != nil && !w.void {
 		return w.value, nil
 	}
-	v, ok, err := d.rows.base.get(key)
+	rows := d.rows.base
+	if d.CacheReads {
+		rows = d.rows
+	}
+	v, ok, err := rows.get(key)
 	if ok && v == nil {
 		v = []byte{}
 	}
@@ -155,6 +162,17 @@ func (d *DerivedBatch) Get(key []byte) ([]byte, error) {
 // Set stores a row.
 func (d *DerivedBatch) Set(key, value []byte) {
 	d.rows.set(key, value)
+	d.rows.mark()
+}
+
+// Insert is Set for a row that does not exist, which saves Commit a read. If it does exist, the digest of its set
+// becomes wrong, and Check reports that.
+func (d *DerivedBatch) Insert(key, value []byte) {
+	w := d.rows.write(key)
+	if w.void && !w.known {
+		w.learn(nil, false)
+	}
+	d.rows.change(w, d.rows.copy(value), false)
 	d.rows.mark()
 }
 
@@ -220,17 +238,20 @@ func (d *DerivedBatch) Commit() error {
 			continue
 		}
 		set := &d.Sets[i]
-		before, ok, err := d.rows.base.get(w.key)
-		if err != nil {
-			return withKey(w.key, err)
+		if !w.known {
+			before, ok, err := d.rows.base.get(w.key)
+			if err != nil {
+				return withKey(w.key, err)
+			}
+			w.learn(before, ok)
 		}
-		if w.before = before; ok {
-			set.digest = subtract(set.digest, derivedHash(w.key, before))
+		if w.before != nil {
+			set.digest = subtract(set.digest, derivedHash(w.key, w.before))
 		}
 		if !w.deleted {
 			set.digest = add(set.digest, derivedHash(w.key, w.value))
 		}
-		shrunk += len(before) - len(w.value)
+		shrunk += len(w.before) - len(w.value)
 	}
 	d.state.sets = d.Sets
 	state := d.state.encode()

@@ -66,7 +66,7 @@ func (s *step) indexEntry(e *entry, encoded []byte, add bool) {
 		if !add {
 			value = nil
 		}
-		s.put(kind, appendOrdered(prefix, int64(e.node)), value)
+		s.putOfNode(kind, appendOrdered(prefix, int64(e.node)), value)
 	}
 	rank := func(ranking string, by int64) {
 		put(kindRank, appendOrdered(rankKey(ranking, bucketOf(e.time, day)), by), appendOrdered(nil, e.time))

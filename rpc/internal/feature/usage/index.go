@@ -272,6 +272,16 @@ func (s *step) put(kind byte, key, value []byte) {
 	}
 }
 
+// putOfNode is put for a row whose key ends with the position of a node. Such a row is removed before it is written
+// again, so it needs no read.
+func (s *step) putOfNode(kind byte, key, value []byte) {
+	if value == nil {
+		s.tx.Delete(kind, key)
+	} else {
+		s.tx.Insert(kind, key, value)
+	}
+}
+
 // applyMember applies an update or a removal.
 func (s *step) applyMember(c derived.Change) {
 	typ := c.Old.Type
@@ -300,7 +310,7 @@ func (s *step) addMember(v *store.NodeVersion) {
 	}
 	if value := s.fact(v.Session, v.Position, n); value != nil {
 		s.countFact(v.Session, v.Position, value, 1)
-		s.tx.Set(kindFact, factKey(v.Session, v.Position), value)
+		s.tx.Insert(kindFact, factKey(v.Session, v.Position), value)
 	}
 }
 

@@ -182,7 +182,7 @@ func (r *ranker) rank(session graph.Position, changes deltas, exists bool) error
 	t.rank(r.pricer)
 	r.tx.Set(kindSessionTotal, sessionKey(session), t.encode())
 	for order, rank := range t.ranks {
-		r.tx.Set(kindSessionRank, sessionRankKey(t.prices, order, graph.Place{Time: rank, Position: session}), []byte{1})
+		r.tx.Insert(kindSessionRank, sessionRankKey(t.prices, order, graph.Place{Time: rank, Position: session}), []byte{1})
 	}
 	return err
 }

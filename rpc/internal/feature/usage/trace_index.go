@@ -63,7 +63,7 @@ func (w *stepWriter) put(kind byte, prefix, value []byte) {
 	if w.sign < 0 {
 		value = nil
 	}
-	w.to.put(kind, appendOrdered(prefix, int64(w.Position)), value)
+	w.to.putOfNode(kind, appendOrdered(prefix, int64(w.Position)), value)
 }
 
 func (w *stepWriter) putEntry(p part, order int64, value []byte) {

@@ -231,6 +231,38 @@ func TestAFailingConsumerLosesItsRowsAndDoesNotStopTheOthers(t *testing.T) {
 	}
 }
 
+func TestInsertedAndCachedRowsKeepTheDigestWithoutASecondRead(t *testing.T) {
+	s := must(store.OpenPebble(t.TempDir(), store.Options{}))
+	defer s.Close()
+	sets := []store.DerivedSet{{FirstKind: 1, LastKind: 1, Version: 1}}
+	key := []byte("key")
+	for _, c := range []struct {
+		name  string
+		first func(*Tx)
+		put   func(tx *Tx, kind byte, key, value []byte)
+		reads uint64
+	}{
+		{"insert", func(*Tx) {}, (*Tx).Insert, 0},
+		{"get and set", func(tx *Tx) { must(tx.Get(1, key)) }, (*Tx).Set, 1},
+		{"delete and insert", func(tx *Tx) { tx.Delete(1, key) }, (*Tx).Insert, 1},
+	} {
+		sn := s.Snapshot()
+		batch := must(sn.Derived())
+		batch.Sets = sets
+		batch.CacheReads = true
+		tx := must(newTx(sn, batch, 1))
+		before := must(s.Operations()).PointReads
+		c.first(tx)
+		c.put(tx, 1, key, []byte(c.name))
+		must(0, batch.Commit())
+		sn.Close()
+		reads := must(s.Operations()).PointReads - before
+		if found := findings(s); reads != c.reads || len(found) > 0 {
+			t.Errorf("%s: %d reads, want %d; check finds %v", c.name, reads, c.reads, found)
+		}
+	}
+}
+
 func TestCheckFindsRowsThatDoNotMatchTheirDigest(t *testing.T) {
 	s := store.OpenMemory()
 	write(t, s, rand.New(rand.NewPCG(1, 1)), 2)

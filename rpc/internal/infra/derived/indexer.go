@@ -148,7 +148,9 @@ func (x *Indexer) Step() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if more = !batch.Journaled(); !more {
+	batch.CacheReads = true
+	more = !batch.Journaled()
+	if !more {
 		if more, err = x.advance(nodes, batch); err != nil {
 			return false, err
 		}

@@ -30,7 +30,8 @@ func newTx(nodes *store.Snapshot, batch *store.DerivedBatch, t graph.Tenant) (*T
 // Prices returns the tenant's price table. A consumer gets no change when it is edited.
 func (tx *Tx) Prices() (*logpb.Prices, error) { return tx.nodes.PriceTable(tx.Tenant) }
 
-// Get returns the value of a row, or nil. The caller may keep it but not change it. Calls of Get alone may be concurrent.
+// Get returns the value of a row, or nil. The caller may keep it but not change it. On a [Reader], calls of Get alone
+// may be concurrent.
 func (tx *Tx) Get(kind byte, key []byte) ([]byte, error) {
 	return tx.batch.Get(store.DerivedKey(kind, tx.Tenant, key))
 }
@@ -38,6 +39,11 @@ func (tx *Tx) Get(kind byte, key []byte) ([]byte, error) {
 // Set stores a copy of a row.
 func (tx *Tx) Set(kind byte, key, value []byte) {
 	tx.batch.Set(store.DerivedKey(kind, tx.Tenant, key), value)
+}
+
+// Insert is Set for a row that does not exist. It saves the read of the old value, which the digest of the rows needs.
+func (tx *Tx) Insert(kind byte, key, value []byte) {
+	tx.batch.Insert(store.DerivedKey(kind, tx.Tenant, key), value)
 }
 
 // Delete removes a row, if it exists.
