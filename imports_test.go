@@ -99,7 +99,7 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, promModel, promCommon, goMetrics, hclog, uuid, otelProto, xtime},
 	},
 	{dir: "rpc/internal/infra/tenancy", dirs: []string{"fsm", "graph", "proto"}, modules: []string{xtime}},
-	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{hclog}},
+	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/mask"},
 	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},

@@ -51,6 +51,7 @@ func Consumer(metadataKeys []string) derived.Consumer {
 					deriver: newDeriver(view), tx: tx, keys: keys, changed: make(map[graph.Position]bool, len(changes)),
 					headers: map[graph.Position]*header{}, hours: deltas{}, rollups: deltas{}, stale: map[scoreTarget]bool{},
 					staleTraces: map[traceKey]bool{}, unranked: sessionChanges{}, inputs: newStaleInputs(),
+					grouped: map[byte][]derived.Row{},
 				}
 			})
 		},
@@ -103,6 +104,8 @@ type step struct {
 	changed        map[graph.Position]bool
 	headers        map[graph.Position]*header
 	hours, rollups deltas
+	// grouped holds the pending changes to grouped rows, by kind.
+	grouped map[byte][]derived.Row
 	// stale holds the targets whose scores must be derived again.
 	stale map[scoreTarget]bool
 	// staleTraces holds the traces whose rows must be derived again.
@@ -153,6 +156,7 @@ func (s *step) apply(changes []derived.Change) {
 		}
 	}
 	s.flush(s.rollups, nil)
+	s.flushGroups()
 	s.rankSessions()
 	s.refreshTraces()
 }
@@ -264,24 +268,6 @@ func (s *step) setHeader(session graph.Position, h *header) {
 	}))
 }
 
-func (s *step) put(kind byte, key, value []byte) {
-	if value == nil {
-		s.tx.Delete(kind, key)
-	} else {
-		s.tx.Set(kind, key, value)
-	}
-}
-
-// putOfNode is put for a row whose key ends with the position of a node. Such a row is removed before it is written
-// again, so it needs no read.
-func (s *step) putOfNode(kind byte, key, value []byte) {
-	if value == nil {
-		s.tx.Delete(kind, key)
-	} else {
-		s.tx.Insert(kind, key, value)
-	}
-}
-
 // applyMember applies an update or a removal.
 func (s *step) applyMember(c derived.Change) {
 	typ := c.Old.Type
@@ -389,15 +375,15 @@ func (s *step) flush(pending deltas, changed func(key []byte, before, after *tot
 		if after.isZero() {
 			continue
 		}
-		value, err := s.tx.Get(kind, key)
+		value, err := getRow(s.tx, kind, key)
 		if !s.ok(cmp.Or(err, before.decode(value))) {
 			return
 		}
 		after.add(&before, 1)
 		if after.isZero() {
-			s.tx.Delete(kind, key)
+			s.put(kind, key, nil)
 		} else {
-			s.tx.Set(kind, key, after.append(nil))
+			s.put(kind, key, after.append(nil))
 		}
 		if changed != nil {
 			changed(key, &before, after)

@@ -18,7 +18,7 @@ import (
 )
 
 // format is the version of the rows. Raising it rebuilds them.
-const format = 11
+const format = 12
 
 // The kinds of derived rows.
 const (
@@ -35,8 +35,8 @@ const (
 	kindScoreTarget  = 0x2a // session, digest of a response id or a trace id, score
 	kindTrace        = 0x2b // trace → row
 	kindTraceTime    = 0x2c // start, root node → row
-	kindTracePart    = 0x2d // trace, part, entry
-	kindTraceTotal   = 0x2e // trace, day, cell → totals
+	kindTracePart    = 0x2d // trace, part, entry; grouped by trace
+	kindTraceTotal   = 0x2e // trace, day, cell → totals; grouped by trace
 	kindSessionTrace = 0x2f // session, trace → count
 	kindStepTime     = 0x30 // start, node → step
 	kindSessionTotal = 0x31 // session → ranks, and totals by rate

@@ -209,7 +209,7 @@ func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
 	for next := trace[:]; next != nil; {
 		rows := derived.Range{Kind: kindTracePart, Prefix: trace[:], From: next}
 		next = nil
-		err := tx.Scan(rows, func(key, value []byte) (bool, error) {
+		err := scanRows(tx, rows, func(key, value []byte) (bool, error) {
 			k, v := decoder{rest: key[len(trace):]}, decoder{rest: value}
 			p := part(k.number())
 			read[p]++

@@ -237,7 +237,7 @@ func (r *Reader) addPreviews(t *pb.TraceSummary, root, lastCall *pb.Node) error 
 func (r *Reader) addTraceUsage(t *pb.TraceSummary, trace traceKey) error {
 	var sum tally
 	var row totals
-	err := r.Rows.Scan(derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, value []byte) (bool, error) {
+	err := scanRows(r.Rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, value []byte) (bool, error) {
 		d := decoder{rest: key[len(trace):]}
 		dayBucket := d.ordered()
 		err := row.decode(value)

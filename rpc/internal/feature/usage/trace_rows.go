@@ -43,7 +43,8 @@ const (
 	partLabels                    // environment, release, tags → count
 )
 
-func (k traceKey) part(p part) []byte { return append(k[:], byte(p)) }
+// part returns the prefix of the entries of a part, with capacity for the rest of most keys.
+func (k traceKey) part(p part) []byte { return append(append(make([]byte, 0, 48), k[:]...), byte(p)) }
 
 // placeKey sorts as [txn.ComparePlaces] does.
 func placeKey(p graph.Place) []byte {

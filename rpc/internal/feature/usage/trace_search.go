@@ -187,7 +187,7 @@ func (s *traceSearch) setSessions(sessions ...graph.Position) error {
 
 // eachSessionOf visits the sessions that have a step of a trace.
 func (r *Reader) eachSessionOf(trace traceKey, visit func(graph.Position) (more bool, err error)) error {
-	return r.Rows.Scan(derived.Range{Kind: kindTracePart, Prefix: trace.part(partSessions)}, func(key, _ []byte) (bool, error) {
+	return scanRows(r.Rows, derived.Range{Kind: kindTracePart, Prefix: trace.part(partSessions)}, func(key, _ []byte) (bool, error) {
 		return visit(lastPosition(key))
 	})
 }
@@ -229,10 +229,11 @@ func (s *traceSearch) eachListed(visit func(*traceRow) error) error {
 // scan reads an index whose keys are a prefix and a place, and keeps as many matches as the page can need.
 func (s *traceSearch) scan(kind byte, prefix []byte, matches func(value []byte) (bool, error)) error {
 	rows := derived.Range{
-		Kind: kind, From: slices.Concat(prefix, placeKey(s.from)), To: slices.Concat(prefix, placeKey(s.to)), Reverse: !s.oldestFirst,
+		Kind: kind, Prefix: prefix, Reverse: !s.oldestFirst,
+		From: slices.Concat(prefix, placeKey(s.from)), To: slices.Concat(prefix, placeKey(s.to)),
 	}
 	needed := s.offset + s.limit + 1
-	return s.Rows.Scan(rows, func(key, value []byte) (bool, error) {
+	return scanRows(s.Rows, rows, func(key, value []byte) (bool, error) {
 		ok, err := matches(value)
 		if err := cmp.Or(err, s.ctx.Err()); err != nil || !ok {
 			return true, err

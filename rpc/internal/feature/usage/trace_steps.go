@@ -94,7 +94,7 @@ func (r *Reader) DerivedSpans(traceID string, after *graph.Place) iter.Seq2[stor
 			rows.From = append(row.trace.part(partCallsAndTools), placeKey(graph.Place{Time: after.Time, Position: after.Position + 1})...)
 		}
 		if err == nil && !row.isSpan {
-			err = r.Rows.Scan(rows, func(key, _ []byte) (bool, error) {
+			err = scanRows(r.Rows, rows, func(key, _ []byte) (bool, error) {
 				n, err := r.spanAt(lastPosition(key))
 				return err == nil && yield(n, nil), err
 			})

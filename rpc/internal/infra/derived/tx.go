@@ -1,6 +1,8 @@
 package derived
 
 import (
+	"bytes"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -49,11 +51,25 @@ func (tx *Tx) Insert(kind byte, key, value []byte) {
 // Delete removes a row, if it exists.
 func (tx *Tx) Delete(kind byte, key []byte) { tx.batch.Delete(store.DerivedKey(kind, tx.Tenant, key)) }
 
+// Put is Delete if value is nil, and otherwise Set.
+func (tx *Tx) Put(kind byte, key, value []byte) {
+	if value == nil {
+		tx.Delete(kind, key)
+	} else {
+		tx.Set(kind, key, value)
+	}
+}
+
 // Range selects the rows of a kind whose keys begin with Prefix and lie in [From, To). nil is no bound.
 type Range struct {
 	Kind             byte
 	Prefix, From, To []byte
 	Reverse          bool
+}
+
+func (r Range) contains(key []byte) bool {
+	beforeEnd := r.To == nil || bytes.Compare(key, r.To) < 0
+	return bytes.HasPrefix(key, r.Prefix) && bytes.Compare(key, r.From) >= 0 && beforeEnd
 }
 
 // Scan calls fn with the rows of a range until it returns false or an error. Key and value are valid during the call.
