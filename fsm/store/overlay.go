@@ -55,7 +55,7 @@ const (
 	// maxFree, maxSlots and maxUndo limit the writes, slots and undo entries that are kept for reuse.
 	maxFree  = 1 << 14
 	maxSlots = 1 << 15
-	maxUndo  = 1 << 8
+	maxUndo  = 1 << 14
 )
 
 func newOverlay() *overlay {
@@ -83,9 +83,9 @@ func (o *overlay) reset() {
 	if cap(o.undo) > maxUndo {
 		o.undo = nil
 	}
-	clear(o.undo[:cap(o.undo)])
+	o.mark()
 	clear(o.sorted)
-	o.writes, o.undo, o.sorted = o.writes[:0], o.undo[:0], o.sorted[:0]
+	o.writes, o.sorted = o.writes[:0], o.sorted[:0]
 }
 
 // find returns the write for a key, or nil, and the key's hash.
@@ -222,7 +222,10 @@ func (o *overlay) write(key []byte) *write {
 func (o *overlay) set(key, value []byte) { o.change(o.write(key), o.copy(value), false) }
 func (o *overlay) remove(key []byte)     { o.change(o.write(key), nil, true) }
 
-func (o *overlay) mark() { o.undo = o.undo[:0] }
+func (o *overlay) mark() {
+	clear(o.undo)
+	o.undo = o.undo[:0]
+}
 
 func (o *overlay) revert() {
 	for _, u := range slices.Backward(o.undo) {

@@ -181,14 +181,14 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 // kindOf wraps Pebble's corruption errors with ErrDamaged, and with the file name if it is known. Offsets in these
 // errors exclude the file header.
 func kindOf(err error) error {
-	if errors.Is(err, ErrDamaged) {
+	if err == nil || errors.Is(err, ErrDamaged) {
 		return err
 	}
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
 		return fmt.Errorf("file %s: %w: %w", info.Path, info.Details, ErrDamaged)
 	}
 	// Open's error for a truncated table has no type.
-	if pebble.IsCorruptionError(err) || err != nil && strings.Contains(err.Error(), "object size mismatch") {
+	if pebble.IsCorruptionError(err) || strings.Contains(err.Error(), "object size mismatch") {
 		return fmt.Errorf("%w: %w", err, ErrDamaged)
 	}
 	return err
