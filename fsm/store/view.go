@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -18,6 +20,8 @@ type View struct {
 	// check, if not nil, is called every watchEvery rows, as counted by visited.
 	check   func() error
 	visited int
+	// loaded is the argument of Preload.
+	loaded []NodeChange
 }
 
 var _ graph.View = (*View)(nil)
@@ -89,8 +93,26 @@ func (v *View) visibleNode(r graph.NodeRecord) (graph.NodeRecord, bool, error) {
 	return r, true, nil
 }
 
+// Preload makes the view take the nodes of some changes from memory. The changes must come from its snapshot and
+// tenant, in order of position. Only the encoded records are shared, so a caller may still modify what it decodes.
+func (v *View) Preload(changes []NodeChange) { v.loaded = changes }
+
+// preloaded returns nil for a node that Preload did not provide.
+func (v *View) preloaded(pos graph.Position) *NodeVersion {
+	i, found := slices.BinarySearchFunc(v.loaded, pos, func(c NodeChange, pos graph.Position) int {
+		return cmp.Compare(c.Position, pos)
+	})
+	if !found {
+		return nil
+	}
+	return v.loaded[i].New
+}
+
 // node reads a node's row, ignoring tombstones.
 func (v *View) node(pos graph.Position) (graph.NodeRecord, pb.NodeType, bool, error) {
+	if n := v.preloaded(pos); n != nil {
+		return n.NodeRecord, n.Type, true, nil
+	}
 	key := positionKey(v.tenant, kindNode, pos)
 	b, ok, err := v.rows.get(key)
 	if err != nil || !ok {

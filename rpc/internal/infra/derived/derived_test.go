@@ -40,6 +40,12 @@ func mirror(kind byte, version uint64) Consumer {
 			if has := string(must(tx.Get(kind, key))); has != describe(c.Old) {
 				return fmt.Errorf("position %d is %q, but the change begins at %q", c.Position, has, describe(c.Old))
 			}
+			got, _, err := tx.View.NodeAt(c.Position - 1)
+			want, _, storedErr := must(newTx(tx.nodes, tx.batch, tx.Tenant)).View.NodeAt(c.Position - 1)
+			must(0, errors.Join(err, storedErr))
+			if !cmp.Equal(got, want) {
+				return fmt.Errorf("the view has %v, but the store has %v", got, want)
+			}
 			if tx.Delete(kind, key); c.New != nil {
 				tx.Set(kind, key, []byte(describe(c.New)))
 			}

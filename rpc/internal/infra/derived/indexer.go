@@ -280,14 +280,20 @@ func (c Consumer) applyByTenant(nodes *store.Snapshot, batch *store.DerivedBatch
 		for n < len(changes) && changes[n].Tenant == changes[0].Tenant {
 			n++
 		}
-		tx, err := newTx(nodes, batch, changes[0].Tenant)
-		if err == nil {
-			err = c.Apply(tx, changes[:n:n])
-		}
-		if err != nil {
+		if err := c.apply(nodes, batch, changes[:n:n]); err != nil {
 			return fmt.Errorf("tenant %d: %w", changes[0].Tenant, err)
 		}
 		changes = changes[n:]
 	}
 	return nil
+}
+
+// apply passes the changes of one tenant to the consumer.
+func (c Consumer) apply(nodes *store.Snapshot, batch *store.DerivedBatch, changes []Change) error {
+	tx, err := newTx(nodes, batch, changes[0].Tenant)
+	if err != nil {
+		return err
+	}
+	tx.View.(*store.View).Preload(changes) // the neighbors that a consumer reads are mostly in the same step
+	return c.Apply(tx, changes)
 }
