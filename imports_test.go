@@ -381,7 +381,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 		}
 		dirs := slices.Concat(r.dirs, []string{fastpb, textfile, timetext, paging})
 		if f.test {
-			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService})
+			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService, ingestDir})
 		}
 		for _, p := range f.imports {
 			if !within(p, modulePath) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -75,7 +76,8 @@ func wrapped(c *request.Call) {
 func (r *rig) run(calls ...*request.Call) []record.Result {
 	r.t.Helper()
 	t := txntest.Must(r.Begin(r.t.Context(), "", nil))(r.t)
-	results := txntest.Must(record.Run(t, record.Batch{Calls: calls}))(r.t).Calls
+	batch := &ingest.Batch{Items: record.Batch{Calls: calls}, KeepsSessions: true}
+	results := txntest.Must(ingest.Pipeline{}.Store(r.t.Context(), t, batch))(r.t).Calls
 	for _, result := range results {
 		txntest.Must(result, result.Err)(r.t)
 	}

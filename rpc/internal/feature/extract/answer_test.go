@@ -38,7 +38,7 @@ func TestTheModelIsAskedAgainWithTheMemoriesNearItsFacts(t *testing.T) {
 	for i := range 2 * maxShown {
 		texts = append(texts, h.put(&pb.PutMemoryRequest{Text: fmt.Sprint("Filler ", i)}).Text)
 	}
-	h.model.Script(func(r request) (int, string) {
+	h.model.Script(func(r modelRequest) (int, string) {
 		f := testFact{Text: texts[0], Quote: "We moved to Oslo"}
 		if strings.Contains(r.Body, home.Id) {
 			f.Supersedes = home.Id

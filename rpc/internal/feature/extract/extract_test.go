@@ -29,9 +29,9 @@ import (
 )
 
 type (
-	obj      = map[string]any
-	testFact = extracttest.Fact
-	request  = extracttest.Request
+	obj          = map[string]any
+	testFact     = extracttest.Fact
+	modelRequest = extracttest.Request
 )
 
 type harness struct {
@@ -340,7 +340,7 @@ func TestTheJobAbandonsABatchAfterThreeFailuresButNotInAnOutage(t *testing.T) {
 	if got := h.spent(); got != 0 {
 		t.Errorf("an outage cost %d tokens", got)
 	}
-	h.model.Script(func(r request) (int, string) {
+	h.model.Script(func(r modelRequest) (int, string) {
 		if len(r.Messages) == 0 { // the probe after each failure
 			return extracttest.Echo(r)
 		}
@@ -417,7 +417,7 @@ func (l *crashingLog) Propose(ctx context.Context, command []byte) (fsm.Result, 
 
 func TestWhileTheModelAnswers(t *testing.T) {
 	during := func(h *harness, do func()) {
-		h.model.Script(func(r request) (int, string) {
+		h.model.Script(func(r modelRequest) (int, string) {
 			h.model.Script(extracttest.Echo)
 			do()
 			return extracttest.Echo(r)
@@ -538,7 +538,7 @@ func TestTheJobTakesIdleSessionsByTheFirstMatchingRule(t *testing.T) {
 
 func TestAReasoningModelGetsItsOwnParameters(t *testing.T) {
 	h := start(t)
-	h.model.Script(func(r request) (int, string) {
+	h.model.Script(func(r modelRequest) (int, string) {
 		if strings.Contains(r.Body, `"max_tokens"`) || strings.Contains(r.Body, `"temperature"`) {
 			return http.StatusBadRequest, `{"error": {"message": "Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead."}}`
 		}

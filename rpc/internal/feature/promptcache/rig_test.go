@@ -107,7 +107,7 @@ func on(t testing.TB, g *txntest.Graph) *rig {
 		{Model: "small", Input: new(0.2), CachedInput: new(0.1), Output: new(1.0)},
 	}}))(t)
 	recorder := &calls.Service{Graph: g, Cache: request.NewCache(request.DefaultCacheBytes)}
-	return &rig{g, t, calls, &promptcache.Service{Graph: g, Usage: totals}}
+	return &rig{g, t, recorder, &promptcache.Service{Graph: g, Usage: totals}}
 }
 
 func (r *rig) send(req *pb.RecordCallRequest) {
