@@ -150,7 +150,7 @@ check-gen:
 	find $(BIN)/.gen -name '*.pb.go' -delete -o -name '*.binpb' -delete -o -name openapi.json -delete
 	$(GO) -C $(TOOLS) run ./protogen -root $(BIN)/.gen/proto -descriptor $(BIN)/.gen/$(CONTRACT)
 	git diff --no-index --exit-code proto $(BIN)/.gen/proto
-	git diff --no-index --exit-code internal/fastpb/messages.pb.go $(BIN)/.gen/internal/fastpb/messages.pb.go
+	git diff --no-index --exit-code graph/internal/fastpb/messages.pb.go $(BIN)/.gen/graph/internal/fastpb/messages.pb.go
 	rm -rf $(BIN)/.gen
 
 check-vet:

@@ -75,8 +75,6 @@ var layers = []layer{
 	{dir: "proto", dirs: []string{"proto"}, modules: []string{protobuf}},
 	{dir: "proto/llm/memory/graph/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: peerMessages + "/v1/graphgrpc", dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
-	// Every layer may import the generated codec.
-	{dir: fastpb, dirs: []string{"proto"}, modules: []string{protobuf}, forbidden: impure},
 	{dir: "graph", dirs: []string{"graph", "proto"}, modules: []string{protobuf}, forbidden: impure},
 	{dir: "graph/samples", dirs: []string{"graph/samples"}},
 	// Bugs that a build can switch on. Some read the clock during apply.
@@ -278,7 +276,6 @@ var layers = []layer{
 }
 
 const (
-	fastpb       = "internal/fastpb"
 	textfile     = "graph/textfile"
 	timetext     = "rpc/internal/infra/timetext"
 	paging       = "rpc/internal/infra/paging"
@@ -310,8 +307,6 @@ var (
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/importer":                     {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/quarantine":  {"rpc/internal/feature/memory", "rpc/internal/feature/search"},
-		// The reference encoder.
-		fastpb: {"graph"},
 		// A view to read from.
 		"rpc/integration": {"fsm"},
 		// The example plugins are tested in a host, on real conversations.
@@ -353,8 +348,14 @@ func layerOf(dir string) layer {
 	return best
 }
 
-func TestTopLevelDirectoriesExist(t *testing.T) {
-	for _, dir := range []string{"graph", "fsm", "cluster", "rpc", "proto", "cmd", "jepsen", "deploy", "docs"} {
+func TestTheTopLevelDirectoriesAreFixed(t *testing.T) {
+	fixed := []string{"graph", "fsm", "cluster", "rpc", "proto", "cmd", "jepsen", "deploy", "docs", ".ci"}
+	for _, f := range goFiles(t) {
+		if top, _, _ := strings.Cut(f.dir, "/"); top != "." && !slices.Contains(fixed, top) {
+			t.Errorf("%s is outside the directories %v", f.name, fixed)
+		}
+	}
+	for _, dir := range fixed {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			t.Errorf("layer %s is missing", dir)
 		}
@@ -379,7 +380,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{fastpb, textfile, timetext, paging})
+		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService, ingestDir})
 		}

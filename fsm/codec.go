@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
@@ -48,13 +48,13 @@ func EncodeCommand(c *logpb.Command) ([]byte, error) {
 	if err := checkCommand(c); err != nil {
 		return nil, err
 	}
-	return fastpb.Marshal(c)
+	return graph.Marshal(c)
 }
 
 // DecodeCommand is the inverse of EncodeCommand. It refuses a command that this release cannot apply.
 func DecodeCommand(b []byte) (*logpb.Command, error) {
 	c := &logpb.Command{}
-	if err := fastpb.Unmarshal(b, c); err != nil {
+	if err := graph.Unmarshal(b, c); err != nil {
 		return nil, fmt.Errorf("command: %w", err)
 	}
 	if err := checkCommand(c); err != nil {

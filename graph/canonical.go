@@ -5,9 +5,10 @@ import (
 	"sort"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/internal/fastpb"
 )
 
 // Encode returns the canonical encoding of a message: valid protobuf wire format with known fields in declaration order
@@ -114,3 +115,12 @@ func appendValue(b []byte, f protoreflect.FieldDescriptor, v protoreflect.Value)
 		panic("graph: no canonical encoding for kind " + f.Kind().String() + " of " + string(f.FullName()))
 	}
 }
+
+// Marshal is [proto.Marshal], but faster for commands and records. Unlike that of [Encode], its order of fields is not fixed.
+func Marshal(m proto.Message) ([]byte, error) { return fastpb.Marshal(m) }
+
+// Unmarshal is [proto.Unmarshal], but faster for commands and records.
+func Unmarshal(b []byte, m proto.Message) error { return fastpb.Unmarshal(b, m) }
+
+// EncodedSize is [proto.Size], but faster for commands and records.
+func EncodedSize(m proto.Message) int { return fastpb.Size(m) }

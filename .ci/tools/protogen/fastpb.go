@@ -1,6 +1,6 @@
 package main
 
-// This file generates package internal/fastpb from fastpb.tmpl.
+// This file generates package graph/internal/fastpb from fastpb.tmpl.
 
 import (
 	_ "embed"

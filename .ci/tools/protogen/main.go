@@ -1,6 +1,6 @@
 // Command protogen compiles the protocol files of this repository and writes their Go code and their OpenAPI
 // document, without protoc. It also writes the clients' lists of the calls that are safe to retry, and the generated
-// part of internal/fastpb.
+// part of graph/internal/fastpb.
 //
 // Messages go into the Go package that the file names. Services go into a package of their own beside it (graphgrpc), so
 // that a program which needs only the messages does not link gRPC. With -descriptor it also writes the descriptor set of
@@ -34,7 +34,7 @@ const (
 	module      = "github.com/globalbusinessadvisors/llm-memory-graph/proto/"
 	stubPackage = "graphgrpc"
 	// fastpbFile is relative to the folder of the .proto files.
-	fastpbFile = "../internal/fastpb/messages.pb.go"
+	fastpbFile = "../graph/internal/fastpb/messages.pb.go"
 )
 
 // stubSource is where the stubs say that they come from, as the generator sees it.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -33,7 +32,7 @@ func shareText(d *txn.Draft, n *pb.Node) {
 	if s.Shared != nil || !slices.Contains([]string{"chain", "agent", "other"}, s.Kind) {
 		return
 	}
-	if text.Len() < minSharedBytes || fastpb.Size(s) > maxSharedBytes {
+	if text.Len() < minSharedBytes || graph.EncodedSize(s) > maxSharedBytes {
 		return
 	}
 	var rest stored.SpanText

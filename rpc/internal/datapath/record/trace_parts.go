@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"strconv"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 const (
@@ -77,7 +77,7 @@ func (b Batch) item(index int) (it *item, traceID string) {
 			it.name = "span " + s.SpanId
 		}
 		it.mayBeAdopted = s.Kind == ""
-		it.bytes += fastpb.Size(s.StoredSpan)
+		it.bytes += graph.EncodedSize(s.StoredSpan)
 		for _, d := range s.Documents {
 			it.bytes += writeBytes + len(d.GetText())
 		}

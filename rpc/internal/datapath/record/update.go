@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
@@ -166,7 +165,7 @@ func updateSpan(d *txn.Draft, notes *request.Notes, old *pb.Node, s *request.Spa
 		return nil
 	case n == nil:
 		return errNotUpdated("the session is under a legal hold")
-	case fastpb.Size(kept) > maxUpdatedBytes || len(kept.FieldTimes) > maxUpdatedFields:
+	case graph.EncodedSize(kept) > maxUpdatedBytes || len(kept.FieldTimes) > maxUpdatedFields:
 		return errNotUpdated(fmt.Sprintf("the span would exceed %d bytes or %d fields", maxUpdatedBytes, maxUpdatedFields))
 	}
 	warnIfRelabelled(d, notes, stored.Span(whole), kept)

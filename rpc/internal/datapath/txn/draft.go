@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
@@ -144,7 +143,7 @@ func (d *Draft) Put(n *pb.Node, parts string) *Step {
 	if n.Type == stored.ResponseType && session != nil {
 		session.HasCall = true
 	}
-	d.Bytes += NodeOverhead + len(parts) + fastpb.Size(stored.Span(n))
+	d.Bytes += NodeOverhead + len(parts) + graph.EncodedSize(stored.Span(n))
 	for _, text := range stored.Texts(n) {
 		d.Bytes += len(text)
 	}
@@ -253,7 +252,7 @@ func (d *Draft) TimeOf(n *pb.Node) time.Time {
 // StepBytes returns the size of some writes in a command.
 func StepBytes(steps []*Step) (size int) {
 	for _, s := range steps {
-		size += fastpb.Size(s.RecordWrite) + len(s.Parts) + EntryOverhead
+		size += graph.EncodedSize(s.RecordWrite) + len(s.Parts) + EntryOverhead
 	}
 	return size
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -139,10 +138,10 @@ func (p *Plan) fill(command *logpb.WriteRecords, steps []*Step) []*Step {
 			command.Sessions = append(command.Sessions, &logpb.SessionCondition{Id: s.ID, Updated: s.Updated})
 		}
 	}
-	size := fastpb.Size(command)
+	size := graph.EncodedSize(command)
 	for i, s := range steps {
 		full := size >= commandBytes || i >= commandSteps
-		size += fastpb.Size(s.RecordWrite) + EntryOverhead
+		size += graph.EncodedSize(s.RecordWrite) + EntryOverhead
 		if i > 0 && !p.Atomic && (full && !s.Continued || size > MaxCommandBytes) {
 			return steps[:i]
 		}

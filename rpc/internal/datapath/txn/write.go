@@ -14,7 +14,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/internal/fastpb"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
@@ -218,7 +217,7 @@ const (
 // checkReplySize refuses a command whose records could not be read back, because clients reject a reply over
 // graph.MaxReplyBytes.
 func checkReplySize(c *logpb.Command) error {
-	size, records := fastpb.Size(c), 1
+	size, records := graph.EncodedSize(c), 1
 	if create := c.GetCreateNodes(); create != nil {
 		records = len(create.Nodes)
 	}
