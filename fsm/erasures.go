@@ -155,6 +155,11 @@ func (a *applier) blank(id [RequestIDBytes]byte) error {
 // Events are limited to the given sessions, unless there are none. Idempotency records are not: every one that names a
 // missing record is included. The iteration reads a single snapshot, however long the caller takes.
 func (m *Machine) Traces(t graph.Tenant, sessions map[graph.Position]bool) iter.Seq2[*logpb.EraseTraces, error] {
+	return m.TracesSince(t, sessions, 0)
+}
+
+// TracesSince is like [Machine.Traces] for sessions that were all created at or after a revision. It skips older events.
+func (m *Machine) TracesSince(t graph.Tenant, sessions map[graph.Position]bool, since graph.Revision) iter.Seq2[*logpb.EraseTraces, error] {
 	return func(yield func(*logpb.EraseTraces, error) bool) {
 		snap := m.store.Snapshot()
 		defer snap.Close()
@@ -167,7 +172,7 @@ func (m *Machine) Traces(t graph.Tenant, sessions map[graph.Position]bool) iter.
 			found = &logpb.EraseTraces{}
 			return yield(full, nil)
 		}
-		for event, err := range eventsOf(snap, t, sessions) {
+		for event, err := range eventsOf(snap, t, sessions, since) {
 			if err != nil {
 				yield(nil, err)
 				return
@@ -190,11 +195,13 @@ func (m *Machine) Traces(t graph.Tenant, sessions map[graph.Position]bool) iter.
 }
 
 // eventsOf yields the keys of unerased events that refer to deleted sessions or records.
-func eventsOf(snap *store.Snapshot, t graph.Tenant, sessions map[graph.Position]bool) iter.Seq2[*logpb.EventPlace, error] {
+func eventsOf(snap *store.Snapshot, t graph.Tenant, sessions map[graph.Position]bool, since graph.Revision) iter.Seq2[*logpb.EventPlace, error] {
+	after := store.EventKey{Revision: max(since, 1) - 1}
+	wanted := func(session graph.Position) bool { return len(sessions) == 0 || sessions[session] }
 	return func(yield func(*logpb.EventPlace, error) bool) {
 		view := snap.Whole(t)
-		for row, err := range snap.Events(t, store.EventKey{}, 0) {
-			if err == nil && len(sessions) > 0 && !sessions[row.Session] {
+		for row, err := range snap.EventsFunc(t, after, wanted) {
+			if err == nil && !wanted(row.Session) {
 				continue
 			}
 			e, there := &logpb.StoredEvent{}, false

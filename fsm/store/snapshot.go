@@ -97,14 +97,19 @@ type EventRow struct {
 // Events yields the events of a tenant after a key, oldest first. If session is not 0, events of other sessions are
 // yielded without a body, so that the caller can count the rows that it skips.
 func (sn *Snapshot) Events(t graph.Tenant, after EventKey, session graph.Position) iter.Seq2[EventRow, error] {
+	return sn.EventsFunc(t, after, func(of graph.Position) bool { return session == 0 || of == session })
+}
+
+// EventsFunc is like [Snapshot.Events], but reads the bodies for the sessions that wanted accepts.
+func (sn *Snapshot) EventsFunc(t graph.Tenant, after EventKey, wanted func(session graph.Position) bool) iter.Seq2[EventRow, error] {
 	return func(yield func(EventRow, error) bool) {
-		if err := sn.events(t, after, session, func(r EventRow) bool { return yield(r, nil) }); err != nil {
+		if err := sn.events(t, after, wanted, func(r EventRow) bool { return yield(r, nil) }); err != nil {
 			yield(EventRow{}, err)
 		}
 	}
 }
 
-func (sn *Snapshot) events(t graph.Tenant, after EventKey, session graph.Position, yield func(EventRow) bool) error {
+func (sn *Snapshot) events(t graph.Tenant, after EventKey, wanted func(graph.Position) bool, yield func(EventRow) bool) error {
 	c, err := sn.reader().open(prefixRange([]byte{spaceFeed}), false)
 	if err != nil {
 		return err
@@ -123,7 +128,7 @@ func (sn *Snapshot) events(t graph.Tenant, after EventKey, session graph.Positio
 			if !after.Less(row.Key) {
 				continue
 			}
-			if session == 0 || row.Session == session {
+			if wanted(row.Session) {
 				if row.Body, err = feed.body(t, first, n); err != nil {
 					return false, err
 				}

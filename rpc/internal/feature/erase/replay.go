@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -444,6 +445,7 @@ func (a remover) sweep(ctx context.Context) error {
 // eraseTraces deletes the erasures' memories and waiting parts, and removes the ids of their sessions from events and idempotency records.
 func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.Erasure) error {
 	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
+	since := graph.Revision(math.MaxUint64)
 	for _, e := range of {
 		if err := cmp.Or(a.eraseRecords(ctx, e), a.erasePending(ctx, t, e)); err != nil {
 			return err
@@ -451,11 +453,15 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 		for _, s := range e.Sessions {
 			sessions[graph.Position(s.Position)] = s.Position != 0
 		}
+		if len(e.Sessions) > 0 {
+			since = min(since, graph.Revision(erasure.DraftOf(e).FirstRevision)) // 0 if it is unknown
+		}
 	}
 	if slices.ContainsFunc(of, (*logpb.Erasure).GetAllDeleted) {
 		sessions = nil
+		since = 0
 	}
-	for found, err := range a.machine.Traces(t, sessions) {
+	for found, err := range a.machine.TracesSince(t, sessions, since) {
 		if err == nil {
 			err = a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
 		}
