@@ -132,12 +132,14 @@ type Worker struct {
 	waiting bool
 	// nextReplay and nextPass defer the work that has failed. The loop's backoff would delay new erasures too.
 	nextReplay, nextPass time.Time
+	purges               purgeSchedule
 }
 
 // Run advances erasures until ctx is done.
 func (w *Worker) Run(ctx context.Context) {
 	w.seen = w.Graph.Version() - 1
 	w.nextReplay = time.Time{}
+	w.purges = purgeSchedule{requested: map[purgeRequest]uint64{}}
 	jobs.Loop{
 		Step: w.step, Interval: w.Interval,
 		OnResult: w.OnResult, Recovered: func(bool) bool { return w.blocked == nil && w.replayErr == nil },
@@ -183,6 +185,12 @@ func (w *Worker) look(ctx context.Context) (waiting bool) {
 			return true
 		}
 		w.newest = newestOf(all, w.Graph.Now().Index)
+		if step == purging {
+			w.purges.update(all, w.Graph.Now().Index)
+			if w.purges.deferred() {
+				return true
+			}
+		}
 		for _, e := range slices.SortedStableFunc(slices.Values(all), highestIndexFirst) {
 			if e.Step == step {
 				held := w.advance(ctx, e)
@@ -401,10 +409,11 @@ func (w *Worker) purgeNext(ctx context.Context, e *logpb.Erasure, members []Memb
 		if hasPurged(e, m) {
 			continue
 		}
-		if err := w.Members.Pad(ctx, e.Index); err != nil {
+		index := w.purges.indexFor(e, m)
+		if err := w.Members.Pad(ctx, index); err != nil {
 			return nil, err
 		}
-		purged, err := w.Members.Purge(ctx, m, e.Index)
+		purged, err := w.Members.Purge(ctx, m, index)
 		switch {
 		case err != nil:
 			problems = append(problems, fmt.Errorf("member %s: %w", m.ID, err))
