@@ -30,6 +30,9 @@ type Consumer struct {
 	FirstKind, LastKind byte
 	// Version is not 0. Rows of any other version are deleted and built again.
 	Version uint64
+	// Optional is true if readers can do without the rows. Such a consumer does not delay [Indexer.Ready]. It must follow the
+	// other consumers, and is built in small steps while those are current.
+	Optional bool
 	// Apply updates the rows of one tenant. The changes are in order of position, each position once. The rows must be a
 	// function of the current nodes, and none may remain of a removed node: erasure relies on that.
 	Apply func(tx *Tx, changes []Change) error
@@ -44,6 +47,8 @@ const (
 	featureLevel = 2
 	// DefaultStepBytes is the default of Indexer.StepBytes.
 	DefaultStepBytes = 8 << 20
+	// optionalStepDivisor shortens the steps that build an optional consumer, because the readers of others wait for them.
+	optionalStepDivisor = 16
 	// delay is how long changes accumulate while no reader waits. Larger steps cost less per node.
 	delay = 250 * time.Millisecond
 	// retryDelay is the pause after a step has failed, and rebuildDelay that before a failed consumer is rebuilt.
@@ -188,7 +193,7 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 			from, upTo = set.Cursor, set.Cursor
 		} else if upTo == 0 || from != set.Cursor {
 			from = set.Cursor
-			if created, upTo, err = nodes.Created(set.Cursor, x.StepBytes); err != nil {
+			if created, upTo, err = x.createdFor(c, nodes, set.Cursor, more); err != nil {
 				return false, err
 			}
 		}
@@ -209,6 +214,18 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 		more = more || behind || refreshing
 	}
 	return more || !drained, nil
+}
+
+// createdFor returns a consumer's next new nodes. busy is true if other consumers have work left.
+func (x *Indexer) createdFor(c Consumer, nodes *store.Snapshot, after graph.Position, busy bool) ([]Change, graph.Position, error) {
+	switch {
+	case !c.Optional:
+		return nodes.Created(after, x.StepBytes)
+	case busy:
+		return nil, after, nil
+	default:
+		return nodes.Created(after, x.StepBytes/optionalStepDivisor)
+	}
 }
 
 func (x *Indexer) logProgress(name string, first, behind bool) {

@@ -42,6 +42,9 @@ func (x *Indexer) Ready() (behind error) {
 		}
 	}
 	for _, c := range x.consumers {
+		if c.Optional {
+			continue
+		}
 		var cursor uint64
 		set := c.find(batch.Sets)
 		if set != nil {
