@@ -332,7 +332,7 @@ func (f *forgetful) markersIn() map[string]bool {
 		}
 	}
 	st := must[*txn.Snapshot](f.t)(f.server.engine.OpenSnapshot(f.t.Context()))
-	err := errors.Join(f.server.engine.Indexer.CatchUp(), pending.Each(st, func(p *pending.Entry) { search(p.Data) }))
+	err := errors.Join(f.server.engine.Indexer.CatchUp(), pending.Each(st, pending.All(st.Graph), func(p *pending.Entry) { search(p.Data) }))
 	st.Close()
 	snap := f.log.machine.Store().Snapshot()
 	defer snap.Close()
@@ -412,8 +412,15 @@ func (h *privacyHistory) write(steps int) {
 		func(user string) { h.remember(user, h.pick(h.memories)) },
 		func(string) { h.retries[h.IntN(len(h.retries))]() },
 	)
-	for range steps {
+	h.updateIndexes()
+	for i := range steps {
 		paths[h.IntN(len(paths))]([]string{erasedUser, otherUser}[h.IntN(2)])
+		if i%10 != 0 {
+			continue
+		}
+		if _, indexed := h.compareWithScan(recorded.UserMetadata, erasedUser); !indexed {
+			h.t.Errorf("step %d: the search did not use the index", i)
+		}
 	}
 }
 

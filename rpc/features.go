@@ -19,6 +19,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -218,7 +219,7 @@ func (s *Server) derivedConsumers() []derived.Consumer {
 	if !s.cfg.SearchOff {
 		consumers = append(consumers, search.Consumer(s.indexStepBytes()))
 	}
-	return consumers
+	return append(consumers, ownership.Consumer())
 }
 
 func (s *Server) indexStepBytes() int {

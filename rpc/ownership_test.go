@@ -225,7 +225,7 @@ func TestLevel3StoresNoOwnershipAndStillFindsSharedItems(t *testing.T) {
 	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: own}))
 	snap := f.log.machine.Store().Snapshot()
 	defer snap.Close()
-	for n, err := range stored.WithOwnSubjects(snap.View(graph.DefaultTenant)) {
+	for n, err := range stored.OutsideSessions(snap.View(graph.DefaultTenant), func(k *stored.Kind) bool { return k.Subjects == stored.OwnAndSources }) {
 		if err != nil || n.Recording.Ownership != nil {
 			t.Errorf("stored %v: %v", n.Node, err)
 		}

@@ -15,6 +15,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -66,6 +67,14 @@ func (f *forgetful) exportSubject(key, value string) (ids []string, unmatched in
 // eraseNow runs an erasure to its end and returns the receipt.
 func (f *forgetful) eraseNow(req *pb.EraseRequest) erasure.Receipt {
 	f.t.Helper()
+	if must[float64](f.t)(f.server.engine.Indexer.Progress(ownership.Consumer().Name)) == 0 {
+		f.updateIndexes()
+	}
+	if req.User != "" {
+		f.compareWithScan(subject.User, req.User)
+	} else if req.MetadataKey != "" {
+		f.compareWithScan(req.MetadataKey, req.MetadataValue)
+	}
 	e := must[*pb.Erasure](f.t)(f.Erase(f.ctx(), req))
 	r, _, err := erasure.Open(f.work(e.ErasureId, f.worker.Graph, isDone).Receipt)
 	if err != nil {

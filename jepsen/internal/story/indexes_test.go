@@ -3,6 +3,7 @@ package story
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"slices"
 )
 
@@ -35,5 +36,26 @@ func readScoreSources(w *world) {
 	}
 	for _, clock := range []string{"score", "call"} {
 		w.fields(nil, "score-sources", clock, add(object{"uses": 0.0}, w.get(path+"&time_of="+clock)), want)
+	}
+}
+
+// readSubjects checks that the dry run of an erasure, which uses the subject index, has the sessions that a scan of all
+// sessions finds.
+func readSubjects(w *world) {
+	sessions := w.pages("/v1/sessions?", "sessions")
+	for _, user := range Users {
+		status, reply := w.request("POST", "/v1/erasure-preview", encode(object{"erasure": object{"user": user}}))
+		if status != http.StatusOK && status != http.StatusNotFound {
+			w.fail(nil, "subject-index", "refused", reply)
+		}
+		found := map[string]int{}
+		for _, r := range decode(reply).list("records") {
+			found[r.text("id")]++
+		}
+		for _, s := range sessions {
+			if named := cmp.Or(s.text("metadata.user_id"), s.text("metadata.user")); slices.Contains(Users, named) {
+				w.count(nil, "subject-index", s.text("id"), found[s.text("id")], named == user)
+			}
+		}
 	}
 }

@@ -40,6 +40,7 @@ var waysOut = []func(*world){
 	readSenders,
 	readExports,
 	readShared,
+	readSubjects,
 	readDisks,
 }
 

@@ -13,7 +13,6 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -111,21 +110,14 @@ func waitingIn(snap *txn.Snapshot, traceID string) (all []parts, _ error) {
 	return all, err
 }
 
-// TracesOfSubject returns the traces with a waiting span that would give its session a metadata entry.
-func TracesOfSubject(st *txn.Snapshot, key, value string) (traceIDs []string, err error) {
-	if value == "" || key != recorded.UserMetadata && key != recorded.SessionKeyMetadata {
-		return nil, nil
+// ScopesOf returns the scopes of the spans that wait in an entry. It decodes nothing else.
+func ScopesOf(entry *pending.Entry) []Scope {
+	var p struct {
+		Links  []Scope `json:"links"`
+		Scopes []Scope `json:"scopes"`
 	}
-	names := func(l *Link) bool {
-		if key == recorded.UserMetadata {
-			return l.User == value
-		}
-		return l.Session == value
+	if json.Unmarshal(entry.Data, &p) != nil {
+		return nil
 	}
-	err = pending.Each(st, func(entry *pending.Entry) {
-		if p := partsOf(entry); slices.ContainsFunc(append(p.Links, p.Scopes...), names) {
-			traceIDs = append(traceIDs, entry.TraceID)
-		}
-	})
-	return traceIDs, err
+	return append(p.Links, p.Scopes...)
 }

@@ -5,28 +5,26 @@ package ownership
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // addUnnamedSessions extends a subject with a metadata key along its conversations, up to a session with a user or with that
-// key. adjacent has, for each session, the one that it continues and those that continue it.
-func (s *Subject) addUnnamedSessions(st *txn.Snapshot, key string, adjacent map[string][]string) error {
-	f := newFinder(st, *s)
+// key. If the source is a scan, successors has the sessions that continue each session.
+func (s *Subject) addUnnamedSessions(key string, successors map[string][]string) error {
+	f := newFinder(s.source.st, *s)
 	keys := append(subject.UserKeys(), key)
-	queue := slices.DeleteFunc(slices.Clone(s.Sessions), func(id string) bool {
-		return len(adjacent[id]) == 0 || len(f.session(id).users) == 0
-	})
+	queue := slices.DeleteFunc(slices.Clone(s.Sessions), func(id string) bool { return len(f.session(id).users) == 0 })
 	var found []string
 	seen := map[string]bool{}
 	for ; len(queue) > 0; queue = queue[1:] {
 		from := f.session(queue[0])
-		for _, id := range adjacent[from.id] {
+		for _, id := range f.adjacent(from, successors) {
 			other := f.session(id)
 			if seen[id] || other.GetSession() == nil || f.hasAnyKey(other, keys) || !isSplitByServer(from, other) {
 				continue
@@ -38,6 +36,23 @@ func (s *Subject) addUnnamedSessions(st *txn.Snapshot, key string, adjacent map[
 	}
 	s.Sessions = append(found, s.Sessions...)
 	return f.err
+}
+
+// adjacent returns the session that one continues, and those that continue it.
+func (f *finder) adjacent(s *session, successors map[string][]string) (ids []string) {
+	if previous := recorded.ContinuedSession(s.Node.Node); previous != "" {
+		ids = append(ids, previous)
+	}
+	if !f.source.Indexed() {
+		return append(ids, successors[s.id]...)
+	}
+	term := f.st.Digester().Digest(recorded.PreviousSessionMetadata, s.id)
+	for n := range f.each(f.source.withTerms(stored.SessionType, term)) {
+		if recorded.ContinuedSession(n.Node) == s.id {
+			ids = append(ids, n.Id)
+		}
+	}
+	return ids
 }
 
 func (f *finder) hasAnyKey(s *session, keys []string) bool {
@@ -82,7 +97,7 @@ func (f *finder) reviewBeforeGaps() {
 		return
 	}
 	followed := map[string]bool{}
-	for n := range f.each(stored.Walk(f.st.Graph, graph.Walk{Type: stored.SessionType})) { // newest first
+	for n := range f.sessionsOfConversations(afterGap) {
 		switch conversation := conversationOf(n); {
 		case afterGap[n.Id]:
 			followed[conversation] = true
@@ -93,6 +108,32 @@ func (f *finder) reviewBeforeGaps() {
 			f.review(f.session(n.Id), "names no user, and precedes a deleted part of the subject's conversation")
 		}
 	}
+}
+
+// sessionsOfConversations yields at least the sessions that share a conversation with one of some sessions, newest first.
+func (f *finder) sessionsOfConversations(ids map[string]bool) iter.Seq[stored.Node] {
+	if !f.source.Indexed() {
+		return f.each(stored.Walk(f.st.Graph, graph.Walk{Type: stored.SessionType}))
+	}
+	var all []stored.Node
+	seen := map[string]bool{}
+	for id := range ids {
+		n := f.session(id).Node
+		conversation := conversationOf(n)
+		if seen[conversation] {
+			continue
+		}
+		seen[conversation] = true
+		if len(n.GetRecording().GetSessionKeys()) > 0 {
+			all = slices.AppendSeq(all, f.each(stored.Lookup(f.st.Graph, []byte(conversation))))
+		} else {
+			all = slices.AppendSeq(all, f.each(f.source.withTerms(stored.SessionType, seriesTerm+conversation)))
+			all = append(all, f.node(conversation))
+		}
+	}
+	all = slices.DeleteFunc(all, func(n stored.Node) bool { return n.GetSession() == nil })
+	slices.SortFunc(all, func(a, b stored.Node) int { return comparePlaces(placeOf(b), placeOf(a)) })
+	return slices.Values(all)
 }
 
 // conversationOf returns a value that the sessions with one key, or else of one series, have in common.

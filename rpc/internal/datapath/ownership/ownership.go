@@ -46,17 +46,20 @@ type Subject struct {
 	ReadArchive func(*logpb.ArchiveState, func(*pb.Node)) error
 	// Matcher, if not nil, counts the records that cannot be compared with the subject.
 	Matcher *subject.Matcher
+
+	// source is the one in which [Named] found the subject, or nil.
+	source *Source
 }
 
-// Named returns the subject with a metadata entry.
-func Named(st *txn.Snapshot, key, value string) (Subject, error) {
-	matcher, err := st.Subject(key, value)
+// Named returns the subject with a metadata entry: its sessions, and the marks of its waiting traces.
+func Named(source *Source, key, value string) (Subject, error) {
+	matcher, err := source.st.Subject(key, value)
 	if err != nil {
 		return Subject{}, err
 	}
-	s := Subject{IsIn: matcher.IsIn, Matcher: matcher, Marks: map[string]bool{}}
-	adjacent := map[string][]string{}
-	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType, OldestFirst: true}) {
+	s := Subject{IsIn: matcher.IsIn, Matcher: matcher, Marks: map[string]bool{}, source: source}
+	successors := map[string][]string{}
+	for n, err := range source.withTerms(stored.SessionType, matcher.Terms()...) {
 		if err != nil {
 			return s, err
 		}
@@ -68,11 +71,13 @@ func Named(st *txn.Snapshot, key, value string) (Subject, error) {
 			s.Sessions = append(s.Sessions, n.Id)
 		}
 		if previous := recorded.ContinuedSession(n.Node); previous != "" {
-			adjacent[n.Id] = append(adjacent[n.Id], previous)
-			adjacent[previous] = append(adjacent[previous], n.Id)
+			successors[previous] = append(successors[previous], n.Id)
 		}
 	}
-	err = s.addUnnamedSessions(st, key, adjacent)
+	if err := s.addUnnamedSessions(key, successors); err != nil {
+		return s, err
+	}
+	err = s.addWaitingTraces(key, value)
 	return s, err
 }
 
@@ -151,7 +156,7 @@ type finder struct {
 	itemsOfTrace map[string]map[string]bool
 	// copies has the members of other sessions that tasks made, by session.
 	copies map[string]map[string]bool
-	// threads has the sessions by the digest of their key. It is nil until one is needed.
+	// threads has the sessions by the digest of their key. It is nil until a scan needs one.
 	threads map[string][]string
 	// nodeMarks and turnMarks are the less important LateMarks.
 	nodeMarks, turnMarks [][]byte
@@ -176,7 +181,14 @@ func newFinder(st *txn.Snapshot, s Subject) *finder {
 }
 
 // Find returns the records of a subject. It follows copies until it finds no more.
-func Find(st *txn.Snapshot, s Subject) (*Findings, error) {
+// A subject from [Named] must come from the same snapshot.
+func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
+	if s.source == nil {
+		s.source, err = Open(st)
+		if err != nil {
+			return nil, err
+		}
+	}
 	f := newFinder(st, s)
 	for _, id := range s.Deleted {
 		f.ByID[id] = &Finding{ID: id, Action: Erase}

@@ -22,7 +22,7 @@ func (f *finder) searchRecords() {
 		f.unmatchedRecords = 0
 		unmatched = f.Matcher.Unmatched
 	}
-	for n := range f.each(stored.WithOwnSubjects(f.st.Graph)) {
+	for n := range f.ownRecords {
 		if !f.erases(n.Id) {
 			f.decide(n)
 		}
@@ -32,6 +32,20 @@ func (f *finder) searchRecords() {
 		if f.Matcher != nil && f.ByID[n.Id] == nil {
 			f.Matcher.CountUnmatched(n.Node)
 			f.unmatchedRecords = f.Matcher.Unmatched - unmatched
+		}
+	}
+}
+
+// ownRecords yields the records whose subjects are not those of a session.
+func (f *finder) ownRecords(yield func(stored.Node) bool) {
+	for _, k := range stored.Kinds() {
+		if k.Subjects != stored.OwnAndSources {
+			continue
+		}
+		for n := range f.each(f.source.ofKind(k.Type)) {
+			if n.Record.Session == 0 && !yield(n) {
+				return
+			}
 		}
 	}
 }

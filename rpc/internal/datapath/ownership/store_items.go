@@ -3,6 +3,7 @@ package ownership
 // This file decides whether a store item that the subject's run wrote is also another user's.
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -61,44 +62,51 @@ func (f *finder) hasOtherReader(n *pb.Node) bool {
 
 // sessionsOfThreads returns the sessions whose keys have some digests, except for the subject's own keys.
 func (f *finder) sessionsOfThreads(digests []string) (ids []string) {
+	noKey := f.st.Digester().Digest(stored.SessionKeyMetadata, "") // the index has no term for an absent entry
 	for _, digest := range digests {
 		if f.isOwn(digest) {
 			continue
 		}
+		if f.source.Indexed() && digest != noKey {
+			ids = append(ids, f.byThread(f.source.withTerms(stored.SessionType, digest))[digest]...)
+			continue
+		}
 		if f.threads == nil {
-			f.loadThreads()
+			f.threads = f.byThread(f.source.all(stored.SessionType))
 		}
 		ids = append(ids, f.threads[digest]...)
 	}
 	return ids
 }
 
-func (f *finder) loadThreads() {
-	f.threads = map[string][]string{}
+// byThread returns the ids of some sessions by the digest of their key.
+func (f *finder) byThread(sessions iter.Seq2[stored.Node, error]) map[string][]string {
+	threads := map[string][]string{}
 	d := f.st.Digester()
-	for n := range f.each(stored.Walk(f.st.Graph, graph.Walk{Type: stored.SessionType})) {
+	for n := range f.each(sessions) {
 		key := n.GetSession().Metadata[stored.SessionKeyMetadata]
 		digests := []string{d.Digest(stored.SessionKeyMetadata, key)}
 		if mask.In(key) {
 			digests = d.Under(stored.SessionKeyMetadata, f.digestsOf(n.Node))
 		}
 		for _, digest := range digests {
-			f.threads[digest] = append(f.threads[digest], n.Id)
+			threads[digest] = append(threads[digest], n.Id)
 		}
 	}
+	return threads
 }
 
 // SharedItems returns a test for the store items that others than their last writer's user wrote or read. An export
 // states that, because it lacks the digests that show it.
 func SharedItems(st *txn.Snapshot) func(*pb.Node) (bool, error) {
-	f := newFinder(st, Subject{})
+	f := newFinder(st, Subject{source: Scan(st)})
 	return func(n *pb.Node) (bool, error) {
 		m := stored.Memory(n)
 		if !stored.IsStoreItem(n) || len(m.SessionIds) == 0 {
 			return stored.IsStoreItem(n) && f.isShared(n), f.err
 		}
 		threads := f.threads
-		f = newFinder(st, Subject{})
+		f = newFinder(st, Subject{source: f.source})
 		f.threads = threads
 		f.addIdentity(f.session(m.SessionIds[0]))
 		if names := n.Recording.Ownership.GetUsers(); !f.hasUser && len(names) > 0 { // the session was deleted

@@ -105,11 +105,6 @@ func AppendFields(b []byte, fields []string) []byte {
 	return b
 }
 
-// WithOwnSubjects yields the records whose subjects are not those of a session.
-func WithOwnSubjects(v graph.View) iter.Seq2[Node, error] {
-	return OutsideSessions(v, func(k *Kind) bool { return k.Subjects == OwnAndSources })
-}
-
 // OutsideSessions yields the records of some kinds that belong to no session, oldest first within each kind. It stops
 // after an error.
 func OutsideSessions(v graph.View, selected func(*Kind) bool) iter.Seq2[Node, error] {

@@ -76,7 +76,7 @@ func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMas
 	undecided := false
 	for name, wanted := range m.digests {
 		key := keyOf(wanted)
-		known := slices.ContainsFunc(digests, func(digest string) bool { return keyOf(digest) == key })
+		known := hasKey(digests, key)
 		lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
 		undecided = undecided || lost || !known && (mayBeMasked || mask.In(metadata[name]))
 	}

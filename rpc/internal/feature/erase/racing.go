@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -37,7 +38,11 @@ func (p *erasurePlan) racingSessions(st *txn.Snapshot) (ids []string, _ error) {
 	for _, s := range p.Sessions {
 		planned[s.Id] = true
 	}
-	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.SessionType}) {
+	source, err := ownership.Open(st)
+	if err != nil {
+		return nil, err
+	}
+	for n, err := range source.SessionsChangedAfter(graph.Revision(p.BeganAt)) {
 		if err != nil {
 			return nil, err
 		}

@@ -172,7 +172,7 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives b
 	p.AllDeleted = req.GetDeletedBefore() && id == ""
 	s := ownership.Subject{Sessions: []string{id}}
 	if id == "" {
-		s, err = a.named(st, key, value)
+		s, err = named(st, key, value)
 	} else if err = p.addSession(st, id); errors.Is(err, graph.NotFound) && req.GetDeletedBefore() {
 		err = a.addDeletedSession(st, p, id)
 	}

@@ -14,7 +14,6 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -33,7 +32,7 @@ const (
 
 // Owned returns the records of the subject with a metadata entry, as an erasure would find them.
 func (a *Service) Owned(ctx context.Context, st *txn.Snapshot, key, value string) (*ownership.Findings, *subject.Matcher, error) {
-	s, err := a.named(st, key, value)
+	s, err := named(st, key, value)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -42,20 +41,13 @@ func (a *Service) Owned(ctx context.Context, st *txn.Snapshot, key, value string
 	return findings, s.Matcher, err
 }
 
-// named returns the subject with a metadata entry, with the marks of the traces that name it but may have no call yet.
-func (a *Service) named(st *txn.Snapshot, key, value string) (ownership.Subject, error) {
-	s, err := ownership.Named(st, key, value)
+// named returns the subject with a metadata entry.
+func named(st *txn.Snapshot, key, value string) (ownership.Subject, error) {
+	source, err := ownership.Open(st)
 	if err != nil {
-		return s, err
+		return ownership.Subject{}, err
 	}
-	if key == subject.User { // a span names its user under this key only
-		key = recorded.UserMetadata
-	}
-	traceIDs, err := ingest.TracesOfSubject(st, key, value)
-	for _, id := range traceIDs {
-		s.Marks[string(recorded.TraceMark(id))] = true
-	}
-	return s, err
+	return ownership.Named(source, key, value)
 }
 
 // archiveReader returns a function that reads an archive without restoring it.

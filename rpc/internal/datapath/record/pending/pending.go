@@ -59,8 +59,10 @@ type Entry struct {
 	NodeIDs []string
 }
 
-func sealer(d *txn.Draft) cipher.AEAD {
-	key := sha256.Sum256(slices.Concat([]byte("pending"), d.Digests().Secret))
+func sealer(d *txn.Draft) cipher.AEAD { return newAEAD(d.Digests().Secret) }
+
+func newAEAD(secret []byte) cipher.AEAD {
+	key := sha256.Sum256(slices.Concat([]byte("pending"), secret))
 	block, _ := aes.NewCipher(key[:])              // the key has a valid length
 	aead, _ := cipher.NewGCMWithRandomNonce(block) // the block is AES
 	return aead
@@ -130,7 +132,7 @@ func Load(snap *txn.Snapshot, traceIDs []string) (all []*Entry, err error) {
 // Expired returns some of what has waited for TTL, oldest first.
 func Expired(t *txn.Txn) (all []*Entry, err error) {
 	err = txn.RunDraft(t, func(d *txn.Draft) {
-		for some := range storedUntil(d, d.Snap.Now.Add(-TTL).UnixNano()) {
+		for some := range storedUntil(d, All(d.View), d.Snap.Now.Add(-TTL).UnixNano()) {
 			all = some
 			break
 		}
@@ -138,10 +140,18 @@ func Expired(t *txn.Txn) (all []*Entry, err error) {
 	return all, err
 }
 
-// Each visits all that waits in a tenant.
-func Each(snap *txn.Snapshot, visit func(*Entry)) error {
+// All yields the pending nodes of a tenant, oldest first.
+func All(v graph.View) iter.Seq2[stored.Node, error] {
+	return stored.Walk(v, graph.Walk{Type: stored.PendingType, OldestFirst: true})
+}
+
+// Read returns the entry in one node. Its Data is nil unless the node holds all of it. secret is the tenant's for calls.
+func Read(secret []byte, n *pb.Node) *Entry { return unseal(newAEAD(secret), []*pb.Node{n})[0] }
+
+// Each visits the entries in some nodes, which are in the order of [All].
+func Each(snap *txn.Snapshot, nodes iter.Seq2[stored.Node, error], visit func(*Entry)) error {
 	d := snap.Draft()
-	for some := range storedUntil(d, math.MaxInt64) {
+	for some := range storedUntil(d, nodes, math.MaxInt64) {
 		for _, entry := range some {
 			visit(entry)
 		}
@@ -150,27 +160,27 @@ func Each(snap *txn.Snapshot, visit func(*Entry)) error {
 }
 
 // storedUntil yields what was stored up to a time, oldest first, in portions of bounded size.
-func storedUntil(d *txn.Draft, until int64) iter.Seq[[]*Entry] {
+func storedUntil(d *txn.Draft, oldestFirst iter.Seq2[stored.Node, error], until int64) iter.Seq[[]*Entry] {
 	return func(yield func([]*Entry) bool) {
 		var nodes []*pb.Node
 		var bytes int
 		var last int64
 		aead := sealer(d)
-		for e, err := range d.View.Walk(graph.Walk{Type: stored.PendingType, OldestFirst: true}) {
-			if !d.OK(err) || e.Time > until {
+		for n, err := range oldestFirst {
+			if !d.OK(err) || graph.Time(n.Node) > until {
 				break
 			}
-			if (len(nodes) >= nodesAtOnce || bytes > maxBytes) && e.Time != last { // the pieces of one command stay together
+			if (len(nodes) >= nodesAtOnce || bytes > maxBytes) && graph.Time(n.Node) != last { // the pieces of one command stay together
 				if !yield(unseal(aead, nodes)) {
 					return
 				}
 				nodes = nil
 				bytes = 0
 			}
-			if n := d.Decode(d.View.NodeAt(e.Position)); n != nil && !stored.HasKey(n, recorded.AnyIncompleteKey()) {
-				nodes = append(nodes, n)
+			if !stored.HasKey(n.Node, recorded.AnyIncompleteKey()) {
+				nodes = append(nodes, n.Node)
 				bytes += len(n.GetRecording().GetPending())
-				last = e.Time
+				last = graph.Time(n.Node)
 			}
 		}
 		yield(unseal(aead, nodes))
@@ -234,7 +244,7 @@ func putWithinLimits(d *txn.Draft, entries []*Entry) {
 func Put(d *txn.Draft, g *Entry) { put(d, sealer(d), g) }
 
 // DataOf returns the data of an entry that is one node.
-func DataOf(d *txn.Draft, n *pb.Node) []byte { return unseal(sealer(d), []*pb.Node{n})[0].Data }
+func DataOf(d *txn.Draft, n *pb.Node) []byte { return Read(d.Digests().Secret, n).Data }
 
 func put(d *txn.Draft, aead cipher.AEAD, g *Entry) {
 	keys := [][]byte{graph.PendingKey(recorded.TraceKey(g.TraceID))}
