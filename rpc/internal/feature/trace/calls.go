@@ -1,10 +1,11 @@
 package trace
 
-// This file connects spans with their calls, and serves the traces that have only calls.
+// This file connects spans with their calls, and serves the traces whose calls have no spans.
 
 import (
 	"cmp"
 	"context"
+	"iter"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -15,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
-// getDerived is GetTrace for a trace without stored spans. It returns nil if there is no such trace or span.
+// getDerived is GetTrace for a trace without model spans. It returns nil if there is no such trace or span.
 func (s *Service) getDerived(ctx context.Context, req *pb.GetTraceRequest) (reply *pb.Trace, err error) {
 	err = s.Index.ReadLocal(ctx, func(st *txn.Snapshot, r *usage.Reader) (err error) {
 		var span *pb.Node
@@ -28,11 +29,52 @@ func (s *Service) getDerived(ctx context.Context, req *pb.GetTraceRequest) (repl
 			})
 		}
 		if err == nil && strings.EqualFold(stored.TraceID(span), req.TraceId) {
-			reply, err = (&page{ctx: ctx, state: st}).get(req, span, r.DerivedSpans)
+			p := &page{ctx: ctx, state: st}
+			reply, err = p.get(req, span, byStart(p.storedSpans, r.DerivedSpans))
 		}
 		return err
 	})
 	return reply, err
+}
+
+// byStart merges two sources.
+func byStart(first, second spanSource) spanSource {
+	return func(traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
+		return func(yield func(stored.Node, error) bool) {
+			next, stop := iter.Pull2(first(traceID, after))
+			defer stop()
+			head, headErr, more := next()
+			for n, err := range second(traceID, after) {
+				for ; more && txn.ComparePlaces(placeOf(head), placeOf(n)) < 0; head, headErr, more = next() {
+					if !yield(head, headErr) {
+						return
+					}
+				}
+				if !yield(n, cmp.Or(headErr, err)) {
+					return
+				}
+			}
+			for more && yield(head, headErr) {
+				head, headErr, more = next()
+			}
+		}
+	}
+}
+
+func placeOf(span stored.Node) graph.Place {
+	return graph.Place{Time: stored.Span(span.Node).GetStartTime().AsTime().UnixNano(), Position: span.Record.Position}
+}
+
+// mayLackModelSpans reports whether a trace has a call that no model span seems to show. It spares other traces a wait
+// for the index, which decides, and also meets any error again.
+func mayLackModelSpans(t recorded.Trace) bool {
+	response, err := stored.First(stored.Lookup(t.View, recorded.TraceKey(t.ID)))
+	if response == nil {
+		return err != nil
+	}
+	call := stored.Call(response)
+	span, _ := t.Span(call.GetSpanId())
+	return stored.Span(span).GetKind() != "llm" && len(call.GetReports()) <= 1
 }
 
 // mayBeDerived reports whether an id can be that of a derived span. It spares most unknown ids a wait for the index.

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -150,4 +151,43 @@ func BenchmarkListTraces(b *testing.B) {
 			})
 		}
 	}
+}
+
+func TestATraceWithoutModelSpansShowsItsCallsAmongItsSpans(t *testing.T) {
+	g := txntest.New(t, usage.Consumer(nil))
+	service := &trace.Service{Graph: g, Index: &usage.Service{Graph: g}}
+	addSpan := func(kind string, second int64) {
+		s := &pb.StoredSpan{TraceId: "t", SpanId: kind, Name: kind, Kind: kind, StartTime: &timestamppb.Timestamp{Seconds: second}}
+		write(t, g.Engine, record.Batch{Spans: []*request.Span{{StoredSpan: s}}})
+	}
+	wantSteps := func(want ...string) {
+		t.Helper()
+		var paged, listed []string
+		for req := (&pb.GetTraceRequest{TraceId: "t", PageSize: 1}); paged == nil || req.PageToken != ""; {
+			page := txntest.Must(service.GetTrace(t.Context(), req))(t)
+			paged = append(paged, page.Spans[0].Name)
+			req.PageToken = page.NextPageToken
+			txntest.Must(service.GetTrace(t.Context(), &pb.GetTraceRequest{TraceId: "t", SpanId: page.Spans[0].SpanId}))(t)
+		}
+		for _, req := range []*pb.ListSpansRequest{{TraceId: "t"}, {OrderBy: "time"}} {
+			for _, s := range slices.Backward(txntest.Must(service.ListSpans(t.Context(), req))(t).Spans) {
+				listed = append(listed, s.Name)
+			}
+		}
+		if !slices.Equal(paged, want) || !slices.Equal(listed, slices.Concat(want, want)) {
+			t.Errorf("the pages have %v and the two lists %v, want %v in each", paged, listed, want)
+		}
+	}
+	write(t, g.Engine, record.Batch{Calls: []*request.Call{{
+		TraceID: "t", SpanID: "llm", Model: "gpt-4o", Start: time.Unix(2, 0), End: time.Unix(3, 0),
+		Input:  []message.Message{message.NewText(message.User, "question")},
+		Output: []message.Message{{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "1", Name: "search"}}}},
+	}}})
+	addSpan("agent", 1)
+	addSpan("chain", 5)
+	wantSteps("agent", "gpt-4o", "search", "chain")
+	addSpan("tool", 4)
+	wantSteps("agent", "gpt-4o", "tool", "chain")
+	addSpan("llm", 2)
+	wantSteps("agent", "llm", "tool", "chain")
 }

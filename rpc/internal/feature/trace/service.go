@@ -78,9 +78,16 @@ func (s *Service) GetTrace(ctx context.Context, req *pb.GetTraceRequest) (*pb.Tr
 	if err != nil {
 		return nil, err
 	}
-	return p.get(req, span, func(id string, after *graph.Place) iter.Seq2[stored.Node, error] {
-		return recorded.SpansWithFacts(p.view(), st.Graph, id, after)
-	})
+	if req.SpanId == "" && mayLackModelSpans(recorded.Trace{View: p.view(), ID: stored.TraceID(span)}) {
+		if reply, err := s.getDerived(ctx, req); reply != nil || err != nil {
+			return reply, err
+		}
+	}
+	return p.get(req, span, p.storedSpans)
+}
+
+func (p *page) storedSpans(traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
+	return recorded.SpansWithFacts(p.view(), p.state.Graph, traceID, after)
 }
 
 // A spanSource yields the spans of a trace by their start, after a place unless that is nil.
@@ -207,7 +214,7 @@ func (p *page) add(n stored.Node) error {
 		p.reply.Archived = true
 		p.reply.Warnings = recorded.AddRestoreHint(p.reply.Warnings, span.SessionId)
 	}
-	p.last = graph.Place{Time: span.StartTime.AsTime().UnixNano(), Position: n.Record.Position}
+	p.last = placeOf(n)
 	return txn.CallOf(p.ctx).ReserveReply(p.bytes)
 }
 

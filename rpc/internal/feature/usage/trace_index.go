@@ -155,6 +155,9 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 	labels.setLabels(span.Labels)
 	value := w.putCommon(partSpans, &labels)
 	w.putEntry(partSpanEnd, ^end, noValue)
+	if span.Kind == "llm" || span.Kind == "tool" {
+		w.count(kindTracePart, w.trace.part(partSpanKinds), []byte(span.Kind))
+	}
 	rank := appendOrdered(appendOrdered(appendFlag(w.trace.part(partRoot), span.ParentSpanId != ""), start), ^end)
 	w.put(kindTracePart, appendText(rank, span.SpanId), value)
 	w.putText(partName, attribute("langfuse.trace.name"))

@@ -41,6 +41,7 @@ const (
 	partFailure                   // is no span, end, node
 	partSessions                  // session → count
 	partLabels                    // environment, release, tags → count
+	partSpanKinds                 // "llm" or "tool" → count
 )
 
 // part returns the prefix of the entries of a part, with capacity for the rest of most keys.

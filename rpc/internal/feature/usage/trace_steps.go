@@ -1,6 +1,6 @@
 package usage
 
-// This file reads the steps of traces as spans. In a trace without stored spans, each call and tool invocation is read as
+// This file reads the steps of traces as spans. In a trace without model spans, each call and tool invocation is read as
 // a derived span: a node that is never stored, and whose span id is its node id.
 
 import (
@@ -53,7 +53,8 @@ type stepListing struct {
 	traceSearch
 	req *pb.ListSpansRequest
 	// row is that of the last trace that was needed. Neighbors in time often share it.
-	row traceRow
+	row     traceRow
+	derives derivedKinds
 }
 
 func (l *stepListing) find() error {
@@ -61,8 +62,11 @@ func (l *stepListing) find() error {
 		return l.scan(kindStepTime, nil, l.matches)
 	}
 	return l.eachListed(func(row *traceRow) error {
-		if row.isSpan {
-			return l.scan(kindTracePart, row.trace.part(partSpans), l.matches)
+		if err := l.scan(kindTracePart, row.trace.part(partSpans), l.matches); err != nil {
+			return err
+		}
+		if derives, err := l.derivedKindsOf(row); err != nil || !derives.calls {
+			return err
 		}
 		return l.scan(kindTracePart, row.trace.part(partCallsAndTools), l.matches)
 	})
@@ -75,26 +79,70 @@ func (l *stepListing) matches(value []byte) (_ bool, err error) {
 		return false, d.err
 	}
 	if !t.isSpan || !l.Labels.IsZero() {
-		if l.row.trace != t.trace {
-			l.row, err = l.traceRow(t.trace)
-		}
-		if err != nil || l.row.isSpan != t.isSpan || !l.hasLabels(&l.row) {
+		if err := l.loadTrace(t.trace); err != nil {
 			return false, err
+		}
+		isShown := t.isSpan || l.derives.has(t.observationType)
+		if !isShown || !l.hasLabels(&l.row) {
+			return false, nil
 		}
 	}
 	return l.inScope(t.session)
+}
+
+func (l *stepListing) loadTrace(trace traceKey) (err error) {
+	if l.row.trace == trace {
+		return nil
+	}
+	l.row, err = l.traceRow(trace)
+	if err != nil {
+		return err
+	}
+	l.derives, err = l.derivedKindsOf(&l.row)
+	return err
+}
+
+// derivedKinds says which steps of a trace are read as derived spans, because no stored span can stand for them.
+type derivedKinds struct{ calls, tools bool }
+
+func (k derivedKinds) has(observationType string) bool {
+	if observationType == stored.ObservationType("", "tool") {
+		return k.tools
+	}
+	return k.calls
+}
+
+func (r *Reader) derivedKindsOf(row *traceRow) (derivedKinds, error) {
+	if !row.isSpan {
+		return derivedKinds{calls: true, tools: true}, nil
+	}
+	modelSpans, err := getRow(r.Rows, kindTracePart, append(row.trace.part(partSpanKinds), "llm"...))
+	if err != nil || modelSpans != nil {
+		return derivedKinds{}, err
+	}
+	toolSpans, err := getRow(r.Rows, kindTracePart, append(row.trace.part(partSpanKinds), "tool"...))
+	return derivedKinds{calls: true, tools: toolSpans == nil}, err
 }
 
 // DerivedSpans yields the derived spans of a trace by their start, after a place unless that is nil.
 func (r *Reader) DerivedSpans(traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
 	return func(yield func(stored.Node, error) bool) {
 		row, err := r.findTrace(traceID)
+		if err != nil {
+			yield(stored.Node{}, err)
+			return
+		}
+		derives, err := r.derivedKindsOf(&row)
 		rows := derived.Range{Kind: kindTracePart, Prefix: row.trace.part(partCallsAndTools)}
 		if after != nil {
 			rows.From = append(row.trace.part(partCallsAndTools), placeKey(graph.Place{Time: after.Time, Position: after.Position + 1})...)
 		}
-		if err == nil && !row.isSpan {
-			err = scanRows(r.Rows, rows, func(key, _ []byte) (bool, error) {
+		if err == nil && derives.calls {
+			err = scanRows(r.Rows, rows, func(key, value []byte) (bool, error) {
+				d := decoder{rest: value}
+				if !derives.has(d.traceStep().observationType) {
+					return true, d.err
+				}
 				n, err := r.spanAt(lastPosition(key))
 				return err == nil && yield(n, nil), err
 			})
@@ -112,10 +160,15 @@ func (r *Reader) DerivedSpan(id string) (*pb.Node, error) {
 		return nil, err
 	}
 	n, err := r.spanAt(rec.Position)
-	if err != nil {
+	if err != nil || n.GetType() == spanType {
 		return nil, err
 	}
-	if row, err := r.traceRow(traceKeyOf(stored.TraceID(n.Node))); err != nil || row.Position == 0 || row.isSpan {
+	row, err := r.traceRow(traceKeyOf(stored.TraceID(n.Node)))
+	if err != nil || row.Position == 0 {
+		return nil, err
+	}
+	derives, err := r.derivedKindsOf(&row)
+	if err != nil || !derives.has(stored.ObservationType("", stored.Span(n.Node).GetKind())) {
 		return nil, err
 	}
 	return n.Node, nil
