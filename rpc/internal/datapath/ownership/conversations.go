@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 // addUnnamedSessions extends a subject with a metadata key along its conversations, up to a session with a user or with that
@@ -132,7 +133,7 @@ func (f *finder) sessionsOfConversations(ids map[string]bool) iter.Seq[stored.No
 		}
 	}
 	all = slices.DeleteFunc(all, func(n stored.Node) bool { return n.GetSession() == nil })
-	slices.SortFunc(all, func(a, b stored.Node) int { return comparePlaces(placeOf(b), placeOf(a)) })
+	slices.SortFunc(all, func(a, b stored.Node) int { return txn.ComparePlaces(placeOf(b), placeOf(a)) })
 	return slices.Values(all)
 }
 

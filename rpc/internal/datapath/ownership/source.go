@@ -3,7 +3,6 @@ package ownership
 // This file selects the records that the search examines.
 
 import (
-	"cmp"
 	"encoding/binary"
 	"iter"
 	"slices"
@@ -108,7 +107,7 @@ func (s *Source) oldestFirst(positions []graph.Position) iter.Seq2[graph.Positio
 				places = append(places, placeOf(n))
 			}
 		}
-		slices.SortFunc(places, comparePlaces)
+		slices.SortFunc(places, txn.ComparePlaces)
 		for _, place := range slices.Compact(places) {
 			if !yield(place.Position, nil) {
 				return
@@ -119,8 +118,4 @@ func (s *Source) oldestFirst(positions []graph.Position) iter.Seq2[graph.Positio
 
 func placeOf(n stored.Node) graph.Place {
 	return graph.Place{Time: graph.Time(n.Node), Position: n.Record.Position}
-}
-
-func comparePlaces(a, b graph.Place) int {
-	return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Position, b.Position))
 }
