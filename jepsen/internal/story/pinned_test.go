@@ -20,8 +20,9 @@ import (
 )
 
 var (
-	update  = flag.Bool("update", false, "rewrite the pinned graphs")
-	dumpDir = flag.String("dump", "", "write the text of each pinned graph to this directory")
+	update    = flag.Bool("update", false, "rewrite the pinned graphs")
+	dumpDir   = flag.String("dump", "", "write the text of each pinned graph to this directory")
+	onCluster = flag.Bool("cluster", false, "record the pinned graphs through three nodes in turn")
 )
 
 const (
@@ -162,7 +163,11 @@ func checkPins(t *testing.T, group string, recordings []recording) {
 	t.Parallel()
 	s := &server{ctx: t.Context(), binary: serverBinary(t), dir: t.TempDir(), vault: t.TempDir(), client: &http.Client{}}
 	defer s.kill()
-	s.startNode(s.tempDir(), "--search", "off")
+	if *onCluster {
+		s.startCluster()
+	} else {
+		s.startNode(s.tempDir(), "--search", "off")
+	}
 	var got []string
 	for i, r := range recordings {
 		text := s.record(fmt.Sprint("tenant-", i), r)
