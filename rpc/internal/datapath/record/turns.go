@@ -66,7 +66,9 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 	if m.Name != "" {
 		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
 	}
-	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata}}
+	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{
+		SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata,
+	}}
 	n.Recording.Inferred = true
 	n.Recording.Unstated = []string{recorded.ModelField, recorded.TemperatureField}
 	if i == len(c.Turns)-1 {

@@ -89,7 +89,8 @@ func replacesInput(d *txn.Draft, c *request.Call, modelCall *pb.ModelCall) bool 
 		return 0 < n && n < len(c.Input)
 	}
 	return modelCall.SpanId == c.SpanID &&
-		c.Update.Wins(keptSpan(d, c.TraceID, c.SpanID), recorded.ObservationPrefix+"input") && dedup.Differ(modelCall.InputDigest, request.Prepare(d, c).InputDigest)
+		c.Update.Wins(keptSpan(d, c.TraceID, c.SpanID), recorded.ObservationPrefix+"input") &&
+		dedup.Differ(modelCall.InputDigest, request.Prepare(d, c).InputDigest)
 }
 
 // clearUpdated removes from a response the values that an update replaces, so that the update completes it like any report.

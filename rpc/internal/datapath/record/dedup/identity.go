@@ -25,7 +25,8 @@ func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
 		exact = c.ChoiceKey(c.SpanID)
 	case c.CallID == "":
 		exact = d.Digests().Sum("content", c.SessionKey, c.SessionID, c.Service, c.TraceID, c.PreviousCallID, c.Model, c.Error, choice,
-			string(c.InputDigest), string(c.OutputDigest), message.JSONText(c.Usage), stored.Timestamp(c.Start).AsTime().String(), stored.Timestamp(c.End).AsTime().String())
+			string(c.InputDigest), string(c.OutputDigest), message.JSONText(c.Usage),
+			stored.Timestamp(c.Start).AsTime().String(), stored.Timestamp(c.End).AsTime().String())
 	}
 	return exact, byID
 }

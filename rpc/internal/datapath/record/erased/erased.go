@@ -150,7 +150,9 @@ func CheckScore(d *txn.Draft, n *pb.Node, sessionKeys [][]byte) error {
 		return check(d, recorded.CallMark(s.CallId), undated, "call_id", "the call with this id")
 	case s.ResponseId != "":
 		const what = "this response"
-		return cmp.Or(check(d, recorded.NodeMark(s.ResponseId), undated, "response_id", what), check(d, recorded.CallMark(s.ResponseId), undated, "response_id", what))
+		return cmp.Or(
+			check(d, recorded.NodeMark(s.ResponseId), undated, "response_id", what),
+			check(d, recorded.CallMark(s.ResponseId), undated, "response_id", what))
 	}
 	return nil
 }

@@ -92,7 +92,8 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 	}
 	if s := r.Span; s != nil {
 		for _, key := range [][]byte{
-			recorded.ChoiceKey(s.TraceId, s.SpanId, 0), recorded.ExecutionKey(s.TraceId, s.SpanId), recorded.TraceKey(s.TraceId), recorded.ObservationKey(s.SpanId),
+			recorded.ChoiceKey(s.TraceId, s.SpanId, 0), recorded.ExecutionKey(s.TraceId, s.SpanId),
+			recorded.TraceKey(s.TraceId), recorded.ObservationKey(s.SpanId),
 		} {
 			p.spanKeys[string(key)] = true
 		}

@@ -28,7 +28,11 @@ func Create(d *txn.Draft, c *request.Prepared, previous *txn.Session) (*txn.Sess
 func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, rollover *pb.Rollover) (*txn.Session, error) {
 	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
-	n := &pb.Node{Id: id, Type: stored.SessionType, SessionId: id, NodeData: &pb.Node_Session{Session: data}, Recording: &pb.Recording{KeyId: d.Digests().KeyID()}}
+	n := &pb.Node{
+		Id: id, Type: stored.SessionType, SessionId: id,
+		NodeData:  &pb.Node_Session{Session: data},
+		Recording: &pb.Recording{KeyId: d.Digests().KeyID()},
+	}
 	if c.SessionKey != "" {
 		data.Metadata[recorded.SessionKeyMetadata] = c.SessionKey
 	}
@@ -91,7 +95,8 @@ func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *reque
 	}
 	n := d.Edit(current)
 	if n == nil {
-		notes.Warn(recorded.HeldReason, "the session is under a legal hold, so no filter or erasure finds it by the new metadata; send that again after the release")
+		notes.Warn(recorded.HeldReason,
+			"the session is under a legal hold, so no filter or erasure finds it by the new metadata; send that again after the release")
 		return nil
 	}
 	warnIfSecondUser(d, session, notes, present, current.GetSession().GetMetadata())
