@@ -52,14 +52,14 @@ func (f foldedText) original(part recorded.ByteRange) recorded.ByteRange {
 	if part.Start >= part.End || part.End > len(f.text) {
 		return recorded.ByteRange{}
 	}
-	return recorded.ByteRange{int(f.starts[part.Start]), int(f.ends[part.End-1])}
+	return recorded.ByteRange{Start: int(f.starts[part.Start]), End: int(f.ends[part.End-1])}
 }
 
 // folded is the inverse of original.
 func (f foldedText) folded(part recorded.ByteRange) recorded.ByteRange {
 	start, _ := slices.BinarySearch(f.starts, int32(part.Start))
 	end, _ := slices.BinarySearch(f.starts, int32(part.End))
-	return recorded.ByteRange{start, end}
+	return recorded.ByteRange{Start: start, End: end}
 }
 
 // mayHaveBlock reports whether a text has the name of a recall block's tag. Its brackets may be escaped.
@@ -77,7 +77,7 @@ func (f foldedText) blocks() (all []recorded.ByteRange) {
 		}
 		end := from + length + len(graph.RecalledClose)
 		if start := strings.LastIndex(f.text[from:end], graph.RecalledOpen); start >= 0 {
-			all = append(all, recorded.ByteRange{from + start, end})
+			all = append(all, recorded.ByteRange{Start: from + start, End: end})
 		}
 		from = end
 	}
@@ -128,7 +128,7 @@ func findPassages(d *keyed.Digester, f foldedText, wanted []fingerprint) iter.Se
 					continue
 				}
 				end := min(at+length, len(f.text))
-				if !yield(digest, recorded.ByteRange{at, end}) {
+				if !yield(digest, recorded.ByteRange{Start: at, End: end}) {
 					return
 				}
 				at = end - 1

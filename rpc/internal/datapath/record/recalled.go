@@ -127,7 +127,7 @@ func (l *linker) find(text string) (links []*pb.RecalledPassage) {
 			l.draft.OK(l.draft.Txn.RequireDeferred())
 		}
 		for _, item := range l.choose(reads) {
-			add(item, recorded.ByteRange{block.Start + item.Text.Start, block.Start + item.Text.End}, true)
+			add(item, recorded.ByteRange{Start: block.Start + item.Text.Start, End: block.Start + item.Text.End}, true)
 		}
 	}
 	seen := map[string]bool{}
@@ -168,7 +168,7 @@ func (l *linker) findListed(text string) (links []*pb.RecalledPassage) {
 		if value == "" || offset < 0 {
 			continue
 		}
-		at := recorded.ByteRange{match[1] + offset, match[1] + offset}
+		at := recorded.ByteRange{Start: match[1] + offset, End: match[1] + offset}
 		for at.End < end && at.End-at.Start < len(value) && f.text[at.End] == value[at.End-at.Start] {
 			at.End++
 		}

@@ -49,7 +49,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		Model: cmp.Or(req.GetModel(), output.Model, input.Model), FinishReason: req.GetFinishReason(), Error: cmp.Or(req.GetError(), output.Error),
 		Start: v.time("start_time", req.GetStartTime()), End: v.time("end_time", req.GetEndTime()),
 		Agent: req.GetAgent(), Tools: input.Tools, Metadata: req.GetMetadata(), MemoryIDs: req.GetMemoryIds(),
-		Labels: recorded.Labels{req.GetEnvironment(), req.GetRelease(), req.GetTags()}, Documents: req.GetDocuments(),
+		Labels:    recorded.Labels{Environment: req.GetEnvironment(), Release: req.GetRelease(), Tags: req.GetTags()},
+		Documents: req.GetDocuments(),
 	}
 	if tools, _ := v.decode("tools", structpb.NewListValue(req.GetTools()), 0).([]any); len(tools) > 0 {
 		c.Tools = tools
