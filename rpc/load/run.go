@@ -181,8 +181,11 @@ func (o *Options) fill() (Workload, error) {
 	add(o.Connections < 1 || o.Connections > max(o.Clients, 1), "connections are %d, 1 to %d: one for each client at the most", o.Connections, o.Clients)
 	add(o.Connections < nodes, "connections are %d, at least one to each of %d addresses", o.Connections, nodes)
 	add(o.Size < 1 || o.Size > MaxSize, "size is %d bytes, 1 to %d", o.Size, MaxSize)
-	add(o.Batch < 0 || o.Batch > 1000, "batch is %d, 1 to 1000", o.Batch)
-	add(w.Name == "traces" && o.Batch > maxTraces, "batch is %d traces, 1 to %d", o.Batch, maxTraces)
+	maxBatch := 1000
+	if w.Name == "traces" {
+		maxBatch = maxTraces
+	}
+	add(o.Batch < 0 || o.Batch > maxBatch, "batch is %d, must be 1 to %d", o.Batch, maxBatch)
 	add(o.Sessions < 1, "sessions are %d, at least 1", o.Sessions)
 	add(o.Preload < 0, "preload is %d", o.Preload)
 	add(o.Rate < 0, "rate is %v calls a second", o.Rate)
