@@ -24,4 +24,5 @@ var unstable = []exception{
 	{`(GET /v1/|\$ )senders`, `\S*\.since is`, "the start of the process"},
 	{`GET /v1/usage/health`, `\S*\.(after|before) is`, "the default range ends now"},
 	{`GET /api/public/media/`, `\.url(Expiry)? is`, "a signed link"},
+	{`(GET /v1/|\$ )encryption`, `\.members\[0\]\.plaintext_bytes is`, "the size of the files, which compactions and index rebuilds change"},
 }
