@@ -29,6 +29,8 @@ const (
 	maxRetrievalsRead = 20 * MaxDocuments
 )
 
+// DocumentKey finds a document in one session.
+//
 // The first lookup key of a document is the digest of all that it says, and the second is that within its session. The
 // others are digests of its source, id and text, which find its copies in other sessions.
 func DocumentKey(sessionID string, digest []byte) []byte {

@@ -66,7 +66,7 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 }
 
 // Draft returns a draft for code that has no transaction, and so runs no plugins.
-func (s *Snapshot) Draft() *Draft { return NewDraft(nil, s) }
+func (st *Snapshot) Draft() *Draft { return NewDraft(nil, st) }
 
 // RunDraft commits what a function plans. It does nothing if apply refuses to change the sessions.
 func RunDraft(t *Txn, plan func(*Draft)) error {

@@ -25,7 +25,7 @@ func (v *Validator) fail(field, format string, args ...any) {
 	}
 }
 
-// text also checks for UTF-8, without which a command could not be encoded.
+// Text checks a length, and for UTF-8, without which a command could not be encoded.
 func (v *Validator) Text(field, s string, most int) {
 	if len(s) > most {
 		v.fail(field, "is %d bytes, at most %d", len(s), most)
