@@ -31,7 +31,7 @@ class Release:
 
 
 def extract(commit: str, checkout: Path) -> Release:
-    archive = subprocess.check_output(["git", "archive", commit, "README.md", "rpc/client"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, "README.md", "docs", "rpc/client"], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=checkout, check=True)
     listed = tomllib.loads(Path(__file__).with_name("exceptions.toml").read_text(encoding="utf-8"))
     failures = {entry["test"]: entry["error"] for entry in listed["fails"] if commit in entry["releases"]}
