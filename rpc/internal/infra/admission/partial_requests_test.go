@@ -170,7 +170,8 @@ func FuzzFrames(f *testing.F) {
 // Connections are closed until enough of the budget is free. Those that hold nothing stay open.
 func TestTheHeaviestConnectionIsClosedFirst(t *testing.T) {
 	var closed []int64
-	tracker := newConnTracker(10_000, func(_ net.Addr, bytes int64) { closed = append(closed, bytes) })
+	// The limit is lowered afterwards. A Read over the limit would evict by the real ages, which depend on scheduling.
+	tracker := newConnTracker(20_000, func(_ net.Addr, bytes int64) { closed = append(closed, bytes) })
 	for _, held := range []int{3000, 100, 0, 4000, 2000} {
 		sent := append(twoOpenStreams(), http2Frame(frameData, 0, 1, message(held)[:max(held, 5)])...)
 		conn := tracker.wrap(fragmentingConn{bytes.NewReader(sent), nil})
@@ -178,7 +179,7 @@ func TestTheHeaviestConnectionIsClosedFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tracker.bytes.Add(500)
+	tracker.limit = 10_000
 	tracker.evict(time.Now().Add(time.Hour))
 	if diff := cmp.Diff([]int64{4000 + partialCost}, closed); diff != "" || tracker.bytes.Load() > 10_000 {
 		t.Errorf("%d bytes are held now; closed, -want +got:\n%s", tracker.bytes.Load(), diff)
