@@ -135,6 +135,10 @@ http:
     - {selector: llm.memory.graph.v1.ScoreService.List, get: "/v1/scores"}
     - {selector: llm.memory.graph.v1.ScoreService.Delete, delete: "/v1/scores/{id}"}
     - {selector: llm.memory.graph.v1.ScoreService.Sources, get: "/v1/score-sources"}
+    - {selector: llm.memory.graph.v1.ScoreService.SetDefinition, post: "/v1/score-definitions", body: "*"}
+    - {selector: llm.memory.graph.v1.ScoreService.ListDefinitions, get: "/v1/score-definitions"}
+    - {selector: llm.memory.graph.v1.ScoreService.DeleteDefinition, delete: "/v1/score-definitions/{name}"}
+    - {selector: llm.memory.graph.v1.ScoreService.FoldLabel, post: "/v1/score-labels:fold", body: "*"}
 
     - {selector: llm.memory.graph.v1.QuarantineService.Create, post: "/v1/quarantines", body: "*"}
     - {selector: llm.memory.graph.v1.QuarantineService.Get, get: "/v1/quarantines/{id}"}
