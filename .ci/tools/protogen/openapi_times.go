@@ -8,7 +8,7 @@ import (
 )
 
 // timeFilters repeats the gateway's list. A test of the gateway compares the document with what it accepts.
-var timeFilters = []string{"after", "before", "active_after", "active_before", "updated_since", "as_of"}
+var timeFilters = []string{"after", "before", "active_after", "active_before", "arrived_after", "arrived_before", "updated_since", "as_of"}
 
 // addTimeZone adds common.yaml's time_zone to the query or the body of an operation that has a time filter there. The filters
 // keep the format date-time, so that generated clients keep their types.

@@ -18,7 +18,7 @@ import (
 const zoneParameter = "time_zone"
 
 // timeFilters are the timestamp fields by which reads select. No write has one.
-var timeFilters = []string{"after", "before", "active_after", "active_before", "updated_since", "as_of"}
+var timeFilters = []string{"after", "before", "active_after", "active_before", "arrived_after", "arrived_before", "updated_since", "as_of"}
 
 func isTimestamp(f protoreflect.FieldDescriptor) bool {
 	return f.Message() != nil && f.Message().FullName() == "google.protobuf.Timestamp"
