@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -155,11 +156,14 @@ func (a *applier) blank(id [RequestIDBytes]byte) error {
 // Events are limited to the given sessions, unless there are none. Idempotency records are not: every one that names a
 // missing record is included. The iteration reads a single snapshot, however long the caller takes.
 func (m *Machine) Traces(t graph.Tenant, sessions map[graph.Position]bool) iter.Seq2[*logpb.EraseTraces, error] {
-	return m.TracesSince(t, sessions, 0)
+	return m.TracesIn(t, sessions, []Revisions{{Last: math.MaxUint64}})
 }
 
-// TracesSince is like [Machine.Traces] for sessions that were all created at or after a revision. It skips older events.
-func (m *Machine) TracesSince(t graph.Tenant, sessions map[graph.Position]bool, since graph.Revision) iter.Seq2[*logpb.EraseTraces, error] {
+// Revisions is an inclusive range of revisions.
+type Revisions struct{ First, Last graph.Revision }
+
+// TracesIn is like [Machine.Traces], but reads only the events in some ranges.
+func (m *Machine) TracesIn(t graph.Tenant, sessions map[graph.Position]bool, ranges []Revisions) iter.Seq2[*logpb.EraseTraces, error] {
 	return func(yield func(*logpb.EraseTraces, error) bool) {
 		snap := m.store.Snapshot()
 		defer snap.Close()
@@ -172,13 +176,16 @@ func (m *Machine) TracesSince(t graph.Tenant, sessions map[graph.Position]bool, 
 			found = &logpb.EraseTraces{}
 			return yield(full, nil)
 		}
-		for event, err := range eventsOf(snap, t, sessions, since) {
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			if found.Events = append(found.Events, event); !passOn(MaxTraces) {
-				return
+		for _, revisions := range ranges {
+			for event, err := range eventsOf(snap, t, sessions, revisions) {
+				if err != nil {
+					yield(nil, err)
+					return
+				}
+				found.Events = append(found.Events, event)
+				if !passOn(MaxTraces) {
+					return
+				}
 			}
 		}
 		for id, err := range outcomesOfGone(snap, t) {
@@ -186,7 +193,8 @@ func (m *Machine) TracesSince(t graph.Tenant, sessions map[graph.Position]bool, 
 				yield(nil, err)
 				return
 			}
-			if found.Outcomes = append(found.Outcomes, id[:]); !passOn(MaxTraces) {
+			found.Outcomes = append(found.Outcomes, id[:])
+			if !passOn(MaxTraces) {
 				return
 			}
 		}
@@ -195,12 +203,15 @@ func (m *Machine) TracesSince(t graph.Tenant, sessions map[graph.Position]bool, 
 }
 
 // eventsOf yields the keys of unerased events that refer to deleted sessions or records.
-func eventsOf(snap *store.Snapshot, t graph.Tenant, sessions map[graph.Position]bool, since graph.Revision) iter.Seq2[*logpb.EventPlace, error] {
-	after := store.EventKey{Revision: max(since, 1) - 1}
+func eventsOf(snap *store.Snapshot, t graph.Tenant, sessions map[graph.Position]bool, in Revisions) iter.Seq2[*logpb.EventPlace, error] {
+	after := store.EventKey{Revision: max(in.First, 1) - 1, Ordinal: math.MaxUint32}
 	wanted := func(session graph.Position) bool { return len(sessions) == 0 || sessions[session] }
 	return func(yield func(*logpb.EventPlace, error) bool) {
 		view := snap.Whole(t)
 		for row, err := range snap.EventsFunc(t, after, wanted) {
+			if row.Key.Revision > in.Last {
+				return
+			}
 			if err == nil && !wanted(row.Session) {
 				continue
 			}

@@ -219,7 +219,7 @@ func (s *Server) derivedConsumers() []derived.Consumer {
 	if !s.cfg.SearchOff {
 		consumers = append(consumers, search.Consumer(s.indexStepBytes()))
 	}
-	return append(consumers, ownership.Consumer())
+	return append(consumers, ownership.Consumer(), erase.EventIndex())
 }
 
 func (s *Server) indexStepBytes() int {

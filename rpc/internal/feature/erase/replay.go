@@ -457,11 +457,15 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 			since = min(since, graph.Revision(erasure.DraftOf(e).FirstRevision)) // 0 if it is unknown
 		}
 	}
-	if slices.ContainsFunc(of, (*logpb.Erasure).GetAllDeleted) {
-		sessions = nil
-		since = 0
+	revisions, err := revisionsOf(a.machine.Store(), t, sessions, since)
+	if err != nil {
+		return err
 	}
-	for found, err := range a.machine.TracesSince(t, sessions, since) {
+	traces := a.machine.TracesIn(t, sessions, revisions)
+	if slices.ContainsFunc(of, (*logpb.Erasure).GetAllDeleted) {
+		traces = a.machine.Traces(t, nil)
+	}
+	for found, err := range traces {
 		if err == nil {
 			err = a.propose(ctx, t, &logpb.Command{Operation: &logpb.Command_EraseTraces{EraseTraces: found}})
 		}

@@ -33,8 +33,8 @@ type Consumer struct {
 	// Optional is true if readers can do without the rows. Such a consumer does not delay [Indexer.Ready]. It must follow the
 	// other consumers, and is built in small steps while those are current.
 	Optional bool
-	// Apply updates the rows of one tenant. The changes are in order of position, each position once. The rows must be a
-	// function of the current nodes, and none may remain of a removed node: erasure relies on that.
+	// Apply updates the rows of one tenant. The changes are in order of position, each position once. Rows that hold anything
+	// of a node's content must be a function of the current nodes: erasure relies on that.
 	Apply func(tx *Tx, changes []Change) error
 	// Refresh rewrites a bounded number of rows that earlier prices have left outdated, and reports whether more remain.
 	// Only a consumer whose readers call [Tx.RequestRefresh] needs it.

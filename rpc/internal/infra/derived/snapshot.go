@@ -7,6 +7,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
+// StoredRows returns a consumer's rows in a snapshot, however far behind they are, or nil if it has none.
+func (c Consumer) StoredRows(sn *store.Snapshot, t graph.Tenant) (*Tx, error) {
+	batch, err := sn.Derived()
+	if err != nil || c.find(batch.Sets) == nil {
+		return nil, err
+	}
+	return newTx(sn, batch, t)
+}
+
 // RowsAt returns a consumer's rows for exactly the nodes of a snapshot, without waiting for the indexer: it applies in
 // memory the changes that the stored rows lack. It returns nil if there are no rows yet, or if they lack more than a step
 // of maxBytes. The result is valid until the snapshot is closed.

@@ -29,6 +29,9 @@ func newTx(nodes *store.Snapshot, batch *store.DerivedBatch, t graph.Tenant) (*T
 	return &Tx{Tenant: t, Secret: nodes.System().Key, View: view, Tombstones: tombstones, nodes: nodes, batch: batch}, err
 }
 
+// Snapshot returns the state after the changes, for a consumer that reads more than the graph.
+func (tx *Tx) Snapshot() *store.Snapshot { return tx.nodes }
+
 // Prices returns the tenant's price table. A consumer gets no change when it is edited.
 func (tx *Tx) Prices() (*logpb.Prices, error) { return tx.nodes.PriceTable(tx.Tenant) }
 
