@@ -109,6 +109,12 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendArchivedRange(b, m), true
 	case *v1.DailyTotal:
 		return appendDailyTotal(b, m), true
+	case *v1.FoldedDigests:
+		return appendFoldedDigests(b, m), true
+	case *v1.ScoreDefinition:
+		return appendScoreDefinition(b, m), true
+	case *v1.ScoreLabel:
+		return appendScoreLabel(b, m), true
 	case *v1.Ownership:
 		return appendOwnership(b, m), true
 	case *v1.ArchivedNode:
@@ -263,6 +269,10 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendImportRequest(b, m), true
 	case *v1.ImportTraffic:
 		return appendImportTraffic(b, m), true
+	case *v1.ImportConversation:
+		return appendImportConversation(b, m), true
+	case *v1.ImportSessionUser:
+		return appendImportSessionUser(b, m), true
 	}
 	return b, false
 }
@@ -385,6 +395,12 @@ func sizeAny(s *sizer, m any) int {
 		return sizeArchivedRange(s, m)
 	case *v1.DailyTotal:
 		return sizeDailyTotal(s, m)
+	case *v1.FoldedDigests:
+		return sizeFoldedDigests(s, m)
+	case *v1.ScoreDefinition:
+		return sizeScoreDefinition(s, m)
+	case *v1.ScoreLabel:
+		return sizeScoreLabel(s, m)
 	case *v1.Ownership:
 		return sizeOwnership(s, m)
 	case *v1.ArchivedNode:
@@ -612,6 +628,12 @@ func decodeAny(d *decoder, m any) {
 		decodeArchivedRange(d, d.end, m)
 	case *v1.DailyTotal:
 		decodeDailyTotal(d, d.end, m)
+	case *v1.FoldedDigests:
+		decodeFoldedDigests(d, d.end, m)
+	case *v1.ScoreDefinition:
+		decodeScoreDefinition(d, d.end, m)
+	case *v1.ScoreLabel:
+		decodeScoreLabel(d, d.end, m)
 	case *v1.Ownership:
 		decodeOwnership(d, d.end, m)
 	case *v1.ArchivedNode:
@@ -1245,6 +1267,14 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 		v := w.DailyTotal
 		b = putMessage(putVarint(b, 1210), v, appendDailyTotal)
 	}
+	if w, _ := m.Kind.(*v1.Recording_FoldedDigests); w != nil {
+		v := w.FoldedDigests
+		b = putMessage(putVarint(b, 1602), v, appendFoldedDigests)
+	}
+	if w, _ := m.Kind.(*v1.Recording_ScoreDefinition); w != nil {
+		v := w.ScoreDefinition
+		b = putMessage(putVarint(b, 1610), v, appendScoreDefinition)
+	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
 	}
@@ -1256,6 +1286,9 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	}
 	if v := m.Rollover; v != nil {
 		b = putMessage(putVarint(b, 1466), v, appendRollover)
+	}
+	if v := m.Folded; v {
+		b = putBool(putVarint(b, 1616), v)
 	}
 	return b
 }
@@ -1368,6 +1401,9 @@ func appendModelCall(b []byte, m *v1.ModelCall) []byte {
 	}
 	if v := m.HourCacheTokens; v != 0 {
 		b = putVarint(putVarint(b, 1136), v)
+	}
+	if v := m.ArrivedAt; v != nil {
+		b = putMessage(putVarint(b, 2082), v, appendTimestamp)
 	}
 	return b
 }
@@ -1590,6 +1626,9 @@ func appendMemory(b []byte, m *v1.Memory) []byte {
 	if v := m.SaidAt; v != nil {
 		b = putMessage(putVarint(b, 802), v, appendTimestamp)
 	}
+	for _, v := range m.Warnings {
+		b = putString(putVarint(b, 2082), v)
+	}
 	return b
 }
 
@@ -1740,6 +1779,9 @@ func appendStoredSpan(b []byte, m *v1.StoredSpan) []byte {
 	}
 	if v := m.Host; len(v) > 0 {
 		b = putString(putVarint(b, 1162), v)
+	}
+	if v := m.StatedUsage; v != nil {
+		b = putMessage(putVarint(b, 186), v, appendTokenUsage)
 	}
 	return b
 }
@@ -2343,6 +2385,63 @@ func appendDailyTotal(b []byte, m *v1.DailyTotal) []byte {
 		b = putVarint(putVarint(b, 8), k)
 		b = putVarint(putVarint(b, 16), v)
 		b = setLength(b, start)
+	}
+	return b
+}
+
+func appendFoldedDigests(b []byte, m *v1.FoldedDigests) []byte {
+	if m == nil {
+		return b
+	}
+	for _, v := range m.Keys {
+		b = putBytes(putVarint(b, 10), v)
+	}
+	return b
+}
+
+func appendScoreDefinition(b []byte, m *v1.ScoreDefinition) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Name; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.Direction; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
+	}
+	if m.Min != nil {
+		v := *m.Min
+		b = putDouble(putVarint(b, 25), v)
+	}
+	if m.Max != nil {
+		v := *m.Max
+		b = putDouble(putVarint(b, 33), v)
+	}
+	if m.Threshold != nil {
+		v := *m.Threshold
+		b = putDouble(putVarint(b, 41), v)
+	}
+	for _, v := range m.Labels {
+		b = putMessage(putVarint(b, 50), v, appendScoreLabel)
+	}
+	if v := m.Description; len(v) > 0 {
+		b = putString(putVarint(b, 58), v)
+	}
+	if v := m.UpdatedAt; v != nil {
+		b = putMessage(putVarint(b, 66), v, appendTimestamp)
+	}
+	return b
+}
+
+func appendScoreLabel(b []byte, m *v1.ScoreLabel) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Label; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.Good; v {
+		b = putBool(putVarint(b, 16), v)
 	}
 	return b
 }
@@ -4219,6 +4318,12 @@ func appendImportRequest(b []byte, m *v1.ImportRequest) []byte {
 	if v := m.Traffic; v != nil {
 		b = putMessage(putVarint(b, 42), v, appendImportTraffic)
 	}
+	for _, v := range m.Conversations {
+		b = putMessage(putVarint(b, 50), v, appendImportConversation)
+	}
+	for _, v := range m.SessionUsers {
+		b = putMessage(putVarint(b, 58), v, appendImportSessionUser)
+	}
 	return b
 }
 
@@ -4234,6 +4339,38 @@ func appendImportTraffic(b []byte, m *v1.ImportTraffic) []byte {
 	}
 	for _, v := range m.Calls {
 		b = putMessage(putVarint(b, 26), v, appendRecordCallRequest)
+	}
+	return b
+}
+
+func appendImportConversation(b []byte, m *v1.ImportConversation) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.SessionId; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.Id; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
+	}
+	for _, v := range m.IdKeys {
+		b = putString(putVarint(b, 26), v)
+	}
+	if v := m.User; len(v) > 0 {
+		b = putString(putVarint(b, 34), v)
+	}
+	return b
+}
+
+func appendImportSessionUser(b []byte, m *v1.ImportSessionUser) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.SessionId; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.User; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
 	}
 	return b
 }
@@ -5754,6 +5891,14 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 		v := w.DailyTotal
 		n += 2 + delimited(sizeDailyTotal(s, v))
 	}
+	if w, _ := m.Kind.(*v1.Recording_FoldedDigests); w != nil {
+		v := w.FoldedDigests
+		n += 2 + delimited(sizeFoldedDigests(s, v))
+	}
+	if w, _ := m.Kind.(*v1.Recording_ScoreDefinition); w != nil {
+		v := w.ScoreDefinition
+		n += 2 + delimited(sizeScoreDefinition(s, v))
+	}
 	if v := m.Ownership; v != nil {
 		n += 2 + delimited(sizeOwnership(s, v))
 	}
@@ -5765,6 +5910,9 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 	}
 	if v := m.Rollover; v != nil {
 		n += 2 + delimited(sizeRollover(s, v))
+	}
+	if v := m.Folded; v {
+		n += 2 + s.ofBool(v)
 	}
 	return n
 }
@@ -5888,6 +6036,12 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1210:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_DailyTotal{DailyTotal: decodeDailyTotal(d, d.enter(), new(v1.DailyTotal))}
+		case 1602:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_FoldedDigests{FoldedDigests: decodeFoldedDigests(d, d.enter(), new(v1.FoldedDigests))}
+		case 1610:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_ScoreDefinition{ScoreDefinition: decodeScoreDefinition(d, d.enter(), new(v1.ScoreDefinition))}
 		case 1274:
 			d.require(m.Ownership == nil)
 			m.Ownership = decodeOwnership(d, d.enter(), new(v1.Ownership))
@@ -5899,6 +6053,8 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1466:
 			d.require(m.Rollover == nil)
 			m.Rollover = decodeRollover(d, d.enter(), new(v1.Rollover))
+		case 1616:
+			m.Folded = d.readBool()
 		default:
 			d.fail()
 		}
@@ -6033,6 +6189,9 @@ func sizeModelCall(s *sizer, m *v1.ModelCall) (n int) {
 	if v := m.HourCacheTokens; v != 0 {
 		n += 2 + s.ofVarint(uint64(v))
 	}
+	if v := m.ArrivedAt; v != nil {
+		n += 2 + delimited(sizeTimestamp(s, v))
+	}
 	return n
 }
 
@@ -6107,6 +6266,9 @@ func decodeModelCall(d *decoder, outerEnd int, m *v1.ModelCall) *v1.ModelCall {
 			m.Host = d.readString()
 		case 1136:
 			m.HourCacheTokens = int64(d.readVarint())
+		case 2082:
+			d.require(m.ArrivedAt == nil)
+			m.ArrivedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
 		default:
 			d.fail()
 		}
@@ -6493,6 +6655,9 @@ func sizeMemory(s *sizer, m *v1.Memory) (n int) {
 	if v := m.SaidAt; v != nil {
 		n += 2 + delimited(sizeTimestamp(s, v))
 	}
+	for _, v := range m.Warnings {
+		n += 2 + s.ofString(v)
+	}
 	return n
 }
 
@@ -6544,6 +6709,8 @@ func decodeMemory(d *decoder, outerEnd int, m *v1.Memory) *v1.Memory {
 		case 802:
 			d.require(m.SaidAt == nil)
 			m.SaidAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 2082:
+			m.Warnings = append(m.Warnings, d.readString())
 		default:
 			d.fail()
 		}
@@ -6746,6 +6913,9 @@ func sizeStoredSpan(s *sizer, m *v1.StoredSpan) (n int) {
 	if v := m.Host; len(v) > 0 {
 		n += 2 + s.ofString(v)
 	}
+	if v := m.StatedUsage; v != nil {
+		n += 2 + delimited(sizeTokenUsage(s, v))
+	}
 	return n
 }
 
@@ -6819,6 +6989,9 @@ func decodeStoredSpan(d *decoder, outerEnd int, m *v1.StoredSpan) *v1.StoredSpan
 			m.OutputForm = v1.ContentForm(d.readVarint())
 		case 1162:
 			m.Host = d.readString()
+		case 186:
+			d.require(m.StatedUsage == nil)
+			m.StatedUsage = decodeTokenUsage(d, d.enter(), new(v1.TokenUsage))
 		default:
 			d.fail()
 		}
@@ -7984,6 +8157,125 @@ func decodeDailyTotal(d *decoder, outerEnd int, m *v1.DailyTotal) *v1.DailyTotal
 			d.require(d.readVarint() == 16)
 			setEntry(&m.FirstTokens, k, int64(d.readVarint()))
 			d.leave(end)
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeFoldedDigests(s *sizer, m *v1.FoldedDigests) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	for _, v := range m.Keys {
+		n += 1 + s.ofBytes(v)
+	}
+	return n
+}
+
+func decodeFoldedDigests(d *decoder, outerEnd int, m *v1.FoldedDigests) *v1.FoldedDigests {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Keys = append(m.Keys, d.readBytes())
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeScoreDefinition(s *sizer, m *v1.ScoreDefinition) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Name; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Direction; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if m.Min != nil {
+		v := *m.Min
+		n += 1 + s.ofDouble(v)
+	}
+	if m.Max != nil {
+		v := *m.Max
+		n += 1 + s.ofDouble(v)
+	}
+	if m.Threshold != nil {
+		v := *m.Threshold
+		n += 1 + s.ofDouble(v)
+	}
+	for _, v := range m.Labels {
+		n += 1 + delimited(sizeScoreLabel(s, v))
+	}
+	if v := m.Description; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.UpdatedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	return n
+}
+
+func decodeScoreDefinition(d *decoder, outerEnd int, m *v1.ScoreDefinition) *v1.ScoreDefinition {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Name = d.readString()
+		case 18:
+			m.Direction = d.readString()
+		case 25:
+			v := d.readDouble()
+			m.Min = &v
+		case 33:
+			v := d.readDouble()
+			m.Max = &v
+		case 41:
+			v := d.readDouble()
+			m.Threshold = &v
+		case 50:
+			m.Labels = append(m.Labels, decodeScoreLabel(d, d.enter(), new(v1.ScoreLabel)))
+		case 58:
+			m.Description = d.readString()
+		case 66:
+			d.require(m.UpdatedAt == nil)
+			m.UpdatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeScoreLabel(s *sizer, m *v1.ScoreLabel) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Label; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Good; v {
+		n += 1 + s.ofBool(v)
+	}
+	return n
+}
+
+func decodeScoreLabel(d *decoder, outerEnd int, m *v1.ScoreLabel) *v1.ScoreLabel {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Label = d.readString()
+		case 16:
+			m.Good = d.readBool()
 		default:
 			d.fail()
 		}

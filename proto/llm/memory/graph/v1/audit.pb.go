@@ -350,8 +350,10 @@ type ListAuditRecordsRequest struct {
 	// The VALUE of one of the ids.
 	Id string `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
 	// Inclusive bounds on time.
-	After         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=after,proto3" json:"after,omitempty"`
-	Before        *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=before,proto3" json:"before,omitempty"`
+	After  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=after,proto3" json:"after,omitempty"`
+	Before *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=before,proto3" json:"before,omitempty"`
+	// Further ids that match in place of `id`, such as the sessions of a key; at most 100.
+	OtherIds      []string `protobuf:"bytes,260,rep,name=other_ids,json=otherIds,proto3" json:"other_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +454,13 @@ func (x *ListAuditRecordsRequest) GetAfter() *timestamppb.Timestamp {
 func (x *ListAuditRecordsRequest) GetBefore() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Before
+	}
+	return nil
+}
+
+func (x *ListAuditRecordsRequest) GetOtherIds() []string {
+	if x != nil {
+		return x.OtherIds
 	}
 	return nil
 }
@@ -776,7 +785,7 @@ const file_llm_memory_graph_v1_audit_proto_rawDesc = "" +
 	"\tlast_hash\x18\x04 \x01(\tR\blastHash\x12\x18\n" +
 	"\aexpired\x18\x05 \x01(\x04R\aexpired\x12)\n" +
 	"\x10expired_sequence\x18\x06 \x01(\x04R\x0fexpiredSequence\x12!\n" +
-	"\fexpired_hash\x18\a \x01(\tR\vexpiredHash\"\xc9\x02\n" +
+	"\fexpired_hash\x18\a \x01(\tR\vexpiredHash\"\xe7\x02\n" +
 	"\x17ListAuditRecordsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\x12\x1d\n" +
 	"\n" +
@@ -789,7 +798,8 @@ const file_llm_memory_graph_v1_audit_proto_rawDesc = "" +
 	"\x02id\x18\b \x01(\tR\x02id\x120\n" +
 	"\x05after\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\x06before\"~\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x1c\n" +
+	"\tother_ids\x18\x84\x02 \x03(\tR\botherIds\"~\n" +
 	"\x18ListAuditRecordsResponse\x12:\n" +
 	"\arecords\x18\x01 \x03(\v2 .llm.memory.graph.v1.AuditRecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"(\n" +

@@ -171,6 +171,9 @@ type ErasurePreview struct {
 	Records       []*ErasureRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	NextPageToken string           `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Warnings      []string         `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Records that stay although they have the subject's value, such as in a namespace or under another metadata key.
+	// At most 1,000, on the first page. Their action is `keep`.
+	NearMisses    []*ErasureRecord `protobuf:"bytes,4,rep,name=near_misses,json=nearMisses,proto3" json:"near_misses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +225,13 @@ func (x *ErasurePreview) GetNextPageToken() string {
 func (x *ErasurePreview) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ErasurePreview) GetNearMisses() []*ErasureRecord {
+	if x != nil {
+		return x.NearMisses
 	}
 	return nil
 }
@@ -549,8 +559,10 @@ type Erasure struct {
 	Memories int64 `protobuf:"varint,39,opt,name=memories,proto3" json:"memories,omitempty"`
 	// How many records stay although they may hold the subject's words. The receipt lists them.
 	RecordsToReview int64 `protobuf:"varint,40,opt,name=records_to_review,json=recordsToReview,proto3" json:"records_to_review,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How many records stay although they have the subject's value in another place. The receipt lists them.
+	NearMisses    int64 `protobuf:"varint,41,opt,name=near_misses,json=nearMisses,proto3" json:"near_misses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Erasure) Reset() {
@@ -688,6 +700,13 @@ func (x *Erasure) GetRecordsToReview() int64 {
 	return 0
 }
 
+func (x *Erasure) GetNearMisses() int64 {
+	if x != nil {
+		return x.NearMisses
+	}
+	return 0
+}
+
 // ErasureMember is a member that has dropped the bytes.
 type ErasureMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -757,11 +776,13 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\x15PreviewErasureRequest\x12;\n" +
 	"\aerasure\x18\x01 \x01(\v2!.llm.memory.graph.v1.EraseRequestR\aerasure\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x92\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\xd7\x01\n" +
 	"\x0eErasurePreview\x12<\n" +
 	"\arecords\x18\x01 \x03(\v2\".llm.memory.graph.v1.ErasureRecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x9c\x01\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12C\n" +
+	"\vnear_misses\x18\x04 \x03(\v2\".llm.memory.graph.v1.ErasureRecordR\n" +
+	"nearMisses\"\x9c\x01\n" +
 	"\rErasureRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -778,7 +799,7 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"ErasureKey\x12,\n" +
 	"\x12ed25519_public_key\x18\x01 \x01(\fR\x10ed25519PublicKey\"P\n" +
 	"\x14ListErasuresResponse\x128\n" +
-	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xb3\x04\n" +
+	"\berasures\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.ErasureR\berasures\"\xd4\x04\n" +
 	"\aErasure\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\tR\terasureId\x12\x14\n" +
@@ -798,7 +819,9 @@ const file_llm_memory_graph_v1_erasure_proto_rawDesc = "" +
 	"\runmatched_key\x18\f \x01(\tR\funmatchedKey\x12%\n" +
 	"\x0edeleted_tenant\x18& \x01(\tR\rdeletedTenant\x12\x1a\n" +
 	"\bmemories\x18' \x01(\x03R\bmemories\x12*\n" +
-	"\x11records_to_review\x18( \x01(\x03R\x0frecordsToReview\"a\n" +
+	"\x11records_to_review\x18( \x01(\x03R\x0frecordsToReview\x12\x1f\n" +
+	"\vnear_misses\x18) \x01(\x03R\n" +
+	"nearMisses\"a\n" +
 	"\rErasureMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x127\n" +
 	"\tpurged_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bpurgedAt2\xb2\x03\n" +
@@ -839,26 +862,27 @@ var file_llm_memory_graph_v1_erasure_proto_goTypes = []any{
 var file_llm_memory_graph_v1_erasure_proto_depIdxs = []int32{
 	0,  // 0: llm.memory.graph.v1.PreviewErasureRequest.erasure:type_name -> llm.memory.graph.v1.EraseRequest
 	3,  // 1: llm.memory.graph.v1.ErasurePreview.records:type_name -> llm.memory.graph.v1.ErasureRecord
-	9,  // 2: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
-	11, // 3: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
-	11, // 4: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
-	10, // 5: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
-	11, // 6: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
-	0,  // 7: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
-	1,  // 8: llm.memory.graph.v1.ErasureService.Preview:input_type -> llm.memory.graph.v1.PreviewErasureRequest
-	4,  // 9: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
-	5,  // 10: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
-	6,  // 11: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
-	9,  // 12: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
-	2,  // 13: llm.memory.graph.v1.ErasureService.Preview:output_type -> llm.memory.graph.v1.ErasurePreview
-	9,  // 14: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
-	8,  // 15: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
-	7,  // 16: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	3,  // 2: llm.memory.graph.v1.ErasurePreview.near_misses:type_name -> llm.memory.graph.v1.ErasureRecord
+	9,  // 3: llm.memory.graph.v1.ListErasuresResponse.erasures:type_name -> llm.memory.graph.v1.Erasure
+	11, // 4: llm.memory.graph.v1.Erasure.started_at:type_name -> google.protobuf.Timestamp
+	11, // 5: llm.memory.graph.v1.Erasure.finished_at:type_name -> google.protobuf.Timestamp
+	10, // 6: llm.memory.graph.v1.Erasure.members:type_name -> llm.memory.graph.v1.ErasureMember
+	11, // 7: llm.memory.graph.v1.ErasureMember.purged_at:type_name -> google.protobuf.Timestamp
+	0,  // 8: llm.memory.graph.v1.ErasureService.Erase:input_type -> llm.memory.graph.v1.EraseRequest
+	1,  // 9: llm.memory.graph.v1.ErasureService.Preview:input_type -> llm.memory.graph.v1.PreviewErasureRequest
+	4,  // 10: llm.memory.graph.v1.ErasureService.Show:input_type -> llm.memory.graph.v1.ShowErasureRequest
+	5,  // 11: llm.memory.graph.v1.ErasureService.List:input_type -> llm.memory.graph.v1.ListErasuresRequest
+	6,  // 12: llm.memory.graph.v1.ErasureService.Key:input_type -> llm.memory.graph.v1.ErasureKeyRequest
+	9,  // 13: llm.memory.graph.v1.ErasureService.Erase:output_type -> llm.memory.graph.v1.Erasure
+	2,  // 14: llm.memory.graph.v1.ErasureService.Preview:output_type -> llm.memory.graph.v1.ErasurePreview
+	9,  // 15: llm.memory.graph.v1.ErasureService.Show:output_type -> llm.memory.graph.v1.Erasure
+	8,  // 16: llm.memory.graph.v1.ErasureService.List:output_type -> llm.memory.graph.v1.ListErasuresResponse
+	7,  // 17: llm.memory.graph.v1.ErasureService.Key:output_type -> llm.memory.graph.v1.ErasureKey
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_erasure_proto_init() }

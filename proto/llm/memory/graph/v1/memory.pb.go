@@ -256,7 +256,9 @@ type BatchMemoriesRequest struct {
 	// Pin these memories, without a change of version. Each must exist and be current. It needs feature level 3.
 	Pins []*MemoryRef `protobuf:"bytes,5,rep,name=pins,proto3" json:"pins,omitempty"`
 	// Unpin these memories, likewise.
-	Unpins        []*MemoryRef `protobuf:"bytes,6,rep,name=unpins,proto3" json:"unpins,omitempty"`
+	Unpins []*MemoryRef `protobuf:"bytes,6,rep,name=unpins,proto3" json:"unpins,omitempty"`
+	// The puts come from a file. One whose said_at is before the erasure of a subject in its metadata is refused for 24 hours.
+	Imported      bool `protobuf:"varint,7,opt,name=imported,proto3" json:"imported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +333,13 @@ func (x *BatchMemoriesRequest) GetUnpins() []*MemoryRef {
 		return x.Unpins
 	}
 	return nil
+}
+
+func (x *BatchMemoriesRequest) GetImported() bool {
+	if x != nil {
+		return x.Imported
+	}
+	return false
 }
 
 type BatchMemoriesResponse struct {
@@ -1284,7 +1293,7 @@ type RecalledItem struct {
 	Relevance float64 `protobuf:"fixed64,5,opt,name=relevance,proto3" json:"relevance,omitempty"`
 	// It orders the memories, and the turns, of one reply. That of a turn is SearchHit.score.
 	Score float64 `protobuf:"fixed64,6,opt,name=score,proto3" json:"score,omitempty"`
-	// When the memory was said, or the time of the turn.
+	// When the memory was said, or the time of the turn. Absent for resent history whose time is unknown.
 	Timestamp *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	// Of a turn.
 	SessionId string `protobuf:"bytes,8,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -1465,14 +1474,15 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\"\n" +
 	"\n" +
 	"if_version\x18\x04 \x01(\x03H\x00R\tifVersion\x88\x01\x01B\r\n" +
-	"\v_if_version\"\xed\x02\n" +
+	"\v_if_version\"\x89\x03\n" +
 	"\x14BatchMemoriesRequest\x129\n" +
 	"\x04puts\x18\x01 \x03(\v2%.llm.memory.graph.v1.PutMemoryRequestR\x04puts\x128\n" +
 	"\adeletes\x18\x02 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\adeletes\x12<\n" +
 	"\trefreshes\x18\x03 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\trefreshes\x126\n" +
 	"\x06checks\x18\x04 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06checks\x122\n" +
 	"\x04pins\x18\x05 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x04pins\x126\n" +
-	"\x06unpins\x18\x06 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06unpins\"P\n" +
+	"\x06unpins\x18\x06 \x03(\v2\x1e.llm.memory.graph.v1.MemoryRefR\x06unpins\x12\x1a\n" +
+	"\bimported\x18\a \x01(\bR\bimported\"P\n" +
 	"\x15BatchMemoriesResponse\x127\n" +
 	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\"n\n" +
 	"\x17BatchGetMemoriesRequest\x122\n" +

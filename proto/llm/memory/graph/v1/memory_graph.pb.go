@@ -100,6 +100,11 @@ const (
 	NodeType_NODE_TYPE_DAILY_TOTAL    NodeType = 125
 	// The tombstone of a deleted memory, in recording.forgotten. It belongs to no session, and needs feature level 4.
 	NodeType_NODE_TYPE_FORGOTTEN NodeType = 128
+	// Digests of what the daily totals count, in recording.folded_digests. It is not exported. This type and the next
+	// belong to no session, and need feature level 5.
+	NodeType_NODE_TYPE_FOLDED_DIGESTS NodeType = 129
+	// What the values of a score mean, in recording.score_definition.
+	NodeType_NODE_TYPE_SCORE_DEFINITION NodeType = 130
 )
 
 // Enum value maps for NodeType.
@@ -134,6 +139,8 @@ var (
 		124: "NODE_TYPE_ARCHIVED_FACTS",
 		125: "NODE_TYPE_DAILY_TOTAL",
 		128: "NODE_TYPE_FORGOTTEN",
+		129: "NODE_TYPE_FOLDED_DIGESTS",
+		130: "NODE_TYPE_SCORE_DEFINITION",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":       0,
@@ -165,6 +172,8 @@ var (
 		"NODE_TYPE_ARCHIVED_FACTS":    124,
 		"NODE_TYPE_DAILY_TOTAL":       125,
 		"NODE_TYPE_FORGOTTEN":         128,
+		"NODE_TYPE_FOLDED_DIGESTS":    129,
+		"NODE_TYPE_SCORE_DEFINITION":  130,
 	}
 )
 
@@ -554,7 +563,7 @@ func (x CacheBreakpoint_Part) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CacheBreakpoint_Part.Descriptor instead.
 func (CacheBreakpoint_Part) EnumDescriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{75, 0}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{78, 0}
 }
 
 // Session groups the prompts, responses and tool invocations of one conversation or agent run.
@@ -4541,6 +4550,8 @@ type Recording struct {
 	//	*Recording_Forgotten
 	//	*Recording_ArchivedFacts
 	//	*Recording_DailyTotal
+	//	*Recording_FoldedDigests
+	//	*Recording_ScoreDefinition
 	Kind isRecording_Kind `protobuf_oneof:"kind"`
 	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
 	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
@@ -4549,7 +4560,10 @@ type Recording struct {
 	// Of a memory: digests of the texts of the turns among its sources, for its tombstone. Needs feature level 4.
 	SourceDigests [][]byte `protobuf:"bytes,165,rep,name=source_digests,json=sourceDigests,proto3" json:"source_digests,omitempty"`
 	// Of a session that was created under a per-call retention policy. Needs feature level 4.
-	Rollover      *Rollover `protobuf:"bytes,183,opt,name=rollover,proto3" json:"rollover,omitempty"`
+	Rollover *Rollover `protobuf:"bytes,183,opt,name=rollover,proto3" json:"rollover,omitempty"`
+	// The record was sent again after its session had expired. The daily totals count it, so usage leaves this copy out.
+	// Needs feature level 5.
+	Folded        bool `protobuf:"varint,202,opt,name=folded,proto3" json:"folded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4932,6 +4946,24 @@ func (x *Recording) GetDailyTotal() *DailyTotal {
 	return nil
 }
 
+func (x *Recording) GetFoldedDigests() *FoldedDigests {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_FoldedDigests); ok {
+			return x.FoldedDigests
+		}
+	}
+	return nil
+}
+
+func (x *Recording) GetScoreDefinition() *ScoreDefinition {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_ScoreDefinition); ok {
+			return x.ScoreDefinition
+		}
+	}
+	return nil
+}
+
 func (x *Recording) GetOwnership() *Ownership {
 	if x != nil {
 		return x.Ownership
@@ -4958,6 +4990,13 @@ func (x *Recording) GetRollover() *Rollover {
 		return x.Rollover
 	}
 	return nil
+}
+
+func (x *Recording) GetFolded() bool {
+	if x != nil {
+		return x.Folded
+	}
+	return false
 }
 
 type isRecording_Kind interface {
@@ -5016,6 +5055,14 @@ type Recording_DailyTotal struct {
 	DailyTotal *DailyTotal `protobuf:"bytes,151,opt,name=daily_total,json=dailyTotal,proto3,oneof"`
 }
 
+type Recording_FoldedDigests struct {
+	FoldedDigests *FoldedDigests `protobuf:"bytes,200,opt,name=folded_digests,json=foldedDigests,proto3,oneof"`
+}
+
+type Recording_ScoreDefinition struct {
+	ScoreDefinition *ScoreDefinition `protobuf:"bytes,201,opt,name=score_definition,json=scoreDefinition,proto3,oneof"`
+}
+
 func (*Recording_Extraction) isRecording_Kind() {}
 
 func (*Recording_ExtractionBudget) isRecording_Kind() {}
@@ -5041,6 +5088,10 @@ func (*Recording_Forgotten) isRecording_Kind() {}
 func (*Recording_ArchivedFacts) isRecording_Kind() {}
 
 func (*Recording_DailyTotal) isRecording_Kind() {}
+
+func (*Recording_FoldedDigests) isRecording_Kind() {}
+
+func (*Recording_ScoreDefinition) isRecording_Kind() {}
 
 // Rollover is the place of a session among those of one conversation.
 type Rollover struct {
@@ -5235,7 +5286,9 @@ type StoredSpan struct {
 	InputForm  ContentForm `protobuf:"varint,136,opt,name=input_form,json=inputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"input_form,omitempty"`
 	OutputForm ContentForm `protobuf:"varint,137,opt,name=output_form,json=outputForm,proto3,enum=llm.memory.graph.v1.ContentForm" json:"output_form,omitempty"`
 	// Of an embedding or reranker span: as in ModelCall. Needs feature level 4.
-	Host          string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
+	Host string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
+	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them. Needs feature level 5.
+	StatedUsage   *TokenUsage `protobuf:"bytes,23,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5450,6 +5503,13 @@ func (x *StoredSpan) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *StoredSpan) GetStatedUsage() *TokenUsage {
+	if x != nil {
+		return x.StatedUsage
+	}
+	return nil
 }
 
 // ArchivedFacts is a block of the nodes and edges of an archived session, without their texts.
@@ -5771,6 +5831,213 @@ func (x *DailyTotal) GetFirstTokens() map[uint32]int64 {
 	return nil
 }
 
+// FoldedDigests recognizes the calls, tool invocations and scores of an expired session when they are sent again.
+type FoldedDigests struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lookup keys: digests under the cluster's secret.
+	Keys          [][]byte `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoldedDigests) Reset() {
+	*x = FoldedDigests{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoldedDigests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoldedDigests) ProtoMessage() {}
+
+func (x *FoldedDigests) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoldedDigests.ProtoReflect.Descriptor instead.
+func (*FoldedDigests) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *FoldedDigests) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// ScoreDefinition says what the values of a tenant's scores with one name mean. It refuses no score.
+type ScoreDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// This and each label have at most 256 bytes.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Which numbers are better: `higher` or `lower`. Empty if that is not known.
+	Direction string `protobuf:"bytes,2,opt,name=direction,proto3" json:"direction,omitempty"`
+	// The range of the numbers.
+	Min *float64 `protobuf:"fixed64,3,opt,name=min,proto3,oneof" json:"min,omitempty"`
+	Max *float64 `protobuf:"fixed64,4,opt,name=max,proto3,oneof" json:"max,omitempty"`
+	// A number on the worse side of this is bad. It needs a direction.
+	Threshold *float64 `protobuf:"fixed64,5,opt,name=threshold,proto3,oneof" json:"threshold,omitempty"`
+	// At most 100. The daily totals keep these labels when a session expires.
+	Labels []*ScoreLabel `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty"`
+	// At most 4,096 bytes.
+	Description string `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
+	// Set by the server.
+	UpdatedAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreDefinition) Reset() {
+	*x = ScoreDefinition{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreDefinition) ProtoMessage() {}
+
+func (x *ScoreDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreDefinition.ProtoReflect.Descriptor instead.
+func (*ScoreDefinition) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *ScoreDefinition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ScoreDefinition) GetDirection() string {
+	if x != nil {
+		return x.Direction
+	}
+	return ""
+}
+
+func (x *ScoreDefinition) GetMin() float64 {
+	if x != nil && x.Min != nil {
+		return *x.Min
+	}
+	return 0
+}
+
+func (x *ScoreDefinition) GetMax() float64 {
+	if x != nil && x.Max != nil {
+		return *x.Max
+	}
+	return 0
+}
+
+func (x *ScoreDefinition) GetThreshold() float64 {
+	if x != nil && x.Threshold != nil {
+		return *x.Threshold
+	}
+	return 0
+}
+
+func (x *ScoreDefinition) GetLabels() []*ScoreLabel {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *ScoreDefinition) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *ScoreDefinition) GetUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UpdatedAt
+	}
+	return nil
+}
+
+// ScoreLabel is a defined label of a score.
+type ScoreLabel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Label         string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"`
+	Good          bool                   `protobuf:"varint,2,opt,name=good,proto3" json:"good,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreLabel) Reset() {
+	*x = ScoreLabel{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreLabel) ProtoMessage() {}
+
+func (x *ScoreLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreLabel.ProtoReflect.Descriptor instead.
+func (*ScoreLabel) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *ScoreLabel) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+func (x *ScoreLabel) GetGood() bool {
+	if x != nil {
+		return x.Good
+	}
+	return false
+}
+
 // MediaPiece is a piece of a file. A session has each file once.
 type MediaPiece struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -5789,7 +6056,7 @@ type MediaPiece struct {
 
 func (x *MediaPiece) Reset() {
 	*x = MediaPiece{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5801,7 +6068,7 @@ func (x *MediaPiece) String() string {
 func (*MediaPiece) ProtoMessage() {}
 
 func (x *MediaPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[58]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5814,7 +6081,7 @@ func (x *MediaPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MediaPiece.ProtoReflect.Descriptor instead.
 func (*MediaPiece) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{58}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MediaPiece) GetMediaId() string {
@@ -5876,7 +6143,7 @@ type SharedText struct {
 
 func (x *SharedText) Reset() {
 	*x = SharedText{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +6155,7 @@ func (x *SharedText) String() string {
 func (*SharedText) ProtoMessage() {}
 
 func (x *SharedText) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6168,7 @@ func (x *SharedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedText.ProtoReflect.Descriptor instead.
 func (*SharedText) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{59}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SharedText) GetBaseId() string {
@@ -5944,7 +6211,7 @@ type Warning struct {
 
 func (x *Warning) Reset() {
 	*x = Warning{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5956,7 +6223,7 @@ func (x *Warning) String() string {
 func (*Warning) ProtoMessage() {}
 
 func (x *Warning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5969,7 +6236,7 @@ func (x *Warning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warning.ProtoReflect.Descriptor instead.
 func (*Warning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{60}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Warning) GetReason() string {
@@ -5999,7 +6266,7 @@ type Labels struct {
 
 func (x *Labels) Reset() {
 	*x = Labels{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6278,7 @@ func (x *Labels) String() string {
 func (*Labels) ProtoMessage() {}
 
 func (x *Labels) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[61]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6291,7 @@ func (x *Labels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Labels.ProtoReflect.Descriptor instead.
 func (*Labels) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{61}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Labels) GetEnvironment() string {
@@ -6062,7 +6329,7 @@ type StoredDocument struct {
 
 func (x *StoredDocument) Reset() {
 	*x = StoredDocument{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6341,7 @@ func (x *StoredDocument) String() string {
 func (*StoredDocument) ProtoMessage() {}
 
 func (x *StoredDocument) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[62]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6354,7 @@ func (x *StoredDocument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredDocument.ProtoReflect.Descriptor instead.
 func (*StoredDocument) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{62}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StoredDocument) GetId() string {
@@ -6122,7 +6389,7 @@ type DocumentUse struct {
 
 func (x *DocumentUse) Reset() {
 	*x = DocumentUse{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6401,7 @@ func (x *DocumentUse) String() string {
 func (*DocumentUse) ProtoMessage() {}
 
 func (x *DocumentUse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6414,7 @@ func (x *DocumentUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DocumentUse.ProtoReflect.Descriptor instead.
 func (*DocumentUse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{63}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DocumentUse) GetNodeId() string {
@@ -6185,7 +6452,7 @@ type Extraction struct {
 
 func (x *Extraction) Reset() {
 	*x = Extraction{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6197,7 +6464,7 @@ func (x *Extraction) String() string {
 func (*Extraction) ProtoMessage() {}
 
 func (x *Extraction) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[64]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6210,7 +6477,7 @@ func (x *Extraction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extraction.ProtoReflect.Descriptor instead.
 func (*Extraction) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{64}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Extraction) GetMessages() []*MessageRange {
@@ -6275,7 +6542,7 @@ type MessageRange struct {
 
 func (x *MessageRange) Reset() {
 	*x = MessageRange{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6554,7 @@ func (x *MessageRange) String() string {
 func (*MessageRange) ProtoMessage() {}
 
 func (x *MessageRange) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[65]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6567,7 @@ func (x *MessageRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessageRange.ProtoReflect.Descriptor instead.
 func (*MessageRange) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{65}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *MessageRange) GetPromptId() string {
@@ -6336,7 +6603,7 @@ type ExtractionBudget struct {
 
 func (x *ExtractionBudget) Reset() {
 	*x = ExtractionBudget{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6348,7 +6615,7 @@ func (x *ExtractionBudget) String() string {
 func (*ExtractionBudget) ProtoMessage() {}
 
 func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6361,7 +6628,7 @@ func (x *ExtractionBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtractionBudget.ProtoReflect.Descriptor instead.
 func (*ExtractionBudget) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{66}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ExtractionBudget) GetDay() int64 {
@@ -6409,7 +6676,7 @@ type CheckpointRecord struct {
 
 func (x *CheckpointRecord) Reset() {
 	*x = CheckpointRecord{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6688,7 @@ func (x *CheckpointRecord) String() string {
 func (*CheckpointRecord) ProtoMessage() {}
 
 func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[67]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6701,7 @@ func (x *CheckpointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRecord.ProtoReflect.Descriptor instead.
 func (*CheckpointRecord) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{67}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CheckpointRecord) GetThread() string {
@@ -6529,7 +6796,7 @@ type CheckpointBlob struct {
 
 func (x *CheckpointBlob) Reset() {
 	*x = CheckpointBlob{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +6808,7 @@ func (x *CheckpointBlob) String() string {
 func (*CheckpointBlob) ProtoMessage() {}
 
 func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[68]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +6821,7 @@ func (x *CheckpointBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointBlob.ProtoReflect.Descriptor instead.
 func (*CheckpointBlob) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{68}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CheckpointBlob) GetDigest() []byte {
@@ -6608,14 +6875,16 @@ type Memory struct {
 	// Recall returns it first for every query in its scope.
 	Pinned bool `protobuf:"varint,17,opt,name=pinned,proto3" json:"pinned,omitempty"`
 	// When it was said, if the put stated that. Otherwise updated_at is that time.
-	SaidAt        *timestamppb.Timestamp `protobuf:"bytes,100,opt,name=said_at,json=saidAt,proto3" json:"said_at,omitempty"`
+	SaidAt *timestamppb.Timestamp `protobuf:"bytes,100,opt,name=said_at,json=saidAt,proto3" json:"said_at,omitempty"`
+	// Only in the reply to a put, each as `reason: message`. Never stored.
+	Warnings      []string `protobuf:"bytes,260,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Memory) Reset() {
 	*x = Memory{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6627,7 +6896,7 @@ func (x *Memory) String() string {
 func (*Memory) ProtoMessage() {}
 
 func (x *Memory) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[69]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6640,7 +6909,7 @@ func (x *Memory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Memory.ProtoReflect.Descriptor instead.
 func (*Memory) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{69}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Memory) GetId() string {
@@ -6769,6 +7038,13 @@ func (x *Memory) GetSaidAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Memory) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Forgotten marks the turns that stated a deleted memory. Recall and extraction skip them.
 type Forgotten struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6780,7 +7056,7 @@ type Forgotten struct {
 
 func (x *Forgotten) Reset() {
 	*x = Forgotten{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6792,7 +7068,7 @@ func (x *Forgotten) String() string {
 func (*Forgotten) ProtoMessage() {}
 
 func (x *Forgotten) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[70]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6805,7 +7081,7 @@ func (x *Forgotten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forgotten.ProtoReflect.Descriptor instead.
 func (*Forgotten) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{70}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Forgotten) GetKeys() [][]byte {
@@ -6827,7 +7103,7 @@ type Attachment struct {
 
 func (x *Attachment) Reset() {
 	*x = Attachment{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6839,7 +7115,7 @@ func (x *Attachment) String() string {
 func (*Attachment) ProtoMessage() {}
 
 func (x *Attachment) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[71]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6852,7 +7128,7 @@ func (x *Attachment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attachment.ProtoReflect.Descriptor instead.
 func (*Attachment) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{71}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Attachment) GetField() string {
@@ -6919,13 +7195,16 @@ type ModelCall struct {
 	Host string `protobuf:"bytes,141,opt,name=host,proto3" json:"host,omitempty"`
 	// The share of cache_creation_tokens that was cached for one hour.
 	HourCacheTokens int64 `protobuf:"varint,142,opt,name=hour_cache_tokens,json=hourCacheTokens,proto3" json:"hour_cache_tokens,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// When the call was first reported, if that differs from the node's created_at: a later call's history may have brought
+	// the response before. Needs feature level 5.
+	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ModelCall) Reset() {
 	*x = ModelCall{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7216,7 @@ func (x *ModelCall) String() string {
 func (*ModelCall) ProtoMessage() {}
 
 func (x *ModelCall) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7229,7 @@ func (x *ModelCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelCall.ProtoReflect.Descriptor instead.
 func (*ModelCall) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{72}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ModelCall) GetCallId() string {
@@ -7163,6 +7442,13 @@ func (x *ModelCall) GetHourCacheTokens() int64 {
 	return 0
 }
 
+func (x *ModelCall) GetArrivedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAt
+	}
+	return nil
+}
+
 // What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
 type CallReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7187,7 +7473,7 @@ type CallReport struct {
 
 func (x *CallReport) Reset() {
 	*x = CallReport{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7199,7 +7485,7 @@ func (x *CallReport) String() string {
 func (*CallReport) ProtoMessage() {}
 
 func (x *CallReport) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[73]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7212,7 +7498,7 @@ func (x *CallReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallReport.ProtoReflect.Descriptor instead.
 func (*CallReport) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{73}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CallReport) GetReporter() uint32 {
@@ -7307,7 +7593,7 @@ type SentRequest struct {
 
 func (x *SentRequest) Reset() {
 	*x = SentRequest{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7319,7 +7605,7 @@ func (x *SentRequest) String() string {
 func (*SentRequest) ProtoMessage() {}
 
 func (x *SentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[74]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7332,7 +7618,7 @@ func (x *SentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentRequest.ProtoReflect.Descriptor instead.
 func (*SentRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{74}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SentRequest) GetTools() []byte {
@@ -7398,7 +7684,7 @@ type CacheBreakpoint struct {
 
 func (x *CacheBreakpoint) Reset() {
 	*x = CacheBreakpoint{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7410,7 +7696,7 @@ func (x *CacheBreakpoint) String() string {
 func (*CacheBreakpoint) ProtoMessage() {}
 
 func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7423,7 +7709,7 @@ func (x *CacheBreakpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheBreakpoint.ProtoReflect.Descriptor instead.
 func (*CacheBreakpoint) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{75}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CacheBreakpoint) GetPart() CacheBreakpoint_Part {
@@ -7458,7 +7744,7 @@ type ContextRun struct {
 
 func (x *ContextRun) Reset() {
 	*x = ContextRun{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7470,7 +7756,7 @@ func (x *ContextRun) String() string {
 func (*ContextRun) ProtoMessage() {}
 
 func (x *ContextRun) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[76]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7483,7 +7769,7 @@ func (x *ContextRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextRun.ProtoReflect.Descriptor instead.
 func (*ContextRun) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{76}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ContextRun) GetLastEntryId() string {
@@ -7522,7 +7808,7 @@ type ContextEntry struct {
 
 func (x *ContextEntry) Reset() {
 	*x = ContextEntry{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7820,7 @@ func (x *ContextEntry) String() string {
 func (*ContextEntry) ProtoMessage() {}
 
 func (x *ContextEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[77]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7833,7 @@ func (x *ContextEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContextEntry.ProtoReflect.Descriptor instead.
 func (*ContextEntry) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{77}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ContextEntry) GetDigest() []byte {
@@ -7621,7 +7907,7 @@ type PromptVersion struct {
 
 func (x *PromptVersion) Reset() {
 	*x = PromptVersion{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +7919,7 @@ func (x *PromptVersion) String() string {
 func (*PromptVersion) ProtoMessage() {}
 
 func (x *PromptVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[78]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +7932,7 @@ func (x *PromptVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptVersion.ProtoReflect.Descriptor instead.
 func (*PromptVersion) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{78}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PromptVersion) GetNumber() int32 {
@@ -7697,7 +7983,7 @@ type PromptHead struct {
 
 func (x *PromptHead) Reset() {
 	*x = PromptHead{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7709,7 +7995,7 @@ func (x *PromptHead) String() string {
 func (*PromptHead) ProtoMessage() {}
 
 func (x *PromptHead) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[79]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7722,7 +8008,7 @@ func (x *PromptHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptHead.ProtoReflect.Descriptor instead.
 func (*PromptHead) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{79}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PromptHead) GetName() string {
@@ -7795,7 +8081,7 @@ type PromptLabelMove struct {
 
 func (x *PromptLabelMove) Reset() {
 	*x = PromptLabelMove{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7807,7 +8093,7 @@ func (x *PromptLabelMove) String() string {
 func (*PromptLabelMove) ProtoMessage() {}
 
 func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[80]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7820,7 +8106,7 @@ func (x *PromptLabelMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromptLabelMove.ProtoReflect.Descriptor instead.
 func (*PromptLabelMove) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{80}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PromptLabelMove) GetLabel() string {
@@ -7875,7 +8161,7 @@ type Ownership struct {
 
 func (x *Ownership) Reset() {
 	*x = Ownership{}
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7887,7 +8173,7 @@ func (x *Ownership) String() string {
 func (*Ownership) ProtoMessage() {}
 
 func (x *Ownership) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[81]
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7900,7 +8186,7 @@ func (x *Ownership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ownership.ProtoReflect.Descriptor instead.
 func (*Ownership) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{81}
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Ownership) GetUsers() []string {
@@ -8349,7 +8635,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\x9d\x13\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xd8\x14\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -8406,11 +8692,14 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\tforgotten\x18\x91\x01 \x01(\v2\x1e.llm.memory.graph.v1.ForgottenH\x00R\tforgotten\x12L\n" +
 	"\x0earchived_facts\x18\x96\x01 \x01(\v2\".llm.memory.graph.v1.ArchivedFactsH\x00R\rarchivedFacts\x12C\n" +
 	"\vdaily_total\x18\x97\x01 \x01(\v2\x1f.llm.memory.graph.v1.DailyTotalH\x00R\n" +
-	"dailyTotal\x12=\n" +
+	"dailyTotal\x12L\n" +
+	"\x0efolded_digests\x18\xc8\x01 \x01(\v2\".llm.memory.graph.v1.FoldedDigestsH\x00R\rfoldedDigests\x12R\n" +
+	"\x10score_definition\x18\xc9\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
-	"\brollover\x18\xb7\x01 \x01(\v2\x1d.llm.memory.graph.v1.RolloverR\brolloverB\x06\n" +
+	"\brollover\x18\xb7\x01 \x01(\v2\x1d.llm.memory.graph.v1.RolloverR\brollover\x12\x17\n" +
+	"\x06folded\x18\xca\x01 \x01(\bR\x06foldedB\x06\n" +
 	"\x04kind\"X\n" +
 	"\bRollover\x12\x1b\n" +
 	"\tseries_id\x18\x01 \x01(\tR\bseriesId\x12\x10\n" +
@@ -8424,7 +8713,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xdb\t\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\x9f\n" +
+	"\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -8461,7 +8751,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"input_form\x18\x88\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\tinputForm\x12B\n" +
 	"\voutput_form\x18\x89\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\n" +
 	"outputForm\x12\x13\n" +
-	"\x04host\x18\x91\x01 \x01(\tR\x04host\x1a=\n" +
+	"\x04host\x18\x91\x01 \x01(\tR\x04host\x12B\n" +
+	"\fstated_usage\x18\x17 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
@@ -8514,7 +8805,27 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a>\n" +
 	"\x10FirstTokensEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa5\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"#\n" +
+	"\rFoldedDigests\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\fR\x04keys\"\xc8\x02\n" +
+	"\x0fScoreDefinition\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tdirection\x18\x02 \x01(\tR\tdirection\x12\x15\n" +
+	"\x03min\x18\x03 \x01(\x01H\x00R\x03min\x88\x01\x01\x12\x15\n" +
+	"\x03max\x18\x04 \x01(\x01H\x01R\x03max\x88\x01\x01\x12!\n" +
+	"\tthreshold\x18\x05 \x01(\x01H\x02R\tthreshold\x88\x01\x01\x127\n" +
+	"\x06labels\x18\x06 \x03(\v2\x1f.llm.memory.graph.v1.ScoreLabelR\x06labels\x12 \n" +
+	"\vdescription\x18\a \x01(\tR\vdescription\x129\n" +
+	"\n" +
+	"updated_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAtB\x06\n" +
+	"\x04_minB\x06\n" +
+	"\x04_maxB\f\n" +
+	"\n" +
+	"_threshold\"6\n" +
+	"\n" +
+	"ScoreLabel\x12\x14\n" +
+	"\x05label\x18\x01 \x01(\tR\x05label\x12\x12\n" +
+	"\x04good\x18\x02 \x01(\bR\x04good\"\xa5\x01\n" +
 	"\n" +
 	"MediaPiece\x12\x19\n" +
 	"\bmedia_id\x18\x01 \x01(\tR\amediaId\x12!\n" +
@@ -8576,7 +8887,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x0eCheckpointBlob\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x12\n" +
-	"\x04refs\x18\x03 \x03(\fR\x04refs\"\xc8\x05\n" +
+	"\x04refs\x18\x03 \x03(\fR\x04refs\"\xe5\x05\n" +
 	"\x06Memory\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12\x10\n" +
@@ -8604,7 +8915,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\rsuperseded_by\x18\x0f \x01(\tR\fsupersededBy\x12\x14\n" +
 	"\x05score\x18\x10 \x01(\x01R\x05score\x12\x16\n" +
 	"\x06pinned\x18\x11 \x01(\bR\x06pinned\x123\n" +
-	"\asaid_at\x18d \x01(\v2\x1a.google.protobuf.TimestampR\x06saidAt\x1a;\n" +
+	"\asaid_at\x18d \x01(\v2\x1a.google.protobuf.TimestampR\x06saidAt\x12\x1b\n" +
+	"\bwarnings\x18\x84\x02 \x03(\tR\bwarnings\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x1f\n" +
@@ -8613,7 +8925,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xa0\t\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xdc\t\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -8649,7 +8961,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04sent\x18\x1b \x01(\v2 .llm.memory.graph.v1.SentRequestR\x04sent\x12:\n" +
 	"\areports\x18\x8c\x01 \x03(\v2\x1f.llm.memory.graph.v1.CallReportR\areports\x12\x13\n" +
 	"\x04host\x18\x8d\x01 \x01(\tR\x04host\x12+\n" +
-	"\x11hour_cache_tokens\x18\x8e\x01 \x01(\x03R\x0fhourCacheTokensB\x19\n" +
+	"\x11hour_cache_tokens\x18\x8e\x01 \x01(\x03R\x0fhourCacheTokens\x12:\n" +
+	"\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAtB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_cost\"\x97\x02\n" +
 	"\n" +
@@ -8727,7 +9041,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x16\n" +
 	"\x06shared\x18\x02 \x01(\bR\x06shared\x12\x18\n" +
 	"\aderived\x18\x03 \x01(\bR\aderived\x12%\n" +
-	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests*\xec\x05\n" +
+	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests*\xac\x06\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -8757,7 +9071,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x1aNODE_TYPE_DATASET_RUN_ITEM\x10w\x12\x1c\n" +
 	"\x18NODE_TYPE_ARCHIVED_FACTS\x10|\x12\x19\n" +
 	"\x15NODE_TYPE_DAILY_TOTAL\x10}\x12\x18\n" +
-	"\x13NODE_TYPE_FORGOTTEN\x10\x80\x01*\x8c\x02\n" +
+	"\x13NODE_TYPE_FORGOTTEN\x10\x80\x01\x12\x1d\n" +
+	"\x18NODE_TYPE_FOLDED_DIGESTS\x10\x81\x01\x12\x1f\n" +
+	"\x1aNODE_TYPE_SCORE_DEFINITION\x10\x82\x01*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -8837,7 +9153,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -8904,58 +9220,61 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*ArchivedRange)(nil),              // 62: llm.memory.graph.v1.ArchivedRange
 	(*ArchivedNode)(nil),               // 63: llm.memory.graph.v1.ArchivedNode
 	(*DailyTotal)(nil),                 // 64: llm.memory.graph.v1.DailyTotal
-	(*MediaPiece)(nil),                 // 65: llm.memory.graph.v1.MediaPiece
-	(*SharedText)(nil),                 // 66: llm.memory.graph.v1.SharedText
-	(*Warning)(nil),                    // 67: llm.memory.graph.v1.Warning
-	(*Labels)(nil),                     // 68: llm.memory.graph.v1.Labels
-	(*StoredDocument)(nil),             // 69: llm.memory.graph.v1.StoredDocument
-	(*DocumentUse)(nil),                // 70: llm.memory.graph.v1.DocumentUse
-	(*Extraction)(nil),                 // 71: llm.memory.graph.v1.Extraction
-	(*MessageRange)(nil),               // 72: llm.memory.graph.v1.MessageRange
-	(*ExtractionBudget)(nil),           // 73: llm.memory.graph.v1.ExtractionBudget
-	(*CheckpointRecord)(nil),           // 74: llm.memory.graph.v1.CheckpointRecord
-	(*CheckpointBlob)(nil),             // 75: llm.memory.graph.v1.CheckpointBlob
-	(*Memory)(nil),                     // 76: llm.memory.graph.v1.Memory
-	(*Forgotten)(nil),                  // 77: llm.memory.graph.v1.Forgotten
-	(*Attachment)(nil),                 // 78: llm.memory.graph.v1.Attachment
-	(*ModelCall)(nil),                  // 79: llm.memory.graph.v1.ModelCall
-	(*CallReport)(nil),                 // 80: llm.memory.graph.v1.CallReport
-	(*SentRequest)(nil),                // 81: llm.memory.graph.v1.SentRequest
-	(*CacheBreakpoint)(nil),            // 82: llm.memory.graph.v1.CacheBreakpoint
-	(*ContextRun)(nil),                 // 83: llm.memory.graph.v1.ContextRun
-	(*ContextEntry)(nil),               // 84: llm.memory.graph.v1.ContextEntry
-	(*PromptVersion)(nil),              // 85: llm.memory.graph.v1.PromptVersion
-	(*PromptHead)(nil),                 // 86: llm.memory.graph.v1.PromptHead
-	(*PromptLabelMove)(nil),            // 87: llm.memory.graph.v1.PromptLabelMove
-	(*Ownership)(nil),                  // 88: llm.memory.graph.v1.Ownership
-	nil,                                // 89: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 90: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 91: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 92: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 93: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 94: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 95: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 96: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 97: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 98: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 99: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 100: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 101: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 102: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 103: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 104: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 105: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 106: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 107: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 108: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 109: google.protobuf.Empty
+	(*FoldedDigests)(nil),              // 65: llm.memory.graph.v1.FoldedDigests
+	(*ScoreDefinition)(nil),            // 66: llm.memory.graph.v1.ScoreDefinition
+	(*ScoreLabel)(nil),                 // 67: llm.memory.graph.v1.ScoreLabel
+	(*MediaPiece)(nil),                 // 68: llm.memory.graph.v1.MediaPiece
+	(*SharedText)(nil),                 // 69: llm.memory.graph.v1.SharedText
+	(*Warning)(nil),                    // 70: llm.memory.graph.v1.Warning
+	(*Labels)(nil),                     // 71: llm.memory.graph.v1.Labels
+	(*StoredDocument)(nil),             // 72: llm.memory.graph.v1.StoredDocument
+	(*DocumentUse)(nil),                // 73: llm.memory.graph.v1.DocumentUse
+	(*Extraction)(nil),                 // 74: llm.memory.graph.v1.Extraction
+	(*MessageRange)(nil),               // 75: llm.memory.graph.v1.MessageRange
+	(*ExtractionBudget)(nil),           // 76: llm.memory.graph.v1.ExtractionBudget
+	(*CheckpointRecord)(nil),           // 77: llm.memory.graph.v1.CheckpointRecord
+	(*CheckpointBlob)(nil),             // 78: llm.memory.graph.v1.CheckpointBlob
+	(*Memory)(nil),                     // 79: llm.memory.graph.v1.Memory
+	(*Forgotten)(nil),                  // 80: llm.memory.graph.v1.Forgotten
+	(*Attachment)(nil),                 // 81: llm.memory.graph.v1.Attachment
+	(*ModelCall)(nil),                  // 82: llm.memory.graph.v1.ModelCall
+	(*CallReport)(nil),                 // 83: llm.memory.graph.v1.CallReport
+	(*SentRequest)(nil),                // 84: llm.memory.graph.v1.SentRequest
+	(*CacheBreakpoint)(nil),            // 85: llm.memory.graph.v1.CacheBreakpoint
+	(*ContextRun)(nil),                 // 86: llm.memory.graph.v1.ContextRun
+	(*ContextEntry)(nil),               // 87: llm.memory.graph.v1.ContextEntry
+	(*PromptVersion)(nil),              // 88: llm.memory.graph.v1.PromptVersion
+	(*PromptHead)(nil),                 // 89: llm.memory.graph.v1.PromptHead
+	(*PromptLabelMove)(nil),            // 90: llm.memory.graph.v1.PromptLabelMove
+	(*Ownership)(nil),                  // 91: llm.memory.graph.v1.Ownership
+	nil,                                // 92: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 93: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 94: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 95: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 96: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 97: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 98: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 99: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 100: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 101: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 102: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 103: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 104: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 105: llm.memory.graph.v1.ArchivedNode.InContextEntry
+	nil,                                // 106: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 107: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 108: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 109: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 110: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 111: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 112: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	108, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	108, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	89,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	111, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	111, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	92,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	108, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	111, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -8963,33 +9282,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	90,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	108, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	108, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	108, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	108, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	93,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	111, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	111, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	111, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	111, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	108, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	111, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	108, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	91,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	108, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	92,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	111, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	94,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	111, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	95,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	108, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	93,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	111, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	96,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	108, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	94,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	95,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	96,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	97,  // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	111, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	97,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	98,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	99,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	100, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -9001,141 +9320,147 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	108, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	108, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	98,  // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	111, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	111, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	101, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	99,  // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	102, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	108, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	111, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
-	78,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
-	79,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
-	84,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
-	76,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
-	74,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
-	75,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
+	81,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
+	82,  // 66: llm.memory.graph.v1.Recording.call:type_name -> llm.memory.graph.v1.ModelCall
+	87,  // 67: llm.memory.graph.v1.Recording.entry:type_name -> llm.memory.graph.v1.ContextEntry
+	79,  // 68: llm.memory.graph.v1.Recording.memory:type_name -> llm.memory.graph.v1.Memory
+	77,  // 69: llm.memory.graph.v1.Recording.checkpoint:type_name -> llm.memory.graph.v1.CheckpointRecord
+	78,  // 70: llm.memory.graph.v1.Recording.blob:type_name -> llm.memory.graph.v1.CheckpointBlob
 	60,  // 71: llm.memory.graph.v1.Recording.span:type_name -> llm.memory.graph.v1.StoredSpan
-	69,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
-	85,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
+	72,  // 72: llm.memory.graph.v1.Recording.document:type_name -> llm.memory.graph.v1.StoredDocument
+	88,  // 73: llm.memory.graph.v1.Recording.prompt_version:type_name -> llm.memory.graph.v1.PromptVersion
 	59,  // 74: llm.memory.graph.v1.Recording.recalled:type_name -> llm.memory.graph.v1.RecalledPassage
 	9,   // 75: llm.memory.graph.v1.Recording.origin:type_name -> llm.memory.graph.v1.Origin
-	71,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
-	73,  // 77: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
+	74,  // 76: llm.memory.graph.v1.Recording.extraction:type_name -> llm.memory.graph.v1.Extraction
+	76,  // 77: llm.memory.graph.v1.Recording.extraction_budget:type_name -> llm.memory.graph.v1.ExtractionBudget
 	10,  // 78: llm.memory.graph.v1.Recording.score:type_name -> llm.memory.graph.v1.StoredScore
 	11,  // 79: llm.memory.graph.v1.Recording.quarantine:type_name -> llm.memory.graph.v1.StoredQuarantine
 	12,  // 80: llm.memory.graph.v1.Recording.dataset:type_name -> llm.memory.graph.v1.StoredDataset
 	13,  // 81: llm.memory.graph.v1.Recording.dataset_item:type_name -> llm.memory.graph.v1.StoredDatasetItem
 	14,  // 82: llm.memory.graph.v1.Recording.dataset_run:type_name -> llm.memory.graph.v1.StoredDatasetRun
 	15,  // 83: llm.memory.graph.v1.Recording.dataset_run_item:type_name -> llm.memory.graph.v1.StoredDatasetRunItem
-	65,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
-	86,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
-	77,  // 86: llm.memory.graph.v1.Recording.forgotten:type_name -> llm.memory.graph.v1.Forgotten
+	68,  // 84: llm.memory.graph.v1.Recording.media:type_name -> llm.memory.graph.v1.MediaPiece
+	89,  // 85: llm.memory.graph.v1.Recording.prompt_head:type_name -> llm.memory.graph.v1.PromptHead
+	80,  // 86: llm.memory.graph.v1.Recording.forgotten:type_name -> llm.memory.graph.v1.Forgotten
 	61,  // 87: llm.memory.graph.v1.Recording.archived_facts:type_name -> llm.memory.graph.v1.ArchivedFacts
 	64,  // 88: llm.memory.graph.v1.Recording.daily_total:type_name -> llm.memory.graph.v1.DailyTotal
-	88,  // 89: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
-	63,  // 90: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
-	58,  // 91: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	108, // 92: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	108, // 93: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	100, // 94: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	67,  // 95: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	70,  // 96: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	68,  // 97: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	22,  // 98: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	66,  // 99: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	101, // 100: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	4,   // 101: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	4,   // 102: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	62,  // 103: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
-	0,   // 104: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
-	102, // 105: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	103, // 106: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	104, // 107: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	105, // 108: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	106, // 109: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	108, // 110: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	72,  // 111: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	108, // 112: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	107, // 113: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	108, // 114: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	108, // 115: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 116: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	108, // 117: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	83,  // 118: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	68,  // 119: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	70,  // 120: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	108, // 121: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	81,  // 122: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	80,  // 123: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	82,  // 124: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 125: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	87,  // 126: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	87,  // 127: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	108, // 128: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	108, // 129: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	26,  // 130: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 131: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 132: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 133: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 134: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 135: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 136: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 137: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 138: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 139: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 140: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 141: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 142: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 143: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 144: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 145: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 146: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 147: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 148: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 149: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 150: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 151: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	109, // 152: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	109, // 153: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 154: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 155: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 156: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	109, // 157: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 158: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 159: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 160: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 161: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	109, // 162: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 163: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 164: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 165: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 166: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	109, // 167: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 168: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 169: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 170: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 171: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 172: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 173: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 174: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 175: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 176: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 177: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 178: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 179: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	155, // [155:180] is the sub-list for method output_type
-	130, // [130:155] is the sub-list for method input_type
-	130, // [130:130] is the sub-list for extension type_name
-	130, // [130:130] is the sub-list for extension extendee
-	0,   // [0:130] is the sub-list for field type_name
+	65,  // 89: llm.memory.graph.v1.Recording.folded_digests:type_name -> llm.memory.graph.v1.FoldedDigests
+	66,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
+	91,  // 91: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
+	63,  // 92: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
+	58,  // 93: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
+	111, // 94: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	111, // 95: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	103, // 96: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	70,  // 97: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	73,  // 98: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	71,  // 99: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	22,  // 100: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	69,  // 101: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	104, // 102: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	4,   // 103: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	4,   // 104: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	22,  // 105: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	62,  // 106: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
+	0,   // 107: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
+	105, // 108: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
+	106, // 109: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	107, // 110: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	108, // 111: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	109, // 112: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	67,  // 113: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
+	111, // 114: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 115: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	75,  // 116: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	111, // 117: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	110, // 118: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	111, // 119: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	111, // 120: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 121: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	111, // 122: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	86,  // 123: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	71,  // 124: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	73,  // 125: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	111, // 126: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 127: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	83,  // 128: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	111, // 129: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	85,  // 130: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 131: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	90,  // 132: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	90,  // 133: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	111, // 134: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	111, // 135: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	26,  // 136: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 137: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 138: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 139: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 140: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 141: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 142: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 143: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 144: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 145: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 146: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 147: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 148: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 149: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 150: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 151: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 152: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 153: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 154: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 155: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 156: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 157: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	112, // 158: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	112, // 159: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 160: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 161: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 162: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	112, // 163: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 164: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 165: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 166: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 167: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	112, // 168: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 169: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 170: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 171: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 172: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	112, // 173: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 174: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 175: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 176: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 177: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 178: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 179: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 180: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 181: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 182: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 183: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 184: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 185: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	161, // [161:186] is the sub-list for method output_type
+	136, // [136:161] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -9178,16 +9503,19 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_Forgotten)(nil),
 		(*Recording_ArchivedFacts)(nil),
 		(*Recording_DailyTotal)(nil),
+		(*Recording_FoldedDigests)(nil),
+		(*Recording_ScoreDefinition)(nil),
 	}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[63].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[72].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   101,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

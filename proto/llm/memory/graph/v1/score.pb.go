@@ -514,8 +514,11 @@ type ListScoresRequest struct {
 	Tags        []string `protobuf:"bytes,18,rep,name=tags,proto3" json:"tags,omitempty"`
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Bounds on updated_at: arrived_after is inclusive, arrived_before is exclusive.
+	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
+	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListScoresRequest) Reset() {
@@ -679,6 +682,20 @@ func (x *ListScoresRequest) GetExcludeEnvironment() string {
 		return x.ExcludeEnvironment
 	}
 	return ""
+}
+
+func (x *ListScoresRequest) GetArrivedAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAfter
+	}
+	return nil
+}
+
+func (x *ListScoresRequest) GetArrivedBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedBefore
+	}
+	return nil
 }
 
 type ListScoresResponse struct {
@@ -1086,11 +1103,233 @@ func (x *ScoreSource) GetExampleResponseId() string {
 	return ""
 }
 
+type ListScoreDefinitionsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListScoreDefinitionsRequest) Reset() {
+	*x = ListScoreDefinitionsRequest{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListScoreDefinitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListScoreDefinitionsRequest) ProtoMessage() {}
+
+func (x *ListScoreDefinitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListScoreDefinitionsRequest.ProtoReflect.Descriptor instead.
+func (*ListScoreDefinitionsRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{10}
+}
+
+type ListScoreDefinitionsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Definitions   []*ScoreDefinition     `protobuf:"bytes,1,rep,name=definitions,proto3" json:"definitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListScoreDefinitionsResponse) Reset() {
+	*x = ListScoreDefinitionsResponse{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListScoreDefinitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListScoreDefinitionsResponse) ProtoMessage() {}
+
+func (x *ListScoreDefinitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListScoreDefinitionsResponse.ProtoReflect.Descriptor instead.
+func (*ListScoreDefinitionsResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ListScoreDefinitionsResponse) GetDefinitions() []*ScoreDefinition {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
+}
+
+type DeleteScoreDefinitionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScoreDefinitionRequest) Reset() {
+	*x = DeleteScoreDefinitionRequest{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScoreDefinitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScoreDefinitionRequest) ProtoMessage() {}
+
+func (x *DeleteScoreDefinitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScoreDefinitionRequest.ProtoReflect.Descriptor instead.
+func (*DeleteScoreDefinitionRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DeleteScoreDefinitionRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type FoldScoreLabelRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the score.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Label         string `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoldScoreLabelRequest) Reset() {
+	*x = FoldScoreLabelRequest{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoldScoreLabelRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoldScoreLabelRequest) ProtoMessage() {}
+
+func (x *FoldScoreLabelRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoldScoreLabelRequest.ProtoReflect.Descriptor instead.
+func (*FoldScoreLabelRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *FoldScoreLabelRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FoldScoreLabelRequest) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+type FoldScoreLabelResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How many expired scores had the label.
+	Scores        int64 `protobuf:"varint,1,opt,name=scores,proto3" json:"scores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoldScoreLabelResponse) Reset() {
+	*x = FoldScoreLabelResponse{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoldScoreLabelResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoldScoreLabelResponse) ProtoMessage() {}
+
+func (x *FoldScoreLabelResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoldScoreLabelResponse.ProtoReflect.Descriptor instead.
+func (*FoldScoreLabelResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *FoldScoreLabelResponse) GetScores() int64 {
+	if x != nil {
+		return x.Scores
+	}
+	return 0
+}
+
 var File_llm_memory_graph_v1_score_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a$llm/memory/graph/v1/provenance.proto\"\x8e\a\n" +
+	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a$llm/memory/graph/v1/provenance.proto\"\x8e\a\n" +
 	"\x05Score\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +
@@ -1135,7 +1374,7 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12*\n" +
 	"\x11awaits_restore_of\x18\x03 \x01(\tR\x0fawaitsRestoreOf\"\x1e\n" +
 	"\fScoreRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xe9\x05\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xef\x06\n" +
 	"\x11ListScoresRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1f\n" +
@@ -1160,7 +1399,9 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\venvironment\x18\x10 \x01(\tH\x00R\venvironment\x88\x01\x01\x12\x1d\n" +
 	"\arelease\x18\x11 \x01(\tH\x01R\arelease\x88\x01\x01\x12\x12\n" +
 	"\x04tags\x18\x12 \x03(\tR\x04tags\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12@\n" +
+	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -1212,14 +1453,28 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\v2#.llm.memory.graph.v1.ProvenanceNodeR\x04node\x12\x10\n" +
 	"\x03low\x18\x03 \x01(\x05R\x03low\x12\x16\n" +
 	"\x06others\x18\x04 \x01(\x05R\x06others\x12.\n" +
-	"\x13example_response_id\x18\x05 \x01(\tR\x11exampleResponseId2\xed\x03\n" +
+	"\x13example_response_id\x18\x05 \x01(\tR\x11exampleResponseId\"\x1d\n" +
+	"\x1bListScoreDefinitionsRequest\"f\n" +
+	"\x1cListScoreDefinitionsResponse\x12F\n" +
+	"\vdefinitions\x18\x01 \x03(\v2$.llm.memory.graph.v1.ScoreDefinitionR\vdefinitions\"2\n" +
+	"\x1cDeleteScoreDefinitionRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"A\n" +
+	"\x15FoldScoreLabelRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05label\x18\x02 \x01(\tR\x05label\"0\n" +
+	"\x16FoldScoreLabelResponse\x12\x16\n" +
+	"\x06scores\x18\x01 \x01(\x03R\x06scores2\x87\a\n" +
 	"\fScoreService\x12=\n" +
 	"\x03Put\x12\x1a.llm.memory.graph.v1.Score\x1a\x1a.llm.memory.graph.v1.Score\x12Z\n" +
 	"\x05Batch\x12'.llm.memory.graph.v1.BatchScoresRequest\x1a(.llm.memory.graph.v1.BatchScoresResponse\x12D\n" +
 	"\x03Get\x12!.llm.memory.graph.v1.ScoreRequest\x1a\x1a.llm.memory.graph.v1.Score\x12W\n" +
 	"\x04List\x12&.llm.memory.graph.v1.ListScoresRequest\x1a'.llm.memory.graph.v1.ListScoresResponse\x12C\n" +
 	"\x06Delete\x12!.llm.memory.graph.v1.ScoreRequest\x1a\x16.google.protobuf.Empty\x12^\n" +
-	"\aSources\x12(.llm.memory.graph.v1.ScoreSourcesRequest\x1a).llm.memory.graph.v1.ScoreSourcesResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"\aSources\x12(.llm.memory.graph.v1.ScoreSourcesRequest\x1a).llm.memory.graph.v1.ScoreSourcesResponse\x12[\n" +
+	"\rSetDefinition\x12$.llm.memory.graph.v1.ScoreDefinition\x1a$.llm.memory.graph.v1.ScoreDefinition\x12v\n" +
+	"\x0fListDefinitions\x120.llm.memory.graph.v1.ListScoreDefinitionsRequest\x1a1.llm.memory.graph.v1.ListScoreDefinitionsResponse\x12]\n" +
+	"\x10DeleteDefinition\x121.llm.memory.graph.v1.DeleteScoreDefinitionRequest\x1a\x16.google.protobuf.Empty\x12d\n" +
+	"\tFoldLabel\x12*.llm.memory.graph.v1.FoldScoreLabelRequest\x1a+.llm.memory.graph.v1.FoldScoreLabelResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_score_proto_rawDescOnce sync.Once
@@ -1233,60 +1488,77 @@ func file_llm_memory_graph_v1_score_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_score_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_llm_memory_graph_v1_score_proto_goTypes = []any{
-	(*Score)(nil),                 // 0: llm.memory.graph.v1.Score
-	(*BatchScoresRequest)(nil),    // 1: llm.memory.graph.v1.BatchScoresRequest
-	(*BatchScoresResponse)(nil),   // 2: llm.memory.graph.v1.BatchScoresResponse
-	(*ScoreResult)(nil),           // 3: llm.memory.graph.v1.ScoreResult
-	(*ScoreRequest)(nil),          // 4: llm.memory.graph.v1.ScoreRequest
-	(*ListScoresRequest)(nil),     // 5: llm.memory.graph.v1.ListScoresRequest
-	(*ListScoresResponse)(nil),    // 6: llm.memory.graph.v1.ListScoresResponse
-	(*ScoreSourcesRequest)(nil),   // 7: llm.memory.graph.v1.ScoreSourcesRequest
-	(*ScoreSourcesResponse)(nil),  // 8: llm.memory.graph.v1.ScoreSourcesResponse
-	(*ScoreSource)(nil),           // 9: llm.memory.graph.v1.ScoreSource
-	nil,                           // 10: llm.memory.graph.v1.ListScoresRequest.MetadataEntry
-	nil,                           // 11: llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
-	(*structpb.Value)(nil),        // 12: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
-	(*ProvenanceNode)(nil),        // 14: llm.memory.graph.v1.ProvenanceNode
-	(*emptypb.Empty)(nil),         // 15: google.protobuf.Empty
+	(*Score)(nil),                        // 0: llm.memory.graph.v1.Score
+	(*BatchScoresRequest)(nil),           // 1: llm.memory.graph.v1.BatchScoresRequest
+	(*BatchScoresResponse)(nil),          // 2: llm.memory.graph.v1.BatchScoresResponse
+	(*ScoreResult)(nil),                  // 3: llm.memory.graph.v1.ScoreResult
+	(*ScoreRequest)(nil),                 // 4: llm.memory.graph.v1.ScoreRequest
+	(*ListScoresRequest)(nil),            // 5: llm.memory.graph.v1.ListScoresRequest
+	(*ListScoresResponse)(nil),           // 6: llm.memory.graph.v1.ListScoresResponse
+	(*ScoreSourcesRequest)(nil),          // 7: llm.memory.graph.v1.ScoreSourcesRequest
+	(*ScoreSourcesResponse)(nil),         // 8: llm.memory.graph.v1.ScoreSourcesResponse
+	(*ScoreSource)(nil),                  // 9: llm.memory.graph.v1.ScoreSource
+	(*ListScoreDefinitionsRequest)(nil),  // 10: llm.memory.graph.v1.ListScoreDefinitionsRequest
+	(*ListScoreDefinitionsResponse)(nil), // 11: llm.memory.graph.v1.ListScoreDefinitionsResponse
+	(*DeleteScoreDefinitionRequest)(nil), // 12: llm.memory.graph.v1.DeleteScoreDefinitionRequest
+	(*FoldScoreLabelRequest)(nil),        // 13: llm.memory.graph.v1.FoldScoreLabelRequest
+	(*FoldScoreLabelResponse)(nil),       // 14: llm.memory.graph.v1.FoldScoreLabelResponse
+	nil,                                  // 15: llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	nil,                                  // 16: llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	(*structpb.Value)(nil),               // 17: google.protobuf.Value
+	(*timestamppb.Timestamp)(nil),        // 18: google.protobuf.Timestamp
+	(*ProvenanceNode)(nil),               // 19: llm.memory.graph.v1.ProvenanceNode
+	(*ScoreDefinition)(nil),              // 20: llm.memory.graph.v1.ScoreDefinition
+	(*emptypb.Empty)(nil),                // 21: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_score_proto_depIdxs = []int32{
-	12, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
-	12, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
-	13, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
-	13, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
-	13, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
-	13, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
+	17, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
+	17, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
+	18, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
+	18, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
+	18, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
+	18, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 6: llm.memory.graph.v1.BatchScoresRequest.scores:type_name -> llm.memory.graph.v1.Score
 	3,  // 7: llm.memory.graph.v1.BatchScoresResponse.results:type_name -> llm.memory.graph.v1.ScoreResult
-	13, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
-	13, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
-	10, // 10: llm.memory.graph.v1.ListScoresRequest.metadata:type_name -> llm.memory.graph.v1.ListScoresRequest.MetadataEntry
-	0,  // 11: llm.memory.graph.v1.ListScoresResponse.scores:type_name -> llm.memory.graph.v1.Score
-	13, // 12: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
-	13, // 13: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
-	11, // 14: llm.memory.graph.v1.ScoreSourcesRequest.metadata:type_name -> llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
-	9,  // 15: llm.memory.graph.v1.ScoreSourcesResponse.sources:type_name -> llm.memory.graph.v1.ScoreSource
-	14, // 16: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
-	0,  // 17: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
-	1,  // 18: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
-	4,  // 19: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
-	5,  // 20: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
-	4,  // 21: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
-	7,  // 22: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
-	0,  // 23: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
-	2,  // 24: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
-	0,  // 25: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
-	6,  // 26: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
-	15, // 27: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
-	8,  // 28: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
-	23, // [23:29] is the sub-list for method output_type
-	17, // [17:23] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	18, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
+	18, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
+	15, // 10: llm.memory.graph.v1.ListScoresRequest.metadata:type_name -> llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	18, // 11: llm.memory.graph.v1.ListScoresRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	18, // 12: llm.memory.graph.v1.ListScoresRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	0,  // 13: llm.memory.graph.v1.ListScoresResponse.scores:type_name -> llm.memory.graph.v1.Score
+	18, // 14: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
+	18, // 15: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
+	16, // 16: llm.memory.graph.v1.ScoreSourcesRequest.metadata:type_name -> llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	9,  // 17: llm.memory.graph.v1.ScoreSourcesResponse.sources:type_name -> llm.memory.graph.v1.ScoreSource
+	19, // 18: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
+	20, // 19: llm.memory.graph.v1.ListScoreDefinitionsResponse.definitions:type_name -> llm.memory.graph.v1.ScoreDefinition
+	0,  // 20: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
+	1,  // 21: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
+	4,  // 22: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
+	5,  // 23: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
+	4,  // 24: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
+	7,  // 25: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
+	20, // 26: llm.memory.graph.v1.ScoreService.SetDefinition:input_type -> llm.memory.graph.v1.ScoreDefinition
+	10, // 27: llm.memory.graph.v1.ScoreService.ListDefinitions:input_type -> llm.memory.graph.v1.ListScoreDefinitionsRequest
+	12, // 28: llm.memory.graph.v1.ScoreService.DeleteDefinition:input_type -> llm.memory.graph.v1.DeleteScoreDefinitionRequest
+	13, // 29: llm.memory.graph.v1.ScoreService.FoldLabel:input_type -> llm.memory.graph.v1.FoldScoreLabelRequest
+	0,  // 30: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
+	2,  // 31: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
+	0,  // 32: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
+	6,  // 33: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
+	21, // 34: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
+	8,  // 35: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
+	20, // 36: llm.memory.graph.v1.ScoreService.SetDefinition:output_type -> llm.memory.graph.v1.ScoreDefinition
+	11, // 37: llm.memory.graph.v1.ScoreService.ListDefinitions:output_type -> llm.memory.graph.v1.ListScoreDefinitionsResponse
+	21, // 38: llm.memory.graph.v1.ScoreService.DeleteDefinition:output_type -> google.protobuf.Empty
+	14, // 39: llm.memory.graph.v1.ScoreService.FoldLabel:output_type -> llm.memory.graph.v1.FoldScoreLabelResponse
+	30, // [30:40] is the sub-list for method output_type
+	20, // [20:30] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_score_proto_init() }
@@ -1294,6 +1566,7 @@ func file_llm_memory_graph_v1_score_proto_init() {
 	if File_llm_memory_graph_v1_score_proto != nil {
 		return
 	}
+	file_llm_memory_graph_v1_memory_graph_proto_init()
 	file_llm_memory_graph_v1_provenance_proto_init()
 	file_llm_memory_graph_v1_score_proto_msgTypes[5].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[7].OneofWrappers = []any{}
@@ -1304,7 +1577,7 @@ func file_llm_memory_graph_v1_score_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_score_proto_rawDesc), len(file_llm_memory_graph_v1_score_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -215,10 +215,12 @@ type Sender struct {
 	WithoutTokens int64 `protobuf:"varint,13,opt,name=without_tokens,json=withoutTokens,proto3" json:"without_tokens,omitempty"`
 	WithoutPrice  int64 `protobuf:"varint,14,opt,name=without_price,json=withoutPrice,proto3" json:"without_price,omitempty"`
 	// The latest of the checked calls.
-	Example       *SenderExample   `protobuf:"bytes,15,opt,name=example,proto3" json:"example,omitempty"`
-	Findings      []*SenderFinding `protobuf:"bytes,16,rep,name=findings,proto3" json:"findings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Example  *SenderExample   `protobuf:"bytes,15,opt,name=example,proto3" json:"example,omitempty"`
+	Findings []*SenderFinding `protobuf:"bytes,16,rep,name=findings,proto3" json:"findings,omitempty"`
+	// Requests that were refused as a whole, so that their items are in no other count. The findings have the causes.
+	RefusedRequests int64 `protobuf:"varint,17,opt,name=refused_requests,json=refusedRequests,proto3" json:"refused_requests,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Sender) Reset() {
@@ -361,6 +363,13 @@ func (x *Sender) GetFindings() []*SenderFinding {
 		return x.Findings
 	}
 	return nil
+}
+
+func (x *Sender) GetRefusedRequests() int64 {
+	if x != nil {
+		return x.RefusedRequests
+	}
+	return 0
 }
 
 // SenderFinding explains a count of a sender.
@@ -526,7 +535,7 @@ const file_llm_memory_graph_v1_sender_proto_rawDesc = "" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"Y\n" +
 	"\fSenderMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xef\x04\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x9a\x05\n" +
 	"\x06Sender\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12(\n" +
 	"\x0finstrumentation\x18\x02 \x01(\tR\x0finstrumentation\x127\n" +
@@ -544,7 +553,8 @@ const file_llm_memory_graph_v1_sender_proto_rawDesc = "" +
 	"\x0ewithout_tokens\x18\r \x01(\x03R\rwithoutTokens\x12#\n" +
 	"\rwithout_price\x18\x0e \x01(\x03R\fwithoutPrice\x12<\n" +
 	"\aexample\x18\x0f \x01(\v2\".llm.memory.graph.v1.SenderExampleR\aexample\x12>\n" +
-	"\bfindings\x18\x10 \x03(\v2\".llm.memory.graph.v1.SenderFindingR\bfindings\"\xcc\x01\n" +
+	"\bfindings\x18\x10 \x03(\v2\".llm.memory.graph.v1.SenderFindingR\bfindings\x12)\n" +
+	"\x10refused_requests\x18\x11 \x01(\x03R\x0frefusedRequests\"\xcc\x01\n" +
 	"\rSenderFinding\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x127\n" +

@@ -80,6 +80,9 @@ type ListTracesRequest struct {
 	Source string `protobuf:"bytes,132,opt,name=source,proto3" json:"source,omitempty"`
 	// The least duration_ms.
 	MinDurationMs int64 `protobuf:"varint,133,opt,name=min_duration_ms,json=minDurationMs,proto3" json:"min_duration_ms,omitempty"`
+	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
+	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
+	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -338,6 +341,20 @@ func (x *ListTracesRequest) GetMinDurationMs() int64 {
 	return 0
 }
 
+func (x *ListTracesRequest) GetArrivedAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAfter
+	}
+	return nil
+}
+
+func (x *ListTracesRequest) GetArrivedBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedBefore
+	}
+	return nil
+}
+
 type ListTracesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Traces []*TraceSummary        `protobuf:"bytes,1,rep,name=traces,proto3" json:"traces,omitempty"`
@@ -448,7 +465,9 @@ type TraceSummary struct {
 	// As in Trace.
 	Incomplete bool `protobuf:"varint,100,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
-	Archived      bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	// When the server stored the latest of its steps.
+	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,6 +647,13 @@ func (x *TraceSummary) GetArchived() bool {
 		return x.Archived
 	}
 	return false
+}
+
+func (x *TraceSummary) GetArrivedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAt
+	}
+	return nil
 }
 
 type GetTraceRequest struct {
@@ -868,7 +894,9 @@ type Span struct {
 	TokenUsage *TokenUsage `protobuf:"bytes,140,opt,name=token_usage,json=tokenUsage,proto3" json:"token_usage,omitempty"`
 	Cost       *float64    `protobuf:"fixed64,141,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
-	Archived      bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	// When the server stored the span.
+	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1057,6 +1085,13 @@ func (x *Span) GetArchived() bool {
 	return false
 }
 
+func (x *Span) GetArrivedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAt
+	}
+	return nil
+}
+
 type ListSpansRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only the spans of this session.
@@ -1086,7 +1121,10 @@ type ListSpansRequest struct {
 	Offset    int32 `protobuf:"varint,112,opt,name=offset,proto3" json:"offset,omitempty"`
 	WithTotal bool  `protobuf:"varint,113,opt,name=with_total,json=withTotal,proto3" json:"with_total,omitempty"`
 	// Also return the input and output of each span. Needs the order by time.
-	WithContent   bool `protobuf:"varint,130,opt,name=with_content,json=withContent,proto3" json:"with_content,omitempty"`
+	WithContent bool `protobuf:"varint,130,opt,name=with_content,json=withContent,proto3" json:"with_content,omitempty"`
+	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
+	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
+	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1252,6 +1290,20 @@ func (x *ListSpansRequest) GetWithContent() bool {
 		return x.WithContent
 	}
 	return false
+}
+
+func (x *ListSpansRequest) GetArrivedAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAfter
+	}
+	return nil
+}
+
+func (x *ListSpansRequest) GetArrivedBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedBefore
+	}
+	return nil
 }
 
 type ListSpansResponse struct {
@@ -1648,7 +1700,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xa7\v\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xad\f\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -1689,7 +1741,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\vfailed_step\x18\x83\x01 \x01(\tR\n" +
 	"failedStep\x12\x17\n" +
 	"\x06source\x18\x84\x01 \x01(\tR\x06source\x12'\n" +
-	"\x0fmin_duration_ms\x18\x85\x01 \x01(\x03R\rminDurationMs\x1a;\n" +
+	"\x0fmin_duration_ms\x18\x85\x01 \x01(\x03R\rminDurationMs\x12@\n" +
+	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -1713,7 +1767,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x19\n" +
 	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01B\b\n" +
-	"\x06_total\"\x8e\x05\n" +
+	"\x06_total\"\xca\x05\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1744,7 +1798,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18d \x01(\bR\n" +
 	"incomplete\x12\x1b\n" +
-	"\barchived\x18\xbe\x01 \x01(\bR\barchived\"\xaa\x01\n" +
+	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
+	"\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -1765,7 +1821,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"incomplete\x18d \x01(\bR\n" +
 	"incomplete\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12\x1b\n" +
-	"\bwarnings\x18\xbf\x01 \x03(\tR\bwarnings\"\xc5\x06\n" +
+	"\bwarnings\x18\xbf\x01 \x03(\tR\bwarnings\"\x81\a\n" +
 	"\x04Span\x12\x17\n" +
 	"\aspan_id\x18\x01 \x01(\tR\x06spanId\x12$\n" +
 	"\x0eparent_span_id\x18\x02 \x01(\tR\fparentSpanId\x12\x12\n" +
@@ -1797,8 +1853,10 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\vtoken_usage\x18\x8c\x01 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\n" +
 	"tokenUsage\x12\x18\n" +
 	"\x04cost\x18\x8d\x01 \x01(\x01H\x00R\x04cost\x88\x01\x01\x12\x1b\n" +
-	"\barchived\x18\xbe\x01 \x01(\bR\barchivedB\a\n" +
-	"\x05_cost\"\xf5\x05\n" +
+	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
+	"\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAtB\a\n" +
+	"\x05_cost\"\xfb\x06\n" +
 	"\x10ListSpansRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x17\n" +
@@ -1822,7 +1880,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x06offset\x18p \x01(\x05R\x06offset\x12\x1d\n" +
 	"\n" +
 	"with_total\x18q \x01(\bR\twithTotal\x12\"\n" +
-	"\fwith_content\x18\x82\x01 \x01(\bR\vwithContent\x1a;\n" +
+	"\fwith_content\x18\x82\x01 \x01(\bR\vwithContent\x12@\n" +
+	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -1911,41 +1971,47 @@ var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
 	16, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
 	13, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
 	14, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	2,  // 4: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
-	16, // 5: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	17, // 6: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	5,  // 7: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	16, // 8: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	16, // 9: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	18, // 10: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	19, // 11: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	19, // 12: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	20, // 13: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	21, // 14: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	16, // 15: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	16, // 16: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	15, // 17: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	5,  // 18: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
-	16, // 19: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 20: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
-	3,  // 21: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
-	6,  // 22: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
-	8,  // 23: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	11, // 24: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	9,  // 25: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
-	10, // 26: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
-	1,  // 27: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	4,  // 28: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	7,  // 29: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	12, // 30: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	12, // 31: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	10, // 32: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
-	10, // 33: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
-	27, // [27:34] is the sub-list for method output_type
-	20, // [20:27] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	16, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	16, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	2,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
+	16, // 7: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	17, // 8: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	16, // 9: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	5,  // 10: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
+	16, // 11: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	16, // 12: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	18, // 13: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	19, // 14: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	19, // 15: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	20, // 16: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	21, // 17: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	16, // 18: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
+	16, // 19: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	16, // 20: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	15, // 21: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	16, // 22: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	16, // 23: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	5,  // 24: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
+	16, // 25: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 26: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
+	3,  // 27: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
+	6,  // 28: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
+	8,  // 29: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
+	11, // 30: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	9,  // 31: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	10, // 32: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 33: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	4,  // 34: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	7,  // 35: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	12, // 36: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	12, // 37: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	10, // 38: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	10, // 39: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	33, // [33:40] is the sub-list for method output_type
+	26, // [26:33] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_trace_proto_init() }

@@ -40,7 +40,11 @@ type ImportRequest struct {
 	WithoutPlugins bool `protobuf:"varint,4,opt,name=without_plugins,json=withoutPlugins,proto3" json:"without_plugins,omitempty"`
 	// In place of nodes and edges: what is recorded as if an application had sent it. Such a message may have 32 MiB. It is
 	// not atomic, and sending it again is safe.
-	Traffic       *ImportTraffic `protobuf:"bytes,5,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	Traffic *ImportTraffic `protobuf:"bytes,5,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// In place of records: up to 1000 conversations of a file, to look up. It changes nothing.
+	Conversations []*ImportConversation `protobuf:"bytes,6,rep,name=conversations,proto3" json:"conversations,omitempty"`
+	// In place of records: up to 1000 users to add to stored sessions, as a call with that `user_id` would.
+	SessionUsers  []*ImportSessionUser `protobuf:"bytes,7,rep,name=session_users,json=sessionUsers,proto3" json:"session_users,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +114,200 @@ func (x *ImportRequest) GetTraffic() *ImportTraffic {
 	return nil
 }
 
+func (x *ImportRequest) GetConversations() []*ImportConversation {
+	if x != nil {
+		return x.Conversations
+	}
+	return nil
+}
+
+func (x *ImportRequest) GetSessionUsers() []*ImportSessionUser {
+	if x != nil {
+		return x.SessionUsers
+	}
+	return nil
+}
+
+// A conversation in a file.
+type ImportConversation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of its session, if it is new.
+	SessionId string `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	// The application's id of the conversation, if it has one, and up to 16 keys under which a session's metadata may have it.
+	Id     string   `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	IdKeys []string `protobuf:"bytes,3,rep,name=id_keys,json=idKeys,proto3" json:"id_keys,omitempty"`
+	// Empty if the file names none.
+	User          string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportConversation) Reset() {
+	*x = ImportConversation{}
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportConversation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportConversation) ProtoMessage() {}
+
+func (x *ImportConversation) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportConversation.ProtoReflect.Descriptor instead.
+func (*ImportConversation) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ImportConversation) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ImportConversation) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ImportConversation) GetIdKeys() []string {
+	if x != nil {
+		return x.IdKeys
+	}
+	return nil
+}
+
+func (x *ImportConversation) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+// What the server has of a conversation in a file.
+type ImportConversationResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The imported sessions that have its id and no other user, and the successors of session_id: the newest 100 of each.
+	SessionIds []string `protobuf:"bytes,1,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
+	// Set if its user or its session was erased in the last 24 hours.
+	ErasedAt      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportConversationResult) Reset() {
+	*x = ImportConversationResult{}
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportConversationResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportConversationResult) ProtoMessage() {}
+
+func (x *ImportConversationResult) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportConversationResult.ProtoReflect.Descriptor instead.
+func (*ImportConversationResult) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ImportConversationResult) GetSessionIds() []string {
+	if x != nil {
+		return x.SessionIds
+	}
+	return nil
+}
+
+func (x *ImportConversationResult) GetErasedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ErasedAt
+	}
+	return nil
+}
+
+// A user of a session that is stored.
+type ImportSessionUser struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportSessionUser) Reset() {
+	*x = ImportSessionUser{}
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportSessionUser) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportSessionUser) ProtoMessage() {}
+
+func (x *ImportSessionUser) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportSessionUser.ProtoReflect.Descriptor instead.
+func (*ImportSessionUser) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ImportSessionUser) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *ImportSessionUser) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 // Spans, log records and model calls from a file.
 type ImportTraffic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -124,7 +322,7 @@ type ImportTraffic struct {
 
 func (x *ImportTraffic) Reset() {
 	*x = ImportTraffic{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -136,7 +334,7 @@ func (x *ImportTraffic) String() string {
 func (*ImportTraffic) ProtoMessage() {}
 
 func (x *ImportTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[1]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -149,7 +347,7 @@ func (x *ImportTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTraffic.ProtoReflect.Descriptor instead.
 func (*ImportTraffic) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{1}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ImportTraffic) GetTraces() []byte {
@@ -186,7 +384,7 @@ type ImportTrafficResult struct {
 
 func (x *ImportTrafficResult) Reset() {
 	*x = ImportTrafficResult{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -198,7 +396,7 @@ func (x *ImportTrafficResult) String() string {
 func (*ImportTrafficResult) ProtoMessage() {}
 
 func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -211,7 +409,7 @@ func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTrafficResult.ProtoReflect.Descriptor instead.
 func (*ImportTrafficResult) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ImportTrafficResult) GetSessionIds() []string {
@@ -242,7 +440,7 @@ type ImportWarning struct {
 
 func (x *ImportWarning) Reset() {
 	*x = ImportWarning{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +452,7 @@ func (x *ImportWarning) String() string {
 func (*ImportWarning) ProtoMessage() {}
 
 func (x *ImportWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +465,7 @@ func (x *ImportWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportWarning.ProtoReflect.Descriptor instead.
 func (*ImportWarning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ImportWarning) GetMessage() string {
@@ -300,14 +498,16 @@ type ImportResponse struct {
 	// Names the end of what is committed; valid for the same sequence of chunks.
 	ResumeToken string `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// The result of the last message with traffic. What traffic adds counts as created; nothing of it counts as unchanged.
-	Traffic       *ImportTrafficResult `protobuf:"bytes,6,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	Traffic *ImportTrafficResult `protobuf:"bytes,6,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// The results of the last message with conversations, in their order.
+	Conversations []*ImportConversationResult `protobuf:"bytes,7,rep,name=conversations,proto3" json:"conversations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -319,7 +519,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -332,7 +532,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ImportResponse) GetNodesCreated() int64 {
@@ -377,6 +577,13 @@ func (x *ImportResponse) GetTraffic() *ImportTrafficResult {
 	return nil
 }
 
+func (x *ImportResponse) GetConversations() []*ImportConversationResult {
+	if x != nil {
+		return x.Conversations
+	}
+	return nil
+}
+
 type ExportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only these sessions, with what belongs to them and the edges into and out of them, with the agents and templates
@@ -392,14 +599,17 @@ type ExportRequest struct {
 	// In place of metadata_key and metadata_value: the records that have this value under `user_id` or `user`.
 	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
 	// Adds all sessions with these keys to session_ids. NOT_FOUND if a key has none.
-	SessionKeys   []string `protobuf:"bytes,7,rep,name=session_keys,json=sessionKeys,proto3" json:"session_keys,omitempty"`
+	SessionKeys []string `protobuf:"bytes,7,rep,name=session_keys,json=sessionKeys,proto3" json:"session_keys,omitempty"`
+	// Also send the prompts, responses and tool invocations of archived sessions, without their texts and edges. They have
+	// recording.archived, and are not for an import.
+	ArchivedFacts bool `protobuf:"varint,8,opt,name=archived_facts,json=archivedFacts,proto3" json:"archived_facts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -411,7 +621,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -424,7 +634,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExportRequest) GetSessionIds() []string {
@@ -476,6 +686,13 @@ func (x *ExportRequest) GetSessionKeys() []string {
 	return nil
 }
 
+func (x *ExportRequest) GetArchivedFacts() bool {
+	if x != nil {
+		return x.ArchivedFacts
+	}
+	return false
+}
+
 type ExportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nodes []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -495,7 +712,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +724,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +737,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExportResponse) GetNodes() []*Node {
@@ -569,13 +786,29 @@ var File_llm_memory_graph_v1_transfer_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\n" +
-	"\"llm/memory/graph/v1/transfer.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1ellm/memory/graph/v1/call.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xfb\x01\n" +
+	"\"llm/memory/graph/v1/transfer.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1ellm/memory/graph/v1/call.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x97\x03\n" +
 	"\rImportRequest\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\tR\vresumeToken\x12'\n" +
 	"\x0fwithout_plugins\x18\x04 \x01(\bR\x0ewithoutPlugins\x12<\n" +
-	"\atraffic\x18\x05 \x01(\v2\".llm.memory.graph.v1.ImportTrafficR\atraffic\"y\n" +
+	"\atraffic\x18\x05 \x01(\v2\".llm.memory.graph.v1.ImportTrafficR\atraffic\x12M\n" +
+	"\rconversations\x18\x06 \x03(\v2'.llm.memory.graph.v1.ImportConversationR\rconversations\x12K\n" +
+	"\rsession_users\x18\a \x03(\v2&.llm.memory.graph.v1.ImportSessionUserR\fsessionUsers\"p\n" +
+	"\x12ImportConversation\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
+	"\aid_keys\x18\x03 \x03(\tR\x06idKeys\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\"t\n" +
+	"\x18ImportConversationResult\x12\x1f\n" +
+	"\vsession_ids\x18\x01 \x03(\tR\n" +
+	"sessionIds\x127\n" +
+	"\terased_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\berasedAt\"F\n" +
+	"\x11ImportSessionUser\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"y\n" +
 	"\rImportTraffic\x12\x16\n" +
 	"\x06traces\x18\x01 \x01(\fR\x06traces\x12\x12\n" +
 	"\x04logs\x18\x02 \x01(\fR\x04logs\x12<\n" +
@@ -588,14 +821,15 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x17\n" +
 	"\x04call\x18\x02 \x01(\x05H\x00R\x04call\x88\x01\x01\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefusedB\a\n" +
-	"\x05_call\"\x93\x02\n" +
+	"\x05_call\"\xe8\x02\n" +
 	"\x0eImportResponse\x12#\n" +
 	"\rnodes_created\x18\x01 \x01(\x03R\fnodesCreated\x12'\n" +
 	"\x0fnodes_unchanged\x18\x02 \x01(\x03R\x0enodesUnchanged\x12#\n" +
 	"\redges_created\x18\x03 \x01(\x03R\fedgesCreated\x12'\n" +
 	"\x0fedges_unchanged\x18\x04 \x01(\x03R\x0eedgesUnchanged\x12!\n" +
 	"\fresume_token\x18\x05 \x01(\tR\vresumeToken\x12B\n" +
-	"\atraffic\x18\x06 \x01(\v2(.llm.memory.graph.v1.ImportTrafficResultR\atraffic\"\x99\x02\n" +
+	"\atraffic\x18\x06 \x01(\v2(.llm.memory.graph.v1.ImportTrafficResultR\atraffic\x12S\n" +
+	"\rconversations\x18\a \x03(\v2-.llm.memory.graph.v1.ImportConversationResultR\rconversations\"\xc0\x02\n" +
 	"\rExportRequest\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12?\n" +
@@ -604,7 +838,8 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\fmetadata_key\x18\x04 \x01(\tR\vmetadataKey\x12%\n" +
 	"\x0emetadata_value\x18\x05 \x01(\tR\rmetadataValue\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12!\n" +
-	"\fsession_keys\x18\a \x03(\tR\vsessionKeys\"\x90\x02\n" +
+	"\fsession_keys\x18\a \x03(\tR\vsessionKeys\x12%\n" +
+	"\x0earchived_facts\x18\b \x01(\bR\rarchivedFacts\"\x90\x02\n" +
 	"\x0eExportResponse\x12/\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.NodeR\x05nodes\x12/\n" +
 	"\x05edges\x18\x02 \x03(\v2\x19.llm.memory.graph.v1.EdgeR\x05edges\x12\x1a\n" +
@@ -628,39 +863,46 @@ func file_llm_memory_graph_v1_transfer_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_transfer_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_llm_memory_graph_v1_transfer_proto_goTypes = []any{
-	(*ImportRequest)(nil),         // 0: llm.memory.graph.v1.ImportRequest
-	(*ImportTraffic)(nil),         // 1: llm.memory.graph.v1.ImportTraffic
-	(*ImportTrafficResult)(nil),   // 2: llm.memory.graph.v1.ImportTrafficResult
-	(*ImportWarning)(nil),         // 3: llm.memory.graph.v1.ImportWarning
-	(*ImportResponse)(nil),        // 4: llm.memory.graph.v1.ImportResponse
-	(*ExportRequest)(nil),         // 5: llm.memory.graph.v1.ExportRequest
-	(*ExportResponse)(nil),        // 6: llm.memory.graph.v1.ExportResponse
-	(*Node)(nil),                  // 7: llm.memory.graph.v1.Node
-	(*Edge)(nil),                  // 8: llm.memory.graph.v1.Edge
-	(*RecordCallRequest)(nil),     // 9: llm.memory.graph.v1.RecordCallRequest
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*ImportRequest)(nil),            // 0: llm.memory.graph.v1.ImportRequest
+	(*ImportConversation)(nil),       // 1: llm.memory.graph.v1.ImportConversation
+	(*ImportConversationResult)(nil), // 2: llm.memory.graph.v1.ImportConversationResult
+	(*ImportSessionUser)(nil),        // 3: llm.memory.graph.v1.ImportSessionUser
+	(*ImportTraffic)(nil),            // 4: llm.memory.graph.v1.ImportTraffic
+	(*ImportTrafficResult)(nil),      // 5: llm.memory.graph.v1.ImportTrafficResult
+	(*ImportWarning)(nil),            // 6: llm.memory.graph.v1.ImportWarning
+	(*ImportResponse)(nil),           // 7: llm.memory.graph.v1.ImportResponse
+	(*ExportRequest)(nil),            // 8: llm.memory.graph.v1.ExportRequest
+	(*ExportResponse)(nil),           // 9: llm.memory.graph.v1.ExportResponse
+	(*Node)(nil),                     // 10: llm.memory.graph.v1.Node
+	(*Edge)(nil),                     // 11: llm.memory.graph.v1.Edge
+	(*timestamppb.Timestamp)(nil),    // 12: google.protobuf.Timestamp
+	(*RecordCallRequest)(nil),        // 13: llm.memory.graph.v1.RecordCallRequest
 }
 var file_llm_memory_graph_v1_transfer_proto_depIdxs = []int32{
-	7,  // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	8,  // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
-	1,  // 2: llm.memory.graph.v1.ImportRequest.traffic:type_name -> llm.memory.graph.v1.ImportTraffic
-	9,  // 3: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
-	3,  // 4: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
-	2,  // 5: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
-	10, // 6: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
-	7,  // 7: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	8,  // 8: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 9: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
-	5,  // 10: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
-	4,  // 11: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
-	6,  // 12: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	11, // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
+	4,  // 2: llm.memory.graph.v1.ImportRequest.traffic:type_name -> llm.memory.graph.v1.ImportTraffic
+	1,  // 3: llm.memory.graph.v1.ImportRequest.conversations:type_name -> llm.memory.graph.v1.ImportConversation
+	3,  // 4: llm.memory.graph.v1.ImportRequest.session_users:type_name -> llm.memory.graph.v1.ImportSessionUser
+	12, // 5: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
+	13, // 6: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	6,  // 7: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
+	5,  // 8: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
+	2,  // 9: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
+	12, // 10: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
+	10, // 11: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	11, // 12: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,  // 13: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
+	8,  // 14: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
+	7,  // 15: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
+	9,  // 16: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
+	15, // [15:17] is the sub-list for method output_type
+	13, // [13:15] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_transfer_proto_init() }
@@ -670,14 +912,14 @@ func file_llm_memory_graph_v1_transfer_proto_init() {
 	}
 	file_llm_memory_graph_v1_call_proto_init()
 	file_llm_memory_graph_v1_memory_graph_proto_init()
-	file_llm_memory_graph_v1_transfer_proto_msgTypes[3].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_transfer_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_transfer_proto_rawDesc), len(file_llm_memory_graph_v1_transfer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

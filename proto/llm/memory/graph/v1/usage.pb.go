@@ -795,8 +795,11 @@ type ListCallsRequest struct {
 	User string `protobuf:"bytes,25,opt,name=user,proto3" json:"user,omitempty"`
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
+	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
+	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListCallsRequest) Reset() {
@@ -1011,6 +1014,20 @@ func (x *ListCallsRequest) GetExcludeEnvironment() string {
 	return ""
 }
 
+func (x *ListCallsRequest) GetArrivedAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAfter
+	}
+	return nil
+}
+
+func (x *ListCallsRequest) GetArrivedBefore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedBefore
+	}
+	return nil
+}
+
 type ListCallsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Calls []*CallSummary         `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
@@ -1122,6 +1139,8 @@ type CallSummary struct {
 	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
 	// The trace that ListTraces shows for the call: trace_id, or else the id of its turn.
 	ListedTraceId string `protobuf:"bytes,191,opt,name=listed_trace_id,json=listedTraceId,proto3" json:"listed_trace_id,omitempty"`
+	// When the server stored the first report of the call.
+	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1406,6 +1425,13 @@ func (x *CallSummary) GetListedTraceId() string {
 		return x.ListedTraceId
 	}
 	return ""
+}
+
+func (x *CallSummary) GetArrivedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ArrivedAt
+	}
+	return nil
 }
 
 // ListToolInvocationsRequest selects tool invocations. The times, `failed` and `error` are the invocation's own; the model,
@@ -3854,7 +3880,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\a\n" +
-	"\x05_mean\"\xd3\t\n" +
+	"\x05_mean\"\xd9\n" +
+	"\n" +
 	"\x10ListCallsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -3887,7 +3914,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"cacheCause\x88\x01\x01\x12\x12\n" +
 	"\x04kind\x18\x18 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04user\x18\x19 \x01(\tR\x04user\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12@\n" +
+	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -3909,7 +3938,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x11ListCallsResponse\x126\n" +
 	"\x05calls\x18\x01 \x03(\v2 .llm.memory.graph.v1.CallSummaryR\x05calls\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x84\f\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xc0\f\n" +
 	"\vCallSummary\x12\x1f\n" +
 	"\vresponse_id\x18\x01 \x01(\tR\n" +
 	"responseId\x12\x17\n" +
@@ -3953,7 +3982,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x15cache_creation_tokens\x18\x82\x01 \x01(\x03R\x13cacheCreationTokens\x12*\n" +
 	"\x10reasoning_tokens\x18\x83\x01 \x01(\x03R\x0freasoningTokens\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12'\n" +
-	"\x0flisted_trace_id\x18\xbf\x01 \x01(\tR\rlistedTraceId\x1a?\n" +
+	"\x0flisted_trace_id\x18\xbf\x01 \x01(\tR\rlistedTraceId\x12:\n" +
+	"\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x1a?\n" +
 	"\x11CallMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\\\n" +
@@ -4332,81 +4363,84 @@ var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
 	45, // 13: llm.memory.graph.v1.ListCallsRequest.before:type_name -> google.protobuf.Timestamp
 	35, // 14: llm.memory.graph.v1.ListCallsRequest.metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.MetadataEntry
 	36, // 15: llm.memory.graph.v1.ListCallsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
-	6,  // 16: llm.memory.graph.v1.ListCallsResponse.calls:type_name -> llm.memory.graph.v1.CallSummary
-	45, // 17: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
-	45, // 18: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
-	37, // 19: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
-	38, // 20: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
-	45, // 21: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 22: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
-	39, // 23: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
-	40, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
-	9,  // 25: llm.memory.graph.v1.ListToolInvocationsResponse.tool_invocations:type_name -> llm.memory.graph.v1.ToolInvocationSummary
-	45, // 26: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
-	41, // 27: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	45, // 28: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 29: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
-	45, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
-	45, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
-	14, // 32: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
-	45, // 33: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
-	45, // 34: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
-	42, // 35: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
-	45, // 36: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
-	45, // 37: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
-	2,  // 38: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	43, // 39: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
-	16, // 40: llm.memory.graph.v1.ModelPrice.tiers:type_name -> llm.memory.graph.v1.PriceTier
-	15, // 41: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
-	15, // 42: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
-	15, // 43: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
-	15, // 44: llm.memory.graph.v1.UpdatePricesRequest.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
-	22, // 45: llm.memory.graph.v1.ResolveResponse.matches:type_name -> llm.memory.graph.v1.Reference
-	45, // 46: llm.memory.graph.v1.PeriodRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 47: llm.memory.graph.v1.PeriodRequest.before:type_name -> google.protobuf.Timestamp
-	44, // 48: llm.memory.graph.v1.PeriodRequest.metadata:type_name -> llm.memory.graph.v1.PeriodRequest.MetadataEntry
-	25, // 49: llm.memory.graph.v1.HealthReport.total:type_name -> llm.memory.graph.v1.HealthPoint
-	25, // 50: llm.memory.graph.v1.HealthReport.previous_total:type_name -> llm.memory.graph.v1.HealthPoint
-	25, // 51: llm.memory.graph.v1.HealthReport.points:type_name -> llm.memory.graph.v1.HealthPoint
-	25, // 52: llm.memory.graph.v1.HealthReport.previous_points:type_name -> llm.memory.graph.v1.HealthPoint
-	45, // 53: llm.memory.graph.v1.HealthPoint.after:type_name -> google.protobuf.Timestamp
-	45, // 54: llm.memory.graph.v1.HealthPoint.before:type_name -> google.protobuf.Timestamp
-	10, // 55: llm.memory.graph.v1.HealthPoint.latency:type_name -> llm.memory.graph.v1.Latency
-	2,  // 56: llm.memory.graph.v1.HealthPoint.usage:type_name -> llm.memory.graph.v1.UsageRow
-	27, // 57: llm.memory.graph.v1.ListChangesResponse.changes:type_name -> llm.memory.graph.v1.Rise
-	28, // 58: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	28, // 59: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	29, // 60: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
-	28, // 61: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	28, // 62: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	3,  // 63: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 64: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 65: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	0,  // 66: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	23, // 67: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
-	23, // 68: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
-	4,  // 69: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
-	7,  // 70: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
-	11, // 71: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	13, // 72: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	20, // 73: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
-	18, // 74: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	19, // 75: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 76: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	24, // 77: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
-	26, // 78: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
-	5,  // 79: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
-	8,  // 80: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
-	12, // 81: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	14, // 82: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	21, // 83: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
-	17, // 84: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	17, // 85: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	76, // [76:86] is the sub-list for method output_type
-	66, // [66:76] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	45, // 16: llm.memory.graph.v1.ListCallsRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	45, // 17: llm.memory.graph.v1.ListCallsRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	6,  // 18: llm.memory.graph.v1.ListCallsResponse.calls:type_name -> llm.memory.graph.v1.CallSummary
+	45, // 19: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
+	45, // 20: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
+	37, // 21: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
+	38, // 22: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
+	45, // 23: llm.memory.graph.v1.CallSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	45, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
+	45, // 25: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
+	39, // 26: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
+	40, // 27: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
+	9,  // 28: llm.memory.graph.v1.ListToolInvocationsResponse.tool_invocations:type_name -> llm.memory.graph.v1.ToolInvocationSummary
+	45, // 29: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
+	41, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	45, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
+	45, // 32: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
+	45, // 33: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
+	45, // 34: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
+	14, // 35: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
+	45, // 36: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
+	45, // 37: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
+	42, // 38: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
+	45, // 39: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
+	45, // 40: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
+	2,  // 41: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	43, // 42: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
+	16, // 43: llm.memory.graph.v1.ModelPrice.tiers:type_name -> llm.memory.graph.v1.PriceTier
+	15, // 44: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
+	15, // 45: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
+	15, // 46: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
+	15, // 47: llm.memory.graph.v1.UpdatePricesRequest.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
+	22, // 48: llm.memory.graph.v1.ResolveResponse.matches:type_name -> llm.memory.graph.v1.Reference
+	45, // 49: llm.memory.graph.v1.PeriodRequest.after:type_name -> google.protobuf.Timestamp
+	45, // 50: llm.memory.graph.v1.PeriodRequest.before:type_name -> google.protobuf.Timestamp
+	44, // 51: llm.memory.graph.v1.PeriodRequest.metadata:type_name -> llm.memory.graph.v1.PeriodRequest.MetadataEntry
+	25, // 52: llm.memory.graph.v1.HealthReport.total:type_name -> llm.memory.graph.v1.HealthPoint
+	25, // 53: llm.memory.graph.v1.HealthReport.previous_total:type_name -> llm.memory.graph.v1.HealthPoint
+	25, // 54: llm.memory.graph.v1.HealthReport.points:type_name -> llm.memory.graph.v1.HealthPoint
+	25, // 55: llm.memory.graph.v1.HealthReport.previous_points:type_name -> llm.memory.graph.v1.HealthPoint
+	45, // 56: llm.memory.graph.v1.HealthPoint.after:type_name -> google.protobuf.Timestamp
+	45, // 57: llm.memory.graph.v1.HealthPoint.before:type_name -> google.protobuf.Timestamp
+	10, // 58: llm.memory.graph.v1.HealthPoint.latency:type_name -> llm.memory.graph.v1.Latency
+	2,  // 59: llm.memory.graph.v1.HealthPoint.usage:type_name -> llm.memory.graph.v1.UsageRow
+	27, // 60: llm.memory.graph.v1.ListChangesResponse.changes:type_name -> llm.memory.graph.v1.Rise
+	28, // 61: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	28, // 62: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	29, // 63: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
+	28, // 64: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	28, // 65: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	3,  // 66: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 67: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 68: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	0,  // 69: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	23, // 70: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
+	23, // 71: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
+	4,  // 72: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
+	7,  // 73: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
+	11, // 74: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	13, // 75: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	20, // 76: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
+	18, // 77: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	19, // 78: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 79: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	24, // 80: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
+	26, // 81: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
+	5,  // 82: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
+	8,  // 83: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
+	12, // 84: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	14, // 85: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	21, // 86: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
+	17, // 87: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	17, // 88: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	79, // [79:89] is the sub-list for method output_type
+	69, // [69:79] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }

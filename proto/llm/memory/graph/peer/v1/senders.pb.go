@@ -128,7 +128,9 @@ type SenderCounts struct {
 	// By outcome.
 	Counts map[string]*SenderCount `protobuf:"bytes,4,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The latest calls.
-	Calls         []*SenderCall `protobuf:"bytes,5,rep,name=calls,proto3" json:"calls,omitempty"`
+	Calls []*SenderCall `protobuf:"bytes,5,rep,name=calls,proto3" json:"calls,omitempty"`
+	// The latest spans that state tokens and are no model call.
+	Totals        []*SenderCall `protobuf:"bytes,15,rep,name=totals,proto3" json:"totals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +196,13 @@ func (x *SenderCounts) GetCounts() map[string]*SenderCount {
 func (x *SenderCounts) GetCalls() []*SenderCall {
 	if x != nil {
 		return x.Calls
+	}
+	return nil
+}
+
+func (x *SenderCounts) GetTotals() []*SenderCall {
+	if x != nil {
+		return x.Totals
 	}
 	return nil
 }
@@ -388,13 +397,14 @@ const file_llm_memory_graph_peer_v1_senders_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\"f\n" +
 	"\fSendersReply\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x03R\x05since\x12@\n" +
-	"\asenders\x18\x02 \x03(\v2&.llm.memory.graph.peer.v1.SenderCountsR\asenders\"\xd9\x02\n" +
+	"\asenders\x18\x02 \x03(\v2&.llm.memory.graph.peer.v1.SenderCountsR\asenders\"\x97\x03\n" +
 	"\fSenderCounts\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12(\n" +
 	"\x0finstrumentation\x18\x02 \x01(\tR\x0finstrumentation\x12\x1b\n" +
 	"\tlast_seen\x18\x03 \x01(\x03R\blastSeen\x12J\n" +
 	"\x06counts\x18\x04 \x03(\v22.llm.memory.graph.peer.v1.SenderCounts.CountsEntryR\x06counts\x12:\n" +
-	"\x05calls\x18\x05 \x03(\v2$.llm.memory.graph.peer.v1.SenderCallR\x05calls\x1a`\n" +
+	"\x05calls\x18\x05 \x03(\v2$.llm.memory.graph.peer.v1.SenderCallR\x05calls\x12<\n" +
+	"\x06totals\x18\x0f \x03(\v2$.llm.memory.graph.peer.v1.SenderCallR\x06totals\x1a`\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12;\n" +
 	"\x05value\x18\x02 \x01(\v2%.llm.memory.graph.peer.v1.SenderCountR\x05value:\x028\x01\"\x85\x01\n" +
@@ -440,15 +450,16 @@ var file_llm_memory_graph_peer_v1_senders_proto_depIdxs = []int32{
 	2, // 0: llm.memory.graph.peer.v1.SendersReply.senders:type_name -> llm.memory.graph.peer.v1.SenderCounts
 	6, // 1: llm.memory.graph.peer.v1.SenderCounts.counts:type_name -> llm.memory.graph.peer.v1.SenderCounts.CountsEntry
 	5, // 2: llm.memory.graph.peer.v1.SenderCounts.calls:type_name -> llm.memory.graph.peer.v1.SenderCall
-	4, // 3: llm.memory.graph.peer.v1.SenderCount.example:type_name -> llm.memory.graph.peer.v1.SenderReference
-	3, // 4: llm.memory.graph.peer.v1.SenderCounts.CountsEntry.value:type_name -> llm.memory.graph.peer.v1.SenderCount
-	0, // 5: llm.memory.graph.peer.v1.SenderPeerService.Senders:input_type -> llm.memory.graph.peer.v1.SendersRequest
-	1, // 6: llm.memory.graph.peer.v1.SenderPeerService.Senders:output_type -> llm.memory.graph.peer.v1.SendersReply
-	6, // [6:7] is the sub-list for method output_type
-	5, // [5:6] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 3: llm.memory.graph.peer.v1.SenderCounts.totals:type_name -> llm.memory.graph.peer.v1.SenderCall
+	4, // 4: llm.memory.graph.peer.v1.SenderCount.example:type_name -> llm.memory.graph.peer.v1.SenderReference
+	3, // 5: llm.memory.graph.peer.v1.SenderCounts.CountsEntry.value:type_name -> llm.memory.graph.peer.v1.SenderCount
+	0, // 6: llm.memory.graph.peer.v1.SenderPeerService.Senders:input_type -> llm.memory.graph.peer.v1.SendersRequest
+	1, // 7: llm.memory.graph.peer.v1.SenderPeerService.Senders:output_type -> llm.memory.graph.peer.v1.SendersReply
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_peer_v1_senders_proto_init() }

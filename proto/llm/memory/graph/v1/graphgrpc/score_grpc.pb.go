@@ -21,12 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ScoreService_Put_FullMethodName     = "/llm.memory.graph.v1.ScoreService/Put"
-	ScoreService_Batch_FullMethodName   = "/llm.memory.graph.v1.ScoreService/Batch"
-	ScoreService_Get_FullMethodName     = "/llm.memory.graph.v1.ScoreService/Get"
-	ScoreService_List_FullMethodName    = "/llm.memory.graph.v1.ScoreService/List"
-	ScoreService_Delete_FullMethodName  = "/llm.memory.graph.v1.ScoreService/Delete"
-	ScoreService_Sources_FullMethodName = "/llm.memory.graph.v1.ScoreService/Sources"
+	ScoreService_Put_FullMethodName              = "/llm.memory.graph.v1.ScoreService/Put"
+	ScoreService_Batch_FullMethodName            = "/llm.memory.graph.v1.ScoreService/Batch"
+	ScoreService_Get_FullMethodName              = "/llm.memory.graph.v1.ScoreService/Get"
+	ScoreService_List_FullMethodName             = "/llm.memory.graph.v1.ScoreService/List"
+	ScoreService_Delete_FullMethodName           = "/llm.memory.graph.v1.ScoreService/Delete"
+	ScoreService_Sources_FullMethodName          = "/llm.memory.graph.v1.ScoreService/Sources"
+	ScoreService_SetDefinition_FullMethodName    = "/llm.memory.graph.v1.ScoreService/SetDefinition"
+	ScoreService_ListDefinitions_FullMethodName  = "/llm.memory.graph.v1.ScoreService/ListDefinitions"
+	ScoreService_DeleteDefinition_FullMethodName = "/llm.memory.graph.v1.ScoreService/DeleteDefinition"
+	ScoreService_FoldLabel_FullMethodName        = "/llm.memory.graph.v1.ScoreService/FoldLabel"
 )
 
 // ScoreServiceClient is the client API for ScoreService service.
@@ -47,6 +51,15 @@ type ScoreServiceClient interface {
 	Delete(ctx context.Context, in *v1.ScoreRequest, opts ...grpc.CallOption) (*emptypb.Empty, error)
 	// Sources lists the documents, memories and prompt versions behind the answers that scored low.
 	Sources(ctx context.Context, in *v1.ScoreSourcesRequest, opts ...grpc.CallOption) (*v1.ScoreSourcesResponse, error)
+	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin and feature level 5.
+	SetDefinition(ctx context.Context, in *v1.ScoreDefinition, opts ...grpc.CallOption) (*v1.ScoreDefinition, error)
+	// ListDefinitions returns the tenant's definitions, ordered by name.
+	ListDefinitions(ctx context.Context, in *v1.ListScoreDefinitionsRequest, opts ...grpc.CallOption) (*v1.ListScoreDefinitionsResponse, error)
+	// DeleteDefinition removes a definition, and no score. It needs the role admin. NOT_FOUND if there is none.
+	DeleteDefinition(ctx context.Context, in *v1.DeleteScoreDefinitionRequest, opts ...grpc.CallOption) (*emptypb.Empty, error)
+	// FoldLabel counts a label as `other` in the daily totals of expired sessions, which cannot be undone. It needs the
+	// role admin. NOT_FOUND if no total has the label.
+	FoldLabel(ctx context.Context, in *v1.FoldScoreLabelRequest, opts ...grpc.CallOption) (*v1.FoldScoreLabelResponse, error)
 }
 
 type scoreServiceClient struct {
@@ -117,6 +130,46 @@ func (c *scoreServiceClient) Sources(ctx context.Context, in *v1.ScoreSourcesReq
 	return out, nil
 }
 
+func (c *scoreServiceClient) SetDefinition(ctx context.Context, in *v1.ScoreDefinition, opts ...grpc.CallOption) (*v1.ScoreDefinition, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ScoreDefinition)
+	err := c.cc.Invoke(ctx, ScoreService_SetDefinition_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scoreServiceClient) ListDefinitions(ctx context.Context, in *v1.ListScoreDefinitionsRequest, opts ...grpc.CallOption) (*v1.ListScoreDefinitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListScoreDefinitionsResponse)
+	err := c.cc.Invoke(ctx, ScoreService_ListDefinitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scoreServiceClient) DeleteDefinition(ctx context.Context, in *v1.DeleteScoreDefinitionRequest, opts ...grpc.CallOption) (*emptypb.Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(emptypb.Empty)
+	err := c.cc.Invoke(ctx, ScoreService_DeleteDefinition_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scoreServiceClient) FoldLabel(ctx context.Context, in *v1.FoldScoreLabelRequest, opts ...grpc.CallOption) (*v1.FoldScoreLabelResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.FoldScoreLabelResponse)
+	err := c.cc.Invoke(ctx, ScoreService_FoldLabel_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ScoreServiceServer is the server API for ScoreService service.
 // All implementations must embed UnimplementedScoreServiceServer
 // for forward compatibility.
@@ -135,6 +188,15 @@ type ScoreServiceServer interface {
 	Delete(context.Context, *v1.ScoreRequest) (*emptypb.Empty, error)
 	// Sources lists the documents, memories and prompt versions behind the answers that scored low.
 	Sources(context.Context, *v1.ScoreSourcesRequest) (*v1.ScoreSourcesResponse, error)
+	// SetDefinition stores a definition, or replaces the one with its name. It needs the role admin and feature level 5.
+	SetDefinition(context.Context, *v1.ScoreDefinition) (*v1.ScoreDefinition, error)
+	// ListDefinitions returns the tenant's definitions, ordered by name.
+	ListDefinitions(context.Context, *v1.ListScoreDefinitionsRequest) (*v1.ListScoreDefinitionsResponse, error)
+	// DeleteDefinition removes a definition, and no score. It needs the role admin. NOT_FOUND if there is none.
+	DeleteDefinition(context.Context, *v1.DeleteScoreDefinitionRequest) (*emptypb.Empty, error)
+	// FoldLabel counts a label as `other` in the daily totals of expired sessions, which cannot be undone. It needs the
+	// role admin. NOT_FOUND if no total has the label.
+	FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error)
 	mustEmbedUnimplementedScoreServiceServer()
 }
 
@@ -162,6 +224,18 @@ func (UnimplementedScoreServiceServer) Delete(context.Context, *v1.ScoreRequest)
 }
 func (UnimplementedScoreServiceServer) Sources(context.Context, *v1.ScoreSourcesRequest) (*v1.ScoreSourcesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Sources not implemented")
+}
+func (UnimplementedScoreServiceServer) SetDefinition(context.Context, *v1.ScoreDefinition) (*v1.ScoreDefinition, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetDefinition not implemented")
+}
+func (UnimplementedScoreServiceServer) ListDefinitions(context.Context, *v1.ListScoreDefinitionsRequest) (*v1.ListScoreDefinitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDefinitions not implemented")
+}
+func (UnimplementedScoreServiceServer) DeleteDefinition(context.Context, *v1.DeleteScoreDefinitionRequest) (*emptypb.Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteDefinition not implemented")
+}
+func (UnimplementedScoreServiceServer) FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FoldLabel not implemented")
 }
 func (UnimplementedScoreServiceServer) mustEmbedUnimplementedScoreServiceServer() {}
 func (UnimplementedScoreServiceServer) testEmbeddedByValue()                      {}
@@ -292,6 +366,78 @@ func _ScoreService_Sources_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ScoreService_SetDefinition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ScoreDefinition)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).SetDefinition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_SetDefinition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).SetDefinition(ctx, req.(*v1.ScoreDefinition))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScoreService_ListDefinitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListScoreDefinitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).ListDefinitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_ListDefinitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).ListDefinitions(ctx, req.(*v1.ListScoreDefinitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScoreService_DeleteDefinition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.DeleteScoreDefinitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).DeleteDefinition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_DeleteDefinition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).DeleteDefinition(ctx, req.(*v1.DeleteScoreDefinitionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScoreService_FoldLabel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.FoldScoreLabelRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).FoldLabel(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_FoldLabel_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).FoldLabel(ctx, req.(*v1.FoldScoreLabelRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ScoreService_ServiceDesc is the grpc.ServiceDesc for ScoreService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -322,6 +468,22 @@ var ScoreService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Sources",
 			Handler:    _ScoreService_Sources_Handler,
+		},
+		{
+			MethodName: "SetDefinition",
+			Handler:    _ScoreService_SetDefinition_Handler,
+		},
+		{
+			MethodName: "ListDefinitions",
+			Handler:    _ScoreService_ListDefinitions_Handler,
+		},
+		{
+			MethodName: "DeleteDefinition",
+			Handler:    _ScoreService_DeleteDefinition_Handler,
+		},
+		{
+			MethodName: "FoldLabel",
+			Handler:    _ScoreService_FoldLabel_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
