@@ -35,8 +35,12 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == contextEntry || n.Type == chunk || n.Type == archivedFacts {
 		return invalid("node_id", "%s is %v, which is deleted with its owner", id, n.Type)
 	}
-	if (n.Type == extractionBudget || n.Type == dailyTotal) && c.Credential != "" { // or any writer could reset them
+	isAccounting := n.Type == extractionBudget || n.Type == dailyTotal || n.Type == foldedDigests
+	if isAccounting && c.Credential != "" { // or any writer could reset them
 		return invalid("node_id", "%s is %v, which is deleted with its tenant", id, n.Type)
+	}
+	if n.Type == scoreDefinition && c.Credential != "" { // that needs the role admin
+		return invalid("node_id", "%s is a score definition: use ScoreService.DeleteDefinition", id)
 	}
 	if n.Type == quarantine && c.Credential != "" { // or any writer could lift it
 		return invalid("node_id", "%s is a source quarantine: use QuarantineService.Delete", id)

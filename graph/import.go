@@ -206,6 +206,12 @@ func sameNode(rec NodeRecord, n *pb.Node) error {
 	old.Revision = 0
 	given := proto.CloneOf(n)
 	given.WrittenBy = old.WrittenBy
+	if old.GetRecording().GetFolded() || given.GetRecording().GetFolded() { // the mark depends on when a record arrives
+		for _, version := range []*pb.Node{old, given} {
+			version.Recording = cmp.Or(version.Recording, &pb.Recording{})
+			version.Recording.Folded = true
+		}
+	}
 	if old.Recording == nil && IsAnnotated(given) { // it was imported at feature level 1
 		DropAnnotations(given)
 	}

@@ -40,6 +40,8 @@ var recordKinds = []recordKind{
 	{archivedFacts, "archived_facts", inTenant},
 	{dailyTotal, "daily_total", inTenant},
 	{pb.NodeType_NODE_TYPE_FORGOTTEN, "forgotten", inTenant},
+	{foldedDigests, "folded_digests", inTenant},
+	{scoreDefinition, "score_definition", inTenant},
 }
 
 // typesPlaced returns the types of recordKinds that have one of the placements.

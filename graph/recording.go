@@ -29,6 +29,8 @@ const (
 	media            = pb.NodeType_NODE_TYPE_MEDIA
 	archivedFacts    = pb.NodeType_NODE_TYPE_ARCHIVED_FACTS
 	dailyTotal       = pb.NodeType_NODE_TYPE_DAILY_TOTAL
+	foldedDigests    = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
+	scoreDefinition  = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 )
 
 var hiddenTypes = append([]pb.NodeType{
@@ -119,6 +121,9 @@ func LookupKeys(n *pb.Node) (keys [][]byte, inSession bool) {
 	}
 	if f := r.GetArchivedFacts(); f != nil {
 		return factsKeys(f), false
+	}
+	if f := r.GetFoldedDigests(); f != nil { // only the server writes them, and each once
+		return f.Keys, false
 	}
 	for _, key := range slices.Concat(r.GetKeys(), r.GetSessionKeys(), memoryKeys(r)) {
 		if len(key) == LookupKeyBytes && !slices.ContainsFunc(keys, func(k []byte) bool { return slices.Equal(k, key) }) {
@@ -213,6 +218,9 @@ func (c *checker) recording(n *pb.Node) {
 	}
 	if n.Type == extractionBudget || r.GetExtractionBudget() != nil {
 		c.fail("extraction_budget", "cannot be imported")
+	}
+	if n.Type == foldedDigests {
+		c.fail("folded_digests", "cannot be imported")
 	}
 	if n.Type == archivedFacts || r.Archived != nil {
 		c.fail("", "holds archived facts, which cannot be imported")

@@ -86,6 +86,11 @@ var methodRoles = map[string]auth.Role{
 	graphgrpc.ScoreService_Delete_FullMethodName:  auth.Writer,
 	graphgrpc.ScoreService_Sources_FullMethodName: auth.Reader,
 
+	graphgrpc.ScoreService_SetDefinition_FullMethodName:    auth.Admin,
+	graphgrpc.ScoreService_ListDefinitions_FullMethodName:  auth.Reader,
+	graphgrpc.ScoreService_DeleteDefinition_FullMethodName: auth.Admin,
+	graphgrpc.ScoreService_FoldLabel_FullMethodName:        auth.Admin,
+
 	graphgrpc.QuarantineService_Create_FullMethodName: auth.Admin,
 	graphgrpc.QuarantineService_Get_FullMethodName:    auth.Admin,
 	graphgrpc.QuarantineService_List_FullMethodName:   auth.Admin,

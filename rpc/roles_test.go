@@ -91,14 +91,14 @@ func specifiedRole(method string) auth.Role {
 		{auth.Writer, `MemoryService/(Put|Delete|Batch|Extract)|CheckpointService/(Put|Delete)`},
 		{auth.Reader, `MemoryService/(Get|BatchGet|List|ListNamespaces|Recall)|CheckpointService/(List|GetBlobs)`},
 		{auth.Writer, `ScoreService/(Put|Batch|Delete)|PromptService/(Create|Label|Delete)Prompt|TraceService/PutMedia`},
-		{auth.Reader, `ScoreService/(Get|List|Sources)|PromptService/(Get|List).*|TraceService/(GetMedia|ListSpans|ListTraces)`},
+		{auth.Reader, `ScoreService/(Get|List|Sources|ListDefinitions)|PromptService/(Get|List).*|TraceService/(GetMedia|ListSpans|ListTraces)`},
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
 		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCalls?|(Trace|Logs|Metrics)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
 		{auth.Reader, `TraceService/GetAliases|SenderService/ListSenders`},
-		{auth.Admin, `TraceService/SetAliases`},
+		{auth.Admin, `TraceService/SetAliases|ScoreService/(SetDefinition|DeleteDefinition|FoldLabel)`},
 	} {
 		if regexp.MustCompile(`(` + rule.pattern + `)$`).MatchString(method) {
 			return rule.role

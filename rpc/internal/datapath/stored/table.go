@@ -36,6 +36,8 @@ const (
 	RunItemType    = pb.NodeType_NODE_TYPE_DATASET_RUN_ITEM
 	FactsType      = pb.NodeType_NODE_TYPE_ARCHIVED_FACTS
 	DailyTotalType = pb.NodeType_NODE_TYPE_DAILY_TOTAL
+	FoldedType     = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
+	DefinitionType = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
 )
 
 // originIDs are the identifiers of a record that has an origin.
@@ -190,6 +192,14 @@ var kinds = []*Kind{{
 	Type: DailyTotalType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Identifiers: paths("recording.daily_total.{dimensions,counters}"),
 	Opaque:      paths("recording.keys recording.daily_total.{durations,first_tokens}"),
+}, {
+	Type: FoldedType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
+	Opaque: paths("recording.folded_digests.keys"),
+}, {
+	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
+	Text:        paths("recording.score_definition.{description,labels.label}"),
+	Identifiers: paths("recording.score_definition.{name,direction}"),
+	Opaque:      paths("recording.keys"),
 }, {
 	Type: BudgetType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 	Opaque: paths("recording.keys"),

@@ -47,6 +47,12 @@ const ItemLevel = 4
 // RolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
 const RolloverLevel = 4
 
+// FoldedLevel is the feature level of folded digests, of Recording.folded, and of the key of a shared label.
+const FoldedLevel = 5
+
+// DefinitionLevel is the feature level of score definitions.
+const DefinitionLevel = 5
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -73,6 +79,8 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 		}
 	}
 	switch level {
+	case FoldedLevel:
+		return e.RequireLevel(ctx, level, "storing a score definition, or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
 			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
@@ -89,6 +97,10 @@ func levelOf(n *pb.Node) uint32 {
 	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
+	case r.GetFolded(), r.GetFoldedDigests() != nil:
+		return FoldedLevel
+	case r.GetScoreDefinition() != nil:
+		return DefinitionLevel
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
 	case r.GetOwnership() != nil:
