@@ -64,6 +64,7 @@ def run_suite(release: Release, directory: Path, command: list[str]) -> list[str
 
 def check_python(release: Release, changed_only: bool) -> list[str]:
     directory = release.checkout / PYTHON_TESTS
+    sources.stop_proxy_listener(directory / "servers.py")
     current = sources.tests(ROOT / PYTHON_TESTS) if changed_only else {}
     selected = [
         test

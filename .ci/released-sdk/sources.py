@@ -56,6 +56,23 @@ def _closure(test: str, definitions: dict[str, list[ast.stmt]]) -> frozenset[str
     return frozenset(ast.dump(statement) for name in names for statement in definitions.get(name, []))
 
 
+def stop_proxy_listener(path: Path) -> None:
+    """Give a released servers.py the current end of `proxy`.
+
+    Closing a listener leaves its thread in accept(). If the process is paused or signalled, the kernel restarts that
+    call with the same descriptor. By then it may be the scripted model's, whose next request then goes to the graph.
+    """
+    released = '\n        yield f"127.0.0.1:{listener.getsockname()[1]}"\n'
+    current = """
+        try:
+            yield f"127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            with suppress(OSError):  # close() alone leaves the thread accepting on a descriptor that will be reused
+                listener.shutdown(socket.SHUT_RDWR)
+"""
+    path.write_text(path.read_text(encoding="utf-8").replace(released, current), encoding="utf-8")
+
+
 def tolerate_private_imports(path: Path) -> None:
     """Rewrite a file so that a private module that has moved fails only the tests that use it."""
     lines = path.read_text(encoding="utf-8").split("\n")

@@ -58,7 +58,11 @@ def proxy(upstream: str, cuts: Callable[[bytes], bool]) -> Iterator[str]:
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         threading.Thread(target=accept, daemon=True).start()
-        yield f"127.0.0.1:{listener.getsockname()[1]}"
+        try:
+            yield f"127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            with suppress(OSError):  # close() alone leaves the thread accepting on a descriptor that will be reused
+                listener.shutdown(socket.SHUT_RDWR)
 
 
 # The model says FIRST + SECOND and calls one tool. Each function returns the whole reply, and its events up to FIRST
