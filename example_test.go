@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -19,30 +20,17 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer conn.Close()
-	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
 	ctx := context.Background()
 
-	session, err := graph.CreateSession(ctx, &graphpb.CreateSessionRequest{Metadata: map[string]string{"user": "ada"}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	prompt, err := graph.AddPrompt(ctx, &graphpb.AddPromptRequest{SessionId: session.Id, Content: "Is it raining in Paris?"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	answer, err := graph.AddResponse(ctx, &graphpb.AddResponseRequest{
-		PromptId:   prompt.Id,
-		Content:    "Let me look.",
-		TokenUsage: &graphpb.TokenUsage{PromptTokens: 12, CompletionTokens: 4},
+	call, err := graphgrpc.NewCallServiceClient(conn).RecordCall(ctx, &graphpb.RecordCallRequest{
+		SessionKey:      "ticket-42",
+		SessionMetadata: map[string]string{"user_id": "ada"},
+		Model:           "gpt-4o",
+		InputJson:       `[{"role": "user", "content": "Is it raining in Paris?"}]`,
+		Output:          structpb.NewStringValue("No."),
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	_, err = graph.AddToolInvocation(ctx, &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
-		ResponseId: answer.Id, ToolName: "weather", Parameters: `{"city":"Paris"}`, Status: "success", DurationMs: 450,
-	}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println("see it: memory-graph session show", session.Id)
+	fmt.Println("see it: memory-graph session show", call.GetSessionId())
 }
