@@ -34,6 +34,16 @@ const maxServerTimeoutMs = 600_000;
 const silenceMs = 40_000; // the server sends a comment every 15 s
 const stableMs = 1000;
 
+/** What another thread needs to post as a client does. */
+export interface Endpoint {
+  nodes: Nodes;
+  headers: Record<string, string>;
+  /** The application has replaced `fetch` or `post`, which another thread cannot call and must not bypass. */
+  customized: boolean;
+}
+
+export const endpoints = new WeakMap<Client, () => Endpoint>();
+
 /** A client for a cluster. Its methods take the routes of /openapi.json, and throw a MemoryGraphError. */
 export class Client {
   readonly get = this.#method("get");
@@ -51,6 +61,12 @@ export class Client {
     if (list.length === 0) throw new TypeError("urls names no node");
     this.#nodes = { urls: list, current: Math.floor(Math.random() * list.length) };
     this.#options = options;
+    const { post } = this;
+    endpoints.set(this, () => ({
+      nodes: this.#nodes,
+      headers: { "Content-Type": "application/json", ...this.#credentials() },
+      customized: options.fetch !== undefined || this.post !== post,
+    }));
   }
 
   /** Yields the pages of any list. It takes the arguments of `get` or `post`; `limit` and `timeoutMs` apply to each page. */
@@ -168,8 +184,14 @@ export class Client {
 
   #headers(initial: Record<string, string>): Headers {
     const headers = new Headers(initial);
-    if (this.#options.apiKey) headers.set("Authorization", `Bearer ${this.#options.apiKey}`);
-    if (this.#options.tenant) headers.set("memory-graph-tenant", this.#options.tenant);
+    for (const [name, value] of Object.entries(this.#credentials())) headers.set(name, value);
+    return headers;
+  }
+
+  #credentials(): Record<string, string> {
+    const headers: Record<string, string> = {};
+    if (this.#options.apiKey) headers.Authorization = `Bearer ${this.#options.apiKey}`;
+    if (this.#options.tenant) headers["memory-graph-tenant"] = this.#options.tenant;
     return headers;
   }
 

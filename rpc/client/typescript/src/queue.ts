@@ -1,8 +1,9 @@
 // The bounded queue from which recorded calls are sent, in order and in the background. A backlog goes in batches.
 import type { Schemas } from "./api.js";
-import type { Client } from "./client.js";
+import { type Client, endpoints } from "./client.js";
 import { Continuations, type Prepared } from "./continuation.js";
 import { MemoryGraphError } from "./error.js";
+import { beforeTermination, sendBlocking } from "./exit.js";
 import { backgroundTimer, nodeProcess } from "./runtime.js";
 import type { Call } from "./session.js";
 
@@ -11,7 +12,7 @@ export interface RecorderOptions {
   maxCalls?: number;
   /** The most bytes of their bodies. The default is 128 MiB. */
   maxBytes?: number;
-  /** How long a process that has nothing else to do waits for a server that is down. The default is 3 s. */
+  /** How long a process that is ending waits for the server. The default is 3 s. */
   exitTimeoutMs?: number;
   /** Receives the warnings about calls that are not recorded. The default is console.warn. */
   warn?: (message: string) => void;
@@ -33,6 +34,7 @@ const maxAttemptMs = 8000;
 const minBytesPerMs = 1000;
 const firstPauseMs = 100;
 const maxPauseMs = 2000;
+const defaultExitTimeoutMs = 3000;
 const warnIntervalMs = 10_000;
 const maxBatchCalls = 100;
 const maxBatchBytes = 4 << 20;
@@ -45,6 +47,7 @@ export const unfinished = new Set<{ finish(): void }>();
 /** The queues that have calls, or have lost some. */
 export const active = new Set<Queue>();
 let hooked = false;
+let watchesSignals = false;
 
 export class Queue {
   recorded = 0;
@@ -70,10 +73,34 @@ export class Queue {
       for (const call of unfinished) call.finish();
       for (const queue of active) void queue.#close();
     });
-    nodeProcess()?.on?.("exit", () => {
-      for (const call of unfinished) call.finish();
-      for (const queue of active) queue.#reportLosses();
-    });
+    nodeProcess()?.on?.("exit", () => Queue.#atExit());
+  }
+
+  static #atExit(): void {
+    for (const call of unfinished) call.finish();
+    const began = performance.now();
+    for (const queue of active) {
+      let sent = 0;
+      try {
+        sent = queue.#sendBlocking(began);
+      } catch (error) {
+        queue.#warn(`cannot send the queue at exit: ${String(error)}`);
+      }
+      queue.#reportLosses(sent);
+    }
+  }
+
+  /** It is called when a model call begins. By then the application has usually set up its own signal handling. */
+  static watchSignals(): void {
+    if (watchesSignals) return;
+    watchesSignals = true;
+    beforeTermination(() => Queue.#atExit());
+  }
+
+  /** It is equal for queues with the same cluster and credentials. */
+  get destination(): string {
+    const endpoint = endpoints.get(this.client)?.();
+    return JSON.stringify([endpoint?.nodes.urls, endpoint?.headers]);
   }
 
   submit(entry: Entry): void {
@@ -96,6 +123,10 @@ export class Queue {
 
   warnUnrecorded(what: string): void {
     this.#warnRarely(what, `wrap does not record ${what}, so usage and cost lack them`);
+  }
+
+  warnOfNoUser(cause: string): void {
+    this.#warnRarely(cause, `a call has no user: ${cause}`);
   }
 
   flush(timeoutMs: number): Promise<boolean> {
@@ -190,7 +221,8 @@ export class Queue {
   }
 
   async #deliver(entry: Entry): Promise<void> {
-    const call = entry.call ?? entry.build();
+    entry.call ??= entry.build();
+    const { call } = entry;
     const prepared = await this.#continuations.prepare(call);
     let shortened = prepared?.shortened;
     for (;;) {
@@ -246,7 +278,7 @@ export class Queue {
     this.#closing = true;
     let before;
     do before = this.recorded;
-    while (!(await this.flush(this.options.exitTimeoutMs ?? 3000)) && this.recorded > before);
+    while (!(await this.flush(this.options.exitTimeoutMs ?? defaultExitTimeoutMs)) && this.recorded > before);
     this.#closing = false;
     this.#reportLosses();
     this.dropped += this.#entries.splice(0).length;
@@ -254,10 +286,28 @@ export class Queue {
     this.#attempt?.abort();
   }
 
-  #reportLosses(): void {
+  /** Returns how many calls it has recorded. They stay queued in case the process survives; the server recognizes repeats. */
+  #sendBlocking(began: number): number {
+    const endpoint = endpoints.get(this.client)?.();
+    if (!endpoint || endpoint.customized || this.#entries.length === 0) return 0;
+    const batches: Call[][] = [];
+    let bytes = Infinity;
+    for (const entry of this.#entries) {
+      if (bytes + entry.bytes > maxBatchBytes || batches.at(-1)?.length === maxBatchCalls) {
+        batches.push([]);
+        bytes = 0;
+      }
+      batches.at(-1)?.push(entry.call ?? entry.build());
+      bytes += entry.bytes;
+    }
+    const deadline = began + (this.options.exitTimeoutMs ?? defaultExitTimeoutMs);
+    return sendBlocking(endpoint, batches, deadline - performance.now());
+  }
+
+  #reportLosses(sent = 0): void {
     active.delete(this);
-    const unsent = this.#entries.length;
-    const detail = unsent > 0 ? `, ${unsent} of them unsent at exit, the first ${this.#entries[0]?.label}` : "";
+    const unsent = this.#entries.length - sent;
+    const detail = unsent > 0 ? `, ${unsent} of them unsent at exit, the first ${this.#entries[sent]?.label}` : "";
     if (this.dropped + unsent > 0) this.#warn(`dropped ${this.dropped + unsent} calls in all${detail}`);
   }
 

@@ -3,27 +3,43 @@
 export interface Storage<T> {
   getStore(): T | undefined;
   run<R>(store: T, body: () => R): R;
+  enterWith(store: T): void;
 }
 
 interface AsyncHooks {
   AsyncLocalStorage?: new <T>() => Storage<T>;
+  executionAsyncId?(): number;
+}
+
+interface Builtins {
+  "node:async_hooks": AsyncHooks;
+  "node:diagnostics_channel": { subscribe(name: string, listener: () => void): void };
+  "node:worker_threads": { isMainThread: boolean; Worker: new (source: string, options: object) => { terminate(): Promise<number> } };
 }
 
 interface Process {
   env?: Record<string, string | undefined>;
-  on?(event: "beforeExit" | "exit", listener: () => void): void;
-  getBuiltinModule?(name: "node:async_hooks"): AsyncHooks | undefined;
+  pid: number;
+  on?(event: string, listener: (detail: unknown) => void): void;
+  off(event: string, listener: () => void): void;
+  listenerCount(event: string): number;
+  kill?(pid: number, signal?: string): boolean;
+  nextTick?(run: () => void): void;
+  getBuiltinModule?<N extends keyof Builtins>(name: N): Builtins[N] | undefined;
 }
 
 export function nodeProcess(): Process | undefined {
   return (globalThis as { process?: Process }).process;
 }
 
+/** Returns a module of Node.js 20.16 or later, or undefined in other runtimes. */
+export function builtin<N extends keyof Builtins>(name: N): Builtins[N] | undefined {
+  return nodeProcess()?.getBuiltinModule?.(name);
+}
+
 /** Returns a new AsyncLocalStorage, or undefined if the runtime has none. */
 export function newStorage<T>(): Storage<T> | undefined {
-  const Class =
-    (globalThis as AsyncHooks).AsyncLocalStorage ??
-    nodeProcess()?.getBuiltinModule?.("node:async_hooks")?.AsyncLocalStorage;
+  const Class = (globalThis as AsyncHooks).AsyncLocalStorage ?? builtin("node:async_hooks")?.AsyncLocalStorage;
   return Class && new Class<T>();
 }
 

@@ -85,7 +85,7 @@ export function toFields(options: SessionOptions & { service?: string }): Call {
 
 const userKeys = ["user_id", "user"];
 
-function users(call: Call): unknown[] {
+export function users(call: Call): unknown[] {
   return userKeys.map((key) => call.session_metadata?.[key]).filter(Boolean);
 }
 

@@ -4,7 +4,8 @@ import { Client } from "./client.js";
 import { recordedFetch } from "./fetch.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
-import { type Call, currentFields, type Labels, toFields } from "./session.js";
+import { currentFields, type Labels, toFields, users } from "./session.js";
+import { type Target, Targets } from "./targets.js";
 import { observeWebSockets, unrecorded } from "./unrecorded.js";
 
 export interface WrapOptions extends Labels {
@@ -42,28 +43,54 @@ export async function flush(timeoutMs = 30_000): Promise<boolean> {
 
 /** The fetch function that each recording one calls, and its queue. */
 const recordings = new WeakMap<object, { original: typeof fetch; queue: Queue }>();
+/** The wraps of each client, and its own fetch function unless the application has replaced that since. */
+const wrapped = new WeakMap<object, { targets: Targets; original?: typeof fetch }>();
 
 /**
  * Records the model calls of an OpenAI or Anthropic client in the background, and returns the client.
  *
  * @param to The cluster: its addresses, a Client or a Recorder. The default is MEMORY_GRAPH_ADDRESS.
- * @param options They apply to every call, unless a `session` overrides them. Wrapping again replaces them.
+ * @param options They apply to every call, unless a `session` overrides them. Wrapping again replaces them, but
+ * concurrent requests that wrap one client each keep their own.
  */
 export function wrap<T extends object>(client: T, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): T {
   const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown };
-  if (typeof sdk.fetch !== "function" || typeof sdk.fetchWithTimeout !== "function") {
+  const known = wrapped.get(client);
+  const inner = known?.original ?? sdk.fetch;
+  if (typeof inner !== "function" || typeof sdk.fetchWithTimeout !== "function") {
     throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk");
   }
-  const queue = queues.get(recorderOf(to))!;
-  const defaults = toFields({ ...options, key: options.sessionKey });
-  const original = recordings.get(sdk.fetch)?.original ?? sdk.fetch;
-  sdk.fetch = (url, init) => {
-    const capture = begin(queue, defaults, url, init);
-    return capture ? recordedFetch(capture, () => original(url, init), init) : original(url, init);
-  };
-  recordings.set(sdk.fetch, { original, queue });
+  const target = { queue: queues.get(recorderOf(to))!, fields: toFields({ ...options, key: options.sessionKey }) };
+  const original = recordings.get(inner)?.original ?? inner;
+  known?.targets.add(target);
+  const targets = known?.targets ?? new Targets(target);
+  wrapped.set(client, { targets, original });
+  // The SDK reads it for each request and each copy, so a copy keeps the target that applies when it is made.
+  Object.defineProperty(client, "fetch", {
+    configurable: true,
+    get: () => recording(original, targets.current()),
+    set(value: unknown) {
+      wrapped.set(client, { targets });
+      Object.defineProperty(client, "fetch", { value, writable: true });
+    },
+  });
   observeWebSockets(client, warnOfWebSocket);
   return client;
+}
+
+function recording(original: typeof fetch, target: Target): typeof fetch {
+  const record: typeof fetch = async (url, init) => {
+    const capture = begin(target, url, init);
+    if (!capture) return original(url, init);
+    target.waiting = (target.waiting ?? 0) + 1;
+    try {
+      return await recordedFetch(capture, () => original(url, init), init);
+    } finally {
+      target.waiting--;
+    }
+  };
+  recordings.set(record, { original, queue: target.queue });
+  return record;
 }
 
 const warnOfWebSocket = (fetch: object): void => recordings.get(fetch)?.queue.warnUnrecorded("WebSocket calls");
@@ -103,7 +130,10 @@ function clientOf(to?: string | string[]): Client {
 const modelCall =
   /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$/;
 
-function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
+const ambiguous = "concurrent requests wrap one client, and the call may be any one's; wrap it in the function that calls";
+
+function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
+  const { queue } = target;
   const address = typeof url === "object" && "url" in url ? url.url : String(url);
   if (init?.method?.toUpperCase() !== "POST") return undefined;
   const path = address.replace(/[?#].*/s, "");
@@ -117,8 +147,15 @@ function begin(queue: Queue, defaults: Call, url: RequestInfo | URL, init?: Requ
     queue.drop(`to ${match[0]}`, "its request body is not a string");
     return undefined;
   }
+  if (target.unknownTenant) {
+    queue.drop(`to ${match[0]}`, `its cluster or tenant is unknown: ${ambiguous}`);
+    return undefined;
+  }
+  const fields = currentFields(target.fields);
+  if (target.unknownFields && users(fields).length === 0) queue.warnOfNoUser(`${ambiguous}, or use session()`);
+  Queue.watchSignals();
   const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
-  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...currentFields(defaults), host: hostOf(address) } });
+  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...fields, host: hostOf(address) } });
 }
 
 /** Returns the host name of a URL, unless it is one that the server assumes. */

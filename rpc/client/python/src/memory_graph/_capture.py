@@ -29,6 +29,7 @@ _EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", 
 # The server assumes these, so a call need not name them.
 _DEFAULT_HOSTS = (None, "api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com")
 _PROCESS = uuid.uuid4().hex
+_AMBIGUOUS = "concurrent requests wrap one client, and the call may be any one's; wrap it in the task that calls"
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,9 @@ class Target:
 
     recorder: Recorder
     fields: _scope.Fields
+    # It stands for several wraps that differ in this respect.
+    unknown_fields: bool = False
+    unknown_tenant: bool = False
 
     def warn_unrecorded(self, what: str) -> None:
         self.recorder._warn(what, "wrap does not record %s, so usage and cost lack them", what)
@@ -161,6 +165,8 @@ class Capture:
         _frameworks.observe()
         run = _run.current()
         fields = _run.call_fields(target.fields, run)
+        if target.unknown_fields and not _scope.users(fields):
+            self._recorder._warn("ambiguous", "a call has no user: %s, or use session()", _AMBIGUOUS)
         if (run is None or run.handoffs is None) and b"transfer_to_" in request:
             fields = fields | {"infer_handoffs": True}
         if host not in _DEFAULT_HOSTS:
@@ -199,6 +205,9 @@ class Capture:
             exchange.error = f"{type(error).__name__}: {error}"
         if self._size > MAX_RESPONSE_BYTES:
             self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
+            return
+        if self._target.unknown_tenant:
+            self._recorder._drop(self._label(), f"its cluster or tenant is unknown: {_AMBIGUOUS}")
             return
         size = len(exchange.request) + self._size
         entry = Entry(self._label(), size, partial(_build, exchange, self._target), exchange.fields.get("session_key"))

@@ -10,6 +10,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable
 
+from . import _uvicorn
 from ._batch import MAX_CALLS, Batcher
 from ._client import Client
 from ._continuation import Continuations, Conversation
@@ -78,6 +79,7 @@ class Recorder:
 
     def _start(self) -> None:
         """Start the thread when a model call begins: it may end in a finalizer or at exit, where none can start."""
+        _uvicorn.before_termination(_at_exit)
         with self._changed:
             self._needed_until = time.monotonic() + IDLE_SECONDS
             if not self._running:

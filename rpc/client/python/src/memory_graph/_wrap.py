@@ -44,7 +44,8 @@ def wrap(
     of the Agents SDK, calls go to the session of that thread or run.
 
     `to` is the cluster: its addresses, a Client or a Recorder; by default MEMORY_GRAPH_ADDRESS. The other arguments
-    apply to every call, unless a `memory_graph.session` block overrides them. Wrapping again replaces them.
+    apply to every call, unless a `memory_graph.session` block overrides them. Wrapping again replaces them, but
+    concurrent tasks and threads that wrap one client each keep their own.
     """
     clients = _sdk_clients(client)
     if not clients:

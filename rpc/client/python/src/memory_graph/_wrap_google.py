@@ -7,6 +7,7 @@ from urllib.parse import urlsplit
 from . import _json
 from ._capture import Capture, Kind, Target
 from ._recorder import log
+from ._targets import Targets
 from ._unrecorded import warn_on_use
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
@@ -17,7 +18,7 @@ _METHODS = ("request", "request_streamed", "async_request", "async_request_strea
 def attach(client: Any, target: Target) -> None:
     api = client._api_client
     if isinstance(recording := getattr(api.request, "__self__", None), _Recording):
-        recording.target = target
+        recording.targets.add(target)
         return
     base_url = getattr(getattr(api, "_http_options", None), "base_url", None) or ""
     recording = _Recording({name: getattr(api, name) for name in _METHODS}, target, urlsplit(base_url).hostname)
@@ -25,7 +26,7 @@ def attach(client: Any, target: Target) -> None:
         setattr(api, name, getattr(recording, name))
     for owner in (type(client), type(getattr(client, "aio", client))):
         for name, what in {"live": "WebSocket calls", "interactions": "interactions", "decisions": "decisions"}.items():
-            warn_on_use(owner, name, what, lambda sdk: sdk._api_client.request.__self__.target)
+            warn_on_use(owner, name, what, lambda sdk: sdk._api_client.request.__self__.targets.current())
 
 
 def _body(response: Any) -> bytes:
@@ -38,7 +39,8 @@ def _event(response: Any) -> bytes:
 
 class _Recording:
     def __init__(self, inner: dict[str, Any], target: Target, host: str | None) -> None:
-        self.inner, self.target = inner, target
+        self.inner = inner
+        self.targets = Targets(target)
         self.host = host
 
     def _begin(
@@ -48,10 +50,10 @@ class _Recording:
             match = _MODEL_CALL.search(path)
             if not match:
                 if http_method.lower() == "post" and (other := _UNRECORDED.search(path)):
-                    self.target.warn_unrecorded("predict requests" if other[1] else "batches")
+                    self.targets.current().warn_unrecorded("predict requests" if other[1] else "batches")
                 return None
             kind: Kind = "embedding" if match[2] else "chat"
-            return Capture(self.target, _json.encode(request_dict), match[1], kind, self.host)
+            return Capture(self.targets.current(), _json.encode(request_dict), match[1], kind, self.host)
         except Exception:
             log.warning("memory_graph: dropped a call whose request cannot be read", exc_info=True)
             return None
