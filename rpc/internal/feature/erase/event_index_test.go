@@ -134,7 +134,10 @@ func TestTheEventIndexIsTrimmedWithTheFeed(t *testing.T) {
 	}
 	for f.Machine.Store().System().EventRows > 0 {
 		trim := &logpb.TrimEvents{BelowRevision: trimmed + 1, Limit: graph.MaxRowsPerApply}
-		f.propose(&logpb.Command{Operation: &logpb.Command_TrimEvents{TrimEvents: trim}})
+		command := txntest.Must(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_TrimEvents{TrimEvents: trim}}))(t)
+		if result := txntest.Must(f.Log.Propose(t.Context(), command))(t); result.Err != nil {
+			t.Fatal(result.Err)
+		}
 	}
 	f.addOthers(blockEvents / 2)
 	if left := oldRows(); left > 0 {
