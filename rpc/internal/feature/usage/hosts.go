@@ -11,32 +11,31 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// listPriceHosts are the makers, and the clouds and gateways that are taken to pass on the list price of a model that only
-// its maker can run. A private address with such a model is a proxy.
-var listPriceHosts = []string{
-	"anthropic", "cohere", "deepseek", "gemini", "mistral", "openai", "voyage", "xai",
-	"azure", "bedrock", "vertex_ai", "openrouter", "vercel_ai_gateway", message.LocalHost,
-}
-
-// openModels are the listed families with public weights, by the only host at which their list price applies.
-var openModels = map[string]*regexp.Regexp{
-	"cohere":   regexp.MustCompile(`^command-`),
-	"deepseek": regexp.MustCompile(`^deepseek-`),
-	"mistral":  regexp.MustCompile(`^[a-z]+[sx]tral-`),
+// openModels are the listed families that others host too, with the hosts at which their list price applies. Only its
+// maker can run any other model, so every host of that is a gateway, and is taken to pass on the list price.
+var openModels = []struct {
+	family *regexp.Regexp
+	hosts  []string
+}{
+	{regexp.MustCompile(`^command-`), []string{"cohere"}},
+	{regexp.MustCompile(`^deepseek-`), []string{"deepseek"}},
+	{regexp.MustCompile(`^[a-z]+[sx]tral-`), []string{"mistral"}},
+	// Llama is listed under Bedrock's ids, which the gateways to Bedrock keep.
+	{regexp.MustCompile(`^meta\.llama`), []string{"bedrock", "openrouter", "vercel_ai_gateway", message.LocalHost}},
 }
 
 // chargesListPrice reports whether a host, which may be unstated, charges the list price of a model.
 func chargesListPrice(host string, price *pb.ModelPrice) bool {
 	provider := message.Provider(host)
-	if provider == "" {
+	if provider == "" || strings.Contains(price.GetModel(), "-embed") { // no family publishes its embedding models
 		return true
 	}
-	for maker, family := range openModels {
-		if family.MatchString(price.GetModel()) {
-			return provider == maker
+	for _, open := range openModels {
+		if open.family.MatchString(price.GetModel()) {
+			return slices.Contains(open.hosts, provider)
 		}
 	}
-	return slices.Contains(listPriceHosts, provider)
+	return true
 }
 
 // hostInName returns the first prefix of a model's name that says who served it, or "".

@@ -15,11 +15,13 @@ func TestListPricesApplyOnlyAtHostsThatChargeThem(t *testing.T) {
 			{"openai.chat", "gpt-4o"}, {"langchain", "gpt-4o"}, {"[::1]:4000", "gpt-4o"}, {"shop.openai.azure.com", "gpt-4o"},
 			{"", "models/gemini-2.5-pro"}, {"", "openrouter/anthropic/claude-sonnet-4.5"}, {"aws.bedrock", "amazon.nova-pro-v1:0"},
 			{"", "arn:aws:bedrock:eu-west-1:1:inference-profile/eu.anthropic.claude-sonnet-4-6"},
+			{"llm.example.com", "gpt-4o"}, {"portkey", "claude-sonnet-4-5"}, {"", "acme/gpt-4o"}, {"portkey", "mistral-embed"},
+			{"aws.bedrock", "meta.llama3-8b-instruct-v1:0"},
 		},
 		false: {
 			{"", "ollama/deepseek-r1"}, {"", "deepseek-ai/DeepSeek-R1"}, {"", "litellm_proxy/groq/deepseek-r1"},
 			{"10.0.0.7:8000", "deepseek-r1"}, {"openrouter.ai", "deepseek/deepseek-r1"}, {"azure", "mistral-large-latest"},
-			{"llm.example.com", "gpt-4o"}, {"notopenai.com", "gpt-4o"}, {"", "acme/gpt-4o"},
+			{"llm.example.com", "deepseek-r1"}, {"notdeepseek.com", "deepseek-r1"}, {"groq", "meta.llama3-8b-instruct-v1:0"},
 		},
 	} {
 		for _, m := range all {
