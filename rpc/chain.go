@@ -31,6 +31,7 @@ func (s *Server) newChain() chain {
 	return chain{
 		{"metrics", s.recordMetrics},
 		{"refusals", s.auditRefusals},
+		{"senders", s.countRefusals},
 		{"status", s.mapErrors},
 		{"recover", s.recoverPanics},
 		{"admission", s.admit},

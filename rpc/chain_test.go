@@ -26,7 +26,7 @@ func TestChainOrder(t *testing.T) {
 		got = append(got, st.name)
 	}
 	want := []string{
-		"metrics", "refusals", "status", "recover",
+		"metrics", "refusals", "senders", "status", "recover",
 		"admission", "identity",
 		"headers", "metadata", "work", "messages", "availability", "tenant", "audit", "snapshot", "redirect", "handler",
 	}

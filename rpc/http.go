@@ -64,7 +64,7 @@ func messageLimit(fullMethod string) int {
 func (s *Server) newGateway() (*gateway.Gateway, error) {
 	cfg := gateway.Config{
 		Chain: gateway.Chain{
-			Unary: s.serveUnary, Stream: s.serveStream, Refuse: s.refuseGRPC,
+			Unary: s.serveUnary, Stream: s.serveStream, Refuse: s.refuseGRPC, Failed: s.countUnrouted,
 			Status: func(err error) error { st, _ := toStatus(err); return st },
 		},
 		Admission: s.admission, MessageLimit: messageLimit, BasePath: s.cfg.HTTP.basePath(),

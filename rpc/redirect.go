@@ -148,7 +148,9 @@ func newReply(fullMethod string) (proto.Message, error) {
 }
 
 // followerStages are the stages that a redirected request has passed on its follower, and skips on the leader.
-var followerStages = []string{"metrics", "refusals", "identity", "headers", "metadata", "work", "messages", "tenant", "audit", "redirect"}
+var followerStages = []string{
+	"metrics", "refusals", "senders", "identity", "headers", "metadata", "work", "messages", "tenant", "audit", "redirect",
+}
 
 // peerHandler serves the requests of other members.
 type peerHandler struct {

@@ -1,15 +1,23 @@
 package rpc
 
 import (
+	"context"
 	"errors"
+	"net/http"
+	"slices"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
 
 // Senders has a node's counts of ingestion. It exists before the [Server], because the peer port opens first.
@@ -43,4 +51,62 @@ func (s *Server) forgetDeletedSenders() {
 		_, err := s.tenants.RowByID(id)
 		return errors.Is(err, graph.NotFound)
 	})
+}
+
+// ingestMethods are the methods whose callers are senders.
+var ingestMethods = []string{
+	exportTraces, exportLogs, exportMetrics, graphgrpc.CallService_RecordCall_FullMethodName, graphgrpc.CallService_RecordCalls_FullMethodName,
+}
+
+// countRefusals is the stage that counts the refused requests of senders. countUnrouted counts those of a mounted API.
+func (s *Server) countRefusals(ctx context.Context, c *call, next chain) error {
+	err := next.run(ctx, c)
+	if err != nil && slices.Contains(ingestMethods, c.fullMethod) && !tenancy.InRequest(ctx) {
+		_, reason, _ := auditOutcome(err)
+		s.countRefusal(ctx, c, c.Method, reason)
+	}
+	return err
+}
+
+// countUnread counts a request that gRPC itself refused for its size.
+func (s *Server) countUnread(ctx context.Context, fullMethod string, err error) {
+	if code.Code(status.Code(err)) == code.Code_RESOURCE_EXHAUSTED && slices.Contains(ingestMethods, fullMethod) {
+		// gRPC has sent the status, which cancels the call.
+		s.countUnidentified(context.WithoutCancel(ctx), shortName(fullMethod), "REQUEST_TOO_LARGE")
+	}
+}
+
+// countUnrouted counts the refusal of a sender's HTTP request that has no gRPC method.
+func (s *Server) countUnrouted(ctx context.Context, r *http.Request, err error) {
+	_, reason, _ := auditOutcome(err)
+	if method := senders.MethodOf(r, reason); method != "" {
+		s.countUnidentified(ctx, method, reason)
+	}
+}
+
+// countUnidentified counts a refusal outside the chain. It is admitted like a call, because authentication can wait.
+func (s *Server) countUnidentified(ctx context.Context, method, reason string) {
+	ctx, ticket, err := s.admission.Admit(ctx, false)
+	if err != nil {
+		return
+	}
+	defer ticket.End()
+	c := newCall(exportTraces)
+	if _, err := s.authenticate(txn.WithCall(ctx, &c.Call), c); err == nil {
+		s.countRefusal(ctx, c, method, reason)
+	}
+}
+
+// countRefusal counts for the tenant of the caller's credential, or for the one that an operator names.
+func (s *Server) countRefusal(ctx context.Context, c *call, method, reason string) {
+	if c.Identity.Role == auth.None {
+		return
+	}
+	row, err := s.tenants.RowByName(s.queueTenant(ctx, c))
+	if c.Identity.TenantID != 0 && c.Identity.Role < auth.Operator { // the name of a deleted tenant may be in use again
+		row, err = s.tenants.RowByID(c.Identity.TenantID)
+	}
+	if err == nil {
+		senders.CountRefusal(s.cfg.Senders.table.Begin(graph.Tenant(row.Id)), method, reason)
+	}
 }

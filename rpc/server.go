@@ -168,6 +168,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.startIndexer()
 	s.grpc = s.admission.NewGRPCServer(s.refuseGRPC, s.grpcOptions()...)
 	s.grpc.Precheck = s.refuseUnauthenticated
+	s.grpc.ReadFailed = s.countUnread
 	s.grpc.IsQueued = isQueued
 	peers := s.newPeerHandler()
 	s.registerServices(transports{s.grpc, s.gateway, peers})

@@ -7,14 +7,23 @@ import (
 
 // The findings that a report derives.
 const (
-	noCalls       = "no_calls"
-	withoutUser   = "without_user"
-	withoutTokens = "without_tokens"
-	withoutPrice  = "without_price"
+	noCalls        = "no_calls"
+	withoutContent = "without_content"
+	withoutUser    = "without_user"
+	withoutTokens  = "without_tokens"
+	withoutPrice   = "without_price"
 )
 
 // remedies lists the findings, the most serious first. Those without a constant are reasons of OTLP warnings.
 var remedies = []struct{ reason, text string }{
+	{refusedRole, "send with a key of the role writer; memory-graph audit list --chain refusal names the key that was used"},
+	{refusedTenant, "the tenant was suspended, or the header memory-graph-tenant names another tenant than that of the key"},
+	{refusedPath, "send to the path /v1/traces, /v1/logs or /v1/calls; OTEL_EXPORTER_OTLP_ENDPOINT takes the server's address alone, " +
+		"and OTEL_EXPORTER_OTLP_TRACES_ENDPOINT needs the path"},
+	{refusedSize, "too large; lower the batch size, such as OTEL_BSP_MAX_EXPORT_BATCH_SIZE, or give a small server more --memory"},
+	{refusedQuota, "the quota of requests or of stored bytes was reached, and not every exporter retries; " +
+		"send fewer requests, delete data, or raise the tenant's quota"},
+	{refusedFormat, "the body or a header could not be read; the reply that the sender got names the cause"},
 	{noCalls, "this service sent spans but no model call; instrument its model client, " +
 		"or set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages on its model spans"},
 	{tally.Rejected, "invalid, refused by a plugin, or of an erased session; the reply that the sender got names the cause"},
@@ -27,6 +36,8 @@ var remedies = []struct{ reason, text string }{
 	{recorded.HeldReason, "a legal hold kept these reports from changing stored records; send them again after its release"},
 	{withoutUser, "erasing a user will miss these calls; set user.id on the span or an ancestor, or user_id in the session's " +
 		"metadata, or name your own attribute with memory-graph alias set"},
+	{withoutContent, "content capture is off, so these calls lack their messages; enable it in the instrumentation, " +
+		"such as with OTEL_INSTRUMENTATION_GENAI_CAPTURE_MESSAGE_CONTENT"},
 	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage"},
 	{withoutPrice, "report the model's name, and set its price with memory-graph price set"},
 	{"no_answer", "enable the capture of outputs in the instrumentation, and read each stream to its end"},

@@ -83,7 +83,28 @@ func (r *reporter) check(n *pb.Node) []string {
 	if hasTokens && r.prices.Cost(n) == nil {
 		outcomes = append(outcomes, withoutPrice)
 	}
+	if !failed && r.lacksContent(n) {
+		outcomes = append(outcomes, withoutContent)
+	}
 	return outcomes
+}
+
+// lacksContent reports whether a chat call was sent without its input, or with only the roles of its messages.
+func (r *reporter) lacksContent(n *pb.Node) bool {
+	call := stored.Call(n)
+	if call == nil {
+		return false
+	}
+	if len(call.Context) == 0 {
+		return true
+	}
+	response := n.GetResponse()
+	if response.GetContent() != "" || response.GetPromptId() == "" {
+		return false
+	}
+	prompt := r.node(response.PromptId)
+	isEmpty := prompt.GetPrompt().GetContent() == "" && len(prompt.GetRecording().GetAttachments()) == 0
+	return prompt != nil && isEmpty
 }
 
 func (r *reporter) sender(row *peerpb.SenderCounts) *pb.Sender {
@@ -95,6 +116,11 @@ func (r *reporter) sender(row *peerpb.SenderCounts) *pb.Sender {
 		Dropped: count(tally.Rejected) + count(tally.IgnoredLogs), MetricPoints: count(tally.MetricPoints),
 		WithoutUser: count(withoutUser), WithoutTokens: count(withoutTokens), WithoutPrice: count(withoutPrice),
 		Checked: count(checked), Example: r.example(checked, row.Counts[checked].GetExample()),
+	}
+	for outcome, c := range row.Counts {
+		if strings.HasPrefix(outcome, "refused_") {
+			s.RefusedRequests += c.GetCount()
+		}
 	}
 	for _, remedy := range remedies {
 		if c := row.Counts[remedy.reason]; c != nil {

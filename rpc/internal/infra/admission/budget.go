@@ -21,7 +21,7 @@ var ErrOverBudget = errors.New("the memory budget for requests and replies in fl
 // errDecodedTooLarge refuses a request with very many small entries.
 var errDecodedTooLarge = &graph.Error{
 	Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE",
-	Message: "the request has so many list and map entries that it would exceed 64 MiB when decoded: split it",
+	Message: "the request has so many list and map entries that it would exceed 64 MiB when decoded (OTLP: 192 MiB): split it",
 }
 
 // errExceedsBudget refuses a call that an idle node would refuse too, so it must not be retried.
@@ -207,7 +207,7 @@ func (b *budget) reserveDecoded(m protobuf.Message, reserved int64, bytes int) (
 	if size <= smallMessageBytes {
 		size = 0
 	}
-	if more := size - reserved; bytes > maxDecodedBytes || more > 0 && !b.tryReserve(more) {
+	if more := size - reserved; bytes > decodedLimit(descriptorOf(m)) || more > 0 && !b.tryReserve(more) {
 		b.release(reserved)
 		b.refuse(m, bytes)
 		return 0, false
@@ -220,7 +220,7 @@ func (b *budget) reserveDecoded(m protobuf.Message, reserved int64, bytes int) (
 // refuse marks a request of the given size as refused.
 func (b *budget) refuse(m protobuf.Message, bytes int) {
 	field := refusedField
-	if int64(bytes) > b.limit && bytes <= maxDecodedBytes {
+	if int64(bytes) > b.limit && bytes <= decodedLimit(descriptorOf(m)) {
 		field = exceedsBudgetField
 	}
 	protobuf.Reset(m)

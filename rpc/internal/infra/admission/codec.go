@@ -44,13 +44,18 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 }
 
+// maxExportBytes is the limit that the OTLP specification recommends, and the highest of any request.
+const maxExportBytes = 64 << 20
+
 // MaxRequestBytes returns the size limit of a request message. Those that carry whole conversations have a higher one.
 func MaxRequestBytes(d protoreflect.MessageDescriptor) int {
 	switch d.FullName() {
 	case "llm.memory.graph.v1.RecordCallRequest", "llm.memory.graph.v1.ImportRequest", "llm.memory.graph.v1.PutMediaRequest",
-		"llm.memory.graph.v1.RecordCallsRequest", "opentelemetry.proto.collector.metrics.v1.ExportMetricsServiceRequest",
-		"opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest", "opentelemetry.proto.collector.logs.v1.ExportLogsServiceRequest":
+		"llm.memory.graph.v1.RecordCallsRequest":
 		return graph.MaxCallBytes
+	case "opentelemetry.proto.collector.metrics.v1.ExportMetricsServiceRequest",
+		"opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest", "opentelemetry.proto.collector.logs.v1.ExportLogsServiceRequest":
+		return maxExportBytes
 	}
 	return graph.MaxRequestBytes
 }
@@ -112,11 +117,11 @@ func decodeError(v any) error {
 	case oversizedField:
 		size, _ := protowire.ConsumeVarint(value)
 		return &graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
-			"received message larger than max (%d vs. %d)", size, graph.MaxRequestBytes)} // as gRPC words it
+			"received message larger than max (%d vs. %d)", size, MaxRequestBytes(descriptorOf(v)))} // as gRPC words it
 	case exceedsBudgetField:
 		return errExceedsBudget
 	case refusedField:
-		if size, _ := protowire.ConsumeVarint(value); size > maxDecodedBytes {
+		if size, _ := protowire.ConsumeVarint(value); size > uint64(decodedLimit(descriptorOf(v))) {
 			return errDecodedTooLarge
 		}
 		return ErrOverBudget
@@ -130,6 +135,10 @@ func decodeError(v any) error {
 		return &graph.Error{Kind: graph.Invalid, Message: "the request is not a valid protobuf message: it " + problem}
 	}
 	return graph.Invalidf(field, "%s", problem)
+}
+
+func descriptorOf(message any) protoreflect.MessageDescriptor {
+	return message.(protobuf.Message).ProtoReflect().Descriptor()
 }
 
 // maxDepth bounds the recursion into nested messages. Only JSON values nest deeper.

@@ -14,6 +14,8 @@ const (
 	listOverhead    = 48  // for each element: a list is copied as it grows
 	// maxDecodedBytes is far above any request that respects the limits on its lists and maps.
 	maxDecodedBytes = 64 << 20
+	// maxDecodedExportBytes is the same for OTLP. Together with the encoded export, it fits the default budget.
+	maxDecodedExportBytes = 3 * maxExportBytes
 	// maxSizeDepth is how deep the estimate looks: a level of a JSON value takes three. Anything deeper is assumed to
 	// grow by worstExpansion, as a list of empty messages does.
 	maxSizeDepth   = 256
@@ -23,11 +25,19 @@ const (
 	tinyRequestBytes = 512
 )
 
+// decodedLimit returns the highest decodedSize that a request may have.
+func decodedLimit(d protoreflect.MessageDescriptor) int {
+	if MaxRequestBytes(d) == maxExportBytes {
+		return maxDecodedExportBytes
+	}
+	return maxDecodedBytes
+}
+
 // decodedSize estimates the memory that a message takes once decoded. It counts known fields only, since others are
-// discarded. It stops at malformed bytes, which the decoder will report, and once the estimate exceeds maxDecodedBytes.
+// discarded. It stops at malformed bytes, which the decoder will report, and once the estimate exceeds every limit.
 func decodedSize(b []byte, d protoreflect.MessageDescriptor, depth int) int {
 	size := messageOverhead + fieldOverhead*d.Fields().Len()
-	for len(b) > 0 && size <= maxDecodedBytes {
+	for len(b) > 0 && size <= maxDecodedExportBytes {
 		number, wire, n := protowire.ConsumeTag(b)
 		if n < 0 {
 			return size

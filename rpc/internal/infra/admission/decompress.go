@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/gzip"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 // Compression is the compression that the server's own decompressor reads. Package compression registers the others.
@@ -32,5 +30,5 @@ func (d decompressor) Do(compressed io.Reader) (message []byte, err error) {
 	if c, ok := r.(io.Closer); ok {
 		defer c.Close() // returns the reader to gRPC's pool
 	}
-	return io.ReadAll(io.LimitReader(r, graph.MaxCallBytes+1))
+	return io.ReadAll(io.LimitReader(r, maxExportBytes+1))
 }

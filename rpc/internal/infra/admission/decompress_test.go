@@ -108,8 +108,8 @@ func TestCompressedCallsWaitForTheirTurn(t *testing.T) {
 
 // One byte past the limit is enough to see that a message is too large.
 func TestDecompressionStopsAtTheSizeLimit(t *testing.T) {
-	got, err := make(decompressor, 1).Do(bytes.NewReader(compressed(t, graph.MaxCallBytes+graph.MaxRequestBytes)))
-	if err != nil || len(got) != graph.MaxCallBytes+1 {
+	got, err := make(decompressor, 1).Do(bytes.NewReader(compressed(t, maxExportBytes+graph.MaxRequestBytes)))
+	if err != nil || len(got) != maxExportBytes+1 {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
 }

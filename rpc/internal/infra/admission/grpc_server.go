@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/tap"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 // A GRPCServer is a gRPC server whose calls pass a [Controller]. Its unary interceptor must pass each request to
@@ -21,6 +19,9 @@ type GRPCServer struct {
 	// Precheck, if set, is called before the request of a unary call is read, and may block. Its error is a gRPC status,
 	// and ends the call unseen by any interceptor. Set it before Serve.
 	Precheck func(ctx context.Context, method string) error
+	// ReadFailed, if set, gets the status of a unary request that gRPC did not deliver, such as for its size. No interceptor
+	// sees that call. Set it before Serve.
+	ReadFailed func(ctx context.Context, method string, err error)
 	// IsQueued, if set, reports whether the interceptor calls [Ticket.Schedule] for a unary method. Its large requests are
 	// then decoded in [Reservation.Received]. Set it before Serve.
 	IsQueued func(method string) bool
@@ -49,7 +50,7 @@ func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, 
 		grpc.RPCDecompressor(s.decompressor),
 		// gRPC has one limit; the codec applies the lower one of most requests. A message above both budgets is refused by
 		// its header, because it would never fit.
-		grpc.MaxRecvMsgSize(int(min(graph.MaxCallBytes, max(c.cfg.RequestBudget, c.cfg.PartialBudget)))),
+		grpc.MaxRecvMsgSize(int(min(maxExportBytes, max(c.cfg.RequestBudget, c.cfg.PartialBudget)))),
 	}, options...)...)
 	return s
 }
@@ -109,6 +110,9 @@ func (s *GRPCServer) readRequest(method string, handler grpc.MethodHandler) grpc
 			err := decode(into)
 			if bytes := takeReserved(v); bytes > 0 {
 				t.replace(bytes)
+			}
+			if err != nil && s.ReadFailed != nil {
+				s.ReadFailed(ctx, method, err)
 			}
 			return err
 		}, interceptor)

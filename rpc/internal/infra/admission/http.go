@@ -22,7 +22,7 @@ func (r *Reservation) Hold(bytes int) {
 // GrowToDecode extends the reservation to cover a message in the protobuf wire format once it is decoded.
 func (r *Reservation) GrowToDecode(encoded []byte, d protoreflect.MessageDescriptor) error {
 	size := decodedSize(encoded, d, maxSizeDepth)
-	if size > maxDecodedBytes {
+	if size > decodedLimit(d) {
 		return errDecodedTooLarge
 	}
 	return r.Grow(len(encoded) + size)

@@ -16,6 +16,8 @@ const (
 	// MaxSenders bounds the senders of a tenant. Those that were seen longest ago are summed as OtherService.
 	MaxSenders   = 100
 	OtherService = "(other)"
+	// RefusedService has the requests that were refused as a whole.
+	RefusedService = "(refused)"
 	// maxSenderCalls and maxTenantCalls bound the calls that are remembered, and so the nodes that a report reads.
 	maxSenderCalls = 1000
 	maxTenantCalls = 10_000

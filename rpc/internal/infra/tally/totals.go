@@ -18,6 +18,9 @@ type Total struct{ Received, Recorded, Merged, LikelyDuplicates, NotUnderstood, 
 type Totals map[Sender]Total
 
 func (t Totals) add(row *peerpb.SenderCounts) {
+	if row.Service == RefusedService { // it has no items
+		return
+	}
 	sender := Sender{row.Service, row.Instrumentation}
 	if _, known := t[sender]; !known && len(t) >= maxMetricSenders {
 		sender = Sender{Service: OtherService}

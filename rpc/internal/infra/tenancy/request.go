@@ -13,6 +13,9 @@ func WithRequest(ctx context.Context) context.Context {
 	return context.WithValue(ctx, requestKey{}, new(sync.Map)) // the set of the loads that have counted it
 }
 
+// InRequest reports whether a context derives from one of [WithRequest].
+func InRequest(ctx context.Context) bool { return ctx.Value(requestKey{}) != nil }
+
 // Admit counts a unary call, unless an earlier call of its request was counted, or refuses it.
 func (l *Load) Admit(ctx context.Context, c Caller, now time.Time) error {
 	l.mu.Lock()

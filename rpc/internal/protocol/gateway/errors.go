@@ -12,6 +12,7 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -97,6 +98,9 @@ func (e *errorBody) encode() []byte {
 
 // fail sends a gRPC status as the reply.
 func (x *exchange) fail(err error) {
+	if failed := x.gateway.cfg.Chain.Failed; failed != nil && x.route == nil {
+		failed(metadata.NewIncomingContext(x.r.Context(), requestMetadata(x.r.Header)), x.r, err)
+	}
 	st := status.Convert(err)
 	e := newErrorBody(st)
 	httpStatus, ok := statusByReason[e.Reason]

@@ -30,6 +30,8 @@ type Chain struct {
 	Refuse func(fullMethod string, err error) error
 	// Status maps the error of a request that names no call.
 	Status func(error) error
+	// Failed, if not nil, gets the status of such a request before it is sent. ctx has the request's incoming metadata.
+	Failed func(ctx context.Context, r *http.Request, err error)
 }
 
 // Config configures a Gateway.

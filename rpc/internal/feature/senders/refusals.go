@@ -1,0 +1,69 @@
+package senders
+
+// This file counts the requests that were refused as a whole.
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+// The findings about refused requests.
+const (
+	refusedRole   = "refused_role"
+	refusedTenant = "refused_tenant"
+	refusedQuota  = "refused_quota"
+	refusedSize   = "refused_size"
+	refusedPath   = "refused_path"
+	refusedFormat = "refused_format"
+)
+
+// refusals has the finding for each reason of an error that the sender or its admin must correct.
+var refusals = map[string]string{
+	"ROLE_REQUIRED":             refusedRole,
+	"TENANT_DENIED":             refusedTenant,
+	"TENANT_SUSPENDED":          refusedTenant,
+	"QUOTA_REQUESTS_PER_SECOND": refusedQuota,
+	"QUOTA_STORED_BYTES":        refusedQuota,
+	"REQUEST_TOO_LARGE":         refusedSize,
+	"NO_ROUTE":                  refusedPath,
+	"METHOD_NOT_ALLOWED":        refusedPath,
+	"UNSUPPORTED_MEDIA_TYPE":    refusedFormat,
+	"INVALID_ARGUMENT":          refusedFormat,
+}
+
+// CountRefusal counts a request that ended with the reason of an error, if that is a refusal, and ends the tally. It keeps
+// nothing of the request: that may be unread, and a caller who may not write must not displace the tenant's senders.
+func CountRefusal(t *tally.Tally, method, reason string) {
+	finding := refusals[reason]
+	countedAsRejected := method == "RecordCall" && reason == "INVALID_ARGUMENT"
+	if finding == "" || countedAsRejected {
+		return
+	}
+	t.Add(tally.Sender{Service: tally.RefusedService, Instrumentation: method}, finding, 1, nil)
+	t.End(nil)
+}
+
+var (
+	exportPath    = regexp.MustCompile(`(?i)^/*(v1/*)?$|/(traces?|spans?|logs?|metrics|calls?|ingestion)/*$|/(otlp|otel|opentelemetry)\b`)
+	exporterAgent = regexp.MustCompile(`(?i)otlp|opentelemetry`)
+)
+
+// MethodOf returns the name under which the refusal of an HTTP request without a gRPC method counts. It is empty unless the
+// request is a batch of Langfuse events, or looks like an export to a wrong path.
+func MethodOf(r *http.Request, reason string) string {
+	if r.Method != http.MethodPost {
+		return ""
+	}
+	if strings.TrimSuffix(r.URL.Path, "/") == "/api/public/ingestion" {
+		return "langfuse-ingestion"
+	}
+	isProtobuf := strings.Contains(r.Header.Get("Content-Type"), "protobuf")
+	isExport := isProtobuf || exporterAgent.MatchString(r.UserAgent()) || exportPath.MatchString(r.URL.Path)
+	if isExport && refusals[reason] == refusedPath {
+		return "(wrong path)"
+	}
+	return ""
+}
