@@ -97,7 +97,12 @@ a value that the namespace has already is not stored again.`,
 			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, memories(c).Put, req, render.Memory)
+			m, err := memories(c).Put(ctx, req)
+			if err != nil {
+				return err
+			}
+			c.PrintWarnings(m.Warnings)
+			return c.Out.Show(m, func() string { return render.Memory(m) })
 		},
 	})
 }

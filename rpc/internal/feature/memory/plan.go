@@ -38,15 +38,18 @@ type planner struct {
 	added       map[string]*pb.Memory
 	bytes, rows int
 	turns       turnCache
+	// lostUser has the ids of the memories that have no user, unlike those that they replace or supersede.
+	lostUser map[string]bool
 }
 
 func newPlanner(snap *txn.Snapshot) *planner {
-	return &planner{Draft: snap.Draft(), claimed: map[string]bool{}, added: map[string]*pb.Memory{}}
+	return &planner{Draft: snap.Draft(), claimed: map[string]bool{}, added: map[string]*pb.Memory{}, lostUser: map[string]bool{}}
 }
 
 // Plan plans a batch. Its results are the memories of the puts. It does not modify the batch.
-func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) {
-	p := newPlanner(state)
+func Plan(state *txn.Snapshot, b *Batch) (*txn.Plan, error) { return newPlanner(state).planBatch(b) }
+
+func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 	p.turns = turnCache{byID: map[string]analyzedTurn{}, bySession: map[string][]analyzedTurn{}}
 	ids := make([]string, len(b.Puts))
 	for i, ref := range b.checks {
@@ -242,6 +245,11 @@ func (p *planner) put(put *Put) *pb.Memory {
 	return m
 }
 
+func hasUser(n *pb.Node) bool {
+	metadata := stored.Memory(n).GetMetadata()
+	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return metadata[key] != "" })
+}
+
 // setSaidAt stores a time, which may be nil, in the field that the feature level has for it.
 func (p *planner) setSaidAt(m *pb.Memory, at *timestamppb.Timestamp) {
 	m.SaidAt = at
@@ -254,6 +262,9 @@ func (p *planner) setSaidAt(m *pb.Memory, at *timestamppb.Timestamp) {
 // inherit gives a memory the subjects of the version that it replaces, which may be nil. The new value is often made
 // from the old one, and a caller that passes masked metadata back cannot name the subject again.
 func (p *planner) inherit(n, old *pb.Node) {
+	if hasUser(old) && !hasUser(n) {
+		p.lostUser[n.Id] = true
+	}
 	dropped := p.Snap.Digester().Dropped(stored.Memory(old).GetMetadata(), stored.Memory(n).Metadata)
 	n.Recording.SubjectDigests = subject.Union(n.Recording.SubjectDigests, old.GetRecording().GetSubjectDigests(), dropped)
 	subject.AddNames(n, old.GetRecording().GetOwnership().GetUsers())

@@ -87,48 +87,65 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	if err != nil {
 		return nil, err
 	}
-	done, err := commit(t, b, ifNothing)
+	put, err = commit(t, b, ifNothing)
 	if txn.HasReason(err, "MEMORY_CHANGED") {
 		err = cmp.Or(t.View(func(st *txn.Snapshot) error { return m.checkWithheld(st, batch) }), err)
-	}
-	for _, n := range done.Nodes {
-		put = append(put, stored.Memory(n))
 	}
 	return put, err
 }
 
+const lostUserWarning = "user_dropped: the earlier version had a user in its metadata and this one has none, so lists and recall " +
+	"by user may miss it; a put replaces all metadata, so send user_id or user again"
+
+// memoriesOf returns the memories of a result, with a warning on those whose ids are in lostUser.
+func memoriesOf(done fsm.Result, lostUser map[string]bool) (all []*pb.Memory) {
+	for _, n := range done.Nodes {
+		m := stored.Memory(n)
+		if lostUser[n.GetId()] {
+			m = proto.CloneOf(m) // events share the node
+			m.Warnings = []string{lostUserWarning}
+		}
+		all = append(all, m)
+	}
+	return all
+}
+
 // commit passes the values of a batch to the plugins, once, and then plans and commits it.
-func commit(t *txn.Txn, b *Batch, ifNothing error) (none fsm.Result, err error) {
+func commit(t *txn.Txn, b *Batch, ifNothing error) (_ []*pb.Memory, err error) {
 	if t.Replayed != nil {
-		return *t.Replayed, nil
+		return memoriesOf(*t.Replayed, nil), nil
 	}
 	if b.addsPins() {
 		if err := t.RequireLevel(txn.TraceLevel, "pinning a memory"); err != nil {
-			return none, err
+			return nil, err
 		}
 	}
 	if slices.ContainsFunc(b.Puts, (*Put).inherits) {
 		if err := t.View(b.inheritMetadata); err != nil {
-			return none, err
+			return nil, err
 		}
 	}
 	for _, put := range b.Puts {
 		if put.SubjectDigests, err = t.ScreenMemory(put.Memory, put.Path); err != nil {
-			return none, err
+			return nil, err
 		}
 	}
 	unlock, err := t.Lock(b.Names()...)
 	if err != nil {
-		return none, err
+		return nil, err
 	}
 	defer unlock()
-	return t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
-		plan, err := Plan(st, b)
+	var lostUser map[string]bool
+	done, err := t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		p := newPlanner(st)
+		lostUser = p.lostUser
+		plan, err := p.planBatch(b)
 		if err == nil && len(plan.Steps) == 0 {
 			err = ifNothing
 		}
 		return plan, err
 	})
+	return memoriesOf(done, lostUser), err
 }
 
 // Expire deletes the expired memories of a tenant. Reads skip them until then.

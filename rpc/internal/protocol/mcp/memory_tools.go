@@ -54,7 +54,8 @@ type rememberInput struct {
 }
 
 type remembered struct {
-	ID string `json:"id"`
+	ID       string   `json:"id"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, error) {
@@ -87,7 +88,7 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 		Namespace: c.Namespace, Key: in.Key, Text: in.Text, Supersedes: in.Supersedes, SourceIds: in.SourceIDs,
 		Metadata: merged(in.Metadata, c.Metadata), TtlSeconds: in.TTLSeconds, Pinned: in.Pinned, SaidAt: saidAt,
 	})
-	return remembered{m.GetId()}, err
+	return remembered{ID: m.GetId(), Warnings: m.GetWarnings()}, err
 }
 
 type recallInput struct {
