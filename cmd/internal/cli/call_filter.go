@@ -28,7 +28,7 @@ func (s *CallFilter) AddFlags(p *Program, f *pflag.FlagSet, toolHelp string) {
 	f.Var(OptionalText{Value: &req.Tool}, "tool", toolHelp)
 	f.Var(OptionalText{Value: &req.Template}, "template", "only the prompt or template with this name")
 	f.Var(OptionalText{Value: &req.TemplateVersion}, "template-version", "only this version of a prompt or template")
-	f.StringVar(&req.TraceId, "trace", "", "only the trace with this id")
+	f.StringVar(&req.TraceId, "trace", "", "only the trace with this id, or of the call with this call_id")
 	f.StringArrayVar(&s.callMetadata, "call-metadata", nil, "only calls with this key=value; may be repeated")
 	f.Var(OptionalText{Value: &req.FinishReason}, "finish-reason", "only calls with this finish reason, such as length")
 	f.BoolVar(&s.failed, "failed", false, "only failures; --failed=false leaves them out")
@@ -51,6 +51,9 @@ func (s *CallFilter) Fill(ctx context.Context, c *Call, request proto.Message) (
 		s.req.Failed = &s.failed
 	}
 	if err := s.selection.Fill(ctx, c); err != nil {
+		return err
+	}
+	if err := c.ResolveTrace(ctx, &s.req.TraceId); err != nil {
 		return err
 	}
 	CopyFields(request, &s.req)

@@ -23,6 +23,9 @@ const (
 	// TraceKind is the kind of a reference to a trace.
 	TraceKind = "trace"
 
+	nodeKind = "node"
+
+	matchedByCallID = "call_id"
 	matchedByKey    = "session_key"
 	matchedByPrefix = "id_prefix"
 )

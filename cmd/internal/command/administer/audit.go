@@ -45,7 +45,7 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 			f.StringVar(&req.CredentialId, "credential", "", "only calls with the credential of this id")
 			f.StringVar(&req.Method, "method", "", "only this method, such as Export or KeyCreate")
 			f.StringVar(&req.Outcome, "outcome", "", "only this outcome, such as OK or PERMISSION_DENIED")
-			f.StringVar(&req.Id, "id", "", "only calls that acted on this id or name")
+			f.StringVar(&req.Id, "id", "", "only calls that acted on this id, name, session_key or call_id")
 			f.StringVar(&after, "after", "", "only records at or after this time: RFC 3339, a date, or a duration ago such as 7d")
 			f.StringVar(&before, "before", "", "only records at or before this time")
 			p.AddTimeZoneFlag(f)
@@ -59,6 +59,7 @@ has two records: STARTED, and its outcome. -o json shows every field.`,
 			if req.After, req.Before, err = c.ParseInclusiveRange(after, before); err != nil {
 				return err
 			}
+			req.OtherIds = c.RecordIDs(ctx, req.Id)
 			// --tenant is a filter here. As a header it would be refused for a tenant that has been deleted.
 			ctx, req.Tenant = withoutTenant(ctx), c.Tenant
 			all := &pb.ListAuditRecordsResponse{}

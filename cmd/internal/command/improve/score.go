@@ -116,12 +116,18 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			addScoreTargetFlags(cmd, of)
+			for _, name := range []string{"response", "trace", "span"} {
+				f.Lookup(name).Usage += ", or a call_id"
+			}
 			selection = p.AddSelectionFlags(f, req)
 			f.StringVar(&req.Name, "name", "", "only scores with this name")
 			f.Int32Var(&req.Limit, "limit", 0, "scores per page, up to 1000; 0 means 100")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
+			if err := resolveScoreTarget(ctx, c, of); err != nil {
+				return err
+			}
 			cli.CopyFields(req, of)
 			if err := selection.Fill(ctx, c); err != nil {
 				return err
@@ -140,6 +146,13 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 			return c.Out.CSV(render.ScoreCSV(reply.Scores))
 		},
 	})
+}
+
+func resolveScoreTarget(ctx context.Context, c *cli.Call, s *pb.Score) error {
+	if err := cmp.Or(c.ResolveResponse(ctx, &s.ResponseId), c.ResolveTrace(ctx, &s.TraceId)); err != nil {
+		return err
+	}
+	return c.ResolveSpan(ctx, s.TraceId, &s.SpanId)
 }
 
 // defaultSources is the limit that the server applies to a request without one.

@@ -149,6 +149,9 @@ func (e *TableExport) writeSelection(ctx context.Context) error {
 	case "traces":
 		req := &pb.ListTracesRequest{Limit: limit, Name: e.name, WithoutContent: !e.withText}
 		if id := e.trace.String(); id != "" {
+			if err := e.Call.ResolveTrace(ctx, &id); err != nil {
+				return err
+			}
 			req.TraceIds = []string{id}
 		}
 		return writePages(ctx, e, traces.ListTraces, req, (*pb.ListTracesResponse).GetTraces)

@@ -1,16 +1,12 @@
 package investigate
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
@@ -33,12 +29,17 @@ key, for its latest trace.`,
   memory-graph trace 4bf92f3577b34da6a3ce929d0e0e4736 --span 00f067aa0ba902b7
   memory-graph trace 4bf92f3577b34da6a3ce929d0e0e4736 -o json`,
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&req.SpanId, "span", "", "show only the span with this id, with its content")
+			cmd.Flags().StringVar(&req.SpanId, "span", "", "show only the span with this id or call_id, with its content")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req.WithoutContent = req.SpanId == "" && c.Out.Format == render.FormatTable
+			span := req.SpanId
 			trace, err := cli.ReadReference(ctx, c, args[0], traceTarget, func(id string) (*pb.Trace, error) {
 				req.TraceId = id
+				req.SpanId = span
+				if err := c.ResolveSpan(ctx, id, &req.SpanId); err != nil {
+					return nil, err
+				}
 				return readTrace(ctx, graphgrpc.NewTraceServiceClient(c.Conn), req)
 			})
 			if err != nil {
@@ -79,7 +80,7 @@ func traceTarget(ctx context.Context, c *cli.Call, r *pb.Reference) (string, err
 	case cli.SessionKind:
 		return latestTrace(ctx, c, r.Id)
 	}
-	return traceOfNode(ctx, c, r.Id)
+	return c.TraceOfNode(ctx, r.Id)
 }
 
 func latestTrace(ctx context.Context, c *cli.Call, sessionID string) (string, error) {
@@ -92,38 +93,4 @@ func latestTrace(ctx context.Context, c *cli.Call, sessionID string) (string, er
 		c.PrintWarnings([]string{"only the session's latest trace is shown; list all with: memory-graph traces --session " + sessionID})
 	}
 	return list.Traces[0].TraceId, nil
-}
-
-// nodeOrStub returns a node, or only its session id if it is archived. GetNode refuses such a node, but Provenance has its facts.
-func nodeOrStub(ctx context.Context, c *cli.Call, id string) (*pb.Node, error) {
-	n, err := c.Graph.GetNode(ctx, &pb.GetNodeRequest{NodeId: id})
-	if cli.ReasonOf(status.Convert(err)) != graph.ReasonSessionArchived {
-		return n, err
-	}
-	walk, err := graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, &pb.ProvenanceRequest{NodeId: id, Depth: 1, Limit: 1})
-	if len(walk.GetNodes()) == 0 {
-		return nil, err
-	}
-	return &pb.Node{SessionId: walk.Nodes[0].SessionId}, nil
-}
-
-// traceOfNode searches the steps of the node's session, because a call in a user turn stores no trace id.
-func traceOfNode(ctx context.Context, c *cli.Call, id string) (string, error) {
-	n, err := nodeOrStub(ctx, c, id)
-	stored := cmp.Or(n.GetRecording().GetCall().GetTraceId(), n.GetRecording().GetTraceId(), n.GetRecording().GetSpan().GetTraceId())
-	if stored != "" || n.GetSessionId() == "" {
-		return stored, err
-	}
-	req := &pb.ListSpansRequest{SessionId: n.SessionId, OrderBy: "time", PageSize: render.PageSize}
-	for page, err := range client.Pages(ctx, graphgrpc.NewTraceServiceClient(c.Conn).ListSpans, req) {
-		if err != nil {
-			return "", err
-		}
-		for _, span := range page.Spans {
-			if span.TraceId == id || span.SpanId == id || span.ResponseId == id || slices.Contains(span.NodeIds, id) {
-				return span.TraceId, nil
-			}
-		}
-	}
-	return "", nil
 }

@@ -88,6 +88,8 @@ func (s *Service) List(ctx context.Context, req *pb.ListAuditRecordsRequest) (*p
 	return &pb.ListAuditRecordsResponse{Records: page.Items, NextPageToken: tokens.Token(page.Next)}, nil
 }
 
+const maxOtherIDs = 100
+
 func (s *Service) checkList(req *pb.ListAuditRecordsRequest) error {
 	if req.Chain != "" && !slices.Contains(fsm.AuditChains(), req.Chain) {
 		return graph.Invalidf("chain", "%.40q is unknown; use one of %s", req.Chain, strings.Join(fsm.AuditChains(), ", "))
@@ -99,6 +101,12 @@ func (s *Service) checkList(req *pb.ListAuditRecordsRequest) error {
 		if len(f[1]) > graph.MaxNameBytes {
 			return graph.Invalidf(f[0], "is %d bytes, at most %d", len(f[1]), graph.MaxNameBytes)
 		}
+	}
+	if n := len(req.OtherIds); n > maxOtherIDs {
+		return graph.Invalidf("other_ids", "has %d entries, at most %d", n, maxOtherIDs)
+	}
+	if len(req.OtherIds) > 0 && req.Id == "" {
+		return graph.Invalidf("other_ids", "needs an id")
 	}
 	return cmp.Or(s.checkMethod(req.Method), graph.CheckTime("after", req.After), graph.CheckTime("before", req.Before))
 }
@@ -128,10 +136,14 @@ func newFilter(c *txn.Call, req *pb.ListAuditRecordsRequest) (func(*pb.AuditReco
 			return nil, err
 		}
 	}
-	opaque := audit.Opaque(req.Id)
+	wanted := map[string]bool{}
+	for _, id := range append([]string{req.Id}, req.OtherIds...) {
+		wanted[id] = true
+		wanted[audit.Opaque(id)] = true
+	}
 	hasID := func(id string) bool {
 		_, value, _ := strings.Cut(id, "=")
-		return value == req.Id || value == opaque
+		return wanted[value]
 	}
 	return func(r *pb.AuditRecord) bool {
 		visible := c.Identity.Role == auth.Operator || graph.Tenant(r.TenantId) == c.Tenant
