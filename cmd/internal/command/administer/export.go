@@ -55,7 +55,7 @@ takes the filters of the lists, such as --after and --model. An erasure does not
   memory-graph export --session 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11
   memory-graph export --user ada@example.com --include-archives -o ada.jsonl
   memory-graph export --since 24h | ssh backup 'cat >today.jsonl'
-  memory-graph export --table calls --after yesterday --before today -o calls.parquet`,
+  memory-graph export --table calls --arrived-after yesterday --arrived-before today -o calls.parquet`,
 		Flags: func(cmd *cobra.Command) {
 			cmd.Flags().StringSliceVar(&f.sessions, "session", nil, cli.SessionFlagHelp+"; repeat it, or give a CSV list")
 			cmd.Flags().StringVar(&f.user, "user", "", cli.UserFlagHelp)

@@ -136,6 +136,18 @@ func traceIDColumn() []tableColumn {
 	})
 }
 
+// arrivalOf returns nil if the server is too old to report the arrival of an item.
+func arrivalOf(item tableItem) *timestamppb.Timestamp {
+	if score, ok := item.(*pb.Score); ok {
+		return score.UpdatedAt
+	}
+	return item.(interface{ GetArrivedAt() *timestamppb.Timestamp }).GetArrivedAt()
+}
+
+func arrivalColumn() []tableColumn {
+	return computed("arrived_at", tablefile.Time, func(r *tableRow) any { return arrivalOf(r.item).AsTime() })
+}
+
 // #nosec G101 -- names of columns
 const tokenFields = "prompt_tokens completion_tokens total_tokens cached_tokens cache_creation_tokens reasoning_tokens"
 

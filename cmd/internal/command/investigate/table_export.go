@@ -5,6 +5,7 @@ package investigate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -35,11 +37,12 @@ type TableFlags struct {
 	// Table is empty for an export of the graph.
 	Table string
 
-	withText           bool
-	name, kind, source string
-	filter             cli.CallFilter
-	cacheCause         *string
-	trace              pflag.Value
+	withText                    bool
+	name, kind, source          string
+	filter                      cli.CallFilter
+	cacheCause                  *string
+	arrivedAfter, arrivedBefore string
+	trace                       pflag.Value
 	// own has the flags that an export of the graph lacks.
 	own []*pflag.Flag
 }
@@ -52,6 +55,8 @@ func (t *TableFlags) Add(p *cli.Program, to *pflag.FlagSet) {
 	f.StringVar(&t.name, "name", "", "only traces, spans or scores with this name")
 	f.StringVar(&t.kind, "kind", "", "only calls of this kind: chat, embedding or rerank")
 	f.StringVar(&t.source, "source", "", "only scores from this source")
+	f.StringVar(&t.arrivedAfter, "arrived-after", "", "only rows that the server stored from this time on, whenever they happened")
+	f.StringVar(&t.arrivedBefore, "arrived-before", "", "only rows that the server stored before this time")
 	f.Var(cli.OptionalText{Value: &t.cacheCause}, "cache-cause", cli.CacheCauseHelp)
 	t.filter.AddFlags(p, f, "only calls that invoked this tool")
 	t.trace = f.Lookup("trace").Value
@@ -95,6 +100,8 @@ type TableExport struct {
 	// Rows counts what Write has written.
 	Rows int
 
+	// arrival has only the bounds on the arrival, which have the same names in every list.
+	arrival pb.ListCallsRequest
 	columns []tableColumn
 	out     tablefile.Writer
 	warned  map[string]bool
@@ -105,13 +112,21 @@ type TableExport struct {
 }
 
 // Write writes the table.
-func (e *TableExport) Write(ctx context.Context, w io.Writer) error {
+func (e *TableExport) Write(ctx context.Context, w io.Writer) (err error) {
+	e.arrival.ArrivedAfter, e.arrival.ArrivedBefore, err = e.Call.ParseHalfOpenRange("arrived-", e.arrivedAfter, e.arrivedBefore)
+	if err != nil {
+		return err
+	}
+	e.Call.WarnIfFuture("arrived-after", e.arrival.ArrivedAfter)
 	facts, texts := map[string]func() (facts, texts []tableColumn){
 		"calls": callColumns, "traces": traceColumns, "spans": spanColumns, "scores": scoreColumns,
 	}[e.Table]()
 	e.columns = slices.Concat(facts, sessionColumns())
 	if e.withText {
 		e.columns = append(e.columns, texts...)
+	}
+	if e.selectsByArrival() { // only then, so that the files of an existing job keep one schema
+		e.columns = append(e.columns, arrivalColumn()...)
 	}
 	var header []tablefile.Column
 	for _, c := range e.columns {
@@ -175,6 +190,7 @@ func (e *TableExport) fill(ctx context.Context, req proto.Message) error {
 		return err
 	}
 	cli.CopyFields(req, more)
+	cli.CopyFields(req, &e.arrival)
 	return e.Call.CheckFilters(ctx, req)
 }
 
@@ -204,6 +220,9 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 		}
 		var rows []*tableRow
 		for _, item := range items(page) {
+			if e.selectsByArrival() && !e.includesArrival(arrivalOf(item)) {
+				return errors.New("the server is too old for --arrived-after and --arrived-before; upgrade it")
+			}
 			if !e.isRepeat(item.GetSessionId()) {
 				rows = append(rows, &tableRow{item: item, withText: e.withText})
 			}
@@ -213,6 +232,16 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 		}
 	}
 	return nil
+}
+
+func (e *TableExport) selectsByArrival() bool { return e.arrivedAfter+e.arrivedBefore != "" }
+
+// includesArrival reports whether a row has an arrival within the bounds, which an older server ignores.
+func (e *TableExport) includesArrival(at *timestamppb.Timestamp) bool {
+	after, before := e.arrival.ArrivedAfter, e.arrival.ArrivedBefore
+	tooEarly := after != nil && at.AsTime().Before(after.AsTime())
+	tooLate := before != nil && !at.AsTime().Before(before.AsTime())
+	return at != nil && !tooEarly && !tooLate
 }
 
 // isRepeat reports whether an earlier --session has selected a session too, by its key or its id.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -60,6 +61,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 			lacksCalls = other != nil
 		}
 		if other.GetRecording().GetInferred() && other.GetResponse() != nil && w.draft.Edit(other) != nil {
+			modelCall.ArrivedAt = w.arrivalOf(known)
 			n = w.takeOver(w.draft.Edit(other), n)
 			implied = true
 		}
@@ -116,6 +118,15 @@ func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 		w.draft.Delete(half.Id)
 	}
 	return inferred
+}
+
+// arrivalOf returns the arrival of a call that takes over an inferred response, whose node is older than the call's report.
+// half is nil unless a part of the call was reported before.
+func (w *callWriter) arrivalOf(half *pb.Node) *timestamppb.Timestamp {
+	if w.draft.Snap.System().FeatureLevel < txn.ArrivalLevel {
+		return nil
+	}
+	return cmp.Or(stored.ArrivedAt(half), timestamppb.New(w.draft.Snap.Now))
 }
 
 // noteReplaced names the response whose tokens another has taken over, so that event consumers can count them once.

@@ -35,10 +35,13 @@ type Selection struct {
 	Metadata Metadata
 	Time     Range
 	Labels   Labels
+	// Arrival bounds when the server stored a record. It is nil for any time.
+	Arrival *Range
 }
 
 // Of validates the selection in a request. It reads those of the fields session_id, session_key, user, metadata (or
-// session_metadata), after, before, environment, exclude_environment, release and tags that the request has.
+// session_metadata), after, before, arrived_after, arrived_before, environment, exclude_environment, release and tags
+// that the request has.
 func Of(req proto.Message) (*Selection, error) {
 	var fields pb.UsageRequest
 	Copy(&fields, req)
@@ -60,11 +63,31 @@ func Of(req proto.Message) (*Selection, error) {
 	if s.Time, err = NewRange("", fields.After, fields.Before); err != nil {
 		return nil, err
 	}
+	s.Arrival, err = ArrivalOf(req)
+	if err != nil {
+		return nil, err
+	}
 	if fields.SessionId != "" {
 		s.SessionID, err = graph.CheckSessionID("session_id", fields.SessionId)
 	}
 	return s, err
 }
+
+// ArrivalOf validates the fields arrived_after and arrived_before of a request. It returns nil if neither is set.
+func ArrivalOf(req proto.Message) (*Range, error) {
+	bounds, ok := req.(interface {
+		GetArrivedAfter() *timestamppb.Timestamp
+		GetArrivedBefore() *timestamppb.Timestamp
+	})
+	if !ok || cmp.Or(bounds.GetArrivedAfter(), bounds.GetArrivedBefore()) == nil {
+		return nil, nil
+	}
+	r, err := NewRange("arrived_", bounds.GetArrivedAfter(), bounds.GetArrivedBefore())
+	return &r, err
+}
+
+// HasArrival reports whether the selection includes the records that arrived at an instant.
+func (s *Selection) HasArrival(t int64) bool { return s.Arrival == nil || s.Arrival.Contains(t) }
 
 // Copy sets each field of a request that another request has set under the same name and type. They share maps and lists.
 func Copy(to, from proto.Message) {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -140,4 +142,9 @@ func Time(n *pb.Node) int64 {
 		return cmp.Or(m.SaidAt, m.CreatedAt).AsTime().UnixNano()
 	}
 	return graph.Time(n)
+}
+
+// ArrivedAt returns when the server stored a node or, for a response, the first report of its call.
+func ArrivedAt(n *pb.Node) *timestamppb.Timestamp {
+	return cmp.Or(Call(n).GetArrivedAt(), n.GetCreatedAt())
 }

@@ -53,6 +53,9 @@ const FoldedLevel = 5
 // DefinitionLevel is the feature level of score definitions.
 const DefinitionLevel = 5
 
+// ArrivalLevel is the feature level of a call's arrived_at.
+const ArrivalLevel = 5
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -80,7 +83,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	}
 	switch level {
 	case FoldedLevel:
-		return e.RequireLevel(ctx, level, "storing a score definition, or a record that the daily totals count already,")
+		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
 			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
@@ -101,6 +104,8 @@ func levelOf(n *pb.Node) uint32 {
 		return FoldedLevel
 	case r.GetScoreDefinition() != nil:
 		return DefinitionLevel
+	case c.ArrivedAt != nil, len(r.GetMemory().GetWarnings()) > 0: // only an edited import has the latter
+		return ArrivalLevel
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
 	case r.GetOwnership() != nil:

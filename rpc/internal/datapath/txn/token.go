@@ -37,7 +37,9 @@ type Tokens struct {
 
 // unboundFields may differ between the pages of a list. The times are among them because a client that counts back from
 // now, as in "7d", sends other ones with each page.
-var unboundFields = []protoreflect.Name{"limit", "page_size", "page_token", "after", "before", "active_after", "active_before"}
+var unboundFields = []protoreflect.Name{
+	"limit", "page_size", "page_token", "after", "before", "active_after", "active_before", "arrived_after", "arrived_before",
+}
 
 // PageTokens returns the codec for a request. Its tokens are valid for every request that differs only in unboundFields,
 // or in those that the caller adds.

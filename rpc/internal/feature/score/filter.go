@@ -285,6 +285,9 @@ func (f *filter) hasFields(n stored.Node) bool {
 		}
 	}
 	s := n.Recording.GetScore()
+	if !f.selected.HasArrival(s.GetUpdatedAt().AsTime().UnixNano()) {
+		return false
+	}
 	matches := func(wanted, value string) bool { return wanted == "" || wanted == value }
 	return s != nil && matches(f.req.Name, s.Name) && matches(f.req.Source, s.Source) && matches(f.req.SpanId, s.SpanId) &&
 		f.selected.Time.Contains(s.GetTimestamp().AsTime().UnixNano()) && (f.session == 0 || f.session == n.Record.Session)

@@ -224,6 +224,7 @@ func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
 	span = &pb.Span{
 		SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind, StartTime: s.StartTime, EndTime: s.EndTime, SessionId: n.SessionId,
 		TraceId: s.TraceId, InputForm: s.InputForm, OutputForm: s.OutputForm, Labels: s.Labels, Archived: stored.IsArchived(n),
+		ArrivedAt: n.CreatedAt,
 	}
 	if s.Failed {
 		span.Error = cmp.Or(s.Error, "error")

@@ -63,6 +63,7 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 		return nil, err
 	}
 	covered = covered.intersect(span{selected.Time.From, selected.Time.To})
+	covered.from = max(covered.from, earliestOnTime(selected.Arrival))
 	if covered.from >= covered.to {
 		return nil, nil
 	}

@@ -48,6 +48,8 @@ func hasFacts(typ pb.NodeType) bool {
 type fact struct {
 	// time is when it counts. start is earlier for a call that states its latency, and otherwise the same.
 	time, start int64
+	// arrived is when the server stored it.
+	arrived int64
 	// call is the node of the call that it is or belongs to, or 0.
 	call  graph.Position
 	trace traceKey
@@ -62,6 +64,7 @@ type fact struct {
 
 func (f *fact) encode() []byte {
 	b := appendNumber(appendNumber(appendOrdered(make([]byte, 0, 128), f.time), f.time-f.start), int64(f.call))
+	b = appendOrdered(b, f.arrived)
 	b = append(b, f.trace[:]...)
 	b = appendText(b, string(f.metadata))
 	b = appendText(b, string(f.cell.append(make([]byte, 0, 128))))
@@ -80,6 +83,7 @@ func (f *fact) decode(value []byte, cells *cellCache) error {
 	d := decoder{rest: value}
 	f.time = d.ordered()
 	f.start, f.call = f.time-d.number(), graph.Position(d.number())
+	f.arrived = d.ordered()
 	f.trace = d.traceKey()
 	f.metadata = d.take(d.number())
 	encoded := d.take(d.number())
@@ -369,6 +373,10 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 		return nil
 	}
 	f.trace = traceKeyOf(d.traceID(at, n))
+	f.arrived = arrivalOf(n)
+	if n.GetToolInvocation() != nil { // it may have been inferred until its call arrived
+		f.arrived = max(f.arrived, arrivalOf(d.lastInvoker.Node))
+	}
 	if f.counters[failures] > 0 {
 		f.failure = errorGroup(errorOf(n))
 	}

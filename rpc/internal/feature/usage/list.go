@@ -156,6 +156,11 @@ func (l *listing) find(ctx context.Context) error {
 // remainingSpan returns the span in which the entries end that follow the cursor.
 func (l *listing) remainingSpan(ctx context.Context) (s span, err error) {
 	s = l.span
+	earliest, err := l.earliestStart(l.selected.Arrival)
+	if err != nil {
+		return s, err
+	}
+	s.from = max(s.from, min(earliest, s.to))
 	if l.order != "time" || l.cursor == nil || l.scoped {
 		return s, nil
 	}
@@ -190,7 +195,7 @@ func (l *listing) findRanked(ctx context.Context, ranking string) error {
 func (l *listing) consider(ctx context.Context, e *entry) error {
 	rank := graph.Place{Time: l.sortValue(e), Position: e.node}
 	l.resume.Observe(rank)
-	if !l.admits(rank) {
+	if !l.admits(rank) || !l.selected.HasArrival(e.arrived) {
 		return nil
 	}
 	ok, err := l.matches(ctx, e)

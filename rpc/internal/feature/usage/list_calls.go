@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -32,6 +33,10 @@ func newCallListing(req *pb.ListCallsRequest) (*listing, error) {
 	kind := cmp.Or(req.Kind, callKindNames[chatCall])
 	if kind != "all" && !slices.Contains(callKindNames[:], kind) {
 		return nil, graph.Invalidf("kind", "%.64q is unknown; use chat, embedding, rerank or all", kind)
+	}
+	l.selected.Arrival, err = selection.ArrivalOf(req)
+	if err != nil {
+		return nil, err
 	}
 	l.req.Tool = nil // the cell of a call has no tool
 	l.accept = func(e *entry) (bool, error) {
@@ -78,7 +83,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		Environment: e.environment, Release: e.release, CallMetadata: n.GetResponse().GetMetadata().GetCustom(),
 		Scores: row.Scores, CacheCause: e.cacheCause, LostTokens: row.LostTokens, LostCost: row.LostCost,
 		Output: firstRunes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
-		ListedTraceId: stored.TraceOrTurnID(n),
+		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived),
 	}
 	if e.tags != "" {
 		s.Tags = e.tagList()

@@ -45,6 +45,7 @@ const (
 	kindScoreTime    = 0x34 // name, clock, time, score → session, fact
 	kindInputs       = 0x35 // session, scored call → its id, documents and memories
 	kindPassages     = 0x36 // session, message with recalled passages
+	kindLate         = 0x3e // day of arrival, day of start → count
 	kindTraceHour    = 0x3f // hour, cell with the labels of traces → totals
 )
 

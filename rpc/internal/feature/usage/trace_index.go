@@ -80,6 +80,8 @@ func (w *stepWriter) putCommon(p part, labels *cell) []byte {
 	w.release = labels.release
 	value := w.append(nil)
 	w.putEntry(p, w.Time, value)
+	w.putEntry(partArrival, ^w.arrived, noValue)
+	w.to.rollups.countLate(&w.traceStep, w.sign)
 	w.put(kindStepTime, appendOrdered(nil, w.Time), value)
 	w.count(kindTracePart, w.trace.part(partSessions), sessionKey(w.session))
 	w.count(kindSessionTrace, sessionKey(w.session), w.trace[:])
@@ -108,7 +110,7 @@ func (s *step) countInTrace(e *entry, sign int64) {
 	}
 	w := stepWriter{to: s, sign: sign, traceStep: traceStep{
 		Place: graph.Place{Time: e.start, Position: e.node}, trace: e.trace, session: e.session,
-		name: cmp.Or(e.tool, e.model), observationType: stored.ObservationType("", e.spanKind()),
+		name: cmp.Or(e.tool, e.model), observationType: stored.ObservationType("", e.spanKind()), arrived: e.arrived,
 	}}
 	value := w.putCommon(partCallsAndTools, &e.cell)
 	if e.tool == "" {
@@ -145,7 +147,7 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 	end := max(start, span.EndTime.AsTime().UnixNano())
 	w := stepWriter{to: s, sign: sign, traceStep: traceStep{
 		Place: graph.Place{Time: start, Position: v.Position}, trace: traceKeyOf(span.TraceId), session: v.Session,
-		isSpan: true, name: firstRunes(span.Name, maxTraceTextRunes),
+		isSpan: true, name: firstRunes(span.Name, maxTraceTextRunes), arrived: arrivalOf(n),
 	}}
 	attribute := func(key string) string { return firstRunes(span.Attributes[key], maxTraceTextRunes) }
 	if span.SpanId != stored.LangfuseRootPrefix+span.TraceId {
@@ -190,6 +192,8 @@ func (s *step) refreshTraces() {
 			s.putTrace(row, after)
 			hours.countTrace(&old, -1)
 			hours.countTrace(row, 1)
+			hours.countLate(&old.traceStep, -1)
+			hours.countLate(&row.traceStep, 1)
 		}
 	}
 	s.flush(hours, nil)
@@ -270,6 +274,8 @@ func (t *traceRow) add(p part, key, value *decoder) {
 		t.user = text()
 	case partPublic:
 		t.isPublic = text() == "true"
+	case partArrival:
+		t.arrived = ^key.ordered()
 	case partFailure:
 		t.failure = lastPosition(key.rest)
 	}

@@ -64,7 +64,9 @@ type traceListing struct {
 
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
 func (l *traceListing) takeTotal() (*int64, error) {
-	if l.total == nil || !l.hasRollups() || len(l.required) > 0 || l.req.Name+l.req.Source != "" || l.req.MinDurationMs > 0 {
+	filtersRows := l.req.Name+l.req.Source != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
+	canSum := l.hasRollups() && len(l.required) == 0 && !filtersRows
+	if l.total == nil || !canSum {
 		return l.total, nil
 	}
 	l.total = nil
@@ -137,7 +139,7 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 		return false, nil
 	}
 	lacks := func(traces map[traceKey]bool) bool { return !traces[row.trace] }
-	if row.durationMs() < l.req.MinDurationMs || slices.ContainsFunc(l.required, lacks) {
+	if !l.HasArrival(row.arrived) || row.durationMs() < l.req.MinDurationMs || slices.ContainsFunc(l.required, lacks) {
 		return false, nil
 	}
 	session, err := l.selectedSession(row)
@@ -180,7 +182,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: row.durationMs(),
 		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
-		Archived: stored.IsArchived(root) || stored.IsArchived(lastCall),
+		Archived: stored.IsArchived(root) || stored.IsArchived(lastCall), ArrivedAt: graph.Timestamp(row.arrived),
 	}
 	t.Incomplete, err = recorded.Trace{View: l.View.(stored.View), ID: t.TraceId}.Incomplete()
 	if err != nil {

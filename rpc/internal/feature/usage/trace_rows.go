@@ -42,6 +42,7 @@ const (
 	partSessions                  // session → count
 	partLabels                    // environment, release, tags → count
 	partSpanKinds                 // "llm" or "tool" → count
+	partArrival                   // ^arrival, node
 )
 
 // part returns the prefix of the entries of a part, with capacity for the rest of most keys.
@@ -69,6 +70,8 @@ type traceStep struct {
 	trace   traceKey
 	session graph.Position
 	isSpan  bool
+	// arrived is when the server stored it. A traceRow has the latest of its steps.
+	arrived int64
 	// observationType is empty for the span that stands for a Langfuse trace.
 	name, observationType, environment, release string
 }
@@ -76,6 +79,7 @@ type traceStep struct {
 func (t *traceStep) append(b []byte) []byte {
 	b = appendNumber(appendOrdered(b, t.Time), int64(t.Position))
 	b = appendFlag(appendNumber(append(b, t.trace[:]...), int64(t.session)), t.isSpan)
+	b = appendOrdered(b, t.arrived)
 	for _, text := range [...]string{t.name, t.observationType, t.environment, t.release} {
 		b = appendText(b, text)
 	}
@@ -85,7 +89,7 @@ func (t *traceStep) append(b []byte) []byte {
 func (d *decoder) traceStep() traceStep {
 	return traceStep{
 		Place: graph.Place{Time: d.ordered(), Position: d.position()}, trace: d.traceKey(), session: d.position(), isSpan: d.flag(),
-		name: d.text(), observationType: d.text(), environment: d.text(), release: d.text(),
+		arrived: d.ordered(), name: d.text(), observationType: d.text(), environment: d.text(), release: d.text(),
 	}
 }
 

@@ -67,7 +67,12 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 	if _, err := spanOf("", s.Time); err != nil {
 		return err
 	}
-	s.from, s.to = graph.Place{Time: s.Time.From}, graph.Place{Time: s.Time.To}
+	earliest, err := s.earliestStart(s.Arrival)
+	if err != nil {
+		return err
+	}
+	s.from = graph.Place{Time: max(s.Time.From, min(earliest, s.Time.To))}
+	s.to = graph.Place{Time: s.Time.To}
 	s.tokens = st.PageTokens(req, "offset", "with_total")
 	s.newest = graph.Position(st.System().Position)
 	if err := s.readToken(req.GetPageToken()); err != nil {

@@ -78,6 +78,9 @@ func (l *stepListing) matches(value []byte) (_ bool, err error) {
 	if d.err != nil || t.observationType == "" || !allows(l.req.ObservationType, t.observationType) || !allows(l.req.Name, t.name) {
 		return false, d.err
 	}
+	if !l.HasArrival(t.arrived) {
+		return false, nil
+	}
 	if !t.isSpan || !l.Labels.IsZero() {
 		if err := l.loadTrace(t.trace); err != nil {
 			return false, err
@@ -198,6 +201,9 @@ func (r *Reader) spanAt(at graph.Position) (stored.Node, error) {
 		s.Output = n.GetResponse().GetContent()
 		s.Input, err = r.question(n.GetResponse().GetPromptId())
 	}
-	n.Node = &pb.Node{Id: n.Id, Type: n.Type, SessionId: n.SessionId, Recording: &pb.Recording{Span: s, Archived: n.Recording.GetArchived()}}
+	n.Node = &pb.Node{
+		Id: n.Id, Type: n.Type, SessionId: n.SessionId, CreatedAt: graph.Timestamp(f.arrived),
+		Recording: &pb.Recording{Span: s, Archived: n.Recording.GetArchived()},
+	}
 	return n, cmp.Or(d.err, err)
 }
