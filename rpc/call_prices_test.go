@@ -58,8 +58,9 @@ func TestAPriceDependsOnHostTierAndCacheLifetime(t *testing.T) {
 		}}), 0.6, nil},
 		"a call's host": {call(obj{"output": "a", "model": "deepseek-r1", "usage": tokens, "host": groq}), 0, []string{"groq/deepseek-r1"}},
 		"an embedding's host": {
-			call(obj{"embedding": true, "model": "voyage-3", "usage": tokens, "host": "acme"}), 0, []string{"acme/voyage-3"},
+			call(obj{"embedding": true, "model": "deepseek-r1", "usage": tokens, "host": "acme"}), 0, []string{"acme/deepseek-r1"},
 		},
+		"a gateway": {call(obj{"embedding": true, "model": "voyage-3", "usage": tokens, "host": "acme"}), 0.006, nil},
 		"a span's lifetime": {span(claude, obj{"gen_ai.usage.raw": hourWrites()}), 0.6, nil},
 		"a span's address": {
 			span("deepseek-r1", obj{"gen_ai.system": "openai", "server.address": "localhost"}), 0, []string{"local/deepseek-r1"},

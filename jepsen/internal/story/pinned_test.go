@@ -244,6 +244,7 @@ func (n *normalizer) add(line string) {
 	if strings.Contains(line, `"timestamp":"now"`) { // an undated call has a key for each time bucket near its arrival
 		line = lookupKeys.ReplaceAllString(line, `"keys"`)
 	}
+	line = strings.ReplaceAll(line, `,"arrived_at":"now"`, "") // it differs from created_at only by the clock
 	line = varying.ReplaceAllString(line, `"$1"`)
 	line = generated.ReplaceAllStringFunc(line, func(value string) string {
 		if n.numbers[value] == 0 {

@@ -49,9 +49,12 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 
 def test_the_nightly_example_agrees_with_usage(shell: Shell) -> None:
     page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs/TABLES.md").read_text(encoding="utf-8")
-    shell(*blocks(page, "sh"))
+    (nightly,) = blocks(page, "sh")
+    shell(nightly.replace("--arrived-", "--"))  # by the calls' own times
     cost = json.loads(shell("memory-graph usage -o json"))["total"]["cost"]
     assert duckdb.sql(*blocks(page, "sql")).fetchall() == [("gpt-4o", 60, 6000, pytest.approx(cost / 2))]
+    shell("rm -r calls\n" + nightly.replace("today", "2200-01-01"))  # all have arrived today
+    assert duckdb.sql(*blocks(page, "sql")).fetchall() == [("gpt-4o", CALLS, 12000, pytest.approx(cost))]
 
 
 @pytest.mark.parametrize("ending", ["parquet", "csv", "jsonl.gz"])

@@ -250,6 +250,7 @@ class Memory(TypedDict):
     pinned: bool
     said_at: NotRequired[str]
     expires_at: NotRequired[str]
+    warnings: NotRequired[list[str]]
 
 
 class Memories(TypedDict):
