@@ -13,7 +13,18 @@ func (e exception) covers(r read, difference string) bool {
 
 // corrections are the wrong results of the last release that this build corrects. Each reason names the wrong result.
 // An entry that covers no difference fails the test.
-var corrections = []exception{}
+var corrections = []exception{
+	{
+		`(GET|POST) /v1/(calls|session-summaries|traces|usage|cache)|GET /api/public/(traces|(v2/)?observations)|` +
+			`\$ (calls|session list|traces|usage|cache|export --table)`,
+		`\S*\.((cost|totalCost|calculatedTotalCost|currency|unpriced_calls) is|unpriced_models has)`,
+		"gpt-4o had no cost through a gateway",
+	},
+	{
+		`(GET /v1/|POST /v1/|\$ )(calls|session-summaries|session list|usage).*(order.by|sort)\W+cost`, `\.(calls|sessions|rows)\[|\.next_page_token`,
+		"calls of gpt-4o through a gateway, and their sessions, ranked too low by cost",
+	},
+}
 
 // unstable are the fields that differ between two processes of one release, or that hold the version.
 var unstable = []exception{
