@@ -58,6 +58,10 @@ type Sharing struct {
 	// ToReview lists the first of the records that stay although they may hold the subject's words. ToReviewCount counts all.
 	ToReview      []KeptRecord `json:"to_review,omitempty"`
 	ToReviewCount int64        `json:"to_review_count,omitempty"`
+	// NearMisses lists the first of the records that stay although they have the subject's value in another place, such as
+	// a namespace. NearMissCount counts all.
+	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
+	NearMissCount int64        `json:"near_miss_count,omitempty"`
 }
 
 // A KeptRecord is a session or a memory that an erasure left.

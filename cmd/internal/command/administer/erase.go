@@ -198,7 +198,7 @@ func erasureText(e *pb.Erasure) string {
 		members = append(members, m.GetNodeId()+" "+cli.InstantText(m.GetPurgedAt()))
 	}
 	return render.Fields("erasure", e.GetErasureId(), "deletes tenant", e.GetDeletedTenant(), "state", e.GetState(), "sessions", cli.FormatUint(uint64(e.GetSessions())), "nodes", cli.FormatUint(uint64(e.GetNodes())), "edges", cli.FormatUint(uint64(e.GetEdges())),
-		"memories", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()),
+		"memories", outsideSessionsText(e), "to review", cli.CountIfAny(e.GetRecordsToReview()), "near misses", cli.CountIfAny(e.GetNearMisses()),
 		"started", cli.InstantText(e.GetStartedAt()), "finished", cli.InstantText(e.GetFinishedAt()), "purged on", strings.Join(members, ", "), "problem", e.GetProblem(),
 		"not erased", unmatchedText(e))
 }

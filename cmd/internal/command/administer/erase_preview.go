@@ -27,6 +27,7 @@ func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) 
 			return err
 		}
 		all.Records = append(all.Records, page.Records...)
+		all.NearMisses = append(all.NearMisses, page.NearMisses...)
 		all.Warnings = page.Warnings
 		req.PageToken = page.NextPageToken
 	}
@@ -39,6 +40,9 @@ func previewErasure(ctx context.Context, c *cli.Call, erasure *pb.EraseRequest) 
 			rows = append(rows, []string{r.Action, r.Kind, r.Id, strconv.FormatBool(r.Exported), r.Reason})
 		}
 		slices.SortFunc(rows, slices.Compare)
+		for _, r := range all.NearMisses {
+			rows = append(rows, []string{r.Action, r.Kind, r.Id, strconv.FormatBool(r.Exported), "near miss: " + r.Reason})
+		}
 		return render.Table([]string{"action", "kind", "id", "exported", "why"}, rows)
 	})
 }

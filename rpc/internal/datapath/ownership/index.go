@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -33,11 +34,13 @@ const (
 	pieceTerm = "piece"
 	// seriesTerm precedes the id of a rollover series.
 	seriesTerm = "series "
+	// maskedTerm precedes a metadata key whose value is masked. Its hash begins with it too, so the keys can be listed.
+	maskedTerm = "mask"
 )
 
 // Consumer returns the subject index. A change to the terms of any record needs a new version.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: "subjects", FirstKind: kindTerm, LastKind: kindSession, Version: 1, Optional: true, Apply: apply}
+	return derived.Consumer{Name: "subjects", FirstKind: kindTerm, LastKind: kindSession, Version: 2, Optional: true, Apply: apply}
 }
 
 func apply(tx *derived.Tx, changes []derived.Change) error {
@@ -117,6 +120,7 @@ func sessionTerms(tx *derived.Tx, v *store.NodeVersion) ([]string, error) {
 		return nil, err
 	}
 	terms := digesterOf(tx).Terms(n.GetSession().GetMetadata(), state.SubjectDigests)
+	terms = append(terms, nearTerms(digesterOf(tx), n.GetSession().GetMetadata())...)
 	if id := n.GetRecording().GetRollover().GetSeriesId(); id != "" {
 		terms = append(terms, seriesTerm+id)
 	}
@@ -129,6 +133,9 @@ func digesterOf(tx *derived.Tx) subject.Digester {
 
 func hashOf(term string) []byte {
 	sum := sha256.Sum256([]byte(term))
+	if strings.HasPrefix(term, maskedTerm) {
+		copy(sum[:], maskedTerm)
+	}
 	return sum[:hashBytes]
 }
 

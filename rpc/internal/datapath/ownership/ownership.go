@@ -91,7 +91,7 @@ const (
 	Clear Action = "clear"
 	// Review leaves a record that may hold the subject's words.
 	Review Action = "review"
-	// Keep moves another user's span out of a session of the subject.
+	// Keep moves another user's span out of a session of the subject. It leaves a near miss as it is.
 	Keep Action = "keep"
 )
 

@@ -83,7 +83,7 @@ func (s *Source) candidates(t pb.NodeType, ranges ...derived.Range) iter.Seq2[st
 func (s *Source) listed(ranges []derived.Range) (positions []graph.Position, _ error) {
 	for _, r := range ranges {
 		err := s.rows.Scan(r, func(key, _ []byte) (bool, error) {
-			positions = append(positions, graph.Position(binary.BigEndian.Uint64(key[len(key)-8:])))
+			positions = append(positions, positionIn(key))
 			return len(positions) <= maxCandidates, nil
 		})
 		if err != nil {
@@ -91,6 +91,11 @@ func (s *Source) listed(ranges []derived.Range) (positions []graph.Position, _ e
 		}
 	}
 	return positions, nil
+}
+
+// positionIn returns the position at the end of an index key.
+func positionIn(key []byte) graph.Position {
+	return graph.Position(binary.BigEndian.Uint64(key[len(key)-8:]))
 }
 
 // oldestFirst yields each position of a visible node once, in the order of a scan.

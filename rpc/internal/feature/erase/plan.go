@@ -63,6 +63,9 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	if err := p.addOwned(st, s); err != nil {
 		return err
 	}
+	if err := p.addNearMisses(s, key, value); err != nil {
+		return err
+	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)
 	refusal := &graph.Error{Kind: graph.NotFound, Message: fmt.Sprintf("no session of tenant %q has this metadata", tenant)}
 	if s.Matcher.Unmatched > 0 {
@@ -70,6 +73,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
 	}
 	if p.isEmpty() && p.draft.ToReviewCount == 0 {
+		refusal.Message += p.nearMissHint()
 		return refusal
 	}
 	return nil

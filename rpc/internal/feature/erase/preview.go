@@ -2,6 +2,7 @@ package erase
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -35,6 +36,14 @@ func (a *Service) Preview(ctx context.Context, req *pb.PreviewErasureRequest) (*
 		reply.Records = append(reply.Records, &pb.ErasureRecord{
 			Id: f.ID, Kind: f.Kind(), Action: string(f.Action), Reason: f.Reason, SourceId: f.SourceID, Exported: f.Exported(),
 		})
+	}
+	if req.PageToken == "" {
+		for _, r := range p.draft.NearMisses {
+			reply.NearMisses = append(reply.NearMisses, &pb.ErasureRecord{Id: r.ID, Kind: r.Kind, Action: string(ownership.Keep), Reason: r.Reason})
+		}
+	}
+	if listed := int64(len(p.draft.NearMisses)); listed < p.draft.NearMissCount {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf("only %d of %d near misses are listed", listed, p.draft.NearMissCount))
 	}
 	if u := p.draft.Unmatched; u != nil {
 		reply.Warnings = append(reply.Warnings, u.Warning)

@@ -295,6 +295,7 @@ func erasureOf(e *logpb.Erasure, secret []byte) *pb.Erasure {
 	}
 	draft := erasure.DraftOf(e)
 	shown.RecordsToReview = draft.ToReviewCount
+	shown.NearMisses = draft.NearMissCount
 	if u := draft.Unmatched; u != nil {
 		shown.UnmatchedKey, shown.SessionsUnmatched = u.Key, u.Sessions
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -21,7 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// maxToReview bounds the records that a receipt lists for review.
+// maxToReview bounds the records that a receipt lists for review, and its near misses.
 const maxToReview = 1000
 
 // maxListBytes is the part of a receipt's limit that its lists may take, and sessionBytes what a session id takes.
@@ -115,7 +116,7 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	for _, session := range p.Sessions {
 		planned[session.Id] = true
 	}
-	p.draft.Sharing = erasure.Sharing{IncludeShared: s.IncludeShared}
+	p.draft.Sharing = erasure.Sharing{IncludeShared: s.IncludeShared, NearMisses: p.draft.NearMisses, NearMissCount: p.draft.NearMissCount}
 	var records int64
 	for _, f := range p.findings.All {
 		switch {
@@ -153,13 +154,40 @@ func (p *erasurePlan) addToReview(f *ownership.Finding) {
 	}
 }
 
+// addNearMisses runs only for the request, because later steps know the subject only by its hashes.
+func (p *erasurePlan) addNearMisses(s ownership.Subject, key, value string) error {
+	misses, err := ownership.NearMisses(s, p.findings, key, value)
+	p.draft.NearMissCount = int64(len(misses))
+	for _, f := range misses[:min(len(misses), maxToReview)] {
+		p.draft.NearMisses = append(p.draft.NearMisses, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+	}
+	p.fitReceipt()
+	return err
+}
+
+// nearMissHint returns what the refusal of a subject without records says of its near misses.
+func (p *erasurePlan) nearMissHint() (hint string) {
+	const maxNamed = 5
+	for _, r := range p.draft.NearMisses[:min(len(p.draft.NearMisses), maxNamed)] {
+		hint += fmt.Sprintf("; near miss: %s %s %s", r.Kind, r.ID, r.Reason)
+	}
+	if p.draft.NearMissCount > maxNamed {
+		hint += fmt.Sprintf("; `erase --dry-run --deleted` lists the other %d", p.draft.NearMissCount-maxNamed)
+	}
+	return hint
+}
+
 // fitReceipt shortens the lists that a replay does not need, until all fit into a receipt.
 func (p *erasurePlan) fitReceipt() {
-	for d := &p.draft; len(d.ToReview)+len(d.LateDigests) > 0; {
+	for d := &p.draft; len(d.NearMisses)+len(d.ToReview)+len(d.LateDigests) > 0; {
 		var encoded logpb.Erasure
 		d.Store(&encoded)
 		if len(encoded.Receipt)+sessionBytes*len(p.Sessions) <= maxListBytes {
 			return
+		}
+		if len(d.NearMisses) > 0 {
+			d.NearMisses = d.NearMisses[:len(d.NearMisses)/2]
+			continue
 		}
 		d.ToReview = d.ToReview[:len(d.ToReview)/2]
 		d.LateDigests = d.LateDigests[:len(d.LateDigests)/recorded.MarkBytes/2*recorded.MarkBytes]

@@ -1,0 +1,193 @@
+package ownership
+
+// This file finds the records that have a subject's value in a place that does not make them the subject's.
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+const (
+	// maxNearBytes bounds the metadata values of a session that are searched for a subject's value.
+	maxNearBytes = 256
+	// maxWords bounds the indexed words of a session. One with more is a candidate for every value.
+	maxWords = 256
+	// manyWordsTerm lists such sessions.
+	manyWordsTerm = "many words"
+)
+
+// isSearched leaves out long texts, and the counters and digests that an importer adds.
+func isSearched(key, value string) bool {
+	return len(value) <= maxNearBytes && !strings.HasPrefix(key, "import_")
+}
+
+// wordTerms returns a keyed term for each word of a text.
+func wordTerms(secret, text string) []string {
+	terms := strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsNumber(r) })
+	for i, word := range terms {
+		terms[i] = secret + word
+	}
+	return terms
+}
+
+func wordSecret(d subject.Digester) string { return "word " + string(d.Sum("subject words")) }
+
+// nearTerms returns the terms under which the index lists a session for [NearMisses].
+func nearTerms(d subject.Digester, metadata map[string]string) []string {
+	secret := wordSecret(d)
+	var words, masked []string
+	for key, value := range metadata {
+		if mask.In(value) {
+			masked = append(masked, maskedTerm+secret+key)
+		}
+		if isSearched(key, value) {
+			words = append(words, wordTerms(secret, value)...)
+		}
+	}
+	if len(words) > maxWords {
+		return append(masked, manyWordsTerm)
+	}
+	return append(masked, words...)
+}
+
+// A nearFinder compares records with the value of a subject.
+type nearFinder struct {
+	*finder
+	value string
+	// exactKeys name a subject, so a longer value under them names another one.
+	exactKeys []string
+	// asWords matches the lower case of the value between word boundaries.
+	asWords *regexp.Regexp
+}
+
+// NearMisses returns the records outside the findings that have the value of a subject from [Named]: in a memory's
+// namespace or key, under another metadata key, or in another case. Their reasons do not repeat the value.
+func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding, _ error) {
+	value = strings.TrimSpace(value)
+	words := wordTerms(wordSecret(s.source.st.Digester()), value)
+	if len(words) == 0 || len(value) > maxNearBytes {
+		return nil, nil
+	}
+	asWords, err := regexp.Compile(`(^|[^\pL\pN])` + regexp.QuoteMeta(strings.ToLower(value)) + `($|[^\pL\pN])`)
+	if err != nil {
+		return nil, err
+	}
+	f := nearFinder{finder: newFinder(s.source.st, s), value: value, exactKeys: subject.Keys(key), asWords: asWords}
+	for _, candidates := range []iter.Seq[stored.Node]{f.ownRecords, f.each(f.candidateSessions(words))} {
+		for n := range candidates {
+			if found.ByID[n.Id] != nil {
+				continue
+			}
+			if place := f.placeIn(n.Node); place != "" {
+				misses = append(misses, Finding{ID: n.Id, Type: n.Type, Action: Keep, Reason: "has the subject's value in " + place})
+			}
+		}
+	}
+	return misses, f.err
+}
+
+// candidateSessions yields the sessions with the rarest of some words, and those in which the value is masked.
+func (f nearFinder) candidateSessions(words []string) iter.Seq2[stored.Node, error] {
+	if !f.source.Indexed() {
+		return f.source.all(stored.SessionType)
+	}
+	positions := slices.Concat(f.withRarest(words), f.listedUnder(manyWordsTerm, maxCandidates))
+	for key := range f.maskedKeys() {
+		positions = append(positions, f.listedUnder(f.st.Digester().Digest(key, f.value), maxCandidates)...)
+	}
+	return stored.At(f.st.Graph, f.source.oldestFirst(positions))
+}
+
+// withRarest raises its limit stepwise, so that a word which all sessions have costs no more than the rarest.
+func (f nearFinder) withRarest(words []string) []graph.Position {
+	for limit := 16; limit < maxCandidates; limit *= 4 {
+		for _, word := range words {
+			if positions := f.listedUnder(word, limit); len(positions) < limit {
+				return positions
+			}
+		}
+	}
+	return f.listedUnder(words[0], maxCandidates)
+}
+
+func (f nearFinder) listedUnder(term string, limit int) (positions []graph.Position) {
+	rows := derived.Range{Kind: kindTerm, Prefix: termPrefix(stored.SessionType, hashOf(term))}
+	f.ok(f.source.rows.Scan(rows, func(key, _ []byte) (bool, error) {
+		positions = append(positions, positionIn(key))
+		return len(positions) < limit, nil
+	}))
+	return positions
+}
+
+// maskedKeys returns at least the metadata keys that have a masked value in any session. It reads one session for each.
+func (f nearFinder) maskedKeys() map[string]string {
+	keys := map[string]string{}
+	prefix := termPrefix(stored.SessionType, []byte(maskedTerm))
+	after := func(prefix []byte) []byte { return binary.BigEndian.AppendUint64(slices.Clone(prefix), math.MaxUint64) }
+	for next := prefix; next != nil && f.err == nil; {
+		rows := derived.Range{Kind: kindTerm, From: next, To: after(prefix)}
+		next = nil
+		f.ok(f.source.rows.Scan(rows, func(key, _ []byte) (bool, error) {
+			n, err := stored.Decode(f.st.Graph.NodeAt(positionIn(key)))
+			maps.Copy(keys, n.GetSession().GetMetadata())
+			next = after(key[:1+hashBytes])
+			return n.Node == nil, err // the index also lists sessions under a tombstone
+		}))
+	}
+	return keys
+}
+
+func (f nearFinder) isIn(text string) bool {
+	text = strings.ToLower(text)
+	return strings.Contains(text, strings.ToLower(f.value)) && f.asWords.MatchString(text)
+}
+
+// placeIn says where a record has the value, or returns "".
+func (f nearFinder) placeIn(n *pb.Node) string {
+	r := n.GetRecording()
+	switch {
+	case slices.ContainsFunc(r.GetMemory().GetNamespace(), f.isIn):
+		return "its namespace"
+	case f.isIn(r.GetMemory().GetKey()):
+		return "its key"
+	case f.isIn(cmp.Or(r.GetDatasetItem().GetMetadata(), r.GetScore().GetMetadata())):
+		return "its metadata"
+	}
+	metadata, digests, err := subject.Entries(f.st.Graph, n)
+	f.ok(err)
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		if !f.isInEntry(key, metadata[key], digests) {
+			continue
+		}
+		if f.isIn(key) {
+			return "its metadata"
+		}
+		return fmt.Sprintf("the metadata %.32q", key)
+	}
+	return ""
+}
+
+func (f nearFinder) isInEntry(key, value string, digests []string) bool {
+	switch {
+	case mask.In(value) && slices.Contains(digests, f.st.Digester().Digest(key, f.value)):
+		return true
+	case slices.Contains(f.exactKeys, key):
+		return strings.EqualFold(strings.TrimSpace(value), f.value)
+	}
+	return isSearched(key, value) && f.isIn(value)
+}

@@ -1,0 +1,84 @@
+package erase_test
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+func TestNearMissesAreListedAndNotErased(t *testing.T) {
+	for name, consumers := range map[string][]derived.Consumer{"index": {ownership.Consumer()}, "scan": nil} {
+		t.Run(name, func(t *testing.T) {
+			g := txntest.New(t, append(consumers, memory.Consumer())...)
+			service := &erase.Service{Engine: g.Engine, Machine: g.Machine, Logger: g.Logger}
+			const ada = "ada@example.com"
+			want := storeNearMisses(t, g, ada)
+			for _, c := range consumers {
+				_, rows, err := g.OpenDerived(t.Context(), c.Name)
+				txntest.Must(rows, err)(t).Close()
+			}
+			req := &pb.EraseRequest{User: ada}
+			_, err := service.Erase(t.Context(), req)
+			g.WantRefusal(err, graph.NotFound, "")
+			if !strings.Contains(err.Error(), "near miss: memory") {
+				t.Errorf("the refusal names no near miss: %v", err)
+			}
+			(&rig{Graph: g, t: t}).sessionOf(ada)
+			preview := txntest.Must(service.Preview(t.Context(), &pb.PreviewErasureRequest{Erasure: req}))(t)
+			if len(preview.Records) != 1 || len(preview.NearMisses) != len(want) {
+				t.Errorf("got %v, want one session and the near misses %v", preview, want)
+			}
+			txntest.Must(service.Erase(t.Context(), req))(t)
+			resolved := txntest.Must(service.Graph().Resolve(t.Context(), txntest.Must(service.Graph().All())(t)[0]))(t)
+			got := map[string]string{}
+			for _, r := range erasure.DraftOf(resolved).NearMisses {
+				got[r.ID] = strings.TrimPrefix(r.Reason, "has the subject's value in ")
+			}
+			if !maps.Equal(got, want) || len(resolved.Sessions) != 1 || resolved.Memories != 0 {
+				t.Errorf("got %v, want one session and the near misses %v", resolved, want)
+			}
+		})
+	}
+}
+
+// storeNearMisses also stores records that only resemble one. It returns the place of the value by record id.
+func storeNearMisses(t *testing.T, g *txntest.Graph, user string) map[string]string {
+	digester := txntest.Must(g.Digester(t.Context()))(t)
+	masked := func(key, sent, kept string) string {
+		s := &pb.Session{Id: txn.NewID(), IsActive: true, Metadata: map[string]string{key: kept}}
+		create := &logpb.CreateSession{Session: s, SubjectDigests: digester.Changed(map[string]string{key: sent}, s.Metadata)}
+		command := &logpb.Command{Operation: &logpb.Command_CreateSession{CreateSession: create}}
+		txntest.Must(g.ProposeInternal(t.Context(), graph.DefaultTenant, command))(t)
+		return s.Id
+	}
+	session := func(key, value string) string { return masked(key, value, value) }
+	remember := func(key string, namespace ...string) string {
+		memories := &memory.Service{Graph: g, Clock: g.Clock}
+		return txntest.Must(memories.Put(t.Context(), &pb.PutMemoryRequest{Namespace: namespace, Key: key, Text: "x"}))(t).Id
+	}
+	session("customer", "n"+user)
+	session("user_id", user+".au")
+	masked("email", "bob@example.com", "[mail]")
+	remember("k", "n"+user)
+	return map[string]string{
+		remember("k", "users", user):              "its namespace",
+		remember("profile:" + user):               "its key",
+		session("customer", user):                 `the metadata "customer"`,
+		session("thread", "chat-"+user+"-1"):      `the metadata "thread"`,
+		session("user_id", strings.ToUpper(user)): `the metadata "user_id"`,
+		session(user, user):                       "its metadata",
+		masked("email", user, "[mail]"):           `the metadata "email"`,
+		masked("contact", user, "[mail]"):         `the metadata "contact"`,
+	}
+}
