@@ -243,6 +243,10 @@ func (r *rules) node(row store.NodeRow) {
 			if n.GetRecording().GetExtractionBudget() == nil || n.NodeData != nil || n.CreatedAt == nil {
 				r.fault(FaultRecord, key, "is an extraction budget, which must have its record and created_at, and no node_data")
 			}
+		} else if n.Type == pb.NodeType_NODE_TYPE_FOLDED_DIGESTS { // likewise
+			if len(n.GetRecording().GetFoldedDigests().GetKeys()) == 0 || n.NodeData != nil || n.CreatedAt == nil {
+				r.fault(FaultRecord, key, "is a node of folded digests, which must have keys and created_at, and no node_data")
+			}
 		} else if n.Type == pb.NodeType_NODE_TYPE_ARCHIVED_FACTS {
 			r.facts(key, row)
 		} else if err := graph.VerifyNode(n); err != nil {

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -14,6 +15,8 @@ import (
 var scoreCase = Case{Name: "a_score_waits_for_its_call_and_counts_once", Section: "calls", Run: scoreCountsOnce, Calls: []string{
 	graphgrpc.ScoreService_Put_FullMethodName, graphgrpc.ScoreService_Batch_FullMethodName, graphgrpc.ScoreService_Get_FullMethodName,
 	graphgrpc.ScoreService_List_FullMethodName, graphgrpc.ScoreService_Delete_FullMethodName, graphgrpc.ScoreService_Sources_FullMethodName,
+	graphgrpc.ScoreService_SetDefinition_FullMethodName, graphgrpc.ScoreService_ListDefinitions_FullMethodName,
+	graphgrpc.ScoreService_DeleteDefinition_FullMethodName, graphgrpc.ScoreService_FoldLabel_FullMethodName,
 }}
 
 var quarantineCase = Case{
@@ -45,6 +48,12 @@ func scoreCountsOnce(t *testing.T, e *Env) {
 	wantEqual(t, "sources", 1, len(must(scores.Sources(ctx, &graphpb.ScoreSourcesRequest{Name: vote.Name}))(t).GetSources()))
 	must(scores.Delete(ctx, byID))(t)
 	refusal(scores.Get(ctx, byID))(t, codes.NotFound)
+
+	must(scores.SetDefinition(ctx, &graphpb.ScoreDefinition{Name: vote.Name, Direction: "higher"}))(t)
+	defined := must(scores.ListDefinitions(ctx, &graphpb.ListScoreDefinitionsRequest{}))(t).GetDefinitions()
+	wantEqual(t, "defined", true, slices.ContainsFunc(defined, func(d *graphpb.ScoreDefinition) bool { return d.Name == vote.Name }))
+	must(scores.DeleteDefinition(ctx, &graphpb.DeleteScoreDefinitionRequest{Name: vote.Name}))(t)
+	refusal(scores.FoldLabel(ctx, &graphpb.FoldScoreLabelRequest{Name: vote.Name, Label: "rude"}))(t, codes.NotFound)
 }
 
 func quarantineSurvives(t *testing.T, e *Env) {

@@ -232,6 +232,8 @@ var notFoundAdvice = map[string]string{
 	"dataset item":   "list the items with: memory-graph dataset items DATASET",
 	"dataset run":    "list the runs with: memory-graph dataset runs DATASET",
 	"score":          "list the scores with: memory-graph score list",
+	"definition":     "list the definitions with: memory-graph score definitions",
+	"daily total":    "list the labels with: memory-graph usage -o json",
 	"quarantine":     "list the source quarantines with: memory-graph quarantine list",
 }
 

@@ -95,3 +95,31 @@ func ScoreSources(r *pb.ScoreSourcesResponse) string {
 	}
 	return text + "\n" + Table(strings.Fields("kind source low others node"), rows)
 }
+
+// ScoreDefinitions formats the definitions of scores.
+func ScoreDefinitions(r *pb.ListScoreDefinitionsResponse) string {
+	if len(r.Definitions) == 0 {
+		return "no score definitions"
+	}
+	number := func(n *float64) string {
+		if n == nil {
+			return ""
+		}
+		return fmt.Sprint(*n)
+	}
+	var rows [][]string
+	for _, d := range r.Definitions {
+		var labels []string
+		for _, l := range d.Labels {
+			text := l.Label
+			if l.Good {
+				text += " (good)"
+			}
+			labels = append(labels, text)
+		}
+		rows = append(rows, []string{
+			d.Name, d.Direction, number(d.Min), number(d.Max), number(d.Threshold), strings.Join(labels, ", "), d.Description,
+		})
+	}
+	return Table(strings.Fields("name better min max threshold labels description"), rows)
+}

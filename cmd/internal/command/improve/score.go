@@ -23,7 +23,8 @@ func newScoreCommand(p *cli.Program) *cobra.Command {
 		`  memory-graph score put helpful 0 --call-id chatcmpl-9 --comment "Outdated policy"
   memory-graph score list --name helpful --after 7d
   memory-graph score sources helpful`,
-		newScorePutCommand(p), newScoreGetCommand(p), newScoreListCommand(p), newScoreDeleteCommand(p), newScoreSourcesCommand(p))
+		newScorePutCommand(p), newScoreGetCommand(p), newScoreListCommand(p), newScoreDeleteCommand(p), newScoreSourcesCommand(p),
+		newScoreDefineCommand(p), newScoreDefinitionsCommand(p), newScoreUndefineCommand(p), newScoreFoldCommand(p))
 }
 
 func scores(c *cli.Call) graphgrpc.ScoreServiceClient { return graphgrpc.NewScoreServiceClient(c.Conn) }
@@ -161,13 +162,6 @@ const defaultSources = 20
 func newScoreSourcesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ScoreSourcesRequest{}
 	var selection *cli.Selection
-	bound := func(field **float64) func(string) error {
-		return func(text string) error {
-			number, err := strconv.ParseFloat(text, 64)
-			*field = &number
-			return err
-		}
-	}
 	return p.Client(cli.Verb{
 		Use: "sources NAME", Short: "List the documents, memories and prompt versions behind low scores", Args: cobra.ExactArgs(1),
 		Long: `List the documents, memories and prompt versions that the low-scored answers were given, with their counts among
@@ -180,8 +174,8 @@ in the lower half of the scale.`,
 			f := cmd.Flags()
 			selection = p.AddSelectionFlags(f, req)
 			f.StringVar(&req.TimeOf, "time-of", "", "what --after and --before apply to: score, the default, for when it was given, or call")
-			f.Func("below", "an answer is low if its mean is below this `number`", bound(&req.Below))
-			f.Func("above", "an answer is low if its mean is above this `number`", bound(&req.Above))
+			f.Func("below", "an answer is low if its mean is below this `number`", optionalNumber(&req.Below))
+			f.Func("above", "an answer is low if its mean is above this `number`", optionalNumber(&req.Above))
 			f.StringArrayVar(&req.Labels, "label", nil, "an answer is low if it has this label; may be repeated")
 			f.Int32Var(&req.Limit, "limit", 0, "sources to show, up to 1000; 0 means 20")
 		},
@@ -201,4 +195,13 @@ in the lower half of the scale.`,
 			return c.Out.Show(reply, func() string { return render.ScoreSources(reply) })
 		},
 	})
+}
+
+// optionalNumber returns the parser of a flag that sets a field.
+func optionalNumber(field **float64) func(string) error {
+	return func(text string) error {
+		number, err := strconv.ParseFloat(text, 64)
+		*field = &number
+		return err
+	}
 }

@@ -133,6 +133,7 @@ const maxChoiceBytes = 16
 func Parameters(request any) (list []string) {
 	switch m := request.(type) {
 	case *pb.ImportRequest:
+	case *pb.FoldScoreLabelRequest, *pb.ScoreDefinition: // a label may be a user's words
 	case *pb.Prompt:
 		list = labelParameters("label", m.Labels)
 	case *pb.LabelPromptRequest:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -34,6 +35,7 @@ func Run(t *txn.Txn, b Batch) (Results, error) {
 			parts, left = p.planItems(b, items, races.limit, results)
 			races.attempted = len(parts)
 			kept = p.markIncomplete(b, parts, results)
+			folded.MarkPlanned(p.draft)
 			plan := p.draft.Plan()
 			plan.Final = len(left) == 0
 			if len(results) == 1 {

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -32,6 +33,7 @@ func NewScorePlanner(t *txn.Txn, snap *txn.Snapshot) *ScorePlanner {
 
 // Plan returns what has been planned, or the first error of a read.
 func (p *ScorePlanner) Plan() (*txn.Plan, error) {
+	folded.MarkPlanned(p.draft)
 	plan := p.draft.Plan()
 	plan.Sessions = nil
 	plan.Atomic = len(plan.Steps) > 0

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -70,6 +71,7 @@ func (b Batch) commitPrefix(t *txn.Txn, order []int, races *contention, results 
 				break
 			}
 		}
+		folded.MarkPlanned(p.draft)
 		races.attempted = planned
 		aborted = p.draft.Err != nil
 		return p.draft.Plan(), p.draft.Err

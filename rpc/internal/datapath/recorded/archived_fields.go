@@ -55,7 +55,7 @@ func KeptNode(n *pb.Node) *pb.Node {
 	kept := &pb.Node{Id: n.Id, Type: n.Type, CreatedAt: n.CreatedAt, Recording: &pb.Recording{
 		Archived: &pb.ArchivedNode{}, Unstated: r.Unstated, Changed: r.Changed, Refused: r.Refused, Inferred: r.Inferred,
 		ToolInvocationIds: r.ToolInvocationIds, TraceId: r.TraceId, SpanId: r.SpanId, Role: r.Role, Name: r.Name,
-		Document: r.Document, Recalled: r.Recalled, Call: KeptCall(r.Call),
+		Document: r.Document, Recalled: r.Recalled, Call: KeptCall(r.Call), Folded: r.Folded,
 	}}
 	switch n.Type {
 	case stored.PromptType:

@@ -139,9 +139,10 @@ const maxFolds = 4
 
 // proposeExpiry proposes the command that deletes an expired session, after setting its field totals.
 func (g Graph) proposeExpiry(ctx context.Context, sessionID string, c *logpb.Command, totals **logpb.WriteRecords) (err error) {
+	var later []*logpb.RecordWrite
 	for attempt := 1; ; attempt++ {
 		if g.keepsFacts() {
-			*totals, err = (&usage.Service{Graph: g.engine}).Fold(ctx, sessionID)
+			*totals, later, err = (&usage.Service{Graph: g.engine}).Fold(ctx, sessionID)
 			if err != nil {
 				return fmt.Errorf("add session %s to the daily totals: %w", sessionID, err)
 			}
@@ -150,8 +151,21 @@ func (g Graph) proposeExpiry(ctx context.Context, sessionID string, c *logpb.Com
 			}
 		}
 		_, err = g.propose(ctx, c)
+		if err == nil {
+			return g.storeDigests(ctx, later)
+		}
 		if !txn.HasReason(err, graph.ReasonPlanStale) || attempt == maxFolds {
 			return err
 		}
 	}
+}
+
+// storeDigests follows the deletion. Before it, the digests would keep the session's own calls from counting.
+func (g Graph) storeDigests(ctx context.Context, writes []*logpb.RecordWrite) error {
+	for _, write := range writes {
+		if _, err := g.propose(ctx, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{write}})); err != nil {
+			return fmt.Errorf("store the digests of an expired session: %w", err)
+		}
+	}
+	return nil
 }

@@ -85,6 +85,13 @@ func checkSizes(most int, fields ...string) error {
 	return nil
 }
 
+func checkNumber(field string, number float64) error {
+	if math.IsNaN(number) || math.Abs(number) > maxMagnitude {
+		return graph.Invalidf(field, "must be finite, and at most %g in magnitude", maxMagnitude)
+	}
+	return nil
+}
+
 // setValue stores a value, and infers the data type if there is none.
 func setValue(s *pb.StoredScore, value *structpb.Value) error {
 	var allowed []string
@@ -95,8 +102,8 @@ func setValue(s *pb.StoredScore, value *structpb.Value) error {
 			s.Number = new(1.0)
 		}
 	case *structpb.Value_NumberValue:
-		if !(math.Abs(v.NumberValue) <= maxMagnitude) {
-			return graph.Invalidf("value", "must be finite, and at most %g in magnitude", maxMagnitude)
+		if err := checkNumber("value", v.NumberValue); err != nil {
+			return err
 		}
 		s.Number, allowed = new(v.NumberValue), []string{Numeric}
 		if v.NumberValue == 0 || v.NumberValue == 1 {

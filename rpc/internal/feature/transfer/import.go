@@ -160,6 +160,9 @@ func (s *Service) prepareImport(ctx context.Context, w *txn.Write, c *logpb.Comm
 	if err := s.restoreSubjects(ctx, c.GetImport()); err != nil {
 		return nil, err
 	}
+	if err := s.markFolded(ctx, c.GetImport().Nodes); err != nil {
+		return nil, err
+	}
 	if op := c.GetImport(); len(op.Nodes) == 1 && stored.HasLongText(op.Nodes[0]) {
 		return func() (fsm.Result, error) { return s.proposeLongImport(ctx, w, op.Nodes[0], verbatim) }, nil
 	}

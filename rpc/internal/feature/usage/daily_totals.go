@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -43,6 +44,8 @@ const (
 	uncountedKind = "uncounted_sessions"
 	// maxFoldedBytes bounds the totals that one session changes, so that they fit into the command that deletes it.
 	maxFoldedBytes = 6 << 20
+	// maxDigestNodes bounds the nodes of digests in that command, each of which adds up to 1,000 rows.
+	maxDigestNodes = 32
 )
 
 // dailyPrefix begins the lookup key of a total. Its day and a digest of its dimensions follow.
@@ -140,66 +143,109 @@ func addTo(d *pb.DailyTotal, hourBucket int64, more *totals) {
 type fold struct {
 	*Reader
 	writes *logpb.WriteRecords
-	byKey  map[string]*pb.DailyTotal
+	byKey  map[string]*pb.Node
+	labels map[scoreLabel]labelUse
 }
 
 func (r *Reader) newFold() *fold {
-	return &fold{Reader: r, writes: &logpb.WriteRecords{}, byKey: map[string]*pb.DailyTotal{}}
+	return &fold{Reader: r, writes: &logpb.WriteRecords{}, byKey: map[string]*pb.Node{}, labels: map[scoreLabel]labelUse{}}
+}
+
+func emptyTotal(dimensions map[string]string) *pb.DailyTotal {
+	return &pb.DailyTotal{FirstHour: math.MaxInt64, LastHour: math.MinInt64, Dimensions: dimensions}
+}
+
+func totalKey(dayBucket int64, dimensions map[string]string) []byte {
+	return append(dailyKey(dayBucket), stored.PlainKey(string(graph.Encode(emptyTotal(dimensions))))...)[:graph.LookupKeyBytes]
 }
 
 // total returns the planned version of a total. Two concurrent folds may each create one, and readers add both.
-func (f *fold) total(dayBucket int64, dimensions map[string]string) (*pb.DailyTotal, error) {
-	d := &pb.DailyTotal{FirstHour: math.MaxInt64, LastHour: math.MinInt64, Dimensions: dimensions}
-	key := append(dailyKey(dayBucket), stored.PlainKey(string(graph.Encode(d)))...)[:graph.LookupKeyBytes]
+func (f *fold) total(dayBucket int64, dimensions map[string]string) (*pb.Node, error) {
+	key := totalKey(dayBucket, dimensions)
 	if planned := f.byKey[string(key)]; planned != nil {
 		return planned, nil
 	}
-	write := txn.Create(&pb.Node{Id: txn.NewID(), Type: stored.DailyTotalType, Recording: &pb.Recording{
-		Keys: [][]byte{key}, Kind: &pb.Recording_DailyTotal{DailyTotal: d},
-	}})
+	total := &pb.Node{Id: txn.NewID(), Type: stored.DailyTotalType, Recording: &pb.Recording{
+		Keys: [][]byte{key}, Kind: &pb.Recording_DailyTotal{DailyTotal: emptyTotal(dimensions)},
+	}}
+	write := txn.Create(total)
 	for n, err := range stored.Lookup(f.View.(stored.View), key) {
 		if err != nil {
 			return nil, err
 		}
 		if n.Type == stored.DailyTotalType {
-			d = n.Recording.GetDailyTotal()
-			write = txn.Replace(n.Node)
+			total = n.Node
+			write = txn.Replace(total)
 			f.writes.Nodes = append(f.writes.Nodes, &logpb.NodeCondition{Id: n.Id, Digest: graph.NodeDigest(n.Record)})
 			break
 		}
 	}
 	f.writes.Writes = append(f.writes.Writes, write)
-	f.byKey[string(key)] = d
-	return d, nil
+	f.byKey[string(key)] = total
+	return total, nil
 }
 
-func (f *fold) addSession(at graph.Position) error {
+func (f *fold) addSession(ctx context.Context, at graph.Position) error {
 	var t totals
 	prefix := sessionKey(at)
 	return f.Rows.Scan(derived.Range{Kind: kindSessionHour, Prefix: prefix}, func(key, value []byte) (bool, error) {
 		d := decoder{rest: key[len(prefix):]}
 		hourBucket := d.ordered()
-		dimensions, err := f.dimensionsOf(d.cell())
-		total, otherErr := f.total(bucketOf(hourBucket, day/hour), dimensions)
-		if err := cmp.Or(err, otherErr, d.err, t.decode(value)); err != nil {
+		c := d.cell()
+		if err := cmp.Or(d.err, t.decode(value)); err != nil {
 			return false, err
 		}
-		addTo(total, hourBucket, &t)
-		return true, nil
+		return true, f.addHour(ctx, hourBucket, c, &t)
 	})
+}
+
+func (f *fold) addHour(ctx context.Context, hourBucket int64, c cell, t *totals) error {
+	dayBucket := bucketOf(hourBucket, day/hour)
+	label := scoreLabel{score: c.score, label: c.label}
+	use, err := f.useOf(ctx, label, dayBucket)
+	if err != nil {
+		return err
+	}
+	if use == freeText {
+		c.label = otherLabel
+	}
+	dimensions, err := f.dimensionsOf(c)
+	total, otherErr := f.total(dayBucket, dimensions)
+	if err := cmp.Or(err, otherErr); err != nil {
+		return err
+	}
+	if use == sharedLabel && f.keysSharedLabels() {
+		stored.AddKey(total, label.sharedKey())
+	}
+	addTo(total.Recording.GetDailyTotal(), hourBucket, t)
+	return nil
 }
 
 func (f *fold) addUncounted(s *pb.Session) error {
 	total, err := f.total(uncountedDay, map[string]string{"kind": uncountedKind})
 	if err == nil {
-		addTo(total, bucketOf(s.UpdatedAt.AsTime().UnixNano(), hour), new(single(false, 0, false)))
+		addTo(total.Recording.GetDailyTotal(), bucketOf(s.UpdatedAt.AsTime().UnixNano(), hour), new(single(false, 0, false)))
 	}
 	return err
 }
 
+// addDigests adds as many of a session's digests as fit into the command, and returns the others.
+func (f *fold) addDigests(at graph.Position) ([]*logpb.RecordWrite, error) {
+	digests, err := folded.Digests(f.state, at)
+	size := proto.Size(f.writes)
+	for i, write := range digests {
+		size += proto.Size(write)
+		if i == maxDigestNodes || size > maxFoldedBytes {
+			return digests[i:], err
+		}
+		f.writes.Writes = append(f.writes.Writes, write)
+	}
+	return nil, err
+}
+
 // Fold returns the writes that add a session to the daily totals, for the command that deletes it. They are refused if a
-// live session is written to meanwhile.
-func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.WriteRecords, err error) {
+// live session is written to meanwhile. later has the digests of a large session that must follow that command.
+func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.WriteRecords, later []*logpb.RecordWrite, err error) {
 	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
 		session, at, err := r.sessionByID(sessionID)
 		if err != nil {
@@ -208,12 +254,17 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 		f := r.newFold()
 		state, _, err := r.View.Session(at)
 		isUncounted, otherErr := lacksFacts(r.View, at, sessionID)
-		if err := cmp.Or(err, otherErr, f.addSession(at)); err != nil {
+		if err := cmp.Or(err, otherErr, f.addSession(ctx, at)); err != nil {
 			return err
 		}
 		if proto.Size(f.writes) > maxFoldedBytes {
 			f = r.newFold()
 			isUncounted = true
+		} else {
+			later, err = f.addDigests(at)
+		}
+		if err != nil {
+			return err
 		}
 		writes = f.writes
 		if state.State != graph.SessionArchived {
@@ -224,5 +275,5 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 		}
 		return nil
 	})
-	return writes, err
+	return writes, later, err
 }

@@ -331,6 +331,9 @@ func otherEnd(e graph.EdgeRecord, w graph.EdgeWalk) graph.Position {
 
 // fact returns the encoded fact of a node in a session, or nil if it counts for nothing.
 func (d *deriver) fact(session, at graph.Position, n *pb.Node) []byte {
+	if n.GetRecording().GetFolded() {
+		return nil
+	}
 	var f *fact
 	if n.GetRecording().GetScore().GetName() != "" && session != 0 {
 		f = d.scoreFact(session, n)

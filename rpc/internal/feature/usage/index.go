@@ -427,6 +427,9 @@ func (s *step) spread(h *header, key []byte, before, after *totals) {
 
 // terms returns the terms of a session that has a cell.
 func (c *cell) terms() []term {
+	if c.score != "" && isShortLabel(c.label) {
+		return []term{scoreTerm(c.score), labelTerm(c.score, c.label)}
+	}
 	if c.score != "" {
 		return []term{scoreTerm(c.score)}
 	}

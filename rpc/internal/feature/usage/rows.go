@@ -231,6 +231,10 @@ func agentTerm(at graph.Position) term    { return term(appendNumber([]byte("a")
 func templateTerm(at graph.Position) term { return term(appendNumber([]byte("t"), int64(at))) }
 func dayTerm(bucket int64) term           { return term(appendOrdered([]byte(dayTermStart), bucket)) }
 
+func labelTerm(score, label string) term {
+	return term(appendText(appendText([]byte("l"), score), label))
+}
+
 // metadataTerm is a digest, because an entry may have 16 KiB.
 func metadataTerm(key, value string) term {
 	sum := sha256.Sum256(append(appendText(nil, key), value...))

@@ -1,0 +1,186 @@
+package score
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+)
+
+// Limits of definitions. All those of a tenant fit into one reply.
+const (
+	maxDefinitions      = 400
+	maxDefinitionBytes  = 8 << 10
+	maxDefinedLabels    = 100
+	maxDescriptionBytes = 4096
+)
+
+const defineAction = "defining a score"
+
+// SetDefinition stores a definition, or replaces the one with its name.
+func (s *Service) SetDefinition(ctx context.Context, req *pb.ScoreDefinition) (*pb.ScoreDefinition, error) {
+	if err := checkDefinition(req); err != nil {
+		return nil, err
+	}
+	t, err := s.Graph.Begin(ctx, defineAction, req)
+	if err != nil {
+		return nil, err
+	}
+	if t.Replayed != nil {
+		return cmp.Or(t.Replayed.Nodes...).GetRecording().GetScoreDefinition(), nil
+	}
+	if err := t.RequireLevel(txn.DefinitionLevel, defineAction); err != nil {
+		return nil, err
+	}
+	n := &pb.Node{Id: recorded.ScoreDefinitionID(req.Name), Type: stored.DefinitionType, Recording: &pb.Recording{
+		Keys: [][]byte{definitionsKey()}, Kind: &pb.Recording_ScoreDefinition{ScoreDefinition: proto.CloneOf(req)},
+	}}
+	if err := cmp.Or(t.Screen(n, false)); err != nil {
+		return nil, err
+	}
+	result, err := t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) { return planDefinition(txn.NewDraft(t, snap), n) })
+	return cmp.Or(result.Nodes...).GetRecording().GetScoreDefinition(), err
+}
+
+// definitionsKey is the lookup key of every definition. It makes concurrent creations conflict.
+func definitionsKey() []byte { return stored.PlainKey("score definitions") }
+
+func planDefinition(d *txn.Draft, n *pb.Node) (*txn.Plan, error) {
+	d.RequireKey(definitionsKey())
+	if d.Node(n.Id) != nil {
+		d.RequireNode(n.Id)
+	} else if len(d.Positions(0, definitionsKey(), maxDefinitions)) == maxDefinitions {
+		return nil, &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("a tenant has at most %d score definitions", maxDefinitions)}
+	}
+	n.Recording.GetScoreDefinition().UpdatedAt = timestamppb.New(d.Snap.Now)
+	d.Put(n, "")
+	plan := d.Plan()
+	plan.Final = true
+	plan.ResultID = n.Id
+	return plan, d.Err
+}
+
+func checkName(field, name string) error {
+	if strings.TrimSpace(name) == "" {
+		return graph.Invalidf(field, "is required")
+	}
+	return checkSizes(maxNameBytes, field, name)
+}
+
+func checkDefinition(d *pb.ScoreDefinition) error {
+	err := cmp.Or(checkName("name", d.Name), checkSizes(maxDescriptionBytes, "description", d.Description),
+		checkNumber("min", d.GetMin()), checkNumber("max", d.GetMax()), checkNumber("threshold", d.GetThreshold()),
+		checkScale(d), txn.AtMost("labels", len(d.Labels), maxDefinedLabels))
+	if err != nil {
+		return err
+	}
+	seen := map[string]bool{}
+	for i, l := range d.Labels {
+		field := txn.At("labels", i) + ".label"
+		if err := checkName(field, l.GetLabel()); err != nil {
+			return err
+		}
+		if seen[l.Label] {
+			return graph.Invalidf(field, "repeats %q", l.Label)
+		}
+		seen[l.Label] = true
+	}
+	if size := proto.Size(d); size > maxDefinitionBytes {
+		return graph.Invalidf("labels", "make the definition %d bytes, at most %d", size, maxDefinitionBytes)
+	}
+	return nil
+}
+
+func checkScale(d *pb.ScoreDefinition) error {
+	lowest := *cmp.Or(d.Min, new(math.Inf(-1)))
+	highest := *cmp.Or(d.Max, new(math.Inf(1)))
+	switch {
+	case !slices.Contains([]string{"", recorded.HigherIsBetter, recorded.LowerIsBetter}, d.Direction):
+		return graph.Invalidf("direction", "is %.32q, must be higher or lower", d.Direction)
+	case lowest >= highest:
+		return graph.Invalidf("min", "is %g, must be below max (%g)", lowest, highest)
+	case d.Threshold == nil:
+		return nil
+	case d.Direction == "":
+		return graph.Invalidf("threshold", "needs a direction")
+	case *d.Threshold < lowest || *d.Threshold > highest:
+		return graph.Invalidf("threshold", "is %g, must be from min to max", *d.Threshold)
+	}
+	return nil
+}
+
+// ListDefinitions returns the tenant's definitions, ordered by name.
+func (s *Service) ListDefinitions(ctx context.Context, _ *pb.ListScoreDefinitionsRequest) (*pb.ListScoreDefinitionsResponse, error) {
+	defer s.Graph.TimeRead()()
+	st, err := s.Graph.BeginRead(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	var all []*pb.ScoreDefinition
+	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.DefinitionType}) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, n.Recording.GetScoreDefinition())
+	}
+	slices.SortFunc(all, func(a, b *pb.ScoreDefinition) int { return strings.Compare(a.Name, b.Name) })
+	return &pb.ListScoreDefinitionsResponse{Definitions: all}, nil
+}
+
+// DeleteDefinition removes a definition.
+func (s *Service) DeleteDefinition(ctx context.Context, req *pb.DeleteScoreDefinitionRequest) (*emptypb.Empty, error) {
+	if err := checkName("name", req.Name); err != nil {
+		return nil, err
+	}
+	t, err := s.Graph.Begin(ctx, defineAction, req)
+	if err != nil || t.Replayed != nil {
+		return &emptypb.Empty{}, err
+	}
+	_, err = t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
+		d := txn.NewDraft(t, snap)
+		n := d.Node(recorded.ScoreDefinitionID(req.Name))
+		if n.GetType() != stored.DefinitionType {
+			return nil, cmp.Or(d.Err, stored.NotFound("definition", "Score definition", req.Name))
+		}
+		d.RequireNode(n.Id)
+		d.Delete(n.Id)
+		plan := d.Plan()
+		plan.Final = true
+		return plan, d.Err
+	})
+	return &emptypb.Empty{}, err
+}
+
+// FoldLabel counts a label as "other" in the daily totals.
+func (s *Service) FoldLabel(ctx context.Context, req *pb.FoldScoreLabelRequest) (*pb.FoldScoreLabelResponse, error) {
+	if err := cmp.Or(checkName("name", req.Name), checkName("label", req.Label)); err != nil {
+		return nil, err
+	}
+	t, err := s.Graph.Begin(ctx, "folding a label", nil)
+	if err != nil {
+		return nil, err
+	}
+	scores, err := usage.FoldLabel(t, req.Name, req.Label)
+	if err != nil {
+		return nil, err
+	}
+	if scores == 0 {
+		return nil, &graph.Error{Kind: graph.NotFound, ResourceType: "daily total", ResourceName: req.Name, Message: fmt.Sprintf(
+			"no daily total of the score %q has this label; a score that has not expired is deleted by its id", req.Name)}
+	}
+	return &pb.FoldScoreLabelResponse{Scores: scores}, nil
+}
