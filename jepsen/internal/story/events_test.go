@@ -109,6 +109,7 @@ func expire(w *world) {
 		export.WriteString(line)
 	}
 	w.importIntoNewNode(export.String())
+	w.startSurvey()
 	const policy = "/v1/retention/policies/story"
 	w.call("PUT", policy, encode(object{"days": retentionAge, "level": "gdpr", "auto_delete": true, "is_default": true}))
 	for _, s := range w.sessions {
@@ -126,6 +127,7 @@ func expire(w *world) {
 			})
 		}
 	}
+	w.awaitSurveyExpiry()
 	w.call("DELETE", policy, "")
 }
 
@@ -179,6 +181,6 @@ func erase(w *world) {
 		s.State = Erased
 	}
 	w.checkDryRun(args)
-	w.command(args...)
+	w.eraseBesideNearMiss(args)
 	w.subjectErased = true
 }

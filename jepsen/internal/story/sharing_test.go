@@ -13,6 +13,7 @@ import (
 type sharing struct {
 	sharedTexts   []sharedText
 	subjectErased bool
+	surveyExpired bool
 	forgotten     []forgottenFact
 }
 

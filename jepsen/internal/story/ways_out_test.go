@@ -36,6 +36,7 @@ var waysOut = []func(*world){
 	readWhy,
 	readRecall,
 	readForgotten,
+	readSurvey,
 	readExperiments,
 	readSenders,
 	readExports,

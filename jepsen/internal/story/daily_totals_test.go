@@ -1,0 +1,74 @@
+package story
+
+// This file adds a survey that expires and is imported again, its score's definition, and a near miss of the erasure.
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const surveyModel = "survey-model"
+
+// surveyLabels has the answer of each respondent.
+var surveyLabels = []string{"shared", "shared", "defined", "My name is Respondent Three"}
+
+// importSurvey imports a conversation for each respondent, from the first day of the story.
+func (w *world) importSurvey() {
+	at := w.epoch.Add(time.Hour).Format(time.RFC3339)
+	rows := "session_id,user_id,role,content,created_at,model\n"
+	for i := range surveyLabels {
+		rows += fmt.Sprintf("survey%[1]d,respondent%[1]d,user,Hello,%[2]s,\n", i, at)
+		rows += fmt.Sprintf("survey%[1]d,respondent%[1]d,assistant,How was it?,%[2]s,%[3]s\n", i, at, surveyModel)
+	}
+	w.command("import", "--strict", w.tempFile("survey.csv", rows))
+}
+
+func (w *world) surveyCalls() []object { return w.get("/v1/calls?model=" + surveyModel).list("calls") }
+
+// startSurvey precedes the retention policy.
+func (w *world) startSurvey() {
+	w.command("score", "define", "survey", "--good-label", "defined")
+	w.importSurvey()
+	for i, call := range w.surveyCalls() {
+		w.post("/v1/scores", object{"id": fmt.Sprint("survey", i), "name": "survey", "value": surveyLabels[i], "response_id": call.text("response_id")})
+	}
+}
+
+func (w *world) awaitSurveyExpiry() {
+	w.await(func() error {
+		if len(w.surveyCalls()) > 0 {
+			return errors.New("the survey has not expired")
+		}
+		return nil
+	})
+	w.surveyExpired = true
+}
+
+// readSurvey checks that another import changes no total, and that the totals have no free text.
+func readSurvey(w *world) {
+	if !w.surveyExpired {
+		return
+	}
+	w.importSurvey()
+	total := w.get("/v1/usage?model=" + surveyModel)
+	for path, want := range map[string]float64{
+		"calls": 4, "scores.survey.labels.shared": 2, "scores.survey.labels.defined": 1, "scores.survey.labels.other": 1,
+	} {
+		w.fields(nil, "survey", path, object{"total": total.number("total." + path)}, object{"total": want})
+	}
+	w.count(nil, "score-definitions", "survey", len(w.get("/v1/score-definitions").list("definitions")), true)
+}
+
+// eraseBesideNearMiss runs an erasure, which must list and keep a memory that has the subject only in its namespace.
+func (w *world) eraseBesideNearMiss(args []string) {
+	id := w.post("/v1/memories", object{"namespace": []string{"near", w.story.Subject}, "key": "k", "text": "Kept."}).text("id")
+	receipt := filepath.Join(w.tempDir(), "receipt.json")
+	w.count(nil, "dry-run:near-miss", id, strings.Count(w.command(append(args, "--dry-run")...), id), true)
+	w.command(append(args, "--receipt", receipt)...)
+	w.count(nil, "receipt:near-miss", id, strings.Count(string(must(os.ReadFile(receipt))), id), true)
+	w.get("/v1/memories/" + id)
+}
