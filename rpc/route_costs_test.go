@@ -110,7 +110,8 @@ var (
 	pathVariable = regexp.MustCompile(`\{[^}]+\}`)
 	// These administer the server, never end, or wait for an outside service.
 	unmeasuredRoutes = regexp.MustCompile(
-		`/(cluster|plugins|keys|tenants|audit|backups|registry|retention|archive|restore|hold|erasures|erasure-key|encryption|events|extract)`)
+		`/(cluster|plugins|keys|tenants|audit|backups|registry|retention|archive|restore|hold|erasures|erasure-key|encryption|events|extract)` +
+			`|/score-labels:fold`) // it needs what retention leaves
 )
 
 func publishedRoutes(t *testing.T) (routes []string) {
@@ -193,6 +194,7 @@ func (m *costMeter) writeRecords() map[string]string {
 	m.send(0, "POST /v1/checkpoints/blobs", obj{"thread": "t"})
 	m.send(auditedWrite, "POST /v1/prices", obj{"prices": eachRow(func(_ byte, name string) obj { return obj{"model": name, "input": 1, "output": 1} })})
 	m.send(auditedWrite, "POST /v1/aliases", obj{})
+	m.send(auditedWrite, "POST /v1/score-definitions", obj{"name": "r1"})
 	m.send(0, "POST /v1/erasure-preview", obj{"erasure": obj{"user": "ann"}})
 	id, upload := m.announce("r1", "text/plain", "a file")
 	m.measure(1, upload, "a file", "Content-Type", "text/plain")
