@@ -125,7 +125,7 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/datapath/record/folded", "rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache"), modules: []string{protobuf, prometheus}},
 	{
 		dir:     "rpc/internal/feature/transfer",
-		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/datapath/record/folded", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
+		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/datapath/record", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),
 		modules: []string{protobuf, grpcModule, uuid},
 	},
 	{
@@ -174,7 +174,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/feature/prompt", dirs: feature(), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/protocol/traffic", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/protocol/otlp", "rpc/internal/datapath/record"), modules: []string{protobuf, otelProto}},
-	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/datapath/ingest", "rpc/internal/feature/score", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/recorded", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
+	{dir: "rpc/importer", dirs: []string{"rpc/importer", "rpc/internal/datapath/subject", "rpc/internal/infra/mask", "rpc/internal/datapath/ingest", "rpc/internal/feature/score", "rpc/internal/infra/python", "rpc/internal/protocol/traffic", "rpc/internal/protocol/mcp", "rpc/internal/datapath/txn", "rpc/internal/protocol/langfuse/legacy", "rpc/internal/infra/message", "rpc/internal/protocol/otlp", "rpc/internal/infra/rawjson", "rpc/internal/datapath/recorded", "rpc/internal/datapath/stored", "graph", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid, yaml, xtext, compress, otelProto}},
 	{
 		dir: "rpc/telemetry/tracing", dirs: []string{"rpc/telemetry/tracing"},
 		modules: []string{

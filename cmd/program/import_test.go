@@ -153,7 +153,7 @@ func TestManyProblemsAreSummedUp(t *testing.T) {
 	if err := os.WriteFile(other, []byte("{}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if r := execute(t, "", "import", path, other, "--address", f.address); strings.Count(r.err, "chat.jsonl") != start.MaxOfFile || !strings.Contains(r.err, "skipped: "+other) {
+	if r := execute(t, "", "import", path, other, "--address", f.address); strings.Count(r.err, "skipped: "+path) != start.MaxOfFile || !strings.Contains(r.err, "skipped: "+other) {
 		t.Errorf("two files:\n%s", r.err)
 	}
 	if r := execute(t, "", "import", path, "--verbose", "--address", f.address); strings.Count(r.err, "skipped: ") != start.MaxProblems+6 {

@@ -22,13 +22,14 @@ type Graph struct {
 	// grownTo is set if the session is stored under the identity of a shorter version of its file.
 	grownTo string
 	// events are sent in place of the records, unless an earlier import has stored the session.
-	events []records.Event
+	events       []records.Event
+	conversation records.Conversation
 }
 
 func graphOf(b records.Batch) Graph {
 	return Graph{
 		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Keyed: b.Keyed,
-		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events,
+		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events, conversation: b.Conversation,
 	}
 }
 

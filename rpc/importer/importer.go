@@ -57,6 +57,8 @@ type Options struct {
 	Timezone *time.Location
 	// DateOrder is "dmy" or "mdy" for dates such as 03/04/2026. If it is empty, the other dates of their column decide.
 	DateOrder string
+	// Meanings say what columns with unusual names hold. Each is NAME=MEANING, such as "Customer No=user".
+	Meanings []string
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool
 	// Strict stops at the first problem.
@@ -140,18 +142,19 @@ func (s *Stopped) Error() string { return "stopped at the first problem: " + s.P
 func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, sources []Source, o Options) (Summary, error) {
 	charset, err := input.ParseEncoding(o.Encoding)
 	order, orderErr := records.ParseDateOrder(o.DateOrder)
-	if err := errors.Join(err, orderErr); err != nil {
+	columns, columnsErr := input.ParseColumns(o.Meanings, meanings())
+	if err := errors.Join(err, orderErr, columnsErr); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	run := &importRun{options: o, stop: stop, clock: &records.Clock{Zone: o.Timezone, Order: order}, encoding: charset}
+	run := &importRun{options: o, stop: stop, clock: &records.Clock{Zone: o.Timezone, Order: order}, encoding: charset, columns: columns}
 	run.sender = newSender(ctx, client, o.DryRun, func(from origin, reason string) {
 		run.problem(Problem{Source: from.source, Where: from.position(), Reason: reason})
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
-	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note}
+	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions}
 	if o.Graph != nil && !o.DryRun {
 		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
@@ -190,6 +193,8 @@ type importRun struct {
 	sender   *sender
 	clock    *records.Clock
 	encoding encoding.Encoding
+	columns  *input.Columns
+	undated  undatedFiles
 	merger   *merger
 	recorder *recorder
 	// counted are the agents, templates and records of keyed sessions, which count once.
@@ -257,6 +262,7 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 	if err := cmp.Or(ctx.Err(), r.recorder.finish()); err != nil {
 		return err
 	}
+	r.noteColumns()
 	if unread == len(sources) && r.summary.Records() == 0 && r.recorder.preview.events == 0 {
 		return first
 	}
@@ -269,6 +275,7 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 		r.note(n)
 	}
 	s.encoding, s.interrupted = r.encoding, ctx.Err
+	s.columns = r.columns
 	if s.Fault != nil {
 		return s.Fault, nil
 	}
@@ -296,6 +303,7 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	read.warn = func(where, reason string) { r.warn(Problem{Source: s.Name, Where: where, Reason: reason}) }
 	read.memories = memoryWriter{sends: !r.options.DryRun, conn: r.options.Memories, namespace: r.options.Namespace}
 	defer func() {
+		r.undated.add(s.Name, read.dates)
 		r.summary.EmptyItems += read.emptyItems
 		r.summary.Memories += read.memories.read
 		r.summary.SkippedMemories += read.memories.skipped
@@ -308,6 +316,7 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 		defer func() { *s.cursor = read.cursor }()
 	}
 	unreadable = read.each(ctx, func(g Graph) error {
+		read.dates.addGraph(g)
 		if err = ctx.Err(); err == nil {
 			err = r.graph(g, s.Name)
 		}
@@ -340,9 +349,6 @@ func (r *importRun) graph(g Graph, source string) error {
 		}
 	}
 	for _, n := range g.Nodes {
-		if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
-			r.options.Session(n.Id)
-		}
 		if !g.Keyed || r.counted.Add(n.Id) {
 			r.summary.count(n)
 		}
@@ -353,7 +359,17 @@ func (r *importRun) graph(g Graph, source string) error {
 		}
 	}
 	if r.options.DryRun {
+		r.sessions(g)
 		return nil
 	}
 	return r.merger.add(g, source)
+}
+
+// sessions reports the ids of the sessions in a graph.
+func (r *importRun) sessions(g Graph) {
+	for _, n := range g.Nodes {
+		if n.Type == pb.NodeType_NODE_TYPE_SESSION && r.options.Session != nil {
+			r.options.Session(n.Id)
+		}
+	}
 }

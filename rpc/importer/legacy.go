@@ -144,7 +144,7 @@ func splitImported(events []records.Event, earlier map[string]*records.StoredSes
 	for _, e := range events {
 		for _, id := range e.Earlier {
 			s := earlier[id]
-			if s != nil && len(s.Nodes) == 0 { // it is archived, so its traces are unknown
+			if s != nil && (s.Archived || len(s.Nodes) == 0) { // it is archived, so its traces are unknown
 				imported[e.Trace] = true
 			}
 			if s == nil || seen[id] {

@@ -30,6 +30,8 @@ const (
 // derive a node's id from all that the file says about it, which changes while a log grows.
 type matcher struct {
 	*records.StoredSession
+	// pairs, if not nil, has all the nodes that are stored.
+	pairs    pairing
 	byID     map[string]*records.NodeFacts
 	byTime   map[timeKey][]*records.NodeFacts
 	byParent map[string][]*records.NodeFacts
@@ -44,10 +46,10 @@ type timeKey struct {
 	time int64
 }
 
-func newMatcher(s *records.StoredSession) *matcher {
-	m := &matcher{StoredSession: s, byID: make(map[string]*records.NodeFacts),
+func newMatcher(c *chain, pairs pairing) *matcher {
+	m := &matcher{StoredSession: c.sessions[0], pairs: pairs, byID: make(map[string]*records.NodeFacts),
 		byTime: make(map[timeKey][]*records.NodeFacts), byParent: make(map[string][]*records.NodeFacts)}
-	for _, n := range s.Nodes {
+	for _, n := range c.nodes() {
 		m.byID[n.ID] = n
 		m.byTime[timeKey{n.Kind, n.Time}] = append(m.byTime[timeKey{n.Kind, n.Time}], n)
 		m.byParent[n.Parent] = append(m.byParent[n.Parent], n)
@@ -80,7 +82,8 @@ func (m *matcher) match(g Graph) map[string]action {
 		}
 		actions[n.Id], last = m.compare(stored, given), i
 		// An earlier release took a tool result for the prompt of this response. It must not get a second prompt.
-		if n.GetResponse() != nil && actions[n.Id] == actionKeep && stored.ID == given.ID && stored.Parent != given.Parent {
+		isKept := actions[n.Id] == actionKeep && stored.ID == given.ID && stored.Session == given.Session
+		if isKept && n.GetResponse() != nil && stored.Parent != given.Parent {
 			m.Legacy = true
 		}
 		if actions[n.Id] == actionUpdate && proto.Size(n) > graph.MaxContentBytes {
@@ -93,7 +96,7 @@ func (m *matcher) match(g Graph) map[string]action {
 	for _, e := range g.Edges {
 		if m.renamed[e.FromNodeId] != "" || m.renamed[e.ToNodeId] != "" {
 			m.renameID(&e.FromNodeId, &e.ToNodeId)
-			e.Id = records.EdgeSpec{Kind: e.Type, From: records.Ref{ID: e.FromNodeId}, To: records.Ref{ID: e.ToNodeId}}.ID()
+			withEdgeID(e)
 		}
 	}
 	if m.Legacy {
@@ -140,6 +143,9 @@ func (m *matcher) renameID(ids ...*string) {
 
 // find returns the stored node that is the same message or call under another id, or nil.
 func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
+	if m.pairs != nil {
+		return m.pairs[given.ID]
+	}
 	first := func(among []*records.NodeFacts, same func(*records.NodeFacts) bool) *records.NodeFacts {
 		for _, stored := range among {
 			if !m.claimed[stored.ID] && same(stored) {
@@ -157,6 +163,9 @@ func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
 		if stored.Origin != "" && given.Origin != "" { // holds even if a plugin has masked the text
 			return stored.Origin == given.Origin
 		}
+		if stored.Evicted {
+			return stored.Parent == given.Parent
+		}
 		return stored.Parent == given.Parent && stored.Digest == given.Digest &&
 			(strings.HasPrefix(given.Text, stored.Text) || strings.HasPrefix(stored.Text, given.Text))
 	})
@@ -173,9 +182,12 @@ func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
 }
 
 func (m *matcher) compare(stored, given *records.NodeFacts) action {
+	isRewritten := stored.ID != given.ID && stored.Origin != "" && stored.Origin == given.Origin
 	extends := strings.HasPrefix(given.Text, stored.Text) ||
-		stored.ID != given.ID && stored.Origin != "" && stored.Origin == given.Origin
+		m.pairs == nil && isRewritten
 	switch {
+	case stored.Evicted:
+		return actionKeep
 	case stored.Kind != given.Kind:
 		return actionSend
 	case stored.Result == "" && given.Result != "" && stored.Parent == given.Parent,

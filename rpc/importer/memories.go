@@ -34,8 +34,9 @@ const memoryBatch, memoryBatchBytes = 250, 1 << 20
 
 // memoryFormat reads one memory, or one entity or relation of @modelcontextprotocol/server-memory.
 type memoryFormat struct {
-	// writer is that of the current file. The reader sets it before it calls read.
+	// The reader sets these to those of the current file before it calls Read.
 	writer *memoryWriter
+	dates  *fileDates
 }
 
 func (memoryFormat) Claims(h input.Head) input.Claim {
@@ -84,6 +85,9 @@ func (format memoryFormat) Read(it *input.Item, out *records.Builder) error {
 		out.Problem(it.Where, "%v", err)
 		return nil
 	}
+	if m.put != nil {
+		format.dates.add(m.put.SaidAt, m.put.Metadata)
+	}
 	w.read++
 	w.batch, w.bytes = append(w.batch, m), w.bytes+len(it.Raw)
 	if len(w.batch) < memoryBatch && w.bytes < memoryBatchBytes {
@@ -130,13 +134,18 @@ func keepDate(s *records.Builder, at *timestamppb.Timestamp, written string) *ti
 func readMemory(s *records.Builder, it *input.Item, prefix []string) (*pb.PutMemoryRequest, error) {
 	f := memoryColumns(it.Fields)
 	expires, _, expiryErr := memoryTime(s, f, "expires_at", "expiration_date")
-	said, saidKey, err := memoryTime(s, f, "said_at", "updated_at", "created_at", "timestamp", "date")
+	timeKeys := append([]string{"said_at", "updated_at", "created_at", "timestamp", "date"}, records.LogTimeKeys()...)
+	if s.Source.Columns.HasTarget("timestamp") {
+		timeKeys = slices.Insert(timeKeys, 0, "timestamp")
+	}
+	said, saidKey, err := memoryTime(s, f, timeKeys...)
+	written, _ := jsonvalue.ParseFields(it.Raw) // a stated meaning does not change the key
 	if err := cmp.Or(expiryErr, err); err != nil {
 		return nil, err
 	}
 	put := &pb.PutMemoryRequest{
 		Namespace: slices.Clone(prefix), IfVersion: proto.Int64(0), Metadata: map[string]string{},
-		Key:       cmp.Or(f.FirstValue("key", "id"), records.DeriveID("memories/1", "key", jsonvalue.Compact(it.Fields.Encode()))),
+		Key:       cmp.Or(f.FirstValue("key", "id"), records.DeriveID("memories/1", "key", jsonvalue.Compact(written.Encode()))),
 		ExpiresAt: expires,
 	}
 	if f.Filled("said_at") || said.AsTime().Before(time.Now()) { // a later date is that of an event
@@ -170,7 +179,12 @@ func readMemory(s *records.Builder, it *input.Item, prefix []string) (*pb.PutMem
 	}
 	rest := f.Without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
 		"embedding", "vector", "said_at")
-	for _, p := range slices.Concat(records.Flatten(rest), records.Flatten(f.EmbeddedObject("metadata"))) {
+	pairs := slices.Concat(records.Flatten(rest), records.Flatten(f.EmbeddedObject("metadata")))
+	user := records.UserIn(pairs)
+	if user == "" {
+		s.NoteLikelyUser(pairs)
+	}
+	for _, p := range records.WithUser(pairs, user) {
 		if p.Value != "" && p.Value != "[]" {
 			put.Metadata[p.Key] = p.Value
 		}
@@ -233,7 +247,7 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	client, req := graphgrpc.NewMemoryServiceClient(w.conn), &pb.BatchMemoriesRequest{}
+	client, req := graphgrpc.NewMemoryServiceClient(w.conn), &pb.BatchMemoriesRequest{Imported: true}
 	for _, m := range batch {
 		req.Puts = append(req.Puts, m.put)
 	}

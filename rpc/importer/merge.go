@@ -2,13 +2,16 @@ package importer
 
 import (
 	"fmt"
+	"slices"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // mergeSessions and mergeBytes bound the sessions that are looked up together.
@@ -24,11 +27,17 @@ type merger struct {
 	stored  *records.StoredGraph // nil: everything is sent
 	problem func(Problem)
 	note    func(Note)
+	// sessions receives each graph with the ids under which it is stored.
+	sessions func(Graph)
 
 	batch []sourcedGraph
 	bytes int
 	// sources has the file of each session that the server may not have committed yet.
 	sources map[string]string
+	// conversations has the conversation ids of those sessions.
+	conversations records.IDSet
+	// users are sent at the end of the batch.
+	users []*pb.ImportSessionUser
 	// handled are the agents, templates and records of keyed sessions that were sent or found stored.
 	handled records.IDSet
 	// noted is the last file that got the note about release 0.1.0.
@@ -41,13 +50,17 @@ type sourcedGraph struct {
 	source string
 }
 
+func (g sourcedGraph) problem(format string, args ...any) Problem {
+	return Problem{Source: g.source, Where: g.Where, Reason: fmt.Sprintf(format, args...)}
+}
+
 func (m *merger) add(g Graph, source string) error {
 	id := g.sessionID()
 	if m.stored == nil || id == "" {
 		if err := m.flush(); err != nil {
 			return err
 		}
-		return m.write(sourcedGraph{g, source}, nil)
+		return m.write(sourcedGraph{g, source}, &chain{}, nil)
 	}
 	// A lookup must see what an earlier file has said about the same session.
 	if from, ok := m.sources[id]; ok && from != source || m.sources == nil || len(m.sources) >= records.MaxSetIDs {
@@ -80,44 +93,100 @@ func (m *merger) flush() error {
 	}
 	batch := m.batch
 	m.batch, m.bytes = nil, 0
-	ids := make([]string, len(batch))
-	for i, g := range batch {
-		ids[i] = g.sessionID()
+	if err := m.awaitConversations(batch); err != nil {
+		return err
 	}
-	sessions, err := m.stored.Sessions(ids)
-	if err == nil {
-		err = m.stored.Load(sessions)
-	}
+	found, err := findChains(m.stored, batch)
 	if err != nil {
 		return err
 	}
-	matchers := make(map[string]*matcher)
-	for id, s := range sessions {
-		matchers[id] = newMatcher(s)
-	}
 	for i, g := range batch {
-		if err := m.write(g, matchers[ids[i]]); err != nil {
+		if err := m.merge(g, found, found.results[i]); err != nil {
 			return err
+		}
+	}
+	return m.sendUsers()
+}
+
+// awaitConversations waits until the server has what earlier batches sent under the conversation ids of this one.
+func (m *merger) awaitConversations(batch []sourcedGraph) error {
+	recurs := slices.ContainsFunc(batch, func(g sourcedGraph) bool { return m.conversations.IDs[g.conversation.ID] })
+	if recurs || len(m.conversations.IDs)+len(batch) >= records.MaxSetIDs {
+		m.conversations = records.IDSet{}
+		if err := m.sender.sync(); err != nil {
+			return err
+		}
+	}
+	for _, g := range batch {
+		if g.conversation.ID != "" {
+			m.conversations.Add(g.conversation.ID)
 		}
 	}
 	return nil
 }
 
-// write sends the records of a graph that are new. stored is nil if the session is.
-func (m *merger) write(g sourcedGraph, stored *matcher) error {
-	var actions map[string]action
-	if stored != nil {
-		actions = stored.match(g.Graph)
-		if stored.Legacy && m.noted != g.source {
-			m.noted = g.source
-			m.note(Note{
-				Source: g.source, Reason: fmt.Sprintf("session %s %s; only later messages are added", stored.ID, legacyNote),
-			})
+// merge sends what the server lacks of one session.
+func (m *merger) merge(g sourcedGraph, found *chains, result *pb.ImportConversationResult) error {
+	c, pairs := found.choose(&g.Graph, result.GetSessionIds())
+	actions := map[string]action{}
+	if c == nil {
+		c = &chain{}
+	} else {
+		actions = m.match(&g, newMatcher(c, pairs))
+	}
+	for _, s := range c.sessions {
+		if user := g.conversation.User(); user != "" && !subject.HasUserKey(s.Metadata) {
+			m.users = append(m.users, &pb.ImportSessionUser{SessionId: s.ID, User: user})
 		}
 	}
-	if stored != nil && stored.Legacy {
-		g.Graph = withoutLegacyLinks(g.Graph, stored, actions)
+	if !m.place(&g, c, actions, result.GetErasedAt()) {
+		return nil
 	}
+	for _, user := range g.conversation.Users[min(1, len(g.conversation.Users)):] {
+		m.users = append(m.users, &pb.ImportSessionUser{SessionId: g.sessionID(), User: user})
+	}
+	if err := m.write(g, c, actions); err != nil {
+		return err
+	}
+	if g.conversation.ID != "" {
+		found.remember(g.Graph, actions)
+	}
+	return nil
+}
+
+func (m *merger) match(g *sourcedGraph, stored *matcher) map[string]action {
+	actions := stored.match(g.Graph)
+	if !stored.Legacy {
+		return actions
+	}
+	if m.noted != g.source {
+		m.noted = g.source
+		m.note(Note{Source: g.source, Reason: fmt.Sprintf("session %s %s; only later messages are added", stored.ID, legacyNote)})
+	}
+	g.Graph = withoutLegacyLinks(g.Graph, stored, actions)
+	return actions
+}
+
+// sendUsers gives sessions the users that their metadata lacks.
+func (m *merger) sendUsers() error {
+	for users := range slices.Chunk(m.users, mergeSessions) {
+		if err := m.sender.sync(); err != nil {
+			return err
+		}
+		_, err := sendOne(m.stored.Ctx, m.stored.Transfer, &pb.ImportRequest{SessionUsers: users})
+		if isRefusal(err) || status.Code(err) == codes.FailedPrecondition {
+			m.note(Note{Source: "session " + users[0].SessionId, Reason: "its user was not added: " + status.Convert(err).Message()})
+		} else if err != nil {
+			return records.ServerError{Err: err}
+		}
+	}
+	m.users = nil
+	return nil
+}
+
+// write sends the records of a graph that a chain lacks.
+func (m *merger) write(g sourcedGraph, stored *chain, actions map[string]action) error {
+	m.sessions(g.Graph)
 	for _, n := range g.Shared {
 		if m.handled.Add(n.Id) {
 			if err := m.sender.node(n, origin{source: g.source, where: g.Where}); err != nil {
@@ -134,7 +203,7 @@ func (m *merger) write(g sourcedGraph, stored *matcher) error {
 		replaced := actions[e.FromNodeId] == actionReplace || actions[e.ToNodeId] == actionReplace
 		switch {
 		case g.Keyed && !m.handled.Add(e.Id) && !replaced:
-		case stored != nil && stored.HasEdge(e) && !replaced:
+		case stored.hasEdge(e) && !replaced:
 			m.unchanged++
 		default:
 			if err := m.sender.edge(e, g.origin(len(g.Nodes)+i)); err != nil {
@@ -179,6 +248,9 @@ func markGrowth(n *pb.Node, grownTo string) {
 
 // complete updates or replaces a stored node.
 func (m *merger) complete(n *pb.Node, a action, from origin) (err error) {
+	if err := m.sender.sync(); err != nil { // the node may be one of this batch
+		return err
+	}
 	if a == actionReplace {
 		_, err = m.stored.Graph.DeleteNode(m.stored.Ctx, &pb.DeleteNodeRequest{NodeId: n.Id})
 	} else {

@@ -59,6 +59,7 @@ type reader struct {
 	// emptyItems counts the items in which no prompt or answer has text.
 	emptyItems int64
 	memories   memoryWriter
+	dates      fileDates
 
 	out *records.Builder
 	// clock is that of the import; nil takes times without a zone as UTC.
@@ -159,7 +160,7 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 	}
 	for _, row := range append(r.rows(unitStream), r.rows(unitText)...) {
 		if r.format == row.name || (!l.JSON || row.unit == unitStream) &&
-			row.format.Claims(input.Head{Text: begin}) == input.ClaimWhole {
+			row.format.Claims(input.Head{Text: begin, Columns: r.source.columns}) == input.ClaimWhole {
 			return r.read(row, &input.Item{Text: text, Source: r.source.input()})
 		}
 	}
@@ -168,7 +169,7 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 		if failed != nil {
 			return failed
 		}
-		table = openTable(text, r.source.Name)
+		table = openTable(text, r.source)
 		if table == nil {
 			begin, _ = text.Peek(input.HeadBytes)
 			r.problem("", "is neither JSON, nor a table (CSV) with a header, nor templates of promptsource (YAML): %s", beginning(begin))
@@ -323,7 +324,7 @@ func (r *reader) read(row formatRow, it *input.Item) error {
 	_, isSpans := row.format.(interface{ ReadsSpans() })
 	r.unchecked = r.unchecked || isSpans || it.Text != nil
 	if row.name == FormatMemories {
-		row.format = memoryFormat{writer: &r.memories}
+		row.format = memoryFormat{writer: &r.memories, dates: &r.dates}
 	}
 	r.inventory.format = row.name
 	r.inventory.items++

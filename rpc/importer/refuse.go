@@ -11,6 +11,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
 // isRefusal says that the server refuses a record and would take others: it breaks a rule, refers to what is not there,
@@ -21,7 +23,7 @@ func isRefusal(err error) bool {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists:
 		return true
 	case codes.FailedPrecondition:
-		return hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived)
+		return hasReason(err, "PLUGIN_REFUSED") || hasReason(err, graph.ReasonSessionArchived) || hasReason(err, recorded.ReasonErased)
 	}
 	return false
 }
@@ -111,23 +113,10 @@ func (d *delivery) isolate(c *chunk, refusal error) error {
 
 // sendPart sends a part of a chunk, and takes out of it what the server refuses.
 func (d *delivery) sendPart(c *chunk) error {
-	err := d.sendAlone(c)
+	answer, err := sendOne(d.ctx, d.client, &c.req)
+	d.count(answer)
 	if err != nil && isRefusal(err) {
 		return d.isolate(c, err)
-	}
-	return err
-}
-
-// sendAlone sends one chunk down a stream of its own.
-func (d *delivery) sendAlone(c *chunk) error {
-	stream, err := d.client.Import(d.ctx)
-	if err != nil {
-		return err
-	}
-	_ = stream.Send(&c.req) // the answer says what became of it
-	answer, err := stream.CloseAndRecv()
-	if err == nil {
-		d.count(answer)
 	}
 	return err
 }
@@ -137,8 +126,10 @@ func (d *delivery) refuse(c *chunk, refusal error) {
 	message := status.Convert(refusal).Message()
 	for i, n := range c.req.Nodes {
 		// A session that is identified by its content differs only in the file that it was first read from.
-		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 &&
-			n.GetSession().GetMetadata()[records.IndexKey] != "" {
+		// Any other may have been stored without its user.
+		metadata := n.GetSession().GetMetadata()
+		mayDiffer := metadata[records.IndexKey] != "" || subject.HasUserKey(metadata)
+		if status.Code(refusal) == codes.AlreadyExists && c.nodesOf[i].line == 0 && mayDiffer {
 			d.sum.unchanged++
 			continue
 		}

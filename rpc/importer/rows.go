@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -38,6 +40,8 @@ type RowOptions struct {
 	Encoding string
 	// Columns are names that [Row.Values] has in place of other spellings: expected_output for "Expected Output".
 	Columns []string
+	// Meanings are as in [Options]. Each MEANING is one of Columns, and each NAME must occur.
+	Meanings []string
 }
 
 // ReadRows calls visit for each row of a source, in any form that [Import] reads tables in. It stops at the first row
@@ -47,6 +51,14 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	if err != nil || s.Fault != nil {
 		return cmp.Or(err, s.Fault)
 	}
+	targets := map[string]string{}
+	for _, name := range o.Columns {
+		targets[name] = name
+	}
+	s.columns, err = input.ParseColumns(o.Meanings, targets)
+	if err != nil {
+		return err
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	problem := func(where, format string, args ...any) {
@@ -55,10 +67,19 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	err = eachItem(ctx, s, problem, func(it *input.Item, fromCSV bool) {
 		if it.Fields == nil {
 			problem(it.Where, "%v", jsonvalue.ErrNoObject)
-		} else if err := visit(Row{it.Where, it.Raw, it.Fields.Renamed(o.Columns...), fromCSV}); err != nil {
+			return
+		}
+		values := it.Fields.Renamed(o.Columns...)
+		if slices.Contains(o.Columns, ragasInput) && values.Filled(ragasInput) {
+			decodeRagas(values, fromCSV)
+		}
+		if err := visit(Row{Where: it.Where, JSON: it.Raw, Values: values, FromCSV: fromCSV}); err != nil {
 			stop(fmt.Errorf("%s: %w", it.Where, err))
 		}
 	})
+	if unused := s.columns.Unused(); err == nil && unused != nil {
+		err = fmt.Errorf("no row has a value under %q", unused[0])
+	}
 	return cmp.Or(context.Cause(ctx), err)
 }
 
@@ -74,7 +95,7 @@ func eachItem(ctx context.Context, s Source, problem func(where, format string, 
 	defer closer.Close()
 	settings := split.Splitter{Ctx: ctx, Source: s.input(), Problem: problem, Limit: MaxConversationBytes, Layout: layout}
 	if !layout.JSON && !layout.Lines {
-		settings.CSV = openTable(text, s.Name)
+		settings.CSV = openTable(text, s)
 		if settings.CSV == nil {
 			return errors.New("line 1: is neither JSON nor a table (CSV) with a header")
 		}
@@ -94,10 +115,10 @@ func eachItem(ctx context.Context, s Source, problem func(where, format string, 
 }
 
 // openTable returns the table of a text, or nil if it has no header.
-func openTable(text *bufio.Reader, name string) *split.Table {
+func openTable(text *bufio.Reader, s Source) *split.Table {
 	begin, _ := text.Peek(input.ReadBufferBytes) // an error comes again with the first row
-	header := split.FindHeader(begin)
-	if header.Known == 0 && (header.Named < 2 || !input.HasSuffix(name, []string{".csv", ".tsv"})) {
+	header := split.FindHeader(begin, s.columns)
+	if header.Known == 0 && (header.Named < 2 || !input.HasSuffix(s.Name, []string{".csv", ".tsv"})) {
 		return nil
 	}
 	return split.NewTable(text, header)
@@ -142,6 +163,9 @@ func columnOrder(ctx context.Context, s Source, stated records.DateOrder) func(s
 		orders := dateOrders{}
 		ignore := func(string, string, ...any) {} // the import itself reports problems and errors
 		_ = eachItem(ctx, s, ignore, func(it *input.Item, _ bool) { orders.add("", it.Raw, 0) })
+		for column, order := range maps.Clone(orders) {
+			orders[jsonvalue.PlainKey(s.columns.Name(column))] |= order
+		}
 		return orders
 	})
 	return func(column string) records.DateOrder { return scan()[jsonvalue.PlainKey(column)] }

@@ -202,17 +202,21 @@ func sessionsAt(t *testing.T, path, stdin string) (sessions int64, reports strin
 	return got.Sessions, reports
 }
 
+// datedLine is chatLine with a time, so that an import has nothing to note.
+func datedLine(text string) string { return `{"created":1740823200,` + chatLine(text)[1:] }
+
 func TestZipArchives(t *testing.T) {
 	const sample = `{"id":1,"score":NaN,"messages":[{"role":"user","content":"a"}]}`
-	a := chatLine("a")
+	a := datedLine("a")
 	for _, tt := range []struct {
 		name, archive string
 		sessions      int64
 		report        string
 	}{
-		{"files", zipOf(t, "../d/a.json", a, `d\b.jsonl`, chatLine("b"), "__MACOSX/d/._a.json", "\x00"), 2, "~1 other files were not read"},
+		{"files", zipOf(t, "../d/a.json", a, `d\b.jsonl`, datedLine("b"), "__MACOSX/d/._a.json", "\x00"), 2, "~1 other files were not read"},
 		{"account export", zipOf(t, "conversations-000.json", a, "user.json", "{}", "new.json", "{}", "a.png", "x"), 1, "~3 other files"},
-		{"Inspect", zipOf(t, "_journal/start.json", `{"eval":{"task":"t"}}`, "samples/1_epoch_1.json", "old", "samples/1_epoch_1.json", sample), 1, "~NaN"},
+		{"Inspect", zipOf(t, "_journal/start.json", `{"eval":{"task":"t"}}`, "samples/1_epoch_1.json", "old", "samples/1_epoch_1.json", sample), 1,
+			"~NaN is read as null, and Infinity as a string, here and in the rest of the file\n~no time was read"},
 		{"nested", zipOf(t, "a.json", a, "b.zip", "PK"), 1, "!-/b.zip: is an archive inside"},
 		{"cut off", zipOf(t, "a.json", a)[:60], 0, "!-: is a damaged or incomplete zip"},
 		{"nothing to read", zipOf(t, "a.png", "x"), 0, "!-: is a zip archive without"},
@@ -223,7 +227,7 @@ func TestZipArchives(t *testing.T) {
 		{"entries", declaring(t, maxZipEntries+1, 2), 0, "!-: is a zip archive of 100001 entries"},
 	} {
 		sessions, reports := sessionsAt(t, Stdin, tt.archive)
-		if sessions != tt.sessions || !strings.HasPrefix(reports, tt.report) || strings.Count(reports, "\n") != 1 {
+		if sessions != tt.sessions || !strings.HasPrefix(reports, tt.report) || strings.Count(reports, "\n") != 1+strings.Count(tt.report, "\n") {
 			t.Errorf("%s: %d sessions and %q, want %d and %q", tt.name, sessions, reports, tt.sessions, tt.report)
 		}
 	}
@@ -231,7 +235,7 @@ func TestZipArchives(t *testing.T) {
 
 func TestUnpackedAccountExport(t *testing.T) {
 	dir := t.TempDir()
-	for name, text := range map[string]string{"conversations.json": chatLine("a"), "users.json": "[{}]", "old.jsonl.1": chatLine("b"), "c.zip": zipOf(t, "c.json", chatLine("c"))} {
+	for name, text := range map[string]string{"conversations.json": datedLine("a"), "users.json": "[{}]", "old.jsonl.1": datedLine("b"), "c.zip": zipOf(t, "c.json", datedLine("c"))} {
 		writeFile(t, filepath.Join(dir, name), text)
 	}
 	sessions, reports := sessionsAt(t, dir, "")

@@ -273,3 +273,15 @@ func (d *delivery) count(r *pb.ImportResponse) {
 	d.sum.created += r.GetNodesCreated() + r.GetEdgesCreated()
 	d.sum.unchanged += r.GetNodesUnchanged() + r.GetEdgesUnchanged()
 }
+
+// sendOne sends a message on a stream of its own.
+func sendOne(ctx context.Context, client graphgrpc.GraphTransferServiceClient, req *pb.ImportRequest) (*pb.ImportResponse, error) {
+	stream, err := client.Import(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after io.EOF the reply has the cause
+		return nil, err
+	}
+	return stream.CloseAndRecv()
+}

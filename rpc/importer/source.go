@@ -35,6 +35,8 @@ type Source struct {
 	omitted []Note
 	// encoding is that of a file without a byte order mark; nil is UTF-8.
 	encoding encoding.Encoding
+	// columns may be nil.
+	columns *input.Columns
 	// interrupted, if set, ends reading once it returns an error.
 	interrupted func() error
 	// growing says that the file may be in the middle of a write, so an incomplete end is not a problem.
@@ -51,6 +53,7 @@ func (s Source) input() input.File {
 		Name:        s.Name,
 		Open:        s.Open,
 		Encoding:    s.encoding,
+		Columns:     s.columns,
 		Interrupted: s.interrupted,
 		Growing:     s.growing,
 		Resumable:   s.cursor != nil,

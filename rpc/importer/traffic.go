@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -216,14 +215,7 @@ func (r *recorder) session(id string) {
 }
 
 func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
-	stream, err := r.client.Import(r.ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := stream.Send(req); err != nil && !errors.Is(err, io.EOF) { // after io.EOF the reply has the cause
-		return nil, err
-	}
-	reply, err := stream.CloseAndRecv()
+	reply, err := sendOne(r.ctx, r.client, req)
 	if err == nil && reply.Traffic == nil {
 		err = errors.New("the server cannot import spans or calls: upgrade it, or import with the program of its release")
 	}

@@ -141,6 +141,7 @@ func archive(w *world) {
 }
 
 func restoreArchives(w *world) {
+	w.restoreChatFiles()
 	for _, s := range w.sessions {
 		if s.State == Archived {
 			s.State = Live

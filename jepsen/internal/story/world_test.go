@@ -22,6 +22,7 @@ type world struct {
 	owners                map[string]*session
 	masking, quarantining bool
 	sharing
+	chatFiles
 }
 
 // session is a modelled session with the ids that the server gave it.
@@ -121,6 +122,7 @@ func (w *world) step(step Step) {
 		w.sessions = append(w.sessions, s)
 	}
 	w.share()
+	w.importChatFiles()
 	for _, read := range waysOut {
 		read(w)
 	}

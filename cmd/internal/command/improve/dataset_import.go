@@ -26,7 +26,7 @@ const maxDatasetFileBytes = 256 << 20
 
 // The names of two columns, in descending precedence.
 var (
-	inputColumns    = []string{"input", "inputs", "question", "prompt", "query"}
+	inputColumns    = []string{"input", "inputs", "question", "prompt", "query", "user_input"}
 	expectedColumns = []string{"expected_output", "expected", "expected_answer", "ground_truth", "reference", "ideal", "answer", "output", "outputs"}
 )
 
@@ -87,7 +87,8 @@ func (r itemRow) item(dataset string) (*pb.DatasetItem, error) {
 		values.Input = string(r.take(inputColumns...))
 		isUpdate := id != "" && len(r.Values) == 0
 		if last >= 0 || chat.Tools != nil || values.Input+values.Variables == "" && !isUpdate {
-			return nil, fmt.Errorf(`needs either "input", or "messages" with optional "tools" (other columns: %.40q)`, slices.Sorted(maps.Keys(r.Values)))
+			return nil, fmt.Errorf(`needs either "input", or "messages" with optional "tools" (other columns: %.40q); `+
+				"--column NAME=input names another", slices.Sorted(maps.Keys(r.Values)))
 		}
 	}
 	values.Metadata = string(metadata)
@@ -112,18 +113,18 @@ type fileItem struct {
 	isChat bool
 }
 
-func readItems(ctx context.Context, c *cli.Call, dataset, file, encoding string) (items []fileItem, err error) {
+func readItems(ctx context.Context, c *cli.Call, dataset, file string, options importer.RowOptions) (items []fileItem, err error) {
 	content, err := c.ReadAtMost(file, maxDatasetFileBytes)
 	if err != nil {
 		return nil, err
 	}
 	source := importer.Source{Name: file, Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }}
-	columns := slices.Concat(inputColumns, expectedColumns, []string{
+	options.Columns = slices.Concat(inputColumns, expectedColumns, []string{
 		"id", "messages", "tools", "metadata", "variables", "source_response_id", "source_trace_id", "source_span_id",
 	})
 	others := map[string]json.RawMessage{}
 	size := 0
-	err = importer.ReadRows(ctx, source, importer.RowOptions{Encoding: encoding, Columns: columns}, func(row importer.Row) error {
+	err = importer.ReadRows(ctx, source, options, func(row importer.Row) error {
 		size += len(row.JSON)
 		if size > maxDatasetFileBytes {
 			return fmt.Errorf("the rows have more than %d bytes: split the file", maxDatasetFileBytes)
@@ -144,7 +145,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset, file, encoding string)
 }
 
 func newDatasetImportCommand(p *cli.Program) *cobra.Command {
-	var encoding string
+	var options importer.RowOptions
 	return p.Client(cli.Verb{
 		Use: "import DATASET FILE", Short: "Add the rows of a CSV, JSON or JSONL file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
 		Long: `Add the rows of a file, and create the dataset if it is new. A row has "input" and "expected_output", or the
@@ -155,10 +156,12 @@ An item is erased with the call or trace that its row names in "source_response_
 "messages" takes the source of the stored item that has the same messages.`,
 		Example: "  memory-graph dataset import support cases.csv",
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&encoding, "encoding", "", "character encoding of a file without a byte order mark, such as windows-1252 (default UTF-8)")
+			cmd.Flags().StringVar(&options.Encoding, "encoding", "", "character encoding of a file without a byte order mark, such as windows-1252 (default UTF-8)")
+			cmd.Flags().StringArrayVar(&options.Meanings, "column", nil,
+				"NAME=MEANING: read a column as input, expected_output, id, messages, tools, variables or metadata; may be repeated")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			items, err := readItems(ctx, c, args[0], args[1], encoding)
+			items, err := readItems(ctx, c, args[0], args[1], options)
 			if err != nil {
 				return err
 			}

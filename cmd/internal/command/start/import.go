@@ -31,6 +31,7 @@ type importFlags struct {
 	strict    bool
 	follow    bool
 	namespace []string
+	columns   []string
 	// withoutPlugins is for exports: their records have passed the plugins once.
 	withoutPlugins bool
 }
@@ -64,6 +65,8 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().StringVar(&f.encoding, "encoding", "", "character encoding of files without a byte order mark, such as windows-1252 (default UTF-8)")
 			cmd.Flags().StringVar(&f.dateOrder, "date-order", "", "dmy or mdy, for dates such as 03/04/2026 (default: as the other dates of the column)")
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "time zone for times without one: Europe/Berlin, Local or +01:00 (default UTC)")
+			cmd.Flags().StringArrayVar(&f.columns, "column", nil,
+				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model or memory; may be repeated")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
@@ -81,13 +84,13 @@ func importPaths(ctx context.Context, c *cli.Call, f importFlags, paths []string
 		return cli.UsageError{Err: err}
 	}
 	zone, err := parseTimezone(f.timezone)
-	if err != nil {
+	if err := cmp.Or(err, importer.CheckMeanings(f.columns)); err != nil {
 		return cli.UsageError{Err: err}
 	}
 	options := importer.Options{
 		Format: format, Timezone: zone, Encoding: f.encoding, DateOrder: f.dateOrder,
 		DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Graph: c.Graph,
-		Memories: c.Conn, Namespace: f.namespace,
+		Memories: c.Conn, Namespace: f.namespace, Meanings: f.columns,
 	}
 	return UntilInterrupted(ctx, func() error {
 		if f.follow {

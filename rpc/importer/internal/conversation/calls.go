@@ -49,12 +49,13 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		answer = call.output[0]
 	}
 	body, parsed := providerBody(c, call)
+	session := records.WithUser(s.Spec.Metadata, userOf(c.rest))
 	req := &pb.RecordCallRequest{
 		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(requestBody(c, call)), Output: jsonValue(body),
 		Model:        records.CutText(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
 		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
-		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, s.Spec.Metadata...)),
+		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
 		Metadata:        callMetadata(records.Flatten(c.metadata().Without("model", "error"))),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
 	}
@@ -100,9 +101,8 @@ func logCalls(s *records.Session, name string, steps []step) {
 	}) {
 		return
 	}
-	const maxCounterDigits = 4
 	key, occurrences := IDIn(steps[0].fields), map[string]int{}
-	if _, err := strconv.Atoi(key); err == nil && len(key) <= maxCounterDigits { // such ids recur in unrelated files
+	if records.IsCounter(key) {
 		key += "@" + s.Record.Id
 	}
 	for _, st := range steps {

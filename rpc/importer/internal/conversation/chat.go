@@ -132,8 +132,19 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	}
 	if id := c.exportID(out.FormatName); id != "" {
 		spec.Key, spec.Where = []string{id}, it.Where
+	} else {
+		spec.Conversation.ID = c.id()
+	}
+	if id := spec.Conversation.ID; id != "" && !slices.ContainsFunc(spec.Metadata, func(p records.Pair) bool { return p.Value == id }) {
+		spec.Metadata = append(spec.Metadata, records.Entry("conversation_id", id))
+	}
+	if records.UserIn(spec.Metadata) == "" {
+		spec.Conversation.Users = usersOf(out, rowsOfMessages(c.messages))
 	}
 	t := NewTranscript(out.NewSession(spec))
+	if t.Graph.Conversation.Users == nil {
+		out.NoteLikelyUser(spec.Metadata)
+	}
 	t.Settings, t.countsKeys, t.adoptsResults = call.settings, out.FormatName == dialectGemini,
 		out.FormatName == dialectChatGPT || call.previous != ""
 	if out.FormatName == dialectAnthropic {
@@ -164,6 +175,14 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	}
 	ReportUnused(t.Session.Builder, name, c.rest)
 	return nil
+}
+
+// id returns the application's id of a list of messages, or "". Beside an answer, "id" is that of the call.
+func (c *Conversation) id() string {
+	if len(c.messages) == 0 || len(c.answers) > 0 {
+		return ""
+	}
+	return cmp.Or(IDIn(c.rest), IDIn(c.messages[0]), c.rest.FirstValue("id", "uuid"))
 }
 
 // exportID returns the id of a conversation that a chat application exported. A later export adds to its session.
@@ -276,7 +295,7 @@ func readInput(s *records.Builder, c *Conversation, config jsonvalue.Fields, nam
 		if s.FormatName == dialectKdConv {
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
 		}
-		m := ReadMessage(s, f, name+", message "+strconv.Itoa(i+1), fallback)
+		m := ReadMessage(s, s.Source.Columns.Rename(f), name+", message "+strconv.Itoa(i+1), fallback)
 		if f.Present("import_problem") || c.key == "mapping" && !f.Present("role") && !f.Present("message") {
 			m.problem, m.Parsed = nil, nil // the root of ChatGPT's tree has no message
 			if text := f.FirstText("import_problem"); text != "" {

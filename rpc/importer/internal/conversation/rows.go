@@ -48,10 +48,11 @@ func rowsOfMessages(messages []jsonvalue.Fields) []row {
 
 // rowsOfValues reads the values of a file as rows. The chunks of a stream become one: those with the same request id, or
 // else adjacent ones.
-func rowsOfValues(list []json.RawMessage) (rows []row) {
+func rowsOfValues(list []json.RawMessage, columns *input.Columns) (rows []row) {
 	streams, open := map[int][]json.RawMessage{}, map[string]int{} // the chunks by row, and the rows by request id
 	for i, raw := range list {
 		f, _ := jsonvalue.ParseFields(raw)
+		f = columns.Rename(f)
 		it := &input.Item{Raw: raw, Fields: f}
 		c := Of(it)
 		chunk, rest := ChunkOf(it)
@@ -99,11 +100,11 @@ func beginsStream(event jsonvalue.Fields, first json.RawMessage) bool {
 
 // readRows reads the values of a file that are parts of conversations.
 func readRows(list []json.RawMessage, out *records.Builder) error {
-	rows := joinAnswers(rowsOfValues(list))
+	rows := joinAnswers(rowsOfValues(list, out.Source.Columns))
 	joinChains(rows)
 	groups := groupRows(rows, true)
 	for i := range groups { // one at a time, because records take several times the memory of their rows
-		readGroups(out, groups[i:i+1])
+		readGroups(out, splitByUser(groups[i]))
 		groups[i] = rowGroup{}
 		if err := out.Release(); err != nil {
 			return err
@@ -180,6 +181,7 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 		}
 		steps := readSteps(s, g.rows, name)
 		spec := records.SessionSpec{Where: name, Created: steps[0].time}
+		spec.Conversation = records.Conversation{ID: g.id, Users: usersOf(s, g.rows), Excerpt: IDIn(g.rows[0].fields) != ""}
 		if g.rows[0].call != nil {
 			spec.Content = g.rows[0].raw
 		}

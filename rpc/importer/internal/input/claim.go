@@ -26,6 +26,8 @@ type Head struct {
 	Values []*Item
 	// Text is the first HeadBytes of the file, for a format that reads text.
 	Text []byte
+	// Columns are those of the file, beside Text.
+	Columns *Columns
 }
 
 // First is the value that the file begins with, or the item.

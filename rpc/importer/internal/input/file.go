@@ -26,6 +26,8 @@ type File struct {
 	Beside func(path string) (File, error)
 	// Encoding is that of a file without a byte order mark; nil is UTF-8.
 	Encoding encoding.Encoding
+	// Columns may be nil.
+	Columns *Columns
 	// Interrupted, if set, ends reading once it returns an error.
 	Interrupted func() error
 	// Growing says that the file may be in the middle of a write, so an incomplete end is not a problem.

@@ -16,7 +16,7 @@ type Item struct {
 	Where string
 	// Raw is the value's bytes in the file. It is valid JSON and valid UTF-8.
 	Raw json.RawMessage
-	// Fields are its members when it is an object, else nil.
+	// Fields are its members when it is an object, else nil. They have the names that Source.Columns gives them.
 	Fields jsonvalue.Fields
 	// List are its elements when it is an array, and the standalone messages; else nil.
 	List []json.RawMessage
@@ -54,6 +54,7 @@ func NewItem(raw json.RawMessage, where string, source File) (*Item, error) {
 	if raw[0] == '{' {
 		var err error
 		it.Fields, err = jsonvalue.ParseFields(raw)
+		it.Fields = source.Columns.Rename(it.Fields)
 		return it, err
 	}
 	return it, nil

@@ -22,15 +22,29 @@ import (
 
 // A Batch holds the records of one session, or a list of templates. Each record refers only to earlier ones.
 type Batch struct {
-	Shared  []*pb.Node // agents and templates
-	Nodes   []*pb.Node // the session, then its members
-	Edges   []*pb.Edge
-	Keyed   bool    // other files may describe the same session
-	Where   string  // the position in the file
-	Lines   []int   // of the nodes and then the edges, if each has its own line
-	GrownTo string  // the digest of the file, if the session is stored under that of a shorter version
-	Events  []Event // sent in place of the records, unless an earlier import has stored the session
+	Shared       []*pb.Node // agents and templates
+	Nodes        []*pb.Node // the session, then its members
+	Edges        []*pb.Edge
+	Keyed        bool    // other files may describe the same session
+	Where        string  // the position in the file
+	Lines        []int   // of the nodes and then the edges, if each has its own line
+	GrownTo      string  // the digest of the file, if the session is stored under that of a shorter version
+	Events       []Event // sent in place of the records, unless an earlier import has stored the session
+	Conversation Conversation
 }
+
+// A Conversation says which stored session the records may continue.
+type Conversation struct {
+	// ID is the application's id, or "".
+	ID string
+	// Users begins with the user of the session.
+	Users []string
+	// Excerpt is set if the file may lack earlier messages, as a table of one day does.
+	Excerpt bool
+}
+
+// User returns the user of the session, or "".
+func (c Conversation) User() string { return cmp.Or(c.Users...) }
 
 // A Builder is the record builder of one file. Readers call its methods in the order in which things happened, and
 // keep the handles that they return so as to refer to them.
@@ -51,6 +65,8 @@ type Builder struct {
 	// Warn, if set, receives the warnings about ambiguous values.
 	Warn      func(column, where, text string)
 	notedOnce map[string]bool
+	// checkedKeys are those that NoteLikelyUser has seen.
+	checkedKeys IDSet
 
 	FormatName string // of the item
 	Mapping    string // the version of the format's mapping, a part of each derived id
@@ -192,7 +208,9 @@ type SessionSpec struct {
 	Key []string
 	// Content identifies a session without a key among those of an item that is the whole file: its first row, say.
 	Content []byte
-	Created *timestamppb.Timestamp
+	// Conversation has the users of the messages. Without any, Metadata names the user.
+	Conversation Conversation
+	Created      *timestamppb.Timestamp
 	// Metadata is added as far as it fits, in order; see Flatten.
 	Metadata []Pair
 	// Model, Temperature (nil is 0.7) and Tools are what prompts and responses that name none have.
@@ -241,7 +259,8 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 		s.Index++
 	}
 	one.Record.Id = s.id(spec.ID, "session", one.identity...)
-	AddMetadata(one.Record.Metadata, spec.Metadata)
+	one.nameUser()
+	AddMetadata(one.Record.Metadata, one.Spec.Metadata)
 	one.Graph.Nodes = []*pb.Node{{Id: one.Record.Id, Type: pb.NodeType_NODE_TYPE_SESSION,
 		NodeData: &pb.Node_Session{Session: one.Record}}}
 	s.Sessions = append(s.Sessions, one)

@@ -12,15 +12,19 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // Metadata that an import adds.
 const (
-	FormatKey = "import_format"
+	FormatKey = recorded.ImportFormatMetadata
 	IndexKey  = "import_index"
 	// SourceKey is, on a session, the digest of the file that it was first read from. On a prompt or response it is the
 	// digest of the longer file that added the node to its session.
 	SourceKey = "import_source"
+	// OriginKey is, on a successor, the id of the first session of its conversation. PartKey counts the successors from 1.
+	OriginKey = "import_origin"
+	PartKey   = "import_part"
 	// VersionKey distinguishes the sessions of this importer from those of release 0.1.0, which lack it.
 	VersionKey      = "import_version"
 	importerVersion = "2"

@@ -4,6 +4,7 @@ import (
 	"crypto/sha1" // #nosec G505 -- for UUIDs of version 5
 	"crypto/sha256"
 	"encoding/hex"
+	"strconv"
 
 	"github.com/google/uuid"
 )
@@ -43,6 +44,13 @@ func UUIDText(s string) (string, bool) {
 
 // MinUniqueIDBytes is the length from which the id of a tool call is unique. Shorter ones are counters.
 const MinUniqueIDBytes = 16
+
+// IsCounter reports whether the id of a conversation is a small number. Such ids recur in unrelated files.
+func IsCounter(id string) bool {
+	const maxDigits = 4
+	_, err := strconv.Atoi(id)
+	return err == nil && len(id) <= maxDigits
+}
 
 // Sum is a digest of a piece of a file, for keys.
 func Sum(raw ...[]byte) string {

@@ -7,12 +7,14 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
@@ -44,6 +46,12 @@ type StoredSession struct {
 	Source string
 	// Legacy says that release 0.1.0 imported it.
 	Legacy bool
+	// Origin is the first session of its conversation, and Part is 0 for that one.
+	Origin string
+	Part   int
+	// Archived says that it takes no more nodes.
+	Archived bool
+	Metadata map[string]string
 	// Nodes and edges are set by Load.
 	Nodes []*NodeFacts
 	edges map[edgeEnds]bool
@@ -57,6 +65,24 @@ type edgeEnds struct {
 // HasEdge reports whether an edge of the same type and ends is stored.
 func (s *StoredSession) HasEdge(e *pb.Edge) bool {
 	return s.edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}]
+}
+
+// AddEdge notes an edge that is being sent.
+func (s *StoredSession) AddEdge(e *pb.Edge) {
+	if s.edges == nil {
+		s.edges = map[edgeEnds]bool{}
+	}
+	s.edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}] = true
+}
+
+// SessionOf describes the node of a session, without its members.
+func SessionOf(n *pb.Node) *StoredSession {
+	m := n.GetSession().GetMetadata()
+	part, _ := strconv.Atoi(m[PartKey])
+	return &StoredSession{
+		ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == "", Origin: cmp.Or(m[OriginKey], n.Id), Part: part,
+		Archived: m[graph.ArchiveKey] != "" && !n.GetSession().GetIsActive(), Metadata: m,
+	}
 }
 
 // NodeFacts are what is compared of a prompt, response or tool invocation.
@@ -75,22 +101,34 @@ type NodeFacts struct {
 	Tokens int64
 	// Result is the digest of a call's result; empty while it has none.
 	Result string
+	// Content is the text, or a call's name and parameters. An evicted node has none.
+	Content string
+	Evicted bool
+	// Dated is false if Time is 0 or that of the import.
+	Dated bool
+	// Synthetic marks the placeholder for a missing, empty or unreadable prompt.
+	Synthetic bool
+	Session   string
 }
 
 // FactsOf returns nil for other types of node.
 func FactsOf(n *pb.Node) *NodeFacts {
-	f := &NodeFacts{ID: n.Id, Kind: n.Type}
+	f := &NodeFacts{ID: n.Id, Kind: n.Type, Session: n.SessionId, Evicted: stored.IsArchived(n)}
 	var at *timestamppb.Timestamp
 	var custom map[string]string
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
 		at, custom, f.Digest = d.Prompt.Timestamp, d.Prompt.Metadata.GetCustom(), Sum([]byte(d.Prompt.Content))
+		f.Content = d.Prompt.Content
+		f.Synthetic = custom["synthetic"] == "true"
 	case *pb.Node_Response:
 		r := d.Response
+		f.Content = r.Content
 		at, custom, f.Parent, f.Text, f.Tokens = r.Timestamp, r.Metadata.GetCustom(), r.PromptId, r.Content,
 			r.TokenUsage.GetTotalTokens()
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
+		f.Content = t.ToolName + " " + t.Parameters
 		at, f.Parent, f.Origin, f.Digest = t.Timestamp, t.ResponseId, t.Metadata["tool_call_id"],
 			Sum([]byte(t.ToolName), []byte(t.Parameters))
 		if t.Status != StatusPending && t.Status != statusRunning {
@@ -101,6 +139,7 @@ func FactsOf(n *pb.Node) *NodeFacts {
 	}
 	if at != nil {
 		f.Time = at.AsTime().UnixNano()
+		f.Dated = CompareTimes(at, n.CreatedAt) != 0
 	}
 	f.Origin, f.source = cmp.Or(f.Origin, custom["uuid"], custom["id"]), custom[SourceKey]
 	f.Mark = cmp.Or(custom["observation_id"], custom["trace_id"])
@@ -119,8 +158,8 @@ func (s *StoredGraph) Sessions(ids []string) (map[string]*StoredSession, error) 
 			return nil, ServerError{Err: err}
 		}
 		for _, n := range page.Nodes {
-			if m := n.GetSession().GetMetadata(); m[FormatKey] != "" {
-				found[n.Id] = &StoredSession{ID: n.Id, Source: m[SourceKey], Legacy: m[VersionKey] == ""}
+			if n.GetSession().GetMetadata()[FormatKey] != "" {
+				found[n.Id] = SessionOf(n)
 			}
 		}
 	}
@@ -132,7 +171,7 @@ func (s *StoredGraph) Load(sessions map[string]*StoredSession) error {
 	if len(sessions) == 0 {
 		return nil
 	}
-	stream, err := s.Transfer.Export(s.Ctx, &pb.ExportRequest{SessionIds: slices.Collect(maps.Keys(sessions))})
+	stream, err := s.Transfer.Export(s.Ctx, &pb.ExportRequest{SessionIds: slices.Collect(maps.Keys(sessions)), ArchivedFacts: true})
 	edges := make(map[edgeEnds]bool) // shared, because an edge may join two of the sessions
 	for _, one := range sessions {
 		one.edges = edges

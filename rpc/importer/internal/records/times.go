@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -24,9 +25,14 @@ type Clock struct {
 }
 
 // TimeKeys are the members in which messages and items keep a time.
-func TimeKeys() []string {
-	return []string{"timestamp", "created_at", "created", "createdAt", "create_time", "createTime", "startTime", "start_time", "started_at",
-		"time", "ts", "datetime", "date", "sent_at", "created_utc", "request_time", "@timestamp", "send_date"}
+func TimeKeys() []string { return slices.Clip(timeKeys) }
+
+var timeKeys = slices.Concat([]string{"timestamp", "created_at", "created", "createdAt", "create_time", "createTime", "startTime", "start_time", "started_at",
+	"time", "ts", "datetime", "date", "sent_at", "created_utc", "request_time", "@timestamp", "send_date"}, LogTimeKeys())
+
+// LogTimeKeys are the members in which logs and databases keep the time of any row.
+func LogTimeKeys() []string {
+	return []string{"ts_utc", "timestamp_utc", "time_utc", "created_at_utc", "logged_at", "recorded_at", "inserted_at", "event_time"}
 }
 
 // Time returns the first of the members that holds a time, or nil.

@@ -68,7 +68,7 @@ func (s *rowSplitter) readCells(record []string, where string) {
 	if s.kinds == nil {
 		s.nulls = map[string]bool{`\N`: true}
 		for _, name := range s.table.Columns {
-			s.kinds = append(s.kinds, kindOfColumn(name))
+			s.kinds = append(s.kinds, kindOfColumn(s.Source.Columns.Name(name)))
 		}
 	}
 	for i, cell := range record {

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/csv"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 )
 
@@ -36,12 +37,13 @@ type TableHeader struct {
 func usualColumns() []string {
 	return strings.Fields(`act title prompt id role content text message messages conversation conversations conversationid
 		sessionid threadid chatid traceid timestamp createdat input inputs output outputs request response completion question
-		answer instruction model user assistant speaker sender namespace memory fact expiresat expectedoutput query`)
+		answer instruction model user assistant speaker sender namespace memory fact expiresat expectedoutput query
+		userinput`)
 }
 
-// FindHeader finds the delimiter and the header in the beginning of a file: the row with the most usual column names,
+// FindHeader finds the delimiter and the header in the beginning of a file: the row with the most usual or stated column names,
 // and without any the first of the widest rows.
-func FindHeader(begin []byte) (best TableHeader) {
+func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
 	usual, plain := usualColumns(), strings.NewReplacer("_", "", " ", "", "-", "")
@@ -61,7 +63,7 @@ func FindHeader(begin []byte) (best TableHeader) {
 				if !seen[name] {
 					seen[name] = true
 					h.Named++
-					if slices.Contains(usual, name) {
+					if slices.Contains(usual, name) || stated.Has(name) {
 						h.Known++
 					}
 				}

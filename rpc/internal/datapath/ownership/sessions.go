@@ -123,6 +123,7 @@ func earlier(known, t time.Time) time.Time {
 func (f *finder) addSession(s *session, reason, sourceID string) {
 	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Mixed: s.holdsSharedSpans()})
 	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
+	f.nodeMarks = append(f.nodeMarks, recorded.ConversationMarks(f.st.Digester(), s.metadata)...)
 	f.eachMember(s, func(n stored.Node) {
 		f.mark(n.Node, recorded.Marks(n.Node))
 		id := stored.TraceID(n.Node)

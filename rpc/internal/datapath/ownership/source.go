@@ -44,6 +44,11 @@ func (s *Source) SessionsChangedAfter(r graph.Revision) iter.Seq2[stored.Node, e
 	return s.candidates(stored.SessionType, derived.Range{Kind: kindSession, From: sessionKey(r+1, 0)})
 }
 
+// SessionsWith yields at least the sessions that were sent a metadata entry with one of some digests, oldest first.
+func (s *Source) SessionsWith(digests []string) iter.Seq2[stored.Node, error] {
+	return s.withTerms(stored.SessionType, digests...)
+}
+
 // withTerms yields at least the nodes of a type that have one of some terms, oldest first.
 func (s *Source) withTerms(t pb.NodeType, terms ...string) iter.Seq2[stored.Node, error] {
 	var ranges []derived.Range

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -67,6 +68,21 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 
 // Draft returns a draft for code that has no transaction, and so runs no plugins.
 func (st *Snapshot) Draft() *Draft { return NewDraft(nil, st) }
+
+// ViewDraft calls read with a draft of a linearizable snapshot, at any feature level. Nothing is committed.
+func ViewDraft(ctx context.Context, e *Engine, read func(*Draft) error) error {
+	st, err := e.OpenCurrentSnapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	st.Now = e.Clock()
+	d := NewDraft(&Txn{engine: e, ctx: ctx}, st)
+	if err := read(d); err != nil {
+		return err
+	}
+	return d.Err
+}
 
 // RunDraft commits what a function plans. It does nothing if apply refuses to change the sessions.
 func RunDraft(t *Txn, plan func(*Draft)) error {

@@ -14,6 +14,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
@@ -87,6 +88,11 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 	if err != nil {
 		return nil, err
 	}
+	if batch.Imported && t.Replayed == nil {
+		if err := checkErased(t, batch.Puts); err != nil {
+			return nil, err
+		}
+	}
 	put, err = commit(t, b, ifNothing)
 	if txn.HasReason(err, "MEMORY_CHANGED") {
 		err = cmp.Or(t.View(func(st *txn.Snapshot) error { return m.checkWithheld(st, batch) }), err)
@@ -108,6 +114,19 @@ func memoriesOf(done fsm.Result, lostUser map[string]bool) (all []*pb.Memory) {
 		all = append(all, m)
 	}
 	return all
+}
+
+// checkErased refuses a put that was said before the erasure of one of its subjects.
+func checkErased(t *txn.Txn, puts []*pb.PutMemoryRequest) error {
+	return t.View(func(st *txn.Snapshot) error {
+		d := txn.NewDraft(t, st)
+		for _, put := range puts {
+			if err := erased.CheckEntries(d, put.Metadata, stored.TimeOrZero(put.SaidAt)); err != nil {
+				return err
+			}
+		}
+		return d.Err
+	})
 }
 
 // commit passes the values of a batch to the plugins, once, and then plans and commits it.

@@ -9,7 +9,9 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -44,6 +46,9 @@ func (s *Service) Export(req *pb.ExportRequest, stream grpc.ServerStreamingServe
 	ex.subjects = &subject.Exporter{Digester: st.Digester(), View: st.Graph, Exported: ex.has, MayName: filter.mayName}
 	ex.isSharedItem = ownership.SharedItems(st)
 	ex.spans = &stored.SpanReader{Read: stored.In(st.Graph)}
+	if req.GetArchivedFacts() {
+		ex.facts = recorded.WithFacts(st.Graph)
+	}
 	if len(filter.ids) > 0 || filter.since != nil || filter.key != "" {
 		if err := ex.choose(filter.ids, filter.selectsSession); err != nil {
 			return err
@@ -87,6 +92,8 @@ type export struct {
 	leftOut int64
 	// archived counts sessions whose members have been evicted.
 	archived int64
+	// facts is nil unless the messages of those sessions are sent too.
+	facts *facts.View
 	// matcher, if not nil, counts the sessions and memories that were left out because they cannot be matched.
 	matcher *subject.Matcher
 	// crossing is true if there are edges between sessions, which come last.
@@ -188,6 +195,11 @@ func (ex *export) run() error {
 		}
 		if err := ex.visit(all, ex.node); err != nil {
 			return err
+		}
+		if ex.facts != nil && len(all) == 1 {
+			if err := ex.archivedFacts(session); err != nil {
+				return err
+			}
 		}
 		return ex.visit(all, func(at graph.Position) error { return ex.ownEdges(session, at) })
 	})

@@ -103,6 +103,9 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 		}
 		return nil
 	}
+	if len(req.Conversations)+len(req.SessionUsers) > 0 {
+		return im.sessions(ctx, req, body)
+	}
 	if req.Traffic != nil {
 		return im.traffic(ctx, req, body)
 	}
@@ -138,8 +141,29 @@ func (im *importStream) chunk(ctx context.Context, req *pb.ImportRequest) error 
 	if err := im.service.Engine.CheckUnscreenedImport(ctx, req.Nodes, req.WithoutPlugins); err != nil {
 		return err
 	}
+	if err := im.service.checkErased(ctx, req.Nodes); err != nil {
+		return err
+	}
 	im.startCommit(ctx, body, propose)
 	return nil
+}
+
+// sessions looks up the conversations of a message, and adds its users to their sessions.
+func (im *importStream) sessions(ctx context.Context, req *pb.ImportRequest, body [sha256.Size]byte) error {
+	if len(req.Nodes)+len(req.Edges) > 0 || req.Traffic != nil {
+		return graph.Invalidf("conversations", "and session_users cannot be sent with nodes, edges or traffic")
+	}
+	err := im.wait()
+	if err == nil && len(req.Conversations) > 0 {
+		im.done.Conversations, err = im.service.findConversations(ctx, req.Conversations)
+	}
+	if err == nil && len(req.SessionUsers) > 0 {
+		err = im.service.addUsers(ctx, req.SessionUsers)
+	}
+	if err == nil {
+		im.markCommitted(body)
+	}
+	return err
 }
 
 // traffic records the spans and calls of a message.

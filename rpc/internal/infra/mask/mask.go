@@ -52,3 +52,16 @@ func Fits(text, original string) bool {
 	return strings.HasPrefix(original, text[:places[0][0]]) && strings.HasSuffix(original, text[places[len(places)-1][1]:]) &&
 		slices.Contains(Hints(original), HintOf(text))
 }
+
+// Covers reports whether a stored text has placeholders, and is original apart from them.
+func Covers(text, original string) bool {
+	if !In(text) {
+		return false
+	}
+	kept := placeholder.Split(text, -1)
+	rest, ok := strings.CutPrefix(original, kept[0])
+	for i := 1; ok && i < len(kept)-1; i++ {
+		_, rest, ok = strings.Cut(rest, kept[i])
+	}
+	return ok && strings.HasSuffix(rest, kept[len(kept)-1])
+}

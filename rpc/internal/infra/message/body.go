@@ -13,7 +13,9 @@ type Request struct {
 	Model string
 	// PreviousID is previous_response_id of the Responses API.
 	PreviousID string
-	Tools      []any
+	// User is the end user that the request names to the provider.
+	User  string
+	Tools []any
 	// Parameters are the sampling and format settings. Other members of the body, which may be credentials, are dropped.
 	Parameters map[string]any
 }
@@ -46,6 +48,8 @@ func ParseRequest(v any) (Request, error) {
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
 	r.Parameters = Parameters(o)
+	metadata, _ := asObject(o["metadata"])
+	r.User = cmp.Or(o.text("user", "safety_identifier"), metadata.text("user_id"))
 	return r, err
 }
 

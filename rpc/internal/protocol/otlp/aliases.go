@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -78,8 +79,6 @@ var (
 		parent previous target recipient`)
 	// foreignKeys are the thread of the operating system, and a LangSmith project.
 	foreignKeys = []string{"thread.id", "langsmith.trace.session_id"}
-	// placeholderIDs would join unrelated users or conversations.
-	placeholderIDs = []string{"none", "null", "undefined", "unknown", "n/a", "default", "default_user_id", "true", "false"}
 	// metadataNames end the keys of the objects whose members are matched too.
 	metadataNames = []string{"metadata", "meta", "properties", "attributes", "baggage", "context", "config", "configurable", "parameters"}
 )
@@ -267,7 +266,7 @@ func (row alias) identifier(v any) string {
 		return ""
 	case row.rank == statedRank:
 		return id
-	case isAbsent(id), len(id) > graph.MaxNameBytes, row.rank > statedRank && (looksLikeJSON(id) || slices.Contains(placeholderIDs, strings.ToLower(id))):
+	case isAbsent(id), len(id) > graph.MaxNameBytes, row.rank > statedRank && (looksLikeJSON(id) || subject.IsPlaceholder(id)):
 		return ""
 	}
 	return id

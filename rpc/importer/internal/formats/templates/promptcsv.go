@@ -21,14 +21,14 @@ type PromptCSV struct{}
 
 // Claims reports whether the head begins an item of this format.
 func (PromptCSV) Claims(h input.Head) input.Claim {
-	_, ok := promptColumns(split.FindHeader(h.Text).Columns)
+	_, ok := promptColumns(split.FindHeader(h.Text, h.Columns).Columns, h.Columns)
 	return input.ClaimIf(ok)
 }
 
 // promptColumns are the names of the columns, and whether those of a table of templates are among them.
-func promptColumns(record []string) (names []string, ok bool) {
+func promptColumns(record []string, stated *input.Columns) (names []string, ok bool) {
 	for _, name := range record {
-		names = append(names, strings.ToLower(strings.TrimSpace(name)))
+		names = append(names, strings.ToLower(strings.TrimSpace(stated.Name(name))))
 	}
 	return names, slices.Contains(names, "prompt") && (slices.Contains(names, "act") || slices.Contains(names, "title"))
 }
@@ -37,8 +37,8 @@ func promptColumns(record []string) (names []string, ok bool) {
 func (PromptCSV) Read(it *input.Item, out *records.Builder) error {
 	text := bufio.NewReaderSize(it.Text, input.HeadBytes)
 	begin, _ := text.Peek(input.HeadBytes) // an error comes again with the first record
-	rows := split.NewTable(text, split.FindHeader(begin))
-	columns, ok := promptColumns(rows.Columns)
+	rows := split.NewTable(text, split.FindHeader(begin, it.Source.Columns))
+	columns, ok := promptColumns(rows.Columns, it.Source.Columns)
 	if !ok {
 		out.Problem("line 1", "has no columns act and prompt")
 		return nil

@@ -53,11 +53,15 @@ func CheckTrace(d *txn.Draft, traceID string, date time.Time) error {
 
 // CheckSubject refuses a call that is dated before the erasure of a subject in its session metadata.
 func CheckSubject(d *txn.Draft, c *request.Prepared, date time.Time) error {
-	for key, value := range c.SessionMetadata {
-		if date.IsZero() {
-			break
-		}
-		if err := check(d, recorded.SubjectMark(d.Snap.Digester(), key, value), date, "session_metadata", "a subject of the session"); err != nil {
+	return checkSubjects(d, c.SessionMetadata, date, "session_metadata", "a subject of the session")
+}
+
+func checkSubjects(d *txn.Draft, metadata map[string]string, date time.Time, field, what string) error {
+	if date.IsZero() {
+		return nil
+	}
+	for key, value := range metadata {
+		if err := check(d, recorded.SubjectMark(d.Snap.Digester(), key, value), date, field, what); err != nil {
 			return err
 		}
 	}

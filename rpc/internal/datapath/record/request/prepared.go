@@ -157,9 +157,7 @@ func LastReply(turns []*Message) int {
 func InTrace(traceID string) *Prepared { return &Prepared{Call: &Call{TraceID: traceID}} }
 
 // NamesUser reports whether the call's session metadata has a user.
-func (c *Prepared) NamesUser() bool {
-	return slices.ContainsFunc(subject.UserKeys(), func(key string) bool { return c.SessionMetadata[key] != "" })
-}
+func (c *Prepared) NamesUser() bool { return subject.HasUserKey(c.SessionMetadata) }
 
 // SelectReply makes one of the call's alternative outputs its reply.
 func (c *Prepared) SelectReply(d *keyed.Digester, replies []message.Message, choice int) {

@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -64,6 +65,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.Host = message.Host(req.GetHost())
 	c.ServiceTier = req.GetServiceTier()
 	c.describe(output, stated)
+	c.addBodyUser(input.User)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
 	if t := req.GetTemplate(); t != nil {
@@ -77,6 +79,22 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		})
 	}
 	return c, v.Err
+}
+
+// addBodyUser gives a call without a user the one in its request body. That is often a hash, so it takes the key that a
+// session's user_id outranks.
+func (c *Call) addBodyUser(user string) {
+	if !subject.IsID(user) || subject.HasUserKey(c.SessionMetadata) {
+		return
+	}
+	metadata := map[string]string{}
+	maps.Copy(metadata, c.SessionMetadata)
+	metadata["user"] = user
+	limits := &Validator{}
+	limits.Metadata("session_metadata", metadata)
+	if limits.Err == nil {
+		c.SessionMetadata = metadata
+	}
 }
 
 // UsageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.

@@ -1,0 +1,162 @@
+package importer
+
+// This file finds the stored sessions of the conversations in a batch.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+)
+
+// maxIDKeys is the server's limit.
+const maxIDKeys = 16
+
+// A chain is the sessions of one conversation: the first and its successors, as far as they are stored or being sent.
+type chain struct{ sessions []*records.StoredSession }
+
+func (c *chain) origin() string { return c.sessions[0].Origin }
+
+func (c *chain) last() *records.StoredSession { return c.sessions[len(c.sessions)-1] }
+
+func (c *chain) nodes() (all []*records.NodeFacts) {
+	for _, s := range c.sessions {
+		all = append(all, s.Nodes...)
+	}
+	return all
+}
+
+func (c *chain) hasEdge(e *pb.Edge) bool {
+	return slices.ContainsFunc(c.sessions, func(s *records.StoredSession) bool { return s.HasEdge(e) })
+}
+
+// chains is what the server has of a batch.
+type chains struct {
+	// results has an element for each graph. They are nil if the server predates the lookup.
+	results []*pb.ImportConversationResult
+	// bySession has each chain under its origin and under the ids of its sessions.
+	bySession map[string]*chain
+	// begun has the chains that the batch begins, by conversation id and user.
+	begun map[[2]string][]*chain
+}
+
+func findChains(s *records.StoredGraph, batch []sourcedGraph) (*chains, error) {
+	req := &pb.ImportRequest{}
+	var ids []string
+	for _, g := range batch {
+		ids = append(ids, g.sessionID())
+		req.Conversations = append(req.Conversations, &pb.ImportConversation{
+			SessionId: g.sessionID(), Id: g.conversation.ID, IdKeys: idKeys(g.Graph), User: g.conversation.User(),
+		})
+	}
+	reply, err := sendOne(s.Ctx, s.Transfer, req)
+	if err != nil {
+		return nil, records.ServerError{Err: err}
+	}
+	found := &chains{
+		results: make([]*pb.ImportConversationResult, len(batch)), bySession: map[string]*chain{}, begun: map[[2]string][]*chain{},
+	}
+	copy(found.results, reply.Conversations)
+	for _, result := range reply.Conversations {
+		ids = append(ids, result.SessionIds...)
+	}
+	slices.Sort(ids)
+	for some := range slices.Chunk(slices.Compact(ids), records.LookupBatch) {
+		sessions, err := s.Sessions(some)
+		if err := cmp.Or(err, s.Load(sessions)); err != nil {
+			return nil, err
+		}
+		for _, session := range sessions {
+			found.add(session)
+		}
+	}
+	return found, nil
+}
+
+// idKeys returns the metadata keys under which a stored session may have the id of a conversation.
+func idKeys(g Graph) []string {
+	if g.conversation.ID == "" {
+		return nil
+	}
+	keys := recorded.ConversationKeys()
+	metadata := g.Nodes[0].GetSession().Metadata
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		if metadata[key] == g.conversation.ID && !strings.HasPrefix(key, "import_") && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys[:min(len(keys), maxIDKeys)]
+}
+
+func (cs *chains) add(s *records.StoredSession) *chain {
+	c := cmp.Or(cs.bySession[s.Origin], &chain{})
+	c.sessions = append(c.sessions, s)
+	slices.SortFunc(c.sessions, func(a, b *records.StoredSession) int { return cmp.Compare(a.Part, b.Part) })
+	cs.bySession[s.Origin] = c
+	cs.bySession[s.ID] = c
+	return c
+}
+
+// choose returns the chain that a graph continues, or nil: that of its own session, or else the one among those with its
+// conversation id that has the most of its messages. The pairing is nil if the ids of the nodes decide.
+func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing) {
+	own := cs.bySession[g.sessionID()]
+	if g.conversation.ID == "" {
+		return own, nil
+	}
+	var nodes []*records.NodeFacts
+	for _, n := range g.Nodes[1:] {
+		nodes = append(nodes, records.FactsOf(n))
+	}
+	if own != nil {
+		return own, own.pair(g, nodes)
+	}
+	candidates := slices.Clone(cs.begun[g.conversationKey()])
+	for _, id := range withID {
+		if c := cs.bySession[id]; c != nil && !slices.Contains(candidates, c) {
+			candidates = append(candidates, c)
+		}
+	}
+	for _, c := range candidates {
+		found := c.pair(g, nodes)
+		if found != nil && (best == nil || len(found) > len(pairs)) {
+			best = c
+			pairs = found
+		}
+	}
+	if best != nil && len(pairs) == 0 {
+		pairs = appendTo(best.nodes(), g)
+	}
+	return best, pairs
+}
+
+func (g Graph) conversationKey() [2]string {
+	return [2]string{g.conversation.ID, g.conversation.User()}
+}
+
+// remember adds what is sent of a graph, which a later one of the batch may continue.
+func (cs *chains) remember(g Graph, actions map[string]action) {
+	c := cs.bySession[g.sessionID()]
+	if c == nil {
+		c = cs.add(records.SessionOf(g.Nodes[0]))
+		cs.begun[g.conversationKey()] = append(cs.begun[g.conversationKey()], c)
+	}
+	known := map[string]*records.NodeFacts{}
+	for _, n := range c.nodes() {
+		known[n.ID] = n
+	}
+	for _, n := range g.Nodes[1:] {
+		if known[n.Id] == nil && actions[n.Id] == actionSend {
+			c.last().Nodes = append(c.last().Nodes, records.FactsOf(n))
+		} else if actions[n.Id] == actionUpdate {
+			*known[n.Id] = *records.FactsOf(n)
+		}
+	}
+	for _, e := range g.Edges {
+		c.last().AddEdge(e)
+	}
+}

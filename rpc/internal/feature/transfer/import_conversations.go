@@ -1,0 +1,127 @@
+package transfer
+
+// This file finds the sessions that the conversations of a file may continue.
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/erased"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+const (
+	maxIDKeys = 16
+	// maxContinued bounds the sessions that are returned for one id.
+	maxContinued = 100
+)
+
+// findConversations returns what the server has of each conversation.
+func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConversation) (results []*pb.ImportConversationResult, err error) {
+	err = txn.AtMost("conversations", len(list), graph.MaxImportRecords)
+	for i, c := range list {
+		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".id_keys", len(c.IdKeys), maxIDKeys))
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = txn.ViewDraft(ctx, s.Engine, func(d *txn.Draft) error {
+		byID, err := sessionsByConversation(d.Snap, list)
+		for _, c := range list {
+			results = append(results, conversationResult(d, c, byID[c.Id]))
+		}
+		return err
+	})
+	return results, err
+}
+
+func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) *pb.ImportConversationResult {
+	result := &pb.ImportConversationResult{}
+	if at := erased.ConversationAt(d, c); !at.IsZero() {
+		result.ErasedAt = timestamppb.New(at)
+	}
+	for _, s := range slices.Backward(withID) {
+		if len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
+			result.SessionIds = append(result.SessionIds, s.id)
+		}
+	}
+	limit := len(result.SessionIds) + maxContinued
+	for n, err := range stored.Lookup(d.Snap.Graph, recorded.SuccessorKey(c.SessionId)) {
+		if !d.OK(err) || len(result.SessionIds) == limit {
+			break
+		}
+		if isImportedChat(n.Node) {
+			result.SessionIds = append(result.SessionIds, n.Id)
+		}
+	}
+	return result
+}
+
+// isImportedChat reports whether a session was imported as records. Those of request logs belong to the recorder.
+func isImportedChat(n *pb.Node) bool {
+	return n.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != "" && n.GetRecording().GetKeyId() == nil
+}
+
+// An importedSession has the entry that names its user, if any. The value is as in [subject.Resolved].
+type importedSession struct{ id, userKey, user string }
+
+func (s importedSession) mayBelongTo(d subject.Digester, user string) bool {
+	value, digest, _ := subject.Split(s.user)
+	switch {
+	case user == "", value == "", value == user:
+		return true
+	case digest != "":
+		return digest == d.Digest(s.userKey, user)
+	}
+	return mask.Fits(value, user)
+}
+
+// sessionsByConversation returns the imported sessions with the ids of some conversations, oldest first.
+func sessionsByConversation(st *txn.Snapshot, list []*pb.ImportConversation) (map[string][]importedSession, error) {
+	digester := st.Digester()
+	ids := map[string]string{} // by the digest of a metadata entry
+	for _, c := range list {
+		for _, key := range c.IdKeys {
+			ids[digester.Digest(key, c.Id)] = c.Id
+		}
+	}
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	source, err := ownership.Open(st)
+	if err != nil {
+		return nil, err
+	}
+	byID := map[string][]importedSession{}
+	for n, err := range source.SessionsWith(slices.Collect(maps.Keys(ids))) {
+		if err != nil {
+			return nil, err
+		}
+		if !isImportedChat(n.Node) {
+			continue
+		}
+		digests, err := digester.Of(st.Graph, n)
+		resolved, resolveErr := digester.Resolve(st.Graph, n.Node)
+		if err := cmp.Or(err, resolveErr); err != nil {
+			return nil, err
+		}
+		key := subject.UserKeyIn(n.GetSession().Metadata)
+		for _, digest := range digests {
+			if id, wanted := ids[string(digest)]; wanted {
+				byID[id] = append(byID[id], importedSession{id: n.Id, userKey: key, user: resolved[key]})
+			}
+		}
+	}
+	return byID, nil
+}
