@@ -111,6 +111,22 @@ func (s *Server) auditUnaryRead(ctx context.Context, c *call, next chain) error 
 	return s.audit.Commit(ctx, a.recordsLocked("OK", ""))
 }
 
+// auditRestore records the restore of a thread as an administrative call by the caller of ctx.
+func (s *Server) auditRestore(ctx context.Context, sessionID string, restore func() error) error {
+	caller := txn.CallOf(ctx)
+	c := newCall(graphgrpc.CheckpointService_Put_FullMethodName) // unlike ArchiveService, it is never exempt
+	c.Method = shortName(graphgrpc.ArchiveService_Restore_FullMethodName)
+	c.Identity = caller.Identity
+	c.Tenant, c.TenantName = caller.Tenant, caller.TenantName
+	a := s.newAuditedCall(ctx, c, auditAct)
+	err := a.observe(&pb.RestoreSessionRequest{SessionId: sessionID})
+	if err == nil {
+		err = restore()
+	}
+	a.finish(err)
+	return err
+}
+
 // An auditedCall collects the records of one call.
 type auditedCall struct {
 	server *Server

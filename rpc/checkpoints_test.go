@@ -99,12 +99,6 @@ func TestCheckpointsFollowTheirSession(t *testing.T) {
 	if found := f.remains("zebra"); len(found) > 0 {
 		t.Errorf("archived content is in %v", found)
 	}
-	_, listed := f.checkpoints().List(f.ctx(), &pb.ListCheckpointsRequest{Thread: "t"})
-	_, put := f.checkpoints().Put(f.ctx(), checkpointOf("t", "3", "x"))
-	for _, err := range []error{listed, put, f.pruneError("t")} {
-		wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ARCHIVED", "archive restore "+id)
-	}
-	f.restoreNow(id)
 	f.wantCheckpoints("t", "2 zebra", "1 zebra")
 
 	must[proto.Message](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))

@@ -104,7 +104,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
 	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError}
 	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: recorder, Table: s.registerSenders(services)})
-	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e})
+	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e, Restore: s.restoreThread})
 	s.connectExtractor()
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})
 	graphgrpc.RegisterSearchServiceServer(services, searches)
@@ -151,6 +151,17 @@ func (s *Server) registerArchives(services grpc.ServiceRegistrar) {
 		*archives.Service
 		*policies
 	}{s.archives, s.retention})
+}
+
+// restoreThread restores a session for the checkpoint request of ctx. It ignores that request's deadline and options, so
+// that the retry of a client with a short timeout finds a large thread restored.
+func (s *Server) restoreThread(ctx context.Context, sessionID string) error {
+	audited := func(restore func() error) error { return s.auditRestore(ctx, sessionID, restore) }
+	err := s.archives.RestoreOnDemand(txn.ForTenant(s.stop, txn.TenantOf(ctx)), sessionID, audited)
+	if err != nil && s.stop.Err() != nil {
+		return txn.ErrStopping
+	}
+	return err
 }
 
 func (s *Server) registerAdministration(services grpc.ServiceRegistrar) {

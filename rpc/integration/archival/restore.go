@@ -113,6 +113,10 @@ func (a *Archiver) abortRestore(ctx context.Context, id string, why error) error
 	if ctx.Err() != nil || errors.Is(why, graph.Stale) {
 		return why
 	}
+	refusal, isRefusal := errors.AsType[*graph.Error](why)
+	if isRefusal && refusal.Reason == graph.ReasonArchiveStep { // another caller has finished or aborted it
+		return why
+	}
 	s, err := a.config.Graph.Look(ctx, id)
 	if err == nil && s.Archive.GetStep() == restoring {
 		_, err = a.commitStep(ctx, s.Archive, removed)

@@ -27,10 +27,16 @@ type Graph interface {
 type Service struct {
 	graphgrpc.UnimplementedCheckpointServiceServer
 	Graph Graph
+	// Restore restores the archived session of a thread, if this node has a vault.
+	Restore func(ctx context.Context, sessionID string) error
 }
 
 // Put stores blobs and records in the session of a thread.
 func (s *Service) Put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.PutCheckpointsResponse, error) {
+	return withRestore(ctx, s, req, s.put)
+}
+
+func (s *Service) put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.PutCheckpointsResponse, error) {
 	if err := checkPut(req); err != nil {
 		return nil, err
 	}
@@ -58,6 +64,10 @@ func (s *Service) Put(ctx context.Context, req *pb.PutCheckpointsRequest) (*pb.P
 
 // Delete deletes checkpoints of a thread, or those of some runs.
 func (s *Service) Delete(ctx context.Context, req *pb.DeleteCheckpointsRequest) (*pb.DeleteCheckpointsResponse, error) {
+	return withRestore(ctx, s, req, s.delete)
+}
+
+func (s *Service) delete(ctx context.Context, req *pb.DeleteCheckpointsRequest) (*pb.DeleteCheckpointsResponse, error) {
 	t, err := s.Graph.Begin(ctx, "deleting checkpoints", nil)
 	if err != nil {
 		return nil, err
@@ -82,6 +92,10 @@ func inThread(t *txn.Txn, thread string, plan func(*txn.Snapshot) (*txn.Plan, er
 
 // List returns a page of checkpoints.
 func (s *Service) List(ctx context.Context, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
+	return withRestore(ctx, s, req, s.list)
+}
+
+func (s *Service) list(ctx context.Context, req *pb.ListCheckpointsRequest) (*pb.ListCheckpointsResponse, error) {
 	if req.Thread == "" || req.Namespace == nil {
 		// While the index is being built, a scan gives the same answer.
 		if snap, rows, err := s.Graph.BeginDerivedRead(ctx, Name); err == nil {
@@ -101,6 +115,10 @@ func (s *Service) List(ctx context.Context, req *pb.ListCheckpointsRequest) (*pb
 
 // GetBlobs returns blobs and those that they need.
 func (s *Service) GetBlobs(ctx context.Context, req *pb.GetCheckpointBlobsRequest) (*pb.GetCheckpointBlobsResponse, error) {
+	return withRestore(ctx, s, req, s.getBlobs)
+}
+
+func (s *Service) getBlobs(ctx context.Context, req *pb.GetCheckpointBlobsRequest) (*pb.GetCheckpointBlobsResponse, error) {
 	snap, err := s.Graph.BeginRead(ctx)
 	if err != nil {
 		return nil, err
