@@ -114,15 +114,22 @@ func TestArchivalChangesNoAnswerAboutACapture(t *testing.T) {
 			a := startArchiveRigAt(t, fsm.FeatureLevel)
 			a.ingest(requests...)
 			before, total := a.answers(), a.usageOfTrace("")
+			spans := a.listedSpans()
+			wantOnce := func(when string) {
+				a.wantUsageTotal(when, total)
+				if got := a.listedSpans(); got != spans {
+					t.Errorf("%s: listed %+v, want %+v", when, got, spans)
+				}
+			}
 			ids := a.archiveEverySession()
 			a.wantAnswers("archived", before)
 			a.checkState()
 			a.ingest(requests...)
-			a.wantUsageTotal("sent again", total)
+			wantOnce("sent again")
 			for _, id := range ids {
 				a.restoreNow(id)
 			}
-			a.wantUsageTotal("restored", total)
+			wantOnce("restored")
 		})
 	}
 }

@@ -105,6 +105,7 @@ func refreshes(n *pb.Node, output message.Message) bool {
 func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 	inferred.Recording.Inferred = false
 	inferred.Recording.Keys = nil
+	recorded.MarkStated(inferred, recorded.TimeField)
 	dedup.SetToolsInferred(w.draft, inferred, false)
 	if half != nil {
 		to, from := inferred.GetResponse(), half.GetResponse()

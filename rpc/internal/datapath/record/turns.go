@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
@@ -41,7 +43,8 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	}
 	n := w.newResponse(t.PromptID)
 	n.Recording.Inferred = true
-	n.GetResponse().Timestamp = stored.Timestamp(c.Start, c.End)
+	original := w.originalOf(c, i, t)
+	n.GetResponse().Timestamp = w.dateTurn(n, original)
 	if c.Keyless() {
 		stored.AddKey(n, request.HistoryKey(w.draft, c, request.ImpliedReply, i))
 	}
@@ -52,7 +55,7 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	w.draft.Put(n, l.Encode())
 	w.tools.StoreToolCalls(n, in.Message, field)
 	w.tools.StoreHosted(n, in.Message, field)
-	if len(n.Recording.ToolInvocationIds) > 0 && w.isOfEarlierDay(c, i, t) {
+	if len(n.Recording.ToolInvocationIds) > 0 && (original.Found || w.isOfEarlierDay(c, i, t)) {
 		dedup.SetToolsInferred(w.draft, n, true)
 	}
 	return n.Id
@@ -67,10 +70,11 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 		metadata.Custom = map[string]string{stored.NameMetadata: m.Name}
 	}
 	n.NodeData = &pb.Node_Prompt{Prompt: &pb.PromptNode{
-		SessionId: n.SessionId, Content: promptText(m), Timestamp: stored.Timestamp(c.Start, c.End), Metadata: metadata,
+		SessionId: n.SessionId, Content: promptText(m), Metadata: metadata,
 	}}
 	n.Recording.Inferred = true
 	n.Recording.Unstated = []string{recorded.ModelField, recorded.TemperatureField}
+	n.GetPrompt().Timestamp = w.dateTurn(n, w.originalOf(c, i, t))
 	if i == len(c.Turns)-1 {
 		describePrompt(n, c)
 	}
@@ -81,12 +85,44 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 	return n.Id
 }
 
+// originalOf returns what the previous sessions know of a new turn. One that cannot be resent from them, such as one that
+// follows a call of this session, has the time of its call.
+func (w *callWriter) originalOf(c *request.Prepared, i int, t *matching.Cursor) matching.Original {
+	own := matching.Original{Time: stored.FirstTime(c.Start, c.End), Dated: true}
+	if i == len(c.Turns)-1 && !c.Turns[i].IsReply() {
+		return own
+	}
+	if recorded.ContinuedSession(w.draft.Node(w.session.ID)) == "" {
+		return own
+	}
+	if reply := w.draft.Node(t.ReplyID); reply != nil && !reply.GetRecording().GetInferred() {
+		return own
+	}
+	if w.originalsFor != c {
+		w.originalsFor = c
+		w.originals = w.tree.Originals(c)
+	}
+	if i >= len(w.originals) {
+		return own
+	}
+	return w.originals[i]
+}
+
+// dateTurn returns the timestamp of a new turn, and marks the turn if that is only an upper bound.
+func (w *callWriter) dateTurn(n *pb.Node, original matching.Original) *timestamppb.Timestamp {
+	if !original.Dated && w.draft.Snap.System().FeatureLevel >= txn.UndatedLevel {
+		n.Recording.Unstated = append(n.Recording.Unstated, recorded.TimeField)
+	}
+	return stored.Timestamp(original.Time)
+}
+
 // describePrompt gives a prompt the time and the settings of the call that ends with it. Values that a prompt cannot
 // hold are left to the stored parameters.
 func describePrompt(n *pb.Node, c *request.Prepared) {
 	prompt := n.GetPrompt()
 	metadata := prompt.Metadata
 	n.Recording.Inferred = false
+	recorded.MarkStated(n, recorded.TimeField)
 	prompt.Timestamp = cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
 	if c.Model != "" && recorded.MarkStated(n, recorded.ModelField) {
 		metadata.Model = c.Model

@@ -25,6 +25,9 @@ type callWriter struct {
 	settings map[message.Role]setting
 	// newMessages are the messages that are stored for the first time.
 	newMessages []newMessage
+	// originals caches those of the input originalsFor.
+	originals    []matching.Original
+	originalsFor *request.Prepared
 }
 
 // write plans what the session lacks of a call, and returns its first response.

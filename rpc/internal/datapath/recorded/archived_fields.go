@@ -20,7 +20,7 @@ const (
 	maxLabelBytes = 256
 	// keptErrorRunes is as much of an error as decides its group.
 	keptErrorRunes = 4096
-	// keptDigestBytes is enough to distinguish the few calls that share an id.
+	// keptDigestBytes is enough to distinguish the few calls that share an id, and the messages of one conversation.
 	keptDigestBytes = 4
 )
 
@@ -47,7 +47,8 @@ func only(entries map[string]string, keys ...string) map[string]string {
 
 func keptError(text string) string { return fmt.Sprintf("%.*s", keptErrorRunes, text) }
 
-func keptDigest(digest []byte) []byte { return digest[:min(len(digest), keptDigestBytes)] }
+// KeptDigest returns the part of a keyed digest that facts keep.
+func KeptDigest(digest []byte) []byte { return digest[:min(len(digest), keptDigestBytes)] }
 
 // KeptNode returns the facts of a node, without lookup keys.
 func KeptNode(n *pb.Node) *pb.Node {
@@ -75,7 +76,9 @@ func KeptNode(n *pb.Node) *pb.Node {
 			Error: new(keptError(t.GetError())),
 		}}
 	case stored.EntryType:
-		kept.Recording.Entry = &pb.ContextEntry{ParentId: r.Entry.ParentId, NodeId: r.Entry.NodeId, Role: r.Entry.Role}
+		kept.Recording.Entry = &pb.ContextEntry{
+			ParentId: r.Entry.ParentId, NodeId: r.Entry.NodeId, Role: r.Entry.Role, Digest: KeptDigest(r.Entry.Digest),
+		}
 	case stored.SpanType:
 		kept.Recording.Span = keptSpan(r.Span)
 		if r.Span.Kind != "embedding" && r.Span.Kind != "reranker" { // only calls are shown with their node id
@@ -112,8 +115,8 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens,
 	}
 	if c.CallId != "" {
-		kept.InputDigest = keptDigest(c.InputDigest)
-		kept.OutputDigest = keptDigest(c.OutputDigest)
+		kept.InputDigest = KeptDigest(c.InputDigest)
+		kept.OutputDigest = KeptDigest(c.OutputDigest)
 	}
 	if breakpoints := c.Sent.GetBreakpoints(); len(breakpoints) > 0 { // their lifetimes decide a price
 		kept.Sent = &pb.SentRequest{Breakpoints: breakpoints}

@@ -15,6 +15,8 @@ const (
 	FinishField      = "finish_reason"
 	UsageField       = "token_usage"
 	LatencyField     = "latency_ms"
+	// TimeField is unstated only for resent history whose original was not found.
+	TimeField = "timestamp"
 )
 
 // MarkStated removes a field from those that the caller did not state, and reports whether it was among them.

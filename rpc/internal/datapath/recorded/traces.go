@@ -1,6 +1,7 @@
 package recorded
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -71,6 +72,38 @@ func isNewestCopy(v stored.View, span stored.Node) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// IsResentSpan reports whether a span is the copy of one that arrived earlier, and was archived at the time. v has the facts.
+func IsResentSpan(v stored.View, span stored.Node) (bool, error) {
+	s := stored.Span(span.Node)
+	for at, err := range v.Lookup(0, SpanKey(s.GetTraceId(), s.GetSpanId())) {
+		if err != nil {
+			return false, err
+		}
+		if at == span.Record.Position {
+			continue
+		}
+		other, err := stored.Decode(v.NodeAt(at))
+		if err != nil {
+			return false, err
+		}
+		if stored.Span(other.Node) != nil && graph.Time(other.Node) < graph.Time(span.Node) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// countedNode returns the node with a lookup key that counts in usage, or else the newest, or nil.
+func (t Trace) countedNode(key []byte) (newest *pb.Node, _ error) {
+	for n, err := range stored.Lookup(t.View, key) {
+		if err != nil || !n.GetRecording().GetInferred() {
+			return n.Node, err
+		}
+		newest = cmp.Or(newest, n.Node)
+	}
+	return newest, nil
 }
 
 // Below yields the spans directly below one, or the roots if its id is empty.
@@ -158,7 +191,7 @@ func (t Trace) lastCall() (*pb.Node, error) {
 // NodesOf returns the ids of the nodes that a span became, and among them that of its first response.
 func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err error) {
 	for choice := 0; s.Kind == "llm" && choice < MaxOutputs; choice++ {
-		n, err := stored.First(stored.Lookup(t.View, ChoiceKey(t.ID, s.SpanId, choice)))
+		n, err := t.countedNode(ChoiceKey(t.ID, s.SpanId, choice))
 		if err != nil {
 			return nil, "", err
 		}
@@ -173,7 +206,7 @@ func (t Trace) NodesOf(s *pb.StoredSpan) (ids []string, responseID string, err e
 	}
 	if s.Kind == "tool" {
 		var tool *pb.Node
-		tool, err = stored.First(stored.Lookup(t.View, ExecutionKey(t.ID, s.SpanId)))
+		tool, err = t.countedNode(ExecutionKey(t.ID, s.SpanId))
 		ids = append(ids, tool.GetId())
 	}
 	for _, use := range s.Documents {

@@ -56,6 +56,9 @@ const DefinitionLevel = 5
 // ArrivalLevel is the feature level of a call's arrived_at.
 const ArrivalLevel = 5
 
+// UndatedLevel is the feature level from which recording.unstated may list the timestamp.
+const UndatedLevel = 5
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

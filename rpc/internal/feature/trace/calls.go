@@ -105,6 +105,7 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 		return p.addCost(span, n)
 	}
 	call, err := stored.Decode(p.view().NodeByID(span.ResponseId))
+	span.Archived = span.Archived || stored.IsArchived(call.Node) // a resent span stands for the archived call
 	span.Model = cmp.Or(stored.Model(call.Node), s.Model)
 	span.TokenUsage = call.GetResponse().GetTokenUsage()
 	if metadata := call.GetResponse().GetMetadata(); isDerived && metadata != nil {

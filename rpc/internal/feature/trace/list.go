@@ -128,6 +128,13 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 		if err != nil {
 			return nil, err
 		}
+		resent, err := recorded.IsResentSpan(p.view(), n)
+		if err != nil {
+			return nil, err
+		}
+		if resent {
+			continue
+		}
 		span, err := p.listed(n.Node)
 		if err != nil {
 			return nil, err

@@ -187,11 +187,14 @@ func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 	return slices.Sorted(maps.Keys(stale))
 }
 
-// moved reports whether an update gives a node another session or time.
+// moved reports whether an update gives a node another session or time, or makes history a call.
 func (s *step) moved(c derived.Change) bool {
 	before, err := c.Old.Node()
 	after, otherErr := c.New.Node()
-	return s.ok(cmp.Or(err, otherErr)) && (c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after))
+	if !s.ok(cmp.Or(err, otherErr)) {
+		return false
+	}
+	return c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after) || recorded.IsHistory(before) != recorded.IsHistory(after)
 }
 
 func (s *step) emptyHeader() *header { return &header{values: make([]string, len(s.keys))} }
@@ -222,19 +225,14 @@ func (s *step) deriveHeader(session graph.Position) *header {
 	if n == nil {
 		return h
 	}
-	h.started, h.terms = graph.Time(n), []term{anySession}
+	h.terms = []term{anySession}
 	members := recorded.WithFacts(s.tx.View.(stored.View)) // live and archived, whichever this step applies
 	if lacks, err := lacksFacts(s.tx.View, session, n.Id); s.ok(err) && lacks {
 		h.terms = append(h.terms, noFactsTerm)
 	}
-	for _, typ := range []pb.NodeType{promptType, responseType} { // a call without text has no prompt
-		for e, err := range members.Walk(graph.Walk{Session: session, Type: typ, OldestFirst: true}) {
-			if !s.ok(err) || !s.removed[e.Position] {
-				h.started = min(h.started, e.Time)
-				break
-			}
-		}
-	}
+	started, err := startOf(members, session, n, s.removed)
+	s.ok(err)
+	h.started = started
 	metadata, err := resolveSession(s.tx, s.view, n.GetSession())
 	s.ok(err)
 	for i, key := range s.keys {

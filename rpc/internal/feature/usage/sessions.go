@@ -8,6 +8,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -114,25 +116,44 @@ func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.S
 	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addLastActivity(s, at), r.addUsage(ctx, s, at))
 }
 
-func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
-	// A call without text has no prompt.
-	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: responseType, OldestFirst: true}) {
-		if err != nil {
-			return err
+// startOf returns the time of a session's first turn, or of its creation if that is earlier. It skips the removed nodes, and
+// the history that was resent from a previous session.
+func startOf(v graph.View, at graph.Position, session *pb.Node, removed map[graph.Position]bool) (int64, error) {
+	start := graph.Time(session)
+	continues := recorded.ContinuedSession(session) != ""
+	for _, typ := range []pb.NodeType{promptType, responseType} { // a call without text has no prompt
+		for e, err := range v.Walk(graph.Walk{Session: at, Type: typ, OldestFirst: true}) {
+			var turn *pb.Node
+			if err == nil && continues {
+				turn, _, err = nodeAt(v, e.Position)
+			}
+			if err != nil {
+				return 0, err
+			}
+			if !removed[e.Position] && !recorded.IsHistory(turn) {
+				start = min(start, e.Time)
+				break
+			}
 		}
-		if e.Time >= s.StartedAt.AsTime().UnixNano() {
-			break
-		}
-		s.StartedAt = graph.Timestamp(e.Time)
 	}
+	return start, nil
+}
+
+func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
+	session, err := stored.Decode(r.View.NodeAt(at))
+	if err != nil {
+		return err
+	}
+	start, err := startOf(r.View, at, session.Node, nil)
+	if err != nil {
+		return err
+	}
+	s.StartedAt = graph.Timestamp(start)
 	skipped := 0
 	for e, err := range r.View.Walk(graph.Walk{Session: at, Type: promptType, OldestFirst: true}) {
 		n, _, otherErr := nodeAt(r.View, e.Position)
 		if err := cmp.Or(err, otherErr); err != nil {
 			return err
-		}
-		if e.Time < s.StartedAt.AsTime().UnixNano() {
-			s.StartedAt = graph.Timestamp(e.Time)
 		}
 		if !isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
 			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)

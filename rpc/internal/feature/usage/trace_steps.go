@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -90,7 +91,26 @@ func (l *stepListing) matches(value []byte) (_ bool, err error) {
 			return false, nil
 		}
 	}
-	return l.inScope(t.session)
+	if ok, err := l.inScope(t.session); err != nil || !ok {
+		return false, err
+	}
+	resent, err := l.isResent(t)
+	return !resent, err
+}
+
+// isResent reports whether a step is the copy of a span in another session.
+func (l *stepListing) isResent(t traceStep) (bool, error) {
+	if !t.isSpan {
+		return false, nil
+	}
+	if err := l.loadTrace(t.trace); err != nil || !l.row.hasSeveralSessions {
+		return false, err
+	}
+	n, err := stored.Decode(l.View.NodeAt(t.Position))
+	if err != nil || n.Node == nil {
+		return false, err
+	}
+	return recorded.IsResentSpan(l.View.(stored.View), n)
 }
 
 func (l *stepListing) loadTrace(trace traceKey) (err error) {

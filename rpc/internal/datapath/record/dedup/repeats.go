@@ -160,7 +160,7 @@ func CountedCopy(d *txn.Draft, n *pb.Node, lookup func(key []byte) iter.Seq2[gra
 			}
 			call := stored.Call(other.Node)
 			countsElsewhere := call != nil && !other.Recording.Inferred && other.SessionId != n.SessionId
-			isCopy := countsElsewhere && sameCall(recorded.KeptCall(call), recorded.KeptCall(stored.Call(n))) && mayRepeat(d, n.SessionId, other.SessionId)
+			isCopy := countsElsewhere && sameKeptCall(d, other.Node, n) && mayRepeat(d, n.SessionId, other.SessionId)
 			if isCopy && (call.CallId+call.SpanId != "" || !differInUser(d.Node(n.SessionId), d.Node(other.SessionId))) {
 				return other.Node
 			}
@@ -233,4 +233,16 @@ func RepeatsNested(d *txn.Draft, s *pb.StoredSpan) bool {
 	}
 	return same(d.Newest(recorded.SpanKey(s.TraceId, s.ParentSpanId))) ||
 		slices.ContainsFunc(slices.Collect(d.Lookup(recorded.BelowKey(s.TraceId, s.SpanId), txn.MaxCandidates)), same)
+}
+
+// sameKeptCall is sameCall for the facts of two responses. The digests of a session that was imported from another cluster
+// are under another key, so the time or the tokens of its call take their place.
+func sameKeptCall(d *txn.Draft, earlier, n *pb.Node) bool {
+	kept := recorded.KeptCall(stored.Call(earlier))
+	isForeign := Differ(d.Node(earlier.SessionId).GetRecording().GetKeyId(), d.Digests().KeyID())
+	sameTokens := recorded.TotalTokens(n) > 0 && proto.Equal(earlier.GetResponse().GetTokenUsage(), n.GetResponse().GetTokenUsage())
+	if isForeign && (sameTokens || graph.Time(earlier) == graph.Time(n)) {
+		kept.InputDigest, kept.OutputDigest = nil, nil
+	}
+	return sameCall(kept, recorded.KeptCall(stored.Call(n)))
 }
