@@ -86,7 +86,10 @@ var (
 
 // line formats an item. Stored text can neither end the block nor begin a line, where it would pass for another item.
 func line(item *pb.RecalledItem) string {
-	heading := item.Kind + " " + item.Timestamp.AsTime().Format(time.DateOnly)
+	heading := item.Kind
+	if item.Timestamp != nil {
+		heading += " " + item.Timestamp.AsTime().Format(time.DateOnly)
+	}
 	if item.SupersededBy != "" {
 		heading += " superseded"
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -26,6 +27,8 @@ const (
 	defaultItems, maxItems           = 10, 100
 	// similarRelevance is the least relevance of a turn that embeddings match.
 	similarRelevance = 0.5
+	// datedRelevance is that of a turn of the time that a question is about.
+	datedRelevance = 0.5
 	// snippetChars is how much is kept of a text that does not fit.
 	snippetChars = 200
 	// maxUnranked bounds the pinned memories that a recall reads, and likewise those for fill.
@@ -71,6 +74,9 @@ type Recaller struct {
 
 	// corrections caches the superseded memories of a source.
 	corrections map[string][]*pb.Memory
+	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
+	archiveWarning string
+	withFacts      stored.View
 }
 
 // A candidate is an item with the passage that replaces its text if that is too long.
@@ -82,6 +88,7 @@ type candidate struct {
 // Recall answers a valid request.
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	r.corrections = map[string][]*pb.Memory{}
+	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
 	limit, floor := cmp.Or(req.Limit, defaultItems), search.DefaultMinRelevance
 	if req.Fill {
 		limit = cmp.Or(req.Limit, maxItems)
@@ -119,11 +126,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	var turns []candidate
 	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
-		hits, err := r.searchTurns(req, wanted)
-		if err != nil {
-			return nil, err
-		}
-		if turns, err = r.relevant(hits, floor); err != nil {
+		if turns, err = r.findTurns(req, wanted, floor); err != nil {
 			return nil, err
 		}
 	}
@@ -141,6 +144,9 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 		reply.Warnings = []string{"pinned memories were left out or cut: raise limit or max_chars, or unpin some"}
 	}
 	reply.Warnings = append(reply.Warnings, omitted...)
+	if r.archiveWarning != "" {
+		reply.Warnings = append(reply.Warnings, r.archiveWarning)
+	}
 	return reply, err
 }
 
@@ -226,7 +232,8 @@ func (r *Recaller) unranked(set *search.Memories, accept func(*pb.Node) bool) it
 	}
 }
 
-func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.SearchHit, error) {
+// findTurns returns the turns that match the words of the question, and then those of the time that it is about.
+func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) ([]candidate, error) {
 	accept := isTurn
 	var failed error
 	// An empty value must not widen a recall to the sessions without the key, which a search would select.
@@ -248,11 +255,61 @@ func (r *Recaller) searchTurns(req *pb.RecallRequest, limit int32) ([]*pb.Search
 		return !forgotten
 	}
 	options := search.Options{Accept: search.Both(search.Both(accept, r.Narrow), remembered)}
-	hits, err := r.Search(&pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}, options)
+	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
+	scope := r.Run.SelectTurns(filters, options.Accept)
+	warning, err := scope.ArchiveWarning()
+	if err != nil {
+		return nil, err
+	}
+	r.archiveWarning = warning
+	byTime, err := r.turnsByTime(scope, floor)
+	if err != nil || r.Question.AsksOnlyWhatWasSaid() {
+		return byTime, cmp.Or(err, failed)
+	}
+	hits, err := r.Search(filters, options)
 	if len(hits) > 0 {
 		err = r.Question.Weigh(r.Run.Rows)
 	}
-	return hits, cmp.Or(err, failed)
+	if err := cmp.Or(err, failed); err != nil {
+		return nil, err
+	}
+	byWords, err := r.relevant(hits, floor)
+	return append(byWords, byTime...), err
+}
+
+// turnsByTime returns the turns of the time that the question names, if it has no other subject.
+func (r *Recaller) turnsByTime(scope search.Turns, floor float64) (dated []candidate, _ error) {
+	if floor > datedRelevance {
+		return nil, nil
+	}
+	hits, err := scope.AtTimeOf(r.Question)
+	if err != nil {
+		return nil, err
+	}
+	for _, hit := range hits {
+		c, err := r.candidate(hit)
+		if err != nil {
+			return nil, err
+		}
+		c.Relevance = datedRelevance
+		if c.Text != "" && c.Timestamp != nil {
+			dated = append(dated, c)
+		}
+	}
+	return dated, nil
+}
+
+// isUndated reports whether a turn may be older than its timestamp. A session without a key is not linked to the archived
+// session whose history it repeats.
+func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
+	if r.archiveWarning != "" && recorded.IsHistory(turn.Node) {
+		session, err := stored.Decode(r.View.NodeAt(turn.Record.Session))
+		isUnlinked := len(session.GetRecording().GetSessionKeys()) == 0 && recorded.ContinuedSession(session.Node) == ""
+		if err != nil || isUnlinked {
+			return true, err
+		}
+	}
+	return recorded.IsUndated(r.withFacts, turn)
 }
 
 // relevant returns the hits that reach the floor, in their order, but superseded turns last. A turn next to a match counts
@@ -289,7 +346,11 @@ func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
 	if r.Run.Similar(rec.Position) {
 		c.Relevance = max(c.Relevance, similarRelevance)
 	}
-	return c, nil
+	undated, err := r.isUndated(stored.Node{Node: n, Record: rec})
+	if undated {
+		c.Timestamp = nil
+	}
+	return c, err
 }
 
 func (r *Recaller) memoryItem(n *pb.Node, relevance float64) *pb.RecalledItem {

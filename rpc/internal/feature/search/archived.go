@@ -18,7 +18,7 @@ import (
 const archivedWarning = "archived sessions were not searched: `memory-graph archive list` shows them, and " +
 	"`memory-graph archive restore SESSION` makes one searchable"
 
-// maxArchivesRead bounds the archives that are read for a search that names no sessions.
+// maxArchivesRead bounds the archives that are read for a search. If more of them may be the user's, as with masked users, it warns.
 const maxArchivesRead = 1000
 
 // isArchivable reports whether archival removes the texts of a searchable type.
@@ -38,10 +38,15 @@ func (s *searcher) selectsArchived(rows *derived.Reader) (bool, error) {
 	}
 	view := rows.Snapshot.View(rows.Tenant)
 	scope := selection.NewScope(view, s.lookup, selected.Metadata)
+	evicted := 0
 	matches := func(at graph.Position) (bool, error) {
 		archive, err := view.Archive(at)
 		if err := cmp.Or(err, s.ctx.Err()); err != nil || !stored.IsEvicted(archive) || latestTime(archive) < selected.Time.From {
 			return false, err
+		}
+		evicted++
+		if evicted > maxArchivesRead {
+			return true, nil
 		}
 		return scope.Contains(at)
 	}

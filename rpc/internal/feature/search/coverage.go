@@ -87,9 +87,7 @@ func NewQuestion(ctx context.Context, text string, now time.Time) *Question {
 		phrases = timePhrases(q.text)
 		q.onlyTime = asksAboutPast.MatchString(q.text)
 	}
-	isSubject := func(w contentWord) bool {
-		return !slices.ContainsFunc(phrases, func(r []int) bool { return r[0] <= w.start && w.start < r[1] })
-	}
+	isSubject := func(w contentWord) bool { return !w.isWithin(phrases) }
 	hasSubject := slices.ContainsFunc(q.words, func(w contentWord) bool { return isSubject(w) && w.evidence != weak })
 	seen := map[term]bool{}
 	for i := range q.words {

@@ -75,7 +75,7 @@ const (
 )
 
 var relativeTime = regexp.MustCompile(`(?i)\b(?:(this|the last|last|past|previous) (?:` + countPattern + ` )?` + unitPattern +
-	`|` + countPattern + ` ` + unitPattern + ` ago|(today|yesterday|last night)|(?:in|during) ((?:19|20)\d\d)(?:-\d+)?)\b`)
+	`|` + countPattern + ` ` + unitPattern + ` ago|(today|(?:day before )?yesterday|last night)|(?:in|during) ((?:19|20)\d\d)(?:-\d+)?)\b`)
 
 func timesIn(text string, now time.Time) namedTimes {
 	t := namedTimes{today: now.UTC().Truncate(24 * time.Hour), dates: datesIn(text)}
@@ -87,6 +87,8 @@ func timesIn(text string, now time.Time) namedTimes {
 			t.addCalendar("year", t.today.Year()-countOf(m[7]), 1)
 		case m[1] == "this", m[6] == "today":
 			t.addCalendar(cmp.Or(unit, "day"), 0, 1)
+		case m[6] == "day before yesterday":
+			t.addCalendar("day", 2, 1)
 		case m[6] != "":
 			t.addCalendar("day", 1, 1)
 		case m[4] != "":
@@ -185,6 +187,17 @@ func (t namedTimes) match(unixNanos int64) float64 {
 		return max(byDate*byPeriod, nearTime*max(byDate, byPeriod))
 	}
 	return max(byDate, byPeriod)
+}
+
+// overlaps reports whether a day between two times may match well.
+func (t namedTimes) overlaps(from, to int64) bool {
+	const day, maxDays = int64(24 * time.Hour), 366
+	for i := from / day; i <= to/day; i++ {
+		if i-from/day == maxDays || t.match(i*day) > nearTime {
+			return true
+		}
+	}
+	return false
 }
 
 // timePhrases returns the ranges of a text that name a time.

@@ -44,8 +44,8 @@ const (
 
 var (
 	asksForAdvice = regexp.MustCompile(`(?i)\b(?:we|our|you|user|recommend\w*|suggest\w*|should|best|good|ideas?|tips?)\b`)
-	asksAboutPast = regexp.MustCompile(`(?i)\b(?:did|said|told|happened|mentioned|remember)\b`)
-	reportingVerb = regexp.MustCompile(`(?i)^(?:mention|talk|discuss|remember)`)
+	asksAboutPast = regexp.MustCompile(`(?i)\b(?:did|said|told|happened|mentioned|remember|talked|discussed|spoke|(?:were|have) we|recap|summari[sz]e)\b`)
+	reportingVerb = regexp.MustCompile(`(?i)^(?:mention|talk|discuss|remember|remind$|chat(?:s|ted|ting)?$|speak|spoke|conversation|topic|recap$|summari[sz]e)`)
 )
 
 // A wordMatch sums up the words that a memory shares with a question.

@@ -37,7 +37,7 @@ type Options struct {
 	Fits func(proto.Message) (bool, error)
 	// Bounded ends a page that has read too many nodes in vain.
 	Bounded bool
-	// warnOfArchives makes an empty answer mention archived sessions. For a recall, an empty answer is ordinary.
+	// warnOfArchives makes an empty answer mention archived sessions. A recall uses [Turns.ArchiveWarning].
 	warnOfArchives bool
 }
 
