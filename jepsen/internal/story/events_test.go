@@ -132,6 +132,7 @@ func expire(w *world) {
 }
 
 func archive(w *world) {
+	w.postToReturners("archive")
 	for _, s := range w.in(Live) {
 		if Days-s.Day > archiveAge {
 			s.State = Archived
@@ -142,6 +143,7 @@ func archive(w *world) {
 
 func restoreArchives(w *world) {
 	w.restoreChatFiles()
+	w.postToReturners("restore")
 	for _, s := range w.sessions {
 		if s.State == Archived {
 			s.State = Live

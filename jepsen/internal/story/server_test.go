@@ -91,6 +91,8 @@ type server struct {
 	tenant string
 	// isProtobuf is true while the bodies of requests are not JSON.
 	isProtobuf bool
+	// acceptsErased is true while a request may be refused because of an erasure.
+	acceptsErased bool
 	// onReply, if not nil, receives each successful reply.
 	onReply func(string)
 }
@@ -187,7 +189,8 @@ func (s *server) request(method, path, body string) (status int, reply string) {
 
 func (s *server) call(method, path, body string) string {
 	status, reply := s.request(method, path, body)
-	if status >= http.StatusMultipleChoices {
+	isExpected := s.acceptsErased && strings.Contains(reply, "SESSION_ERASED")
+	if status >= http.StatusMultipleChoices && !isExpected {
 		check(fmt.Errorf("%s %s: %d %s", method, path, status, reply))
 	}
 	if s.onReply != nil {

@@ -35,6 +35,7 @@ var waysOut = []func(*world){
 	readSearch,
 	readWhy,
 	readRecall,
+	readReturners,
 	readForgotten,
 	readSurvey,
 	readExperiments,

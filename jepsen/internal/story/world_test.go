@@ -18,6 +18,8 @@ type world struct {
 	epoch    time.Time
 	steps    int
 	sessions []*session
+	// returners are not among the sessions.
+	returners []*returner
 	// owners finds a session by its model, its markers and the server's ids.
 	owners                map[string]*session
 	masking, quarantining bool
@@ -96,6 +98,9 @@ func (w *world) setPrices() {
 			models = append(models, NewSession(c, w.epoch).Model)
 		}
 	}
+	for _, c := range w.returningConversations() {
+		models = append(models, NewSession(c, w.epoch).Model)
+	}
 	w.post("/v1/prices", object{"prices": each(models, func(model string) object {
 		return object{"model": model, "input": InputPrice, "cached_input": CachedPrice, "output": OutputPrice}
 	})})
@@ -121,6 +126,7 @@ func (w *world) step(step Step) {
 		w.annotate(s)
 		w.sessions = append(w.sessions, s)
 	}
+	w.comeBack()
 	w.share()
 	w.importChatFiles()
 	for _, read := range waysOut {
