@@ -27,6 +27,7 @@ var waysOut = []func(*world){
 	readTraces,
 	readTotals,
 	readRollups,
+	readTableSums,
 	readFailedSessions,
 	readHealth,
 	readCacheReport,
