@@ -23,6 +23,8 @@ type Fragment struct {
 	Messages []message.Message `json:"messages"`
 	// Instrumentation is the name of the record's scope.
 	Instrumentation string `json:"instrumentation,omitempty"`
+	// Incomplete marks an input message with a member that was not read.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // assemble returns the call that the fragments of a span describe, or nil if a choice may yet arrive. Its input
@@ -36,6 +38,7 @@ func assemble(fragments []*Fragment, hasEnded bool) *request.Call {
 	for _, f := range fragments {
 		if !f.Output {
 			c.Input = append(c.Input, f.Messages...)
+			c.Incomplete = c.Incomplete || f.Incomplete
 		} else if f.Choice <= choices {
 			c.Output = append(c.Output, f.Messages...)
 			choices = f.Choice + 1
@@ -44,7 +47,8 @@ func assemble(fragments []*Fragment, hasEnded bool) *request.Call {
 	if choices == 0 && !hasEnded {
 		return nil
 	}
-	c.Input = message.Merge(c.Input)
+	c.Input = message.WithoutRepeatedResults(message.Merge(c.Input))
+	c.Incomplete = c.Incomplete || !message.PairsTools(c.Input, false)
 	c.Output = message.AsOutput(message.Merge(c.Output))
 	if !mayBeWhole(c.Input) {
 		c.Input = nil

@@ -35,7 +35,7 @@ func (r *round) inherit() error {
 }
 
 func (r *round) addTrace(t *trace) {
-	now := newTree(t.links)
+	now := t.treeOf(t.links)
 	r.traces = append(r.traces, t)
 	for _, c := range t.calls {
 		r.own = append(r.own, now.place(c))
@@ -120,7 +120,7 @@ func inheritUsersIn(snap *txn.Snapshot, traceID string, calls []*request.Call) e
 			return err
 		}
 	}
-	now := newTree(t.links)
+	now := t.treeOf(t.links)
 	for _, c := range calls {
 		if err := inheritUser(snap, c, now.scopeAround(c.SpanID)); err != nil {
 			return err

@@ -27,14 +27,15 @@ func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 			return err
 		}
 	}
-	now := newTree(t.links)
+	now := t.treeOf(t.links)
 	for id := range t.own {
-		if err := t.loadHeirs(kept, id, now.scopeOf(id), maxAncestors); err != nil {
+		stated, _ := now.statedScope(id)
+		if err := t.loadHeirs(kept, id, stated, maxAncestors); err != nil {
 			return err
 		}
 	}
 	// The first key of a trace reaches every span whose ancestors have none. This walk starts one level above the roots.
-	if slices.ContainsFunc(t.scopes, func(l *Link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0 {
+	if t.bringsScope() && now.guess.session == "" { // otherwise loadAcrossGaps adds them
 		if err := t.loadHeirs(kept, "", Scope{Session: now.only}, maxAncestors+1); err != nil {
 			return err
 		}
@@ -44,6 +45,9 @@ func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 		if err := t.addKept(kept.Spans(""), -1, nil); err != nil {
 			return err
 		}
+	}
+	if err := t.loadAcrossGaps(kept, now); err != nil {
+		return err
 	}
 	if err := t.findAnswers(kept, read); err != nil {
 		return err

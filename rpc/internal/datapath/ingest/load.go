@@ -31,7 +31,10 @@ func (r *round) loadWaiting() error {
 		if err := r.batch.loadParts(snap); err != nil {
 			return err
 		}
-		return r.batch.loadKept(snap)
+		if err := r.batch.loadKept(snap); err != nil {
+			return err
+		}
+		return r.loadOuterCalls(snap)
 	})
 }
 
@@ -116,4 +119,16 @@ func (b *Batch) loadKept(snap *txn.Snapshot) error {
 		}
 	}
 	return nil
+}
+
+// loadOuterCalls waits until the batch's spans are committed, so that of two concurrent batches one sees the spans of both.
+func (r *round) loadOuterCalls(snap *txn.Snapshot) error {
+	if r.isFirst || snap.System().FeatureLevel < txn.BalanceLevel {
+		return nil
+	}
+	d := snap.Draft()
+	for _, t := range r.batch.order {
+		t.findOuterCalls(d)
+	}
+	return d.Err
 }

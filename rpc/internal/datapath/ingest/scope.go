@@ -95,6 +95,8 @@ type tree struct {
 	userOfOnly string
 	// root is the scope of a Langfuse trace, which also holds below a span that is missing.
 	root Scope
+	// guess applies below a span that is missing.
+	guess guess
 }
 
 func newTree(links map[string]*Link) tree {
@@ -137,13 +139,22 @@ func (t *tree) countUsers() {
 	t.users = len(users)
 }
 
-// scopeOf returns the scope of a span. A span that has no session up to its root takes that of the trace, if it has one.
-// It never takes the session of another user.
-func (t tree) scopeOf(spanID string) (s Scope) {
+// scopeOf returns the scope of a span, which is provisional while one of its ancestors is missing.
+func (t tree) scopeOf(spanID string) Scope {
+	s, hasGap := t.statedScope(spanID)
+	if l := t.links[spanID]; hasGap && l != nil {
+		return t.guess.complete(s, l)
+	}
+	return s
+}
+
+// statedScope returns the scope that a span has from its known ancestors. A span that has no session up to its root takes
+// that of the trace, if it has one. It never takes the session of another user.
+func (t tree) statedScope(spanID string) (s Scope, hasGap bool) {
 	for range maxAncestors {
 		l := t.links[spanID]
 		if l == nil {
-			break
+			return s.Or(t.root), true
 		}
 		above := l.Scope
 		isOtherUser := s.User != "" && above.User != "" && s.User != above.User
@@ -153,14 +164,14 @@ func (t tree) scopeOf(spanID string) (s Scope) {
 		s = s.Or(above)
 		spanID = l.Parent
 		if spanID == "" && t.users > 1 && s.User != t.userOfOnly {
-			return s
+			return s, false
 		}
 		if spanID == "" {
 			s.Session = cmp.Or(s.Session, t.only)
-			return s
+			return s, false
 		}
 	}
-	return s.Or(t.root)
+	return s.Or(t.root), false
 }
 
 // scopeAround is scopeOf for a span that may not have arrived. That has the scope of the root, unless the trace has several users.

@@ -26,6 +26,8 @@ type trace struct {
 	scopes []*Link
 	// answers are the amendments that give calls the output of their parents.
 	answers []*request.Call
+	// outerCalls are the model spans to balance.
+	outerCalls []string
 
 	links     map[string]*Link
 	fragments map[string][]*Fragment
@@ -139,11 +141,17 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
 			}
 		}
 	}
-	before := newTree(t.before)
+	before := newTree(t.before) // without a guess, which may not have been applied
 	for _, id := range slices.Sorted(maps.Keys(t.links)) {
-		if l := t.links[id]; l.Call && !reported[id] && !now.scopeOf(id).Equal(before.scopeOf(id)) {
-			amendments = append(amendments, now.place(&request.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End}))
+		l := t.links[id]
+		if !l.Call || reported[id] || now.scopeOf(id).Equal(before.scopeOf(id)) {
+			continue
 		}
+		c := now.place(&request.Call{Amendment: true, TraceID: t.id, SpanID: id, End: l.End})
+		if before.scopeOf(id).Session == "" && c.SessionKey != "" && now.sessions > 1 {
+			c.ProvisionalKey = t.firstKey()
+		}
+		amendments = append(amendments, c)
 	}
 	for _, c := range t.answers {
 		amendments = append(amendments, now.place(c))

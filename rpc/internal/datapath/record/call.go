@@ -145,7 +145,7 @@ func (r *Result) warnIfInOtherSession(d *txn.Draft, c *request.Prepared, respons
 	if response == nil || c.SessionKey == "" || c.SessionID != "" {
 		return
 	}
-	if c.SeveralUsers { // SeparateUsers follows
+	if c.SeveralUsers || routing.IsMisplaced(d, c) { // SeparateUsers follows
 		return
 	}
 	if response.GetRecording().GetInferred() { // the call counts in its archived session

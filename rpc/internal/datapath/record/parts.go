@@ -192,6 +192,7 @@ func cleared(s *pb.StoredSpan) *pb.StoredSpan {
 	rest.Name = s.Name
 	rest.Model = s.Model
 	rest.ScopeSpanId = ""
+	rest.StatedUsage = nil
 	rest.Warnings = []*pb.Warning{{Reason: "erased", Message: "the content was erased with one of the users of this trace"}}
 	return rest
 }

@@ -48,6 +48,16 @@ func (w *callWriter) continuation(c *request.Prepared, modelCall *pb.ModelCall) 
 	return &matching.Cursor{}, nil
 }
 
+// notePrevious marks a context as partial if one report names the previous call, and log records without it bring the input.
+func (w *callWriter) notePrevious(c *request.Prepared, modelCall *pb.ModelCall) {
+	if c.PreviousCallID == "" || len(c.Messages) > 0 {
+		return
+	}
+	if len(modelCall.Context) == 0 || stored.Entry(w.draft.Node(modelCall.ParentEntryId)).GetProvisional() {
+		modelCall.Partial = true
+	}
+}
+
 // copyConversation is CursorAfter for a response of a closed session. It stores that conversation in the session
 // as if the call had resent it, because a context must survive the archival or deletion of any other session.
 func (w *callWriter) copyConversation(c *request.Prepared, previous *pb.Node) (*matching.Cursor, []*pb.ContextRun) {

@@ -45,6 +45,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if addsInput {
 		promptID = w.storeInput(c, modelCall)
 	}
+	w.notePrevious(c, modelCall)
 	if addsOutput {
 		modelCall.OutputDigest = c.OutputDigest
 	}

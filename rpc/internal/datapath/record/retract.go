@@ -81,6 +81,7 @@ func retract(d *txn.Draft, c *request.Call) {
 	modelCall = n.Recording.Call
 	n.GetResponse().PromptId = ""
 	modelCall.Context = nil
+	modelCall.Partial = false
 	modelCall.Reasoning = nil
 	modelCall.ParentEntryId = ""
 	modelCall.InputDigest = nil

@@ -27,12 +27,14 @@ func countCall(d *txn.Draft, c *request.Call, report *dedup.Report, id string) {
 	}
 }
 
-// countSpan counts a new span if it is an embedding or reranking call.
+// countSpan counts a new span if it is an embedding or reranking call, or states the tokens of other calls.
 func countSpan(d *txn.Draft, s *request.Span, n *pb.Node) {
 	if stored.Span(n).GetTokenUsage() != nil {
 		countOnCommit(d, s.Sender, tally.Recorded, n.Id)
 	} else if s.TokenUsage != nil {
 		countOnCommit(d, s.Sender, tally.Merged, n.Id)
+	} else if stored.Span(n).GetStatedUsage() != nil && !s.OfCall {
+		countOnCommit(d, s.Sender, tally.StatedTotal, n.Id)
 	}
 }
 

@@ -16,19 +16,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// SeparateUsers moves the calls of some amendments out of other users' sessions. It then gives each span of some traces
-// to the user whose calls it is above or beside, or to a session of its own if there are several.
+// SeparateUsers moves the calls of some amendments out of the sessions of other users or keys. It then gives each span of
+// some traces to the user whose calls it is above or beside, or to a session of its own if there are several.
 // It returns the calls that name no user and remain in a user's session.
 func SeparateUsers(t *txn.Txn, amendments []*request.Call, traceIDs []string) (unattributed []recorded.Member, _ error) {
 	for _, c := range amendments {
-		if !c.SeveralUsers {
+		if !c.SeveralUsers && c.ProvisionalKey == "" {
 			continue
 		}
 		moved, err := reassign(t, c)
 		if err != nil {
 			return nil, err
 		}
-		if moved && !slices.Contains(traceIDs, c.TraceID) {
+		if moved && c.SeveralUsers && !slices.Contains(traceIDs, c.TraceID) {
 			traceIDs = append(traceIDs, c.TraceID)
 		}
 	}
@@ -100,6 +100,10 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 			m.Into = into.ID
 		}
 		m.From = moveCall(d, c)
+		if span := d.Newest(recorded.SpanKey(c.TraceID, c.SpanID)); span != nil && m.From != "" && !c.SeveralUsers {
+			transferSpan(d, d.Session(m.From), span, span)
+			d.KeepTogether()
+		}
 	})
 	if err != nil || m.From == "" {
 		return false, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -223,3 +224,10 @@ func (t Trace) Incomplete() (bool, error) {
 
 // MaxTraceResponses bounds the responses of a trace that are searched, newest first.
 const MaxTraceResponses = 1000
+
+// StartsAfter reports whether a span started well after another ended, and so is no part of it even if it is below it.
+// Either time may be zero.
+func StartsAfter(start, end time.Time) bool {
+	const clockSkew = time.Second
+	return !end.IsZero() && start.Sub(end) > clockSkew
+}

@@ -279,6 +279,9 @@ func (d *Draft) KeepsTraces() bool { return d.Snap.System().FeatureLevel >= Trac
 // KeepsReports reports whether the feature level can store the reports of a call.
 func (d *Draft) KeepsReports() bool { return d.Snap.System().FeatureLevel >= ReportLevel }
 
+// Balances reports whether the feature level can store the tokens that a span states.
+func (d *Draft) Balances() bool { return d.Snap.System().FeatureLevel >= BalanceLevel }
+
 // Digests returns the tenant's digester for calls.
 func (d *Draft) Digests() *keyed.Digester {
 	if d.digests == nil {

@@ -29,6 +29,9 @@ const TraceLevel = 3
 // ReportLevel is the feature level of a call's reports and host, and of one-hour cache writes and their price.
 const ReportLevel = 4
 
+// BalanceLevel is the feature level from which a span keeps the tokens that it states.
+const BalanceLevel = 5
+
 // AliasLevel is the feature level of a tenant's attribute names, and of session keys that are matched by their ending.
 const AliasLevel = 4
 
@@ -86,7 +89,8 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	}
 	switch level {
 	case FoldedLevel:
-		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, or a record that the daily totals count already,")
+		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
+			"or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
 			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
@@ -109,6 +113,8 @@ func levelOf(n *pb.Node) uint32 {
 		return DefinitionLevel
 	case c.ArrivedAt != nil, len(r.GetMemory().GetWarnings()) > 0: // only an edited import has the latter
 		return ArrivalLevel
+	case r.GetSpan().GetStatedUsage() != nil:
+		return BalanceLevel
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
 	case r.GetOwnership() != nil:

@@ -63,6 +63,10 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	if err := p.addOwned(st, s); err != nil {
 		return err
 	}
+	if p.isEmpty() && len(s.Marks) > 0 { // the subject has only waiting spans, which count as one record
+		p.addRevision(st.Revision)
+		p.Memories = 1
+	}
 	if err := p.addNearMisses(s, key, value); err != nil {
 		return err
 	}

@@ -39,6 +39,8 @@ var remedies = []struct{ reason, text string }{
 	{withoutContent, "content capture is off, so these calls lack their messages; enable it in the instrumentation, " +
 		"such as with OTEL_INSTRUMENTATION_GENAI_CAPTURE_MESSAGE_CONTENT"},
 	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage"},
+	{unbalanced, "these spans state more tokens than the calls below them, so usage may be wrong; send a model span for each call, " +
+		"or set gen_ai.operation.name to chat on an agent that the provider runs"},
 	{withoutPrice, "report the model's name, and set its price with memory-graph price set"},
 	{"no_answer", "enable the capture of outputs in the instrumentation, and read each stream to its end"},
 	{"cut_by_sender", "raise the SDK's limits, such as OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT and OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"},

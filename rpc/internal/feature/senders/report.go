@@ -20,6 +20,7 @@ const checked = "checked"
 
 // A reporter completes counts from a snapshot, and keeps the first error.
 type reporter struct {
+	snap   *txn.Snapshot
 	view   stored.View
 	prices *usage.Pricer
 	// hasUser caches by session id.
@@ -33,7 +34,7 @@ func report(ctx context.Context, st *txn.Snapshot, rows []*peerpb.SenderCounts) 
 	if err != nil {
 		return nil, err
 	}
-	r := &reporter{view: st.Graph, prices: usage.NewPricer(prices), hasUser: map[string]bool{}}
+	r := &reporter{snap: st, view: st.Graph, prices: usage.NewPricer(prices), hasUser: map[string]bool{}}
 	callsOf := map[string]int{}
 	for _, row := range rows {
 		callsOf[row.Service] += len(row.Calls)
@@ -47,6 +48,7 @@ func report(ctx context.Context, st *txn.Snapshot, rows []*peerpb.SenderCounts) 
 				tally.AddCount(row, outcome, &peerpb.SenderCount{Count: 1, LastSeen: call.Time, Example: &tally.Reference{NodeId: call.NodeId}})
 			}
 		}
+		r.countUnbalanced(row, maxBalanceReads/len(rows))
 		all = append(all, r.sender(row))
 		if err := cmp.Or(r.err, ctx.Err()); err != nil {
 			return nil, err
@@ -65,6 +67,9 @@ func (r *reporter) node(id string) *pb.Node {
 // check returns the outcomes of a stored call, and none for any other node or for nil.
 func (r *reporter) check(n *pb.Node) []string {
 	if stored.Call(n) == nil && stored.Span(n).GetTokenUsage() == nil {
+		return nil
+	}
+	if n.GetResponse() != nil && n.Recording.Inferred { // a total, or a repeat
 		return nil
 	}
 	outcomes := []string{checked}
@@ -147,6 +152,9 @@ func (r *reporter) example(reason string, ref *tally.Reference) *pb.SenderExampl
 	if reason == withoutPrice {
 		model := "model " + cmp.Or(span.GetModel(), stored.Model(n), "unknown")
 		details = []string{strings.TrimSuffix(model+" at "+cmp.Or(call.GetHost(), span.GetHost()), " at ")}
+	}
+	if reason == unbalanced {
+		details = []string{r.describeRemainder(n)}
 	}
 	for _, w := range span.GetWarnings() {
 		if tally.OutcomeOf(w.Reason) == reason {

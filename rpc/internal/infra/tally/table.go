@@ -43,6 +43,7 @@ func (r Rows) addAs(s Sender, from *peerpb.SenderCounts) {
 	to := r.row(s)
 	to.LastSeen = max(to.LastSeen, from.LastSeen)
 	to.Calls = append(to.Calls, from.Calls...)
+	to.Totals = append(to.Totals, from.Totals...)
 	for outcome, count := range from.Counts {
 		AddCount(to, outcome, count)
 	}
@@ -74,11 +75,17 @@ func (r Rows) Sorted() (all []*peerpb.SenderCounts) {
 func (r Rows) trimCalls(slack int) {
 	for _, row := range r {
 		share := min(maxSenderCalls, maxTenantCalls/len(r))
-		if len(row.Calls) > slack*share {
-			slices.SortStableFunc(row.Calls, func(a, b *peerpb.SenderCall) int { return cmp.Compare(a.Time, b.Time) })
-			row.Calls = slices.Clone(row.Calls[len(row.Calls)-share:])
-		}
+		row.Calls = latest(row.Calls, share, slack)
+		row.Totals = latest(row.Totals, share, slack)
 	}
+}
+
+func latest(calls []*peerpb.SenderCall, share, slack int) []*peerpb.SenderCall {
+	if len(calls) <= slack*share {
+		return calls
+	}
+	slices.SortStableFunc(calls, func(a, b *peerpb.SenderCall) int { return cmp.Compare(a.Time, b.Time) })
+	return slices.Clone(calls[len(calls)-share:])
 }
 
 // evict enforces MaxSenders.

@@ -24,6 +24,8 @@ const (
 	MetricPoints    = "metric_points"
 	// OtherSpans are no model calls.
 	OtherSpans = "other_spans"
+	// StatedTotal is a span that states tokens and is no call.
+	StatedTotal = "stated_total"
 	// Tokens is also the reason of a warning.
 	Tokens = "tokens"
 )
@@ -76,6 +78,9 @@ func (t *Tally) AddCall(s Sender, outcome, nodeID string) {
 	AddCount(row, outcome, &peerpb.SenderCount{Count: 1, LastSeen: t.now, Example: &Reference{NodeId: nodeID}})
 	if outcome == Recorded || outcome == Merged {
 		row.Calls = append(row.Calls, &peerpb.SenderCall{NodeId: nodeID, Time: t.now})
+	}
+	if outcome == StatedTotal {
+		row.Totals = append(row.Totals, &peerpb.SenderCall{NodeId: nodeID, Time: t.now})
 	}
 }
 

@@ -42,7 +42,8 @@ func (s *span) call() *request.Call {
 	for _, key := range notParameters {
 		delete(c.Parameters, key)
 	}
-	c.PreviousCallID = cmp.Or(asked.name("previous_response_id"), reply.previousID, sent.whole.name("previous_response_id"))
+	c.PreviousCallID = cmp.Or(
+		a.name("gen_ai.request.previous_response.id"), asked.name(previousMembers...), reply.previousID, sent.whole.name(previousMembers...))
 	c.PromptName, c.PromptVersion = s.managedPrompt(asked, sent.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
 	s.readContent(c, sent, reply)
@@ -62,6 +63,8 @@ func (s *span) call() *request.Call {
 	return c
 }
 
+var previousMembers = []string{"previous_response_id", "previous_interaction_id"}
+
 var modelMembers = []string{"model", "model_name", "modelId", "model_id"}
 
 // finishReasons returns the finish reason of each choice.
@@ -75,6 +78,7 @@ func (s *span) finishReasons() (reasons []string) {
 // notParameters are members that libraries mix into the parameters, but that are content or differ with every call.
 var notParameters = []string{
 	"id", "created_at", "model", "model_name", "messages", "input", "system", "instructions", "tools", "prompt", "previous_response_id",
+	"previous_response.id",
 }
 
 // requested returns the parameters of a call as the library reports them.

@@ -118,6 +118,7 @@ func (s *span) checkInput(c *request.Call, input []message.Message, isRaw bool) 
 	if text, _ := s.value(rawRequest).(string); isCutOff(text) && (isRaw || s.hasValueOfLength(text)) {
 		s.lacks(cutBySender, "the input is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
 	}
+	s.hasRawInput = isRaw
 	s.checkRoles(input)
 	hasCalls := c.PreviousCallID != ""
 	for _, m := range input {
@@ -127,6 +128,16 @@ func (s *span) checkInput(c *request.Call, input []message.Message, isRaw bool) 
 			return
 		}
 	}
+	if !message.PairsTools(input, c.PreviousCallID != "") {
+		s.doubt("the input does not have one result for each tool call")
+	}
+}
+
+// withoutRepeats drops the second copy of a tool result.
+func (s *span) withoutRepeats(input []message.Message) []message.Message {
+	kept := message.WithoutRepeatedResults(input)
+	s.unaligned = s.unaligned || len(kept) < len(input)
+	return kept
 }
 
 // isCutOff reports whether a text is the beginning of a JSON object, or of a list of them.

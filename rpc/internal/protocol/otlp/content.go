@@ -119,7 +119,7 @@ func (s *span) input(c *request.Call, body requestBody, r reply) []message.Messa
 	if !slices.ContainsFunc(input, message.HasContent) { // without content, the roles alone would match every other call
 		return nil
 	}
-	input = s.withSystem(input, system)
+	input = s.withoutRepeats(s.withSystem(input, system))
 	s.checkInput(c, input, isRaw)
 	return input
 }

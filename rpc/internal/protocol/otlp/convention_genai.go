@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // genAI is OpenTelemetry's semantic conventions for generative AI. events.go reads their events.
 var genAI = convention{
+	isRepeat: (*span).isFetch,
 	kinds: []kindAttribute{{key: "gen_ai.operation.name", open: true, values: map[string]kind{
 		"chat": modelSpan, "text_completion": modelSpan, "generate_content": modelSpan, "call_llm": modelSpan, "responses": modelSpan,
 		"completion": modelSpan, "chat.completions": modelSpan, "execute_tool": toolSpan, "invoke_agent": agentSpan,
@@ -40,6 +42,28 @@ var genAI = convention{
 		agentSpanName: {"agent_name"},
 		otherContent:  {"gen_ai.output.messages", "gen_ai.system_instructions", "gen_ai.retrieval.documents"},
 	},
+}
+
+// isFetch reports whether a span retrieves a stored response, which uses no tokens.
+func (s *span) isFetch() bool { return s.attributes["gen_ai.operation.name"] == "fetch_response" }
+
+// fetched returns what a retrieved response adds to its call, which may have run in the background, or nil.
+func (s *span) fetched() *request.Call {
+	if !s.isFetch() || s.failed || s.text(responseID) == "" {
+		return nil
+	}
+	c := s.detached().call()
+	return &request.Call{
+		Amendment: true, CallID: c.CallID, Start: s.start, End: s.end, Output: c.Output, Usage: c.Usage, FinishReason: c.FinishReason,
+	}
+}
+
+// hasErrorType reports whether an operation names an error, and its status does not overrule that.
+func (s *span) hasErrorType() bool {
+	if s.succeeded || isAbsent(s.attributes["error.type"]) {
+		return false
+	}
+	return s.attributes.value("gen_ai.operation.name", "gen_ai.request.model", "gen_ai.tool.name") != nil
 }
 
 // choices reads gen_ai.output.messages, in which each message is one choice. Some libraries send a message for each item

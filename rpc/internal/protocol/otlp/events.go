@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -108,6 +109,7 @@ func newFragment(s *span, body any, repeats map[string]int) (*ingest.Fragment, e
 	id := hex.EncodeToString(sum[:12])
 	repeats[id]++
 	f := &ingest.Fragment{ID: fmt.Sprint(id, repeats[id]), Span: s.id, Service: s.resource.name("service.name"), Time: s.end, Output: s.name == choiceEvent, Messages: messages}
+	f.Incomplete = !f.Output && body != nil && unreadMember(&request.Call{Input: messages}, o) != ""
 	f.Choice, _ = o.count("index")
 	return f, nil
 }

@@ -113,9 +113,17 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 	case "embedding", "reranker":
 		s.countCall(kept.StoredSpan)
 	}
+	rest := s.attributes
 	if withContent {
 		s.unread = s.residue(raw, c, kept.Documents)
 		s.keepContent(kept.StoredSpan, maps.Clone(s.unread))
+		rest = s.unread
+	}
+	if c != nil {
+		s.checkUnread(c, rest)
+		kept.StatedUsage = request.TokenUsage(c.Usage)
+	} else if kept.TokenUsage == nil && !s.isFetch() {
+		kept.StatedUsage = request.TokenUsage(s.detached().usage(reply{}))
 	}
 	kept.Warnings = s.warnings
 	return kept

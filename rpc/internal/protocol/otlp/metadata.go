@@ -21,11 +21,18 @@ func (s *span) template() *request.Template {
 	if len(t.Text) > graph.MaxContentBytes {
 		s.warn(cutByServer, "the template was left out: it has more than %d bytes", graph.MaxContentBytes)
 	}
-	if t.Text == "" || len(t.Text) > graph.MaxContentBytes {
+	values := object(a.below("gen_ai.prompt.variable."))
+	if t.Text != "" {
+		t.Version = s.short("the template's version", a.text("llm.prompt_template.version"))
+	} else if len(values) > 0 {
+		t.Name, t.Version = s.managedPrompt()
+	}
+	if t.Text == "" && !t.NamesPrompt() || len(t.Text) > graph.MaxContentBytes {
 		return nil
 	}
-	t.Version = s.short("the template's version", a.text("llm.prompt_template.version"))
-	values := a.object("llm.prompt_template.variables")
+	if len(values) == 0 {
+		values = a.object("llm.prompt_template.variables")
+	}
 	if len(values) > graph.MaxTemplateVariables {
 		s.warn(cutByServer, "the template's variables were left out: there are more than %d", graph.MaxTemplateVariables)
 		return t

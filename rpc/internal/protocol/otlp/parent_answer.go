@@ -19,7 +19,7 @@ func (s *span) mayAnswer() bool {
 
 // answer returns the model's reply that a span has. Bare text counts only on an agent: a chain may have rewritten it.
 func (s *span) answer() []message.Message {
-	s = &span{attributes: s.attributes, events: s.events, bodies: map[string]any{}} // the span's warnings are final
+	s = s.detached()
 	if messages := s.gather(false).answer; messages != nil {
 		return messages
 	}

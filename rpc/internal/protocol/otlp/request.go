@@ -230,6 +230,8 @@ func (r *Request) addSpan(got reading) {
 		r.batch.AddExecutions(s.traceID, unpairedResults(got.call)...)
 	} else if got.execution != nil {
 		r.batch.AddExecutions(s.traceID, got.execution)
+	} else if c := s.fetched(); c != nil {
+		r.batch.AddCall(c)
 	}
 	for i, w := range s.warnings {
 		// The invocation has the whole of what a tool span cuts.
@@ -328,6 +330,7 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
 			s.failed = s.attributes["error.type"] != nil
 			c := s.call()
+			s.checkUnread(c, s.attributes)
 			c.Labels = s.labels(true)
 			c.Instrumentation = r.counter.sender.Instrumentation
 			r.batch.AddCall(c)

@@ -99,7 +99,7 @@ func (s *span) useFoundInput(c *request.Call) {
 		system = list
 	}
 	c.Input = s.withSystem(input, system)
-	c.PreviousCallID = cmp.Or(c.PreviousCallID, e.request.name("previous_response_id"), e.reply.previousID)
+	c.PreviousCallID = cmp.Or(c.PreviousCallID, e.request.name(previousMembers...), e.reply.previousID)
 	if c.Tools == nil {
 		c.Tools = toolsOf(e.request)
 	}

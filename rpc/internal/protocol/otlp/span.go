@@ -45,6 +45,8 @@ type span struct {
 	toolTexts []string
 	// unaligned: the raw request does not have the same messages as the convention's attributes.
 	unaligned bool
+	// hasRawInput: the input was read from the raw request.
+	hasRawInput bool
 	// unread is what the span keeps of its attributes, or nil if it keeps no content.
 	unread object
 	// otherEvents are the events that no convention has as messages.
@@ -76,7 +78,7 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		isServer:  raw.GetKind() == tracepb.Span_SPAN_KIND_SERVER,
 		succeeded: raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_OK,
 	}
-	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR"
+	s.failed = raw.GetStatus().GetCode() == tracepb.Status_STATUS_CODE_ERROR || s.attributes["langfuse.observation.level"] == "ERROR" || s.hasErrorType()
 	for _, e := range raw.GetEvents() {
 		switch name := e.GetName(); {
 		case name == detailsEvent, name == "gen_ai.content.prompt", name == "gen_ai.content.completion":
@@ -105,6 +107,11 @@ func newSpan(raw *tracepb.Span, resource object) *span {
 		}
 	}
 	return s
+}
+
+// detached returns a copy for a reading whose warnings do not count.
+func (s *span) detached() *span {
+	return &span{attributes: s.attributes, events: s.events, bodies: map[string]any{}}
 }
 
 // body is [object.decoded] for an attribute that the residue needs again.

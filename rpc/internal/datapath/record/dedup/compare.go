@@ -106,7 +106,7 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 	candidates, overflow := r.candidates(d, s)
 	for _, n := range candidates {
 		isNoOtherCall := n.GetResponse() == nil || n.Id == known.GetId() || n.Recording.GetInferred()
-		if isNoOtherCall || reportOf(n, c) != nil {
+		if isNoOtherCall || reportOf(n, c) != nil || areTotalAndStep(d, c, n) {
 			continue
 		}
 		reports := stored.Call(n).GetReports()

@@ -51,7 +51,7 @@ func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 			if isExact {
 				consistent = consistent && !hasOtherID(n, byID)
 			} else {
-				consistent = consistent && !contradicts(d, c, n)
+				consistent = consistent && !contradicts(d, c, n) && !areTotalAndStep(d, c, n)
 			}
 			if consistent || isResent(c, n) {
 				return n
@@ -80,7 +80,10 @@ func findNested(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	}
 	same := func(n *pb.Node) bool {
 		isCandidate := n.GetResponse() != nil && n.Recording.Call != nil && routing.MayShare(d, c, own, n.SessionId)
-		return isCandidate && agrees(c, n) && !isPairedElsewhere(c, n)
+		if !isCandidate {
+			return false
+		}
+		return agrees(c, n) && !isPairedElsewhere(c, n) && !areTotalAndStep(d, c, n)
 	}
 	if c.ParentSpanID != "" {
 		if n := d.Newest(c.ChoiceKey(c.ParentSpanID)); same(n) && !stored.HasKey(n, ChildKey(c, c.ParentSpanID)) {

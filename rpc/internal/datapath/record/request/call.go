@@ -41,6 +41,8 @@ type Call struct {
 	Instrumentation string
 	// SeveralUsers says that the trace names more than one user. record.SeparateUsers must follow the batch.
 	SeveralUsers bool
+	// ProvisionalKey is the session key that the call of an amendment may have taken while its ancestors were missing.
+	ProvisionalKey string
 	// Assembled marks an input that was put together from log records, of which some may still be missing.
 	Assembled bool
 	// Input is the whole input or none of it, system messages included. Both lists must be merged ([message.Merge]).
@@ -151,4 +153,15 @@ type Span struct {
 	Update *Update
 	// Sender is whom an embedding or reranking call is counted for.
 	Sender tally.Sender
+}
+
+// TokenUsage returns the stored form of token counts, or nil if there are none.
+func TokenUsage(u *message.Usage) *pb.TokenUsage {
+	if u == nil || u.Prompt+u.Completion == 0 {
+		return nil
+	}
+	return &pb.TokenUsage{
+		PromptTokens: u.Prompt, CompletionTokens: u.Completion, TotalTokens: u.Prompt + u.Completion,
+		CachedTokens: u.Cached, CacheCreationTokens: u.CacheCreation, ReasoningTokens: u.Reasoning,
+	}
 }

@@ -94,6 +94,9 @@ func (u *Update) Merge(kept, sent *pb.StoredSpan) {
 	if kept.TokenUsage != nil && u.Wins(kept, recorded.ObservationPrefix+"usage_details") {
 		kept.TokenUsage = cmp.Or(sent.TokenUsage, &pb.TokenUsage{PromptTokens: u.InputTokens, TotalTokens: u.InputTokens})
 	}
+	if sent.StatedUsage != nil && (kept.StatedUsage == nil || u.Wins(kept, recorded.ObservationPrefix+"usage_details")) {
+		kept.StatedUsage = sent.StatedUsage
+	}
 	kept.Labels = labels.Stored()
 	kept.ScopeSpanId = cmp.Or(kept.ScopeSpanId, sent.ScopeSpanId)
 	attributes := map[string]string{}

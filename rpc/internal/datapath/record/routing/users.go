@@ -36,12 +36,17 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 	return d.UsersOf(sessionID).Differ(d.Snap.Digester().Users(c.SessionMetadata, nil))
 }
 
-// IsMisplaced reports whether a call joined another user's session by its trace, before its own user was known.
+// IsMisplaced reports whether a call joined the session of another user or key by its trace, before its own was known.
 func IsMisplaced(d *txn.Draft, c *request.Prepared) bool {
-	if !c.SeveralUsers {
+	if !c.SeveralUsers && c.ProvisionalKey == "" {
 		return false
 	}
 	in := d.Session(d.Newest(c.ChoiceKey(c.SpanID)).GetSessionId())
 	canLeave := in != nil && !in.Held && !in.Foreign
-	return canLeave && !HasSessionKey(d, in, c) && NamesOtherUser(d, in.ID, c)
+	if !canLeave || HasSessionKey(d, in, c) {
+		return false
+	}
+	provisional := &request.Prepared{SessionKeys: d.Digests().SessionKeys(c.ProvisionalKey)}
+	hasOtherUser := c.SeveralUsers && NamesOtherUser(d, in.ID, c)
+	return hasOtherUser || in.Active && HasSessionKey(d, in, provisional)
 }

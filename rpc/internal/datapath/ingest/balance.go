@@ -1,0 +1,69 @@
+package ingest
+
+// This file keeps a model span from counting the tokens of the calls below it again.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/toolcalls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// findOuterCalls sets the model spans that have a span below them, if either is the request's. They are innermost first.
+func (t *trace) findOuterCalls(d *txn.Draft) {
+	heights := map[string]int{}
+	for id := range t.own {
+		own := t.links[id]
+		if own.Call && d.IsIndexed(recorded.BelowKey(t.id, id)) {
+			heights[id] = max(heights[id], 0)
+		}
+		above := t.links[own.Parent]
+		for height := 1; above != nil && height < maxAncestors; height++ {
+			if above.Call && !recorded.StartsAfter(own.Start, above.End) {
+				heights[above.Span] = max(heights[above.Span], height)
+			}
+			above = t.links[above.Parent]
+		}
+	}
+	t.outerCalls = slices.SortedFunc(maps.Keys(heights), func(a, b string) int {
+		return cmp.Or(heights[a]-heights[b], strings.Compare(a, b))
+	})
+}
+
+// balance settles the model spans that have calls below them.
+func (r *round) balance() error {
+	type outerCall struct{ traceID, spanID string }
+	var all []outerCall
+	for _, t := range r.batch.order {
+		for _, id := range t.outerCalls {
+			all = append(all, outerCall{t.id, id})
+		}
+	}
+	const spansAtOnce = 32
+	for some := range slices.Chunk(all, spansAtOnce) {
+		err := txn.RunDraft(r.txn, func(d *txn.Draft) {
+			for _, c := range some {
+				settle(d, dedup.BalanceOf(d, c.traceID, c.spanID))
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settle also gives the call that counts the tool runs that were joined with its wrapper. b may be nil.
+func settle(d *txn.Draft, b *dedup.Balance) {
+	if b == nil {
+		return
+	}
+	if repeated := b.Settle(); repeated != nil {
+		toolcalls.CarryExecutions(d, repeated, b.Response)
+	}
+}

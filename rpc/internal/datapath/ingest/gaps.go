@@ -1,0 +1,108 @@
+package ingest
+
+// This file gives a span whose chain of parents has a gap the only user and session key of its trace.
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+)
+
+// A guess is the only user and the only session key of a trace. Each is empty if there are none or several.
+type guess struct {
+	user, session string
+	// hasRoot is true once the root has arrived, and rootHasUser if that names the user.
+	hasRoot, rootHasUser bool
+	// until is the end of the last span that names a user or a key.
+	until time.Time
+}
+
+// treeOf returns the tree of some links. It guesses only if the spans are kept, which a correction needs.
+func (t *trace) treeOf(links map[string]*Link) tree {
+	all := newTree(links)
+	if !t.keeps || all.users > 1 {
+		return all
+	}
+	g := guess{session: all.only}
+	for id, l := range links {
+		if l.Parent == "" {
+			g.hasRoot = true
+			g.rootHasUser = g.rootHasUser || l.User != ""
+		}
+		if l.User != "" && g.user == "" {
+			g.user = all.scopeOf(id).User
+		}
+		if l.Session+l.User != "" && l.End.After(g.until) {
+			g.until = l.End
+		}
+	}
+	all.guess = g
+	return all
+}
+
+// complete adds the guess to the scope of a span below a gap.
+func (g guess) complete(s Scope, l *Link) Scope {
+	// Parents are sent after their children, so in a running trace this is most likely the next conversation.
+	if !g.hasRoot && l.End.After(g.until) {
+		return s
+	}
+	// A session keeps its first user, and a call cannot leave the session that it names.
+	if s.Session == "" || g.rootHasUser {
+		s.User = cmp.Or(s.User, g.user)
+	}
+	s.Session = cmp.Or(s.Session, g.session)
+	return s
+}
+
+// loadAcrossGaps adds the kept spans to which the request's spans give a guess, or else the root that their own guess needs.
+func (t *trace) loadAcrossGaps(kept recorded.Trace, now tree) error {
+	if now.guess.user+now.guess.session == "" {
+		return nil
+	}
+	bringsRoot := false
+	needsRoot := false
+	for id := range t.own {
+		s, hasGap := now.statedScope(id)
+		lacksUser := s.User == "" && now.guess.user != ""
+		lacksKey := s.Session == "" && now.guess.session != ""
+		needsRoot = needsRoot || hasGap && (lacksUser || lacksKey)
+		bringsRoot = bringsRoot || t.links[id].Parent == "" && id != rootID(t.id)
+	}
+	switch {
+	case bringsRoot, now.sessions <= 1 && t.bringsScope():
+		return t.loadAll(kept)
+	case needsRoot:
+		return t.addKept(kept.Below(""), 1, nil)
+	}
+	return nil
+}
+
+// loadAll adds all kept spans. It reads none if the index has no more than are known.
+func (t *trace) loadAll(kept recorded.Trace) error {
+	known := len(t.links) - len(t.spans)
+	for _, err := range kept.View.Lookup(0, recorded.TraceSpansKey(t.id)) {
+		if err != nil {
+			return err
+		}
+		known--
+		if known < 0 {
+			return t.addKept(kept.Spans(""), -1, nil)
+		}
+	}
+	return nil
+}
+
+// bringsScope reports whether a span of the request is the first with its session key and user.
+func (t *trace) bringsScope() bool {
+	return slices.ContainsFunc(t.scopes, func(l *Link) bool { return t.own[l.Span] }) || len(t.newScopes()) > 0
+}
+
+// firstKey returns the session key that has waited longest. No other can have been the only one.
+func (t *trace) firstKey() (key string) {
+	for _, l := range t.scopes {
+		key = cmp.Or(key, l.Session)
+	}
+	return key
+}
