@@ -114,7 +114,7 @@ var kinds = []*Kind{{
 }, {
 	Type: MemoryType, Owner: Standalone, Subjects: OwnAndSources, Screening: AsMemory,
 	Text:        paths("recording.memory.{namespace,key,text,json,metadata}"),
-	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by} recording.{lost_keys,ownership.users}"),
+	Identifiers: paths("recording.memory.{id,source_ids,session_ids,supersedes,superseded_by,warnings} recording.{lost_keys,ownership.users}"),
 	Opaque:      paths("recording.{subject_digests,source_digests,ownership.reader_digests}"),
 	Searched: []NamedText{
 		{"content", "recording.memory.text"}, {"content", "recording.memory.json"}, {"key", "recording.memory.key"},
