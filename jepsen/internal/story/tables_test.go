@@ -30,11 +30,6 @@ func readTableSums(w *world) {
 	usage := slices.DeleteFunc(w.get("/v1/usage?group_by=session").list("rows"), func(r object) bool { return r.text("group.session") == "" })
 	for _, name := range []string{"calls", "traces", "spans"} {
 		rows := w.tableByArrival(name)
-		if name == "spans" { // both spans of a call that two instrumentations report have its tokens, and one has its cost
-			priced := groupBy(groupBy(rows, hasCost)[true], member("response_id"))
-			delete(priced, "")
-			rows = slices.DeleteFunc(rows, func(r object) bool { return !hasCost(r) && priced[r.text("response_id")] != nil })
-		}
 		w.fields(nil, name+"-table-sum", "usage", sumColumns(rows), sumColumns(usage))
 		got := w.byOwner(rows, "session_id")
 		for _, s := range w.in() {
@@ -58,8 +53,6 @@ func readTableSums(w *world) {
 		w.fields(s, "scores-table-sum", "usage", sum, object{"count": count})
 	}
 }
-
-func hasCost(row object) bool { return row.at("cost") != nil }
 
 func sumScores(rows []object) object {
 	total := 0.0

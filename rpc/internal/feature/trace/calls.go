@@ -115,7 +115,11 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 		return err
 	}
 	if !isDerived {
-		if repeats, err := p.repeatsCall(s, stored.Call(call.Node)); err != nil || repeats {
+		repeats, err := p.repeatsCall(s, stored.Call(call.Node))
+		if repeats && p.isTable {
+			span.TokenUsage = nil
+		}
+		if err != nil || repeats {
 			return err
 		}
 	}

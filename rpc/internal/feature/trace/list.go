@@ -34,7 +34,7 @@ func (s *Service) ListSpans(ctx context.Context, req *pb.ListSpansRequest) (repl
 	}
 	if byTime && req.SpanId == "" {
 		err = s.Index.ReadLocal(ctx, func(st *txn.Snapshot, r *usage.Reader) (err error) {
-			p := &page{state: st}
+			p := &page{state: st, isTable: true}
 			if req.WithContent {
 				p.texts = &stored.SpanReader{Read: stored.In(st.Graph)}
 			}

@@ -148,6 +148,8 @@ type page struct {
 	// facts and prices are nil until a span needs them.
 	facts  *facts.View
 	prices *usage.Pricer
+	// isTable says that readers add up the spans, so only one span of a call has its tokens.
+	isTable bool
 	// texts is nil if the spans are returned without their content.
 	texts *stored.SpanReader
 	// size is the page size, 0 for as many as fit. bytes is the size of the reply so far.
