@@ -20,11 +20,22 @@ var surveyLabels = []string{"shared", "shared", "defined", "My name is Responden
 func (w *world) importSurvey() {
 	at := w.epoch.Add(time.Hour).Format(time.RFC3339)
 	rows := "session_id,user_id,role,content,created_at,model\n"
-	for i := range surveyLabels {
+	for i := range len(surveyLabels) - 1 {
 		rows += fmt.Sprintf("survey%[1]d,respondent%[1]d,user,Hello,%[2]s,\n", i, at)
 		rows += fmt.Sprintf("survey%[1]d,respondent%[1]d,assistant,How was it?,%[2]s,%[3]s\n", i, at, surveyModel)
 	}
 	w.command("import", "--strict", w.tempFile("survey.csv", rows))
+
+	// The last respondent's chat has one more message in each file, which changes the ids that the importer derives.
+	messages := []object{
+		{"role": "user", "content": "Hello", "created_at": at},
+		{"role": "assistant", "content": "How was it?", "created_at": at, "model": surveyModel},
+	}
+	for i := range w.steps {
+		messages = append(messages, object{"role": "user", "content": fmt.Sprint("Remark ", i), "created_at": at})
+	}
+	chat := object{"conversation_id": "grown-survey", "user_id": "last-respondent", "messages": messages}
+	w.command("import", "--strict", w.tempFile("survey.json", encode(chat)))
 }
 
 func (w *world) surveyCalls() []object { return w.get("/v1/calls?model=" + surveyModel).list("calls") }

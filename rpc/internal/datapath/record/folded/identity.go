@@ -44,6 +44,7 @@ func identify(d *txn.Draft, n *pb.Node) *identity {
 		r := n.GetResponse()
 		i.addNodeID(n, fmt.Sprint(r.GetTokenUsage().GetPromptTokens(), r.GetTokenUsage().GetCompletionTokens()), r.GetContent())
 		i.addCall(n)
+		i.addChatAnswer(n)
 	case stored.ToolType:
 		i.addNodeID(n, n.GetToolInvocation().GetToolName(), n.GetToolInvocation().GetParameters())
 		i.addToolCall(n)
@@ -73,6 +74,28 @@ func (i *identity) addNodeID(n *pb.Node, summary, text string) {
 		i.keepAndSeek("node and time", n.Id, summary, strconv.FormatInt(at, 10))
 	} else {
 		i.seek("node without text", n.Id, summary)
+	}
+}
+
+// addChatAnswer identifies an answer of a chat file by its conversation, because its node id changes when the file grows.
+func (i *identity) addChatAnswer(n *pb.Node) {
+	if stored.Call(n) != nil {
+		return
+	}
+	session := i.draft.Node(n.SessionId).GetSession()
+	r := n.GetResponse()
+	at := ""
+	if r.GetTimestamp() != nil && !r.Timestamp.AsTime().Equal(n.CreatedAt.AsTime()) {
+		at = strconv.FormatInt(r.Timestamp.AsTime().UnixNano(), 10)
+	}
+	for _, mark := range recorded.ConversationMarks(i.draft.Snap.Digester(), session.GetMetadata()) {
+		if !stored.IsArchived(n) {
+			i.keepAndSeek("chat texts", string(mark), at, i.draft.Node(r.GetPromptId()).GetPrompt().GetContent(), r.GetContent())
+		}
+		hasOwnTime := at != "" && !r.Timestamp.AsTime().Equal(session.CreatedAt.AsTime())
+		if hasOwnTime {
+			i.keepAndSeek("chat time", string(mark), at, strconv.FormatInt(r.TokenUsage.GetTotalTokens(), 10))
+		}
 	}
 }
 
