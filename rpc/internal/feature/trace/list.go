@@ -110,7 +110,7 @@ func listByArrival(ctx context.Context, st *txn.Snapshot, req *pb.ListSpansReque
 	if err != nil {
 		return nil, err
 	}
-	p := &page{state: st}
+	p := &page{state: st, isTable: true}
 	spans := txn.NewPage[*pb.Span](ctx, cmp.Or(int(req.PageSize), txn.DefaultLimit))
 	walk := graph.Walk{Session: session.Position, Type: stored.SpanType}
 	if cursor.Place != nil { // of the spans that tie with the cursor, the first was archived last
