@@ -20,13 +20,10 @@ type returner struct {
 	sent map[string]bool
 }
 
-// returningConversations returns a copy of each conversation of the first step, with ids that leave space for more turns.
-func (w *world) returningConversations() []Conversation {
-	if len(w.story.Steps) == 0 {
-		return nil
-	}
-	return each(w.story.Steps[0].Conversations, func(c Conversation) Conversation {
-		offset := 7000 + c.ID
+// returningConversations returns a copy of each conversation of a step, with ids that leave space for more turns.
+func returningConversations(step Step) []Conversation {
+	return each(step.Conversations, func(c Conversation) Conversation {
+		offset := 7000 + 3*c.ID
 		c.ID += offset
 		c.Turns = each(c.Turns, func(t Turn) Turn {
 			// A failed RecordCall has no id, and another cluster cannot recognize its keyed digest after an import.
@@ -37,8 +34,8 @@ func (w *world) returningConversations() []Conversation {
 	})
 }
 
-func (w *world) startReturners() {
-	for _, c := range w.returningConversations() {
+func (w *world) startReturners(step Step) {
+	for _, c := range returningConversations(step) {
 		way := waysIn[slices.IndexFunc(waysIn, func(way wayIn) bool { return way.name == c.Way })]
 		r := &returner{session: &session{Session: NewSession(c, w.epoch), lacks: way.lacks}, way: way, sent: map[string]bool{}}
 		if r.parts()[0].via != viaFile {
@@ -59,9 +56,6 @@ func (r *returner) parts() []part {
 
 // comeBack sends the new turn of each returner, whose input has the history, and then the whole conversation again.
 func (w *world) comeBack() {
-	if w.steps == 1 {
-		w.startReturners()
-	}
 	for _, r := range w.returners {
 		if r.State == Erased {
 			continue

@@ -98,8 +98,10 @@ func (w *world) setPrices() {
 			models = append(models, NewSession(c, w.epoch).Model)
 		}
 	}
-	for _, c := range w.returningConversations() {
-		models = append(models, NewSession(c, w.epoch).Model)
+	for _, step := range w.story.Steps {
+		for _, c := range returningConversations(step) {
+			models = append(models, NewSession(c, w.epoch).Model)
+		}
 	}
 	w.post("/v1/prices", object{"prices": each(models, func(model string) object {
 		return object{"model": model, "input": InputPrice, "cached_input": CachedPrice, "output": OutputPrice}
@@ -126,6 +128,7 @@ func (w *world) step(step Step) {
 		w.annotate(s)
 		w.sessions = append(w.sessions, s)
 	}
+	w.startReturners(step)
 	w.comeBack()
 	w.share()
 	w.importChatFiles()
