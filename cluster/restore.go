@@ -56,7 +56,10 @@ type Restored struct {
 // Run creates the data directory of the only voter of a new cluster. The graph and its keys are the source's, the
 // cluster id and epoch (Lineage) are new, and revisions start above all of the source's. No node starts in the
 // directory until it is complete, and a failure leaves it empty.
-func (r Restore) Run() (done Restored, err error) {
+func (r Restore) Run() (done Restored, err error) { return r.run("BackupRestore") }
+
+// run is Run with the method that the audit log records.
+func (r Restore) run(method string) (done Restored, err error) {
 	folder := identity.Folder(r.Folder)
 	if err := errors.Join(identity.CheckEmpty(folder), os.MkdirAll(r.Folder, 0o700)); err != nil {
 		return done, fmt.Errorf("restore: %w", err)
@@ -69,7 +72,7 @@ func (r Restore) Run() (done Restored, err error) {
 	if err := identity.BeginRestore(folder); err != nil {
 		return done, fmt.Errorf("restore: %w", err)
 	}
-	if done, err = r.into(folder); err != nil {
+	if done, err = r.into(folder, method); err != nil {
 		return done, errors.Join(fmt.Errorf("restore: %w", err), identity.AbandonRestore(folder))
 	}
 	return done, identity.EndRestore(folder)
@@ -82,7 +85,7 @@ func (r Restore) now() time.Time {
 	return r.Clock()
 }
 
-func (r Restore) into(folder identity.Folder) (done Restored, err error) {
+func (r Restore) into(folder identity.Folder, method string) (done Restored, err error) {
 	meta, err := identity.New{Name: r.Name, Random: r.Random, Created: r.now(), CreatedBy: r.Version}.Make()
 	if err != nil {
 		return done, err
@@ -91,7 +94,7 @@ func (r Restore) into(folder identity.Folder) (done Restored, err error) {
 	if err := folder.Make(); err != nil {
 		return done, err
 	}
-	if done, err = r.rows(folder, meta); err != nil {
+	if done, err = r.rows(folder, meta, method); err != nil {
 		return done, err
 	}
 	if err := restoredLog(folder, done.System); err != nil {
@@ -102,7 +105,7 @@ func (r Restore) into(folder identity.Folder) (done Restored, err error) {
 }
 
 // rows loads the backup into the store and assigns the store to the new cluster.
-func (r Restore) rows(folder identity.Folder, meta identity.Meta) (done Restored, err error) {
+func (r Restore) rows(folder identity.Folder, meta identity.Meta, method string) (done Restored, err error) {
 	rows, err := store.OpenPebble(folder.Store(), r.Store)
 	if err != nil {
 		return done, err
@@ -123,7 +126,7 @@ func (r Restore) rows(folder identity.Folder, meta identity.Meta) (done Restored
 		return done, fmt.Errorf("revision %d of the source is too high to start a new cluster above it", issued)
 	}
 	batch := rows.Begin()
-	if err := fsm.AuditNewCluster(batch, "BackupRestore", meta.NodeID, r.now()); err != nil {
+	if err := fsm.AuditNewCluster(batch, method, meta.NodeID, r.now()); err != nil {
 		batch.Discard()
 		return done, err
 	}

@@ -136,7 +136,8 @@ func (n *Node) checkStorage(f storage) error {
 }
 
 // corruptionRemedy is the advice for a data directory that cannot be repaired from its own contents.
-const corruptionRemedy = "start with an empty data directory and --join if other nodes have the data, otherwise restore a backup"
+const corruptionRemedy = "start with an empty data directory and --join if other nodes have the data, otherwise restore a backup " +
+	"or copy what is readable of a single node with `memory-graph check --data-dir OLD --salvage NEW`"
 
 // checkLastIndexes compares the ends of the log and the store with the indexes in the stable store, because corruption
 // at the end of either looks like a shorter file. A store that went back is repaired by replaying the log. A log that

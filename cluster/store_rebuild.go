@@ -15,7 +15,7 @@ import (
 // A corrupt store is rebuilt from the log if the log still starts at index 1. The node keeps its id, because the log
 // holds everything it acknowledged (docs/DECISIONS.md, D21). The corrupt store is moved aside and kept. If the log
 // starts later, a member starts on a placeholder and refills it (store_refill.go); a single node refuses to start and
-// leaves the data directory unchanged. The log and the vote are never rebuilt.
+// leaves the data directory unchanged for a salvage (salvage.go). The log and the vote are never rebuilt.
 
 // openOrRebuildStore opens the store. In place of a corrupt one it returns an empty store or a placeholder.
 func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32, fresh bool) (*store.Store, error) {
@@ -25,7 +25,11 @@ func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32
 	}
 	saved := dir.SnapshotPosition(lineage)
 	at := store.System{Applied: saved.Index, Term: saved.Term, ConfigIndex: saved.ConfigIndex, Config: saved.Config}
-	st, err := n.openStore(dir)
+	open := n.openOrRepairStore
+	if fresh || n.hadReplicas(at) {
+		open = n.openStore
+	}
+	st, err := open(dir)
 	if err == nil {
 		sys := st.System()
 		if sys.Applied >= at.Applied {
@@ -50,6 +54,29 @@ func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32
 		return store.OpenPlaceholder(dir.Store(), n.storeOptions(), at)
 	}
 	return n.rebuildStore(dir, f, err)
+}
+
+// openOrRepairStore opens a single node's store. If only derived rows are corrupt, it drops them so that they are rebuilt.
+func (n *Node) openOrRepairStore(dir identity.Folder) (*store.Store, error) {
+	noted, err := dir.Damage()
+	if err != nil {
+		return nil, err
+	}
+	if noted == "" {
+		st, err := n.openStore(dir)
+		if !errors.Is(err, store.ErrDamaged) {
+			return st, err
+		}
+	}
+	dropped, err := store.DropCorruptDerived(dir.Store(), n.config.Store)
+	if err != nil {
+		return nil, err
+	}
+	if dropped {
+		n.logger.Warn("derived indexes were corrupt: rebuilding them from the records, which are intact")
+		n.life.corruption.Store(nil)
+	}
+	return n.openStore(dir)
 }
 
 // verifyIfMarked verifies a store that was reported corrupt before the restart.

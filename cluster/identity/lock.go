@@ -27,18 +27,39 @@ func Acquire(f Folder) (*Lock, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		holder := holder(file)
-		return nil, errors.Join(fmt.Errorf("%s%s: stop it or choose another directory: %w", f, holder, ErrLocked), file.Close())
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("lock data directory %s: %w", f, err), file.Close())
+	if err := flock(f, file); err != nil {
+		return nil, errors.Join(err, file.Close())
 	}
 	if err := errors.Join(file.Truncate(0), writePID(file)); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock data directory %s: %w", f, err), file.Close())
 	}
 	return &Lock{file: file}, nil
+}
+
+// LockUnchanged is like Acquire, but writes nothing. A directory without a lock file is not in use, and stays unlocked.
+func LockUnchanged(f Folder) (unlock func() error, err error) {
+	file, err := os.Open(filepath.Join(string(f), LockName))
+	if errors.Is(err, os.ErrNotExist) {
+		return func() error { return nil }, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("lock data directory: %w", err)
+	}
+	if err := flock(f, file); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file.Close, nil
+}
+
+func flock(f Folder, file *os.File) error {
+	err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return fmt.Errorf("%s%s: stop it or choose another directory: %w", f, holder(file), ErrLocked)
+	}
+	if err != nil {
+		return fmt.Errorf("lock data directory %s: %w", f, err)
+	}
+	return nil
 }
 
 // Release unlocks the directory. It keeps the lock file: deleting it would let two processes lock different files of

@@ -15,5 +15,11 @@ func Acquire(Folder) (*Lock, error) {
 	return nil, errors.New("this platform has no file locks: run in memory")
 }
 
+// LockUnchanged always fails, like Acquire.
+func LockUnchanged(f Folder) (unlock func() error, err error) {
+	_, err = Acquire(f)
+	return nil, err
+}
+
 // Release does nothing on this platform.
 func (*Lock) Release() error { return nil }

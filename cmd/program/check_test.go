@@ -41,6 +41,21 @@ func TestCheckOfAFolderThatIsWhole(t *testing.T) {
 	}
 }
 
+func TestSalvageOfAWholeFolderLosesNothing(t *testing.T) {
+	args := []string{"check", "--data-dir", sampleFolder(t), "--salvage", t.TempDir(), "-o", "json"}
+	r := execute(t, "", args...)
+	var got operate.SalvageResult
+	if err := json.Unmarshal([]byte(r.out), &got); err != nil || r.code != exitOK {
+		t.Fatalf("%v, %+v", err, r)
+	}
+	if got.Incomplete || len(got.Records)+len(got.Warnings) > 0 || got.Copy.Rows.Nodes < 10 {
+		t.Errorf("%+v", got)
+	}
+	if r := execute(t, "", args...); r.code != exitUsage || !strings.Contains(r.err, "nothing was salvaged") {
+		t.Errorf("into a directory that has data: %+v", r)
+	}
+}
+
 func TestCheckTakesTheFolderFromTheEnvironment(t *testing.T) {
 	var out, errs bytes.Buffer
 	p := surroundings(map[string]string{"DB_PATH": sampleFolder(t)}, &out, &errs)

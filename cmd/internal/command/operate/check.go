@@ -19,6 +19,7 @@ import (
 // checkFlags are what the command's flags are read into.
 type checkFlags struct {
 	dataDir, scratch string
+	salvage          string
 	keys             *keyring.Keyring
 	replay           bool
 	most             int
@@ -40,10 +41,15 @@ The server must be stopped.
 With --replay it also applies the log to an empty store, compares the resulting digest with the stored one,
 and checks the state that the server would start with. This requires a log that has not been compacted yet.
 
+With --salvage it copies all that is readable of a corrupt single node into a new directory, applies the rest of
+the log, names the sessions that are lost or partial, and checks the copy instead. The original stays unchanged.
+If holds, policies, keys or tombstones may be lost, it warns and pauses retention.
+
 Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is in use, is not a data
 directory, or needs an encryption key that was not given).`,
 		Example: `  memory-graph check --data-dir ./data
-  memory-graph check --data-dir ./data --replay -o json`,
+  memory-graph check --data-dir ./data --replay -o json
+  memory-graph check --data-dir ./data --salvage ./salvaged`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
@@ -55,7 +61,9 @@ directory, or needs an encryption key that was not given).`,
 	cmd.Flags().BoolVar(&f.replay, "replay", false, "also apply the log to an empty store, and compare the result")
 	cmd.Flags().StringVar(&f.scratch, "scratch", "", "directory for the --replay store, which is about as large as the data (default: the temporary directory)")
 	cmd.Flags().IntVar(&f.most, "max-findings", defaultFindings, "maximum number of findings to print; all are counted")
-	keys.add(cmd, "to decrypt the data directory")
+	cmd.Flags().StringVar(&f.salvage, "salvage", "", "copy what is readable into this new data directory; needs twice the data's size")
+	keys.add(cmd, "to decrypt the data directory, and to encrypt that of --salvage")
+	_ = cmd.MarkFlagDirname("salvage")
 	_ = cmd.MarkFlagDirname("data-dir")
 	_ = cmd.MarkFlagDirname("scratch")
 	return p.Printing(cmd, func(_ []string, out *render.Printer) (err error) {
@@ -68,7 +76,16 @@ directory, or needs an encryption key that was not given).`,
 		if f.keys, err = keys.read(p.Getenv); err != nil {
 			return err
 		}
+		if cmd.Flags().Changed("salvage") && f.salvage == "" {
+			return cli.Usagef("--salvage needs the path of a new data directory")
+		}
+		if f.salvage != "" && f.replay {
+			return cli.Usagef("--salvage cannot be combined with --replay")
+		}
 		p.Started = true
+		if f.salvage != "" {
+			return salvage(p, cmd, f, out)
+		}
 		return check(p, cmd, f, out)
 	})
 }

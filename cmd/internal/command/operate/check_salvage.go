@@ -1,0 +1,78 @@
+package operate
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/inspect"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+)
+
+// SalvageResult is what check --salvage prints.
+type SalvageResult struct {
+	cluster.Salvaged
+	// Copy is the check of the new directory, and Findings counts its findings.
+	Copy     inspect.Report `json:"copy"`
+	Findings int            `json:"total_findings"`
+}
+
+func salvage(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Printer) error {
+	process.RestrictUmask()
+	into := cluster.Restore{
+		Folder: f.salvage, Name: "node", Version: p.Version, Random: rand.Reader, Clock: p.Now, Store: loadOptions(f.keys),
+	}
+	done, err := into.Salvage(cmd.Context(), f.dataDir)
+	if errors.Is(err, cluster.ErrNotSalvaged) {
+		return cli.UsageError{Err: err}
+	}
+	if err != nil {
+		return err
+	}
+	result := SalvageResult{Salvaged: done}
+	result.Records = append([]store.Loss{}, done.Records...) // JSON has empty lists instead of null
+	result.Warnings = append([]string{}, done.Warnings...)
+	progress, finish := checkProgress(p, cmd)
+	result.Copy, err = inspect.Folder(f.salvage, inspect.Options{
+		Keys: f.keys, Progress: progress, Report: func(store.Finding) { result.Findings++ },
+	})
+	finish()
+	if err := errors.Join(err, out.ShowValue(result, func() string { return salvageText(result, f) })); err != nil {
+		return err
+	}
+	if result.Findings > 0 {
+		return fmt.Errorf("the copy has %d findings; list them with: memory-graph check --data-dir %s",
+			result.Findings, render.QuoteValue(f.salvage))
+	}
+	return nil
+}
+
+func salvageText(r SalvageResult, f checkFlags) string {
+	var text strings.Builder
+	for _, loss := range r.Records {
+		id := cmp.Or(loss.ID, "(unknown id)")
+		fmt.Fprintln(&text, render.Sanitize(fmt.Sprintf("%s: %s %s of tenant %s", loss.State, loss.Type, id, loss.Tenant)))
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(&text, "warning:", render.Sanitize(warning))
+	}
+	next := "start the server as before, with --data-dir " + render.QuoteValue(f.salvage)
+	rows := r.Copy.Rows
+	return text.String() + render.Fields(
+		"directory", f.salvage,
+		"copied", fmt.Sprintf("%d sessions, %d nodes, %d edges", rows.Sessions, rows.Nodes, rows.Edges),
+		"log", fmt.Sprintf("%d entries applied", r.Entries),
+		"events", fmt.Sprintf("%d kept, %d trimmed", rows.Events, r.Events),
+		"paused jobs", strings.Join(r.Paused, ", ")+"; resume each with `memory-graph cluster jobs resume NAME`",
+		"findings", fmt.Sprint(r.Findings),
+		"next", next,
+	)
+}
