@@ -215,6 +215,7 @@ const (
 	keyMaxStaleness = "memory-graph-max-staleness"
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
+	keyFailover     = "memory-graph-failover"
 	keyTenant       = "memory-graph-tenant"
 
 	headerRevision  = "memory-graph-revision"

@@ -24,9 +24,16 @@ func later(a, b time.Time) time.Time {
 }
 
 // better ranks nodes for a call. It prefers, in order: no pending retry delay, good health, fewer attempts, and serving.
+// A node that declined the call ranks behind the other serving nodes that have not been tried, and before the rest.
 func (n *node) better(o *node, k kind, tried *tries, now time.Time) bool {
 	if a, b := now.Before(tried.rests[n]), now.Before(tried.rests[o]); a != b {
 		return b
+	}
+	if a, b := tried.declined[n], tried.declined[o]; a != b {
+		if a {
+			return !o.serving || tried.includes(o)
+		}
+		return n.serving && !tried.includes(n)
 	}
 	if a, b := n.good(k, now), o.good(k, now); a != b {
 		return a
@@ -48,7 +55,7 @@ func (p *pool) bestLocked(k kind, tried *tries, now time.Time) (best *node, wait
 			best = n
 		}
 	}
-	if best != nil && best.good(k, now) {
+	if best != nil && best.good(k, now) && !tried.declined[best] {
 		wait = 0
 	}
 	return best, wait
@@ -216,6 +223,13 @@ type tries struct {
 	// node's retry delay.
 	next, doubts time.Time
 	rests        map[*node]time.Time
+	failover
+}
+
+// includes reports whether an attempt on the node has failed.
+func (t *tries) includes(n *node) bool {
+	_, ok := t.rests[n]
+	return ok
 }
 
 // times is how often the call has tried a node.
@@ -233,6 +247,11 @@ func (t *tries) failed(n *node, err error, after time.Duration) {
 	t.note(n, err, 1)
 	if t.rests == nil {
 		t.rests = map[*node]time.Time{}
+	}
+	t.record(n, err)
+	if t.declined[n] { // the next attempt there waits on the node, and needs no delay
+		t.rests[n] = time.Time{}
+		return
 	}
 	now, wait := time.Now(), jitter(after)
 	t.next, t.doubts, t.rests[n] = now.Add(backoff(t.count)), now.Add(min(wait, doubtPause)), now.Add(wait)

@@ -79,7 +79,7 @@ func (a *attempt) open(s *stream) error {
 			ctx = atLeast(ctx, s.cursor.revision())
 		}
 	}
-	a.hold(ctx, s.call.kind)
+	a.hold(s.call.signalFailover(ctx, a.node), s.call.kind)
 	var err error
 	a.ClientStream, err = a.node.conn.NewStream(a.held, s.desc, s.call.method, a.with(s.options)...)
 	if err == nil {

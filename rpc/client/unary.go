@@ -65,7 +65,7 @@ func (c *Client) invoke(ctx context.Context, method string, args, reply any, opt
 // attempt asks one node.
 func (a *call) attempt(ctx context.Context, n *node, args, reply any, options []grpc.CallOption) error {
 	defer a.client.pool.release(n)
-	held, release := n.hold(ctx, a.kind)
+	held, release := n.hold(a.signalFailover(ctx, n), a.kind)
 	defer release()
 	if limit := a.client.cfg.AttemptTimeout; limit > 0 {
 		timed, cancel := context.WithCancelCause(held) // no deadline: the node would answer that the caller's time is up
@@ -148,6 +148,9 @@ func (a *call) next(ctx context.Context, n *node, err error) error {
 		return a.fail(said.error, err)
 	}
 	a.client.cfg.Watch.retry(shortName(a.method), n.dial, said.error)
+	if a.tries.declined[n] { // costs no token: it happens at most once per node, which did no work
+		return nil
+	}
 	if said.verdict.node == busy && a.client.pool.allRefuse() { // half of the budget is for attempts that have better prospects
 		if !a.client.budget.tryAbove(budgetBurst / 2) {
 			return a.fail(said.error, errTooMany)
@@ -160,13 +163,14 @@ func (a *call) next(ctx context.Context, n *node, err error) error {
 	return nil
 }
 
-// triedAll reports that each node that can be reached was asked.
+// triedAll reports that each node that can be reached was asked, and did not decline.
 func (a *call) triedAll() bool {
 	p := a.client.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.nodes {
-		if n.failure == nil && a.tries.times(n) == 0 {
+		pending := a.tries.times(n) == 0 || a.tries.declined[n]
+		if n.failure == nil && pending {
 			return false
 		}
 	}

@@ -159,11 +159,13 @@ export class Client {
       headers.set("Idempotency-Key", crypto.getRandomValues(new Uint32Array(4)).join("-"));
       headers.set("memory-graph-key-life", "retry");
     }
+    const signalsFailover = !writes && this.#nodes.urls.length > 1 && !headers.has("memory-graph-failover");
     const attempts = new Attempts(this.#nodes, input.timeoutMs ?? Math.max(timeoutMs, minTimeoutMs), repeatable, input.signal);
     for (;;) {
       const limitMs = repeatable && this.#nodes.urls.length > 1 ? attemptTimeoutMs * 2 ** attempts.rounds : Infinity;
       const ms = Math.min(attempts.remainingMs, Math.max(limitMs, minTimeoutMs), maxServerTimeoutMs);
       headers.set("memory-graph-timeout", `${ms}ms`);
+      if (signalsFailover) headers.set("memory-graph-failover", String(attempts.canFailOver));
       const exchange = new Exchange(input.signal);
       try {
         const sent = this.#fetch(attempts.next() + target + query, exchange, { method, headers, body });

@@ -18,6 +18,8 @@ export class Attempts {
   #deadline: number;
   #count = 0;
   #index = 0;
+  /** A node that builds an index has refused the call, and other nodes were untried. */
+  #declined = false;
   readonly #errors = new Map<string, string>();
 
   constructor(
@@ -29,8 +31,15 @@ export class Attempts {
     this.#deadline = performance.now() + timeoutMs;
   }
 
+  /** The time for the next attempt. Half is kept for the return to a node that declined, in case the others do not answer. */
   get remainingMs(): number {
-    return Math.max(Math.ceil(this.#deadline - performance.now()), 10);
+    const share = this.#declined && this.rounds === 0 ? 0.5 : 1;
+    return Math.max(Math.ceil((this.#deadline - performance.now()) * share), 10);
+  }
+
+  /** There is an untried node after the current one. */
+  get canFailOver(): boolean {
+    return this.#count < this.nodes.urls.length - 1;
   }
 
   /** Returns the base URL for the next attempt. */
@@ -59,11 +68,14 @@ export class Attempts {
     if (this.nodes.current === this.#index) this.nodes.current = (this.#index + 1) % urls.length;
     if (this.uncertain && !this.repeatable) return error;
     this.#errors.set(urls[this.#index]!, error.message);
+    this.#declined ||= this.canFailOver && error.reason === "INDEX_BUILDING";
+    this.#count++;
     let pauseMs = 0;
-    if (++this.#count % urls.length === 0) {
+    if (this.#count % urls.length === 0) {
       this.rounds = this.#count / urls.length;
       const ceiling = Math.min(firstPauseMs * 2 ** this.rounds, maxPauseMs);
-      pauseMs = Math.max((ceiling * (1 + Math.random())) / 2, error.retryAfterMs ?? 0);
+      const returning = this.#declined && this.rounds === 1;
+      pauseMs = returning ? 0 : Math.max((ceiling * (1 + Math.random())) / 2, error.retryAfterMs ?? 0);
     }
     if (performance.now() + pauseMs >= this.#deadline) {
       error.message = `no time is left to retry [${[...this.#errors].map((tried) => tried.join(": ")).join("; ")}]`;

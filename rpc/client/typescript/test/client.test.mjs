@@ -162,3 +162,28 @@ test("traces and calls are selected by user and by session key", async () => {
     assert.equal((await graph.get("/v1/calls", { query })).calls.length, 2);
   }
 });
+
+test("a read leaves a node that builds an index, and waits there only if no other node answers", async (t) => {
+  t.mock.method(Math, "random", () => 0); // begins at the first address
+  const building = { status: "UNAVAILABLE", reason: "INDEX_BUILDING", message: "try another node" };
+  for (const [hosts, want] of [
+    ["building", "building"],
+    ["building ready", "building+ ready"],
+    ["building down down", "building+ down+ down building"],
+    ["building building building", "building+ building+ building"],
+  ]) {
+    const attempts = [];
+    const fetch = async (url, { headers }) => {
+      const [state] = new URL(url).hostname.split(".");
+      const signaled = headers.get("memory-graph-failover") === "true";
+      attempts.push(signaled ? state + "+" : state);
+      if (state === "down") throw new TypeError("fetch failed");
+      return state === "building" && signaled ? Response.json(building, { status: 503 }) : Response.json({});
+    };
+    const client = new Client(hosts.split(" ").map((host) => `http://${host}.invalid`), { fetch });
+    await client.get("/v1/search", { query: { q: "peanuts" } });
+    assert.deepEqual(attempts.splice(0), want.split(" "));
+    await client.post("/v1/calls", { body: { input: "Hello" } });
+    assert.deepEqual(attempts, want.split(" ").slice(-1));
+  }
+});

@@ -81,15 +81,20 @@ class Attempts:
         self._key = request.idempotency_key or (uuid.uuid4().hex if self._writes else None)
         self._index = self._count = 0
         self._uncertain = False
+        self._declined = False  # a node that builds an index has refused the call without waiting
         self._errors: dict[str, MemoryGraphError] = {}
 
     def next(self) -> dict[str, Any]:
         """Return the arguments of httpx2's `request` for the next attempt."""
         self._index = self._nodes.current
         seconds = max(self._deadline - time.monotonic(), 0.01)
+        if self._declined and self._count < len(self._nodes.urls):
+            seconds /= 2  # leaves time to return to that node if the others do not answer
         if self._repeatable:
             seconds = min(seconds, self._attempt_timeout)
         headers = {"memory-graph-timeout": f"{min(seconds, MAX_SERVER_TIMEOUT_SECONDS):.3f}s"}
+        if self._can_fail_over():
+            headers["memory-graph-failover"] = "true"
         if self._request.consistency:
             headers["memory-graph-consistency"] = self._request.consistency
         if self._key:
@@ -103,6 +108,10 @@ class Attempts:
             "headers": headers,
             "timeout": httpx2.Timeout(seconds, connect=min(seconds, CONNECT_SECONDS)),
         }
+
+    def _can_fail_over(self) -> bool:
+        """Report whether this is a read with an untried node after the current one."""
+        return not self._writes and self._count < len(self._nodes.urls) - 1
 
     def restart(self, timeout: float) -> None:
         """Forget the failures so far, and allow another `timeout` seconds."""
@@ -122,12 +131,14 @@ class Attempts:
         if uncertain and not self._repeatable:
             raise self._final(error)
         self._errors[self._nodes.urls[self._index]] = error
+        self._declined |= self._can_fail_over() and error.reason == "INDEX_BUILDING"
         self._count += 1
         rounds, within_round = divmod(self._count, len(self._nodes.urls))
         pause = 0.0
         if within_round == 0:  # every node has been tried
             ceiling = min(FIRST_PAUSE_SECONDS * 2 ** min(rounds, 10), MAX_PAUSE_SECONDS)
-            pause = max(random.uniform(ceiling / 2, ceiling), error.retry_after or 0)
+            returning = self._declined and rounds == 1
+            pause = 0.0 if returning else max(random.uniform(ceiling / 2, ceiling), error.retry_after or 0)
             self._attempt_timeout = min(self._attempt_timeout * 2, MAX_SERVER_TIMEOUT_SECONDS)
         if time.monotonic() + pause >= self._deadline:
             tried = "; ".join(f"{url}: {cause}" for url, cause in self._errors.items())
