@@ -23,6 +23,7 @@ const (
 	keyMaxStaleness = "memory-graph-max-staleness"
 	keyMinRevision  = "memory-graph-min-revision"
 	keyCascade      = "memory-graph-cascade"
+	keyFailover     = "memory-graph-failover"
 	keyTenant       = "memory-graph-tenant"
 )
 
@@ -204,16 +205,26 @@ func (c *call) readMinRevision(md metadata.MD) error {
 	return nil
 }
 
-func (c *call) readCascade(md metadata.MD) error {
-	text, given, err := singleValue(md, keyCascade)
+func (c *call) readCascade(md metadata.MD) (err error) {
+	c.Cascade, err = boolValue(md, keyCascade)
+	return err
+}
+
+func (c *call) readFailover(md metadata.MD) (err error) {
+	c.Failover, err = boolValue(md, keyFailover)
+	return err
+}
+
+// boolValue returns the value of a metadata key that is true or false, and false if it is absent.
+func boolValue(md metadata.MD, key string) (bool, error) {
+	text, given, err := singleValue(md, key)
 	if err != nil || !given {
-		return err
+		return false, err
 	}
 	if text != "true" && text != "false" {
-		return graph.Invalidf(keyCascade, "%q is neither true nor false", txn.ClipField(text))
+		return false, graph.Invalidf(key, "%q is neither true nor false", txn.ClipField(text))
 	}
-	c.Cascade = text == "true"
-	return nil
+	return text == "true", nil
 }
 
 // The methods of OTLP that the server offers.

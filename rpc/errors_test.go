@@ -116,6 +116,7 @@ func TestBadMetadata(t *testing.T) {
 		{keyIdempotency, ""},
 		{keyIdempotency, strings.Repeat("k", 129)},
 		{keyCascade, "yes"},
+		{keyFailover, "yes"},
 	} {
 		err := calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx(c.key, c.value))
 		refusedWith(t, err, codes.InvalidArgument, "", c.key)
@@ -125,7 +126,7 @@ func TestBadMetadata(t *testing.T) {
 		}
 		refusedWith(t, err, codes.InvalidArgument, "", c.key)
 	}
-	for _, key := range []string{keyConsistency, keyMaxStaleness, keyMinRevision, keyIdempotency, keyCascade} {
+	for _, key := range []string{keyConsistency, keyMaxStaleness, keyMinRevision, keyIdempotency, keyCascade, keyFailover} {
 		err := calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx(key, "1", key, "2"))
 		refusedWith(t, err, codes.InvalidArgument, key+": was given 2 times", key)
 	}

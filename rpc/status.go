@@ -193,6 +193,7 @@ func sentinelRows() []struct {
 		{auth.ErrIssuerUnavailable, statusRow{codes.Unavailable, "OIDC_UNAVAILABLE", time.Second}, ""},
 		{txn.ErrErasureReplay, statusRow{codes.Unavailable, "ERASURE_REPLAY", time.Second}, ""},
 		{derived.ErrBehind, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
+		{derived.ErrBuilding, statusRow{codes.Unavailable, "INDEX_BUILDING", time.Second}, ""},
 		{archives.ErrNoVault, statusRow{codes.FailedPrecondition, "NO_VAULT", 0}, ""},
 		{archives.ErrVault, statusRow{codes.Unavailable, "VAULT_UNAVAILABLE", 30 * time.Second}, ""},
 		{admin.ErrNoRegistry, statusRow{codes.FailedPrecondition, "NO_REGISTRY", 0}, ""},

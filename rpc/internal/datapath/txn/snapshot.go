@@ -208,6 +208,9 @@ func (e *Engine) awaitDerived(ctx context.Context, consumer string) (*derived.Re
 	wait, cancel := context.WithTimeout(ctx, derivedWait)
 	defer cancel()
 	defer context.AfterFunc(e.Stop, cancel)()
+	if CallOf(ctx).Failover {
+		return e.Indexer.ReadUnlessBuilding(wait, consumer, TenantOf(ctx))
+	}
 	return e.Indexer.Read(wait, consumer, TenantOf(ctx))
 }
 

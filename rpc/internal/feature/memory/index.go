@@ -30,16 +30,18 @@ const (
 
 // Consumer returns the consumer that maintains the indexes of memories.
 func Consumer() derived.Consumer {
-	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 3, Apply: func(tx *derived.Tx, changes []derived.Change) error {
-		remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
-		d := subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
-		for _, c := range changes {
-			if err := cmp.Or(eachRow(d, c.Old, remove), eachRow(d, c.New, tx.Set)); err != nil {
-				return err
-			}
+	return derived.Consumer{Name: Name, FirstKind: kindMember, LastKind: kindExpiry, Version: 3, Priority: true, Apply: updateIndex}
+}
+
+func updateIndex(tx *derived.Tx, changes []derived.Change) error {
+	remove := func(kind byte, key, _ []byte) { tx.Delete(kind, key) }
+	d := subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
+	for _, c := range changes {
+		if err := cmp.Or(eachRow(d, c.Old, remove), eachRow(d, c.New, tx.Set)); err != nil {
+			return err
 		}
-		return nil
-	}}
+	}
+	return nil
 }
 
 func eachRow(d subject.Digester, v *store.NodeVersion, visit func(kind byte, key, value []byte)) error {

@@ -239,7 +239,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.SearchStatusRequest) (*pb.Se
 	wait, cancel := context.WithTimeout(ctx, statusWait)
 	defer cancel()
 	_, rows, err := s.Graph.OpenDerived(wait, Name)
-	if errors.Is(err, derived.ErrBehind) {
+	if errors.Is(err, derived.ErrBehind) || errors.Is(err, derived.ErrBuilding) {
 		progress, err := s.Progress(Name)
 		return &pb.SearchStatusResponse{State: "building", Progress: progress}, err
 	} else if err != nil {

@@ -33,6 +33,9 @@ type Consumer struct {
 	// Optional is true if readers can do without the rows. Such a consumer does not delay [Indexer.Ready]. It must follow the
 	// other consumers, and is built in small steps while those are current.
 	Optional bool
+	// Priority is true for a cheap consumer whose readers should not wait for expensive ones. The consumers that follow it do
+	// not start a build until it has caught up.
+	Priority bool
 	// Apply updates the rows of one tenant. The changes are in order of position, each position once. Rows that hold anything
 	// of a node's content must be a function of the current nodes: erasure relies on that.
 	Apply func(tx *Tx, changes []Change) error
@@ -68,8 +71,10 @@ type Indexer struct {
 	logger    hclog.Logger
 	consumers []Consumer
 	// wake signals to Run that a reader waits.
-	wake    chan struct{}
-	targets buildTargets
+	wake chan struct{}
+
+	targetsMu sync.Mutex
+	targets   buildTargets // guarded by targetsMu
 
 	// stepping is held during a step. It guards suspended and building.
 	stepping sync.Mutex
@@ -184,9 +189,12 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 	}
 	var created []Change
 	var from, upTo graph.Position // consumers at the same cursor share one scan
-	for _, c := range x.consumers {
+	for i, c := range x.consumers {
 		set := c.find(batch.Sets)
 		if set == nil {
+			continue
+		}
+		if set.Cursor == 0 && x.priorityBehind(x.consumers[:i], nodes, batch) {
 			continue
 		}
 		if !drained { // a new node may have entries left in the journal, which would then be applied to its latest version
@@ -214,6 +222,17 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 		more = more || behind || refreshing
 	}
 	return more || !drained, nil
+}
+
+// priorityBehind reports whether one of the consumers has priority and nodes left to index. A failed one delays no other.
+func (x *Indexer) priorityBehind(consumers []Consumer, nodes *store.Snapshot, batch *store.DerivedBatch) bool {
+	return slices.ContainsFunc(consumers, func(c Consumer) bool {
+		if !c.Priority || !x.suspended[c.Name].IsZero() {
+			return false
+		}
+		set := c.find(batch.Sets)
+		return set == nil || uint64(set.Cursor) < nodes.System().Position
+	})
 }
 
 // createdFor returns a consumer's next new nodes. busy is true if other consumers have work left.

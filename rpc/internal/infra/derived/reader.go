@@ -16,6 +16,10 @@ import (
 // ErrBehind is wrapped by the error of a Read whose context ended before the rows were current.
 var ErrBehind = errors.New("the index is not up to date")
 
+// ErrBuilding is wrapped by the error of a ReadUnlessBuilding that did not wait. That error does not match [ErrBehind], on
+// which some readers fall back to a scan: another node answers sooner.
+var ErrBuilding = errors.New("try another node")
+
 // state pairs a snapshot of the nodes with one whose derived rows were computed from it. Readers share it.
 type state struct {
 	nodes, rows *store.Snapshot
@@ -93,6 +97,22 @@ type Reader struct {
 
 // Read waits until a consumer's rows reflect everything that this replica has applied so far. Run must be running.
 func (x *Indexer) Read(ctx context.Context, consumer string, t graph.Tenant) (*Reader, error) {
+	return x.read(ctx, consumer, t, func() error { return nil })
+}
+
+// ReadUnlessBuilding is Read, but fails with [ErrBuilding] instead of waiting while the indexer is not [Indexer.Ready]. The
+// build of any index counts, because all consumers share its long steps.
+func (x *Indexer) ReadUnlessBuilding(ctx context.Context, consumer string, t graph.Tenant) (*Reader, error) {
+	return x.read(ctx, consumer, t, func() error {
+		if behind := x.peekReady(); behind != nil {
+			return fmt.Errorf("%s: %w", behind.Error(), ErrBuilding)
+		}
+		return nil
+	})
+}
+
+// read calls beforeWait if the rows are not current, and fails with its error.
+func (x *Indexer) read(ctx context.Context, consumer string, t graph.Tenant, beforeWait func() error) (*Reader, error) {
 	c, err := x.consumer(consumer)
 	if err != nil {
 		return nil, err
@@ -102,7 +122,11 @@ func (x *Indexer) Read(ctx context.Context, consumer string, t graph.Tenant) (*R
 	cursor, ok, err := w.cursorIfCovers(s)
 	if err == nil && !ok {
 		s.release()
-		if s = x.await(ctx, w); s == nil {
+		if err := beforeWait(); err != nil {
+			return nil, err
+		}
+		s = x.await(ctx, w)
+		if s == nil {
 			progress, err := x.Progress(consumer)
 			return nil, errors.Join(err, fmt.Errorf("%w: %s covers %.0f%% of the data on this node", ErrBehind, consumer, 99*progress))
 		}

@@ -3,7 +3,7 @@ package derived
 import (
 	"cmp"
 	"fmt"
-	"sync"
+	"maps"
 )
 
 // readyLag is how many nodes an index may lack and still count as built. A reader waits only briefly for that many.
@@ -11,7 +11,6 @@ const readyLag = 256
 
 // buildTargets holds the position that each consumer must have reached to count as built.
 type buildTargets struct {
-	mu sync.Mutex
 	// epoch is that of the store. A new one means that a snapshot has replaced the rows.
 	epoch     uint64
 	positions map[string]uint64
@@ -20,10 +19,22 @@ type buildTargets struct {
 // Ready returns an error that wraps [ErrBehind] while an index is being built or rebuilt. An index must cover the nodes
 // that the store had at the first call, and all that it has covered before. Lag behind later writes does not count: under
 // load, that would make all replicas unready together.
-func (x *Indexer) Ready() (behind error) {
-	t := &x.targets
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (x *Indexer) Ready() error {
+	x.targetsMu.Lock()
+	defer x.targetsMu.Unlock()
+	return x.checkTargets(&x.targets)
+}
+
+// peekReady is Ready without counting as its first call, for callers that may run before the node has caught up on the log.
+func (x *Indexer) peekReady() error {
+	x.targetsMu.Lock()
+	targets := buildTargets{epoch: x.targets.epoch, positions: maps.Clone(x.targets.positions)}
+	x.targetsMu.Unlock()
+	return x.checkTargets(&targets)
+}
+
+// checkTargets updates the targets, and returns an error for the first index that has not reached its own.
+func (x *Indexer) checkTargets(t *buildTargets) (behind error) {
 	epoch := x.store.Epoch()
 	sn := x.store.Snapshot()
 	defer sn.Close()
