@@ -163,6 +163,23 @@ func TestClusterCommands(t *testing.T) {
 	golden(t, "cluster.txt", b.String())
 }
 
+func TestFinalizeSaysWhatKeptTheLevelDown(t *testing.T) {
+	for want, levels := range map[string][]uint32{
+		"the leader n1-00000001 runs an older release (v1), which keeps the feature level at 2": {2, 3},
+		"member n2-00000002 runs an older release":                                              {3, 2},
+		"the feature level is 2 instead of 3":                                                   {3, 3},
+	} {
+		f := startMembers(t)
+		for i, level := range levels {
+			f.status.Members[i].MaxFeatureLevel = level
+		}
+		r := execute(t, "", "cluster", "finalize", "-o", "json")
+		if !strings.HasPrefix(r.err, "warning: "+want) || strings.Count(r.err, "\n") != 1 || !json.Valid([]byte(r.out)) {
+			t.Errorf("members at %v: got %+v, want JSON and the warning %q", levels, r, want)
+		}
+	}
+}
+
 // TestClusterStatusForPrograms: these fields, in this order, and no others.
 func TestClusterStatusForPrograms(t *testing.T) {
 	f := startMembers(t)

@@ -277,21 +277,6 @@ func newClusterSnapshotCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-func newClusterFinalizeCommand(p *cli.Program) *cobra.Command {
-	return p.Client(cli.Verb{
-		Use: "finalize", Short: "Finalize an upgrade by raising the feature level", Args: cobra.NoArgs, Kind: cli.Plain,
-		Long: `finalize raises the cluster's feature level to the highest that every member supports. Until then, members can
-be rolled back to their previous release. Afterwards they cannot, and an older release cannot join.`,
-		Example: "  memory-graph cluster finalize",
-		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			req := &pb.ClusterFinalizeRequest{}
-			return cli.ShowReply(ctx, c, c.Cluster.Finalize, req, func(r *pb.ClusterFinalizeResponse) string {
-				return render.Fields("feature level", cli.FormatUint(uint64(r.GetFeatureLevel())), "before", cli.FormatUint(uint64(r.GetFeatureLevelBefore())))
-			})
-		},
-	})
-}
-
 func newClusterExpectCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "expect VOTERS", Short: "Set the intended number of voters", Args: cobra.ExactArgs(1), Kind: cli.Plain,
