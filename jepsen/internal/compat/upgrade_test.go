@@ -20,6 +20,7 @@ const writesPerStep = 300
 // TestRollingUpgradeFromRelease upgrades three released nodes one at a time under load, rolls them back, upgrades them
 // again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests
 // and correct derived rows. Finalizing prevents a rollback only if the current binary supports a higher feature level.
+// An application with all addresses records and recalls throughout, without an error.
 func TestRollingUpgradeFromRelease(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs the released binary: run make upgrade-test")
@@ -38,6 +39,10 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 
 	releasedLevel := featureLevel(t, c.Nodes[0])
 	traced := newTracedSessions(t, program{path: *released}.at(c.Addresses()...), releasedLevel)
+	var app *application
+	if releasedLevel >= 2 { // level 1 has no recorded calls
+		app = newApplication(t, program{path: *released}.at(c.Addresses()...), c.Addresses())
+	}
 
 	awaitWrites := func() {
 		want := load.Count() + writesPerStep
@@ -49,8 +54,14 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	underLoad := func(name string, step func()) {
 		stop := load.Start(t.Context())
 		defer stop()
+		stopApp := func() {}
+		if app != nil {
+			stopApp = app.start(t)
+		}
+		defer stopApp()
 		awaitWrites()
 		step()
+		stopApp()
 		must(t, stop())
 		must(t, load.Verify(t.Context()))
 		must(t, c.AwaitSameDigest(bounded(t)))
