@@ -105,6 +105,20 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
+func TestTheOnlyPodOfAServiceStaysReadyDuringAnIndexRebuild(t *testing.T) {
+	needTools(t)
+	for set, want := range map[string]string{
+		"readReplicas.count=1,readReplicas.autoscaling.enabled=false": "/health",
+		"readReplicas.count=2,readReplicas.autoscaling.enabled=false": "/ready",
+		"readReplicas.count=1,readReplicas.autoscaling.enabled=true":  "/ready",
+	} {
+		all := parseObjects(t, must(render(t, chart, "--set", "readReplicas.enabled=true,"+set))(t))
+		if !strings.Contains(find(t, all, "StatefulSet", "memory-graph-read").JSON, `"path":"`+want+`"`) {
+			t.Errorf("%s: the readiness probe is not %s", set, want)
+		}
+	}
+}
+
 // renderOffline renders the pod with which docs/INSTALL.md restores or recovers the second voter.
 func renderOffline(t *testing.T, args string) []object {
 	return parseObjects(t, must(render(t, chart, "--values", profiles+"/production.yaml", "--show-only", "templates/offline.yaml",

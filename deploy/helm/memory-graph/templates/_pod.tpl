@@ -4,6 +4,8 @@
 {{- $own := .group.values -}}
 {{- $name := include "memory-graph.name" .root -}}
 {{- $scheme := ternary "https" "http" $v.tls.metrics -}}
+{{- /* /ready fails during an index rebuild. The only pod of a Service must still get recordings then. */ -}}
+{{- $alone := and (eq (int $own.count) 1) (or .voter (not $own.autoscaling.enabled)) -}}
 {{- $annotations := dict "checksum/config" (include "memory-graph.config" .root | sha256sum) -}}
 {{- if $v.monitoring.annotations -}}
 {{- $_ := merge $annotations (dict "prometheus.io/scrape" "true" "prometheus.io/port" "9090" "prometheus.io/path" "/metrics" "prometheus.io/scheme" $scheme) -}}
@@ -94,7 +96,7 @@ spec:
       startupProbe: { tcpSocket: { port: metrics }, periodSeconds: 5, failureThreshold: 360 }
       # Ready means that the node has a leader, has caught up and, if it is a voter, has its vote.
       readinessProbe:
-        httpGet: { path: /ready, port: metrics, scheme: {{ upper $scheme }} }
+        httpGet: { path: {{ ternary "/health" "/ready" $alone }}, port: metrics, scheme: {{ upper $scheme }} }
         periodSeconds: 3
         timeoutSeconds: 3
         failureThreshold: 2
