@@ -205,6 +205,10 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 				return false, err
 			}
 		}
+		behind := uint64(upTo) < nodes.System().Position
+		if from == 0 && behind {
+			x.logBuildStart(c.Name)
+		}
 		known := slices.DeleteFunc(slices.Clone(journal), func(c Change) bool { return c.Position > set.Cursor })
 		for _, changes := range [][]Change{known, created} {
 			if err := c.applyByTenant(nodes, batch, changes); err != nil {
@@ -213,8 +217,9 @@ func (x *Indexer) advance(nodes *store.Snapshot, batch *store.DerivedBatch) (mor
 			}
 		}
 		set.Cursor = upTo
-		behind := uint64(set.Cursor) < nodes.System().Position
-		x.logProgress(c.Name, from == 0, behind)
+		if !behind {
+			x.logBuildEnd(c.Name)
+		}
 		refreshing, err := x.refresh(c, nodes, batch)
 		if err != nil {
 			return false, err
@@ -247,12 +252,15 @@ func (x *Indexer) createdFor(c Consumer, nodes *store.Snapshot, after graph.Posi
 	}
 }
 
-func (x *Indexer) logProgress(name string, first, behind bool) {
-	began, building := x.building[name]
-	if first && behind && !building {
+func (x *Indexer) logBuildStart(name string) {
+	if _, building := x.building[name]; !building {
 		x.building[name] = time.Now()
 		x.logger.Info("building an index in the background", "index", name)
-	} else if building && !behind {
+	}
+}
+
+func (x *Indexer) logBuildEnd(name string) {
+	if began, building := x.building[name]; building {
 		delete(x.building, name)
 		x.logger.Info("index is built", "index", name, "took", time.Since(began).Round(time.Millisecond).String())
 	}
