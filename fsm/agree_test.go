@@ -1,9 +1,12 @@
 package fsm_test
 
 import (
+	stdcmp "cmp"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
@@ -14,7 +17,7 @@ import (
 
 // TestMachineAgreesWithTheModel compares the result, the events and all reads with the model after each command.
 func TestMachineAgreesWithTheModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkInBudget(t, func(t *rapid.T) {
 		s, m := newStory(t), newModel()
 		for i, line := range scripts(40).Draw(t, "script") {
 			told := len(m.feed)
@@ -194,4 +197,28 @@ func (s *story) joined(v graph.View, id string) (out []string) {
 		s.t.Fatalf("%v", err)
 	}
 	return out
+}
+
+// checkInBudget is rapid.Check within a quarter of MEMORY_GRAPH_BUDGET, if that is set: make metamorphic runs two such
+// tests, and gives the other half to the simulation.
+func checkInBudget(t *testing.T, property func(*rapid.T)) {
+	total, err := time.ParseDuration(stdcmp.Or(os.Getenv("MEMORY_GRAPH_BUDGET"), "0"))
+	if err != nil {
+		t.Fatalf("MEMORY_GRAPH_BUDGET: %v", err)
+	}
+	deadline := time.Now().Add(total / 4)
+	var begun, passed, skipped int
+	rapid.Check(t, func(r *rapid.T) {
+		shrinking := begun > passed
+		if total > 0 && !shrinking && time.Now().After(deadline) {
+			skipped++
+			return
+		}
+		begun++
+		property(r)
+		passed++
+	})
+	if skipped > 0 {
+		t.Logf("budget: skipped %d of %d scripts", skipped, begun+skipped)
+	}
 }

@@ -87,7 +87,7 @@ func (g generator) command() *logpb.Command {
 }
 
 func (g generator) operation() *logpb.Command {
-	switch rapid.IntRange(0, 27).Draw(g.t, "operation") {
+	switch rapid.IntRange(0, 31).Draw(g.t, "operation") {
 	case 0:
 		return createSession(g.session())
 	case 1:
@@ -138,6 +138,8 @@ func (g generator) operation() *logpb.Command {
 		return eraseTraces(&logpb.EraseTraces{Events: []*logpb.EventPlace{{Revision: rapid.Uint64Range(0, 20).Draw(g.t, "revision")}}})
 	case 21:
 		return annotate(g.session(), map[string]string{"model_version": g.pick("version", "1", "2")})
+	case 22, 23, 24, 25:
+		return recordsCommand(recordsLine(g.t, func(from ...string) string { return g.pick("", from...) }))
 	case 18:
 		return removePolicy(g.pick("policy", "a", "b"), g.change())
 	default:

@@ -131,7 +131,19 @@ func (w way) apply(t *testing.T, log []fsm.LogEntry, atOnce func(left int) int) 
 // restarts. The grouping of commands into entries affects only revisions (docs/DECISIONS.md, D16).
 func TestEveryWayEndsAlike(t *testing.T) {
 	all := ways()
-	rapid.Check(t, func(r *rapid.T) {
+	for _, name := range []string{"write_records.hex", "rearrange.hex", "memories.hex"} { // recorded logs, with hidden nodes
+		var log []fsm.LogEntry
+		for i, data := range readGolden(t, name).entries {
+			log = append(log, fsm.LogEntry{Index: uint64(i) + 1, Term: 1, Data: data})
+		}
+		for _, w := range all {
+			want := way{open: all[0].open, regrouped: w.regrouped}.apply(t, log, func(int) int { return 1 })
+			if diff := cmp.Diff(want, w.apply(t, log, func(int) int { return 2 })); diff != "" {
+				t.Errorf("%s %s: -plain +this\n%s", name, w.name, diff)
+			}
+		}
+	}
+	checkInBudget(t, func(r *rapid.T) {
 		lines := archiving(50).Draw(r, "script")
 		w := all[rapid.IntRange(0, len(all)-1).Draw(r, "way")]
 		log := logOf(r, lines)

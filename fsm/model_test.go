@@ -23,9 +23,9 @@ type model struct {
 }
 
 type modelNode struct {
-	id, session, parent, text, status string
-	typ                               pb.NodeType
-	born, time                        int
+	id, session, parent, text, status, lookup string
+	typ                                       pb.NodeType
+	born, time                                int
 	// updated, closed and last (the tail of the prompt chain) apply only to sessions.
 	updated int
 	closed  bool

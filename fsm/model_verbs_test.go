@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,7 +39,10 @@ func (m *model) do(line string) string {
 	if a.has("key") {
 		o.expires = m.now + int(24*time.Hour/time.Second)
 	}
-	if stale := a.has("revision") && err == graph.Stale; key != "" && !stale {
+	var refusal *graph.Error
+	stalePlan := errors.As(err, &refusal) && refusal.Reason == graph.ReasonPlanStale
+	staleTemplate := a.has("revision") && err == graph.Stale
+	if key != "" && !stalePlan && !staleTemplate {
 		m.once[key] = o
 	}
 	if err != nil {
@@ -127,6 +131,8 @@ func (m *model) operate(line string, records *[]string, imported *graph.Imported
 	case "import":
 		node, edge, _ := strings.Cut(line, " ; ")
 		return m.importing(node, edge, imported)
+	case "write":
+		return m.writeRecords(line, records)
 	case "trim":
 		m.feed = m.feed[min(len(m.feed), int(a.number("limit", 0))):]
 		return nil

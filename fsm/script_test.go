@@ -48,6 +48,9 @@ func scriptCommand(t *rapid.T, pick func(from ...string) string) string {
 	edge := func() string { return pick("e1", "e2", "e3") }
 	text := func() string { return pick("a", "b") }
 	time := func() string { return pick("", "", "", " time=3", " time=50", " time=-9", " time=999999999") }
+	if rapid.IntRange(0, 2).Draw(t, "") == 2 {
+		return recordsLine(t, pick)
+	}
 	switch rapid.IntRange(0, 27).Draw(t, "") {
 	case 0, 1, 2, 3, 4, 5:
 		return fmt.Sprintf("add-prompt id=%s session=%s content=%s%s", id(), session(), text(), time())

@@ -51,6 +51,8 @@ func (s *story) command(verb string, a args, line string) (*logpb.Command, error
 			nodes = append(nodes, n)
 		}
 		return createNodes(nodes...), nil
+	case "write":
+		return recordsCommand(line), nil
 	case "add-many":
 		return createNodes(many(a)...), nil
 	case "import":
