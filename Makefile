@@ -94,9 +94,12 @@ test-s3: ## run the tests of vaults against a real S3 server, which is built for
 	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 	MEMORY_GRAPH_VERSITYGW=$(BIN)/versitygw $(GO) test -count=1 -v -run '^TestAVaultInARealBucket$$' ./rpc/integration/vault
 
+# BUDGET=10m limits test-hostile, faults, crash, conformance or metamorphic. Each then names what it skipped.
+export MEMORY_GRAPH_BUDGET = $(BUDGET)
+
 MESSAGES := 20000
-test-hostile: build ## send malformed requests to a server, and wait for it to drop dead connections (MESSAGES=20000)
-	MEMORY_GRAPH_HOSTILE_MESSAGES=$(MESSAGES) $(GOTEST) -timeout 2h ./jepsen/hostile
+test-hostile: build ## send malformed requests to a server, and wait for it to drop dead connections (MESSAGES=20000, BUDGET=10m)
+	MEMORY_GRAPH_HOSTILE_MESSAGES=$(MESSAGES) $(GOTEST) -timeout 2h -v ./jepsen/hostile
 
 BUGS := all
 test-seeded: ## build each seeded bug into its closest ordinary test, which must fail (BUGS=S17,S19)
@@ -241,12 +244,13 @@ datasets: ## import the published data sets (MEMORY_GRAPH_DATA) and print what w
 
 # A run writes one row per fault to this file, and keeps the artefacts of a failed run beside it.
 FAULTS_TABLE := $(BIN)/faults/table.md
-faults: ## inject every fault into three-node clusters under load: about half an hour, as root (ARGS='-run Kill', MEMORY_GRAPH_FAULTS_ROUNDS=50)
+faults: ## inject every fault into three-node clusters under load: about half an hour, as root (ARGS='-run Kill', MEMORY_GRAPH_FAULTS_ROUNDS=50, BUDGET=10m)
 	@mkdir -p $(dir $(FAULTS_TABLE))
 	@printf '| fault | rounds | nobody could write: p50 | p99 | writes | reads | events | calls retried | slowest call |\n|---|---|---|---|---|---|---|---|---|\n' >$(FAULTS_TABLE)
 	@MEMORY_GRAPH_FAULTS=long MEMORY_GRAPH_FAULTS_TABLE=$(FAULTS_TABLE) MEMORY_GRAPH_ARTEFACTS=$(BIN)/faults \
 		$(GO) test -count=1 -timeout 4h -v $(ARGS) ./jepsen/faults >$(BIN)/faults/log || { tail -n 200 $(BIN)/faults/log; exit 1; }
 	@cat $(FAULTS_TABLE)
+	@sed -n 's/.*budget: //p' $(BIN)/faults/log
 
 # A cell is one run of the workloads under one fault. A failed cell leaves its directory in bin/jepsen.
 JEPSEN = $(GO) run ./jepsen/cmd/jepsen
@@ -297,18 +301,18 @@ sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two
 	MEMORY_GRAPH_SIM_REPLAY=1 $(GO) test -count=1 -timeout 4h -v ./jepsen/sim/replay
 
 CRASH_ROUNDS := 100
-crash: ## kill -9 a server during imports and single writes, again and again (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED)
+crash: ## kill -9 a server during imports and single writes, again and again (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
 	MEMORY_GRAPH_CRASH_ROUNDS=$(CRASH_ROUNDS) $(GO) test -count=1 -timeout 4h -v -run '^(TestCrash|TestKilledImports)$$' ./jepsen/crash
 
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/workflow
 
-conformance: build ## run the whole conformance suite against three nodes, each case in isolation
+conformance: build ## run the whole conformance suite against three nodes, each case in isolation (BUDGET=10m)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 2h -v -run '^TestAClusterConforms$$' ./jepsen
 
 CHECKS := 10000
 LISTS  := 200
-metamorphic: ## compare the state machine with a model, and with itself however its log is cut, kept and interrupted (CHECKS=10000); and clusters of all shapes with one node (LISTS=200)
+metamorphic: ## compare the state machine with a model, and with itself however its log is cut, kept and interrupted (CHECKS=10000); and clusters of all shapes with one node (LISTS=200, BUDGET=10m)
 	$(GO) test -count=1 -timeout 4h -v -run '^(TestMachineAgreesWithTheModel|TestEveryWayEndsAlike)$$' ./fsm -rapid.checks=$(CHECKS)
 	MEMORY_GRAPH_SIM_LISTS=$(LISTS) $(GO) test -count=1 -timeout 4h -v -run '^TestEveryShapeAnswersAlike$$' ./jepsen/sim
 

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -92,7 +93,7 @@ func (c *Client) To(address string) (graphgrpc.MemoryGraphServiceClient, error) 
 	if err != nil {
 		return nil, err
 	}
-	return graphgrpc.NewMemoryGraphServiceClient(conn), nil
+	return rawcall.NewClient(conn), nil
 }
 
 // Connect is the connection to one node, for every service that it has.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -95,7 +96,7 @@ func (m *modelCalls) next(c *client, v *conversation, large bool) (call, error) 
 	sent.Tokens = 1 << m.sent[v.key]
 	m.sent[v.key]++
 	if m.variant == check.SpanPrefix {
-		return exportSpans(request, sent)
+		return exportSpans(request, sent), nil
 	}
 	request.Usage, err = structpb.NewStruct(map[string]any{"prompt_tokens": sent.Tokens})
 	return call{What: history.What{F: check.CallRecord, RPC: "RecordCall", Value: sent}, over: recordCall(request)}, err
@@ -193,6 +194,18 @@ func recordCall(request *pb.RecordCallRequest) over {
 	return func(ctx context.Context, conn grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
 		reply, err := graphgrpc.NewCallServiceClient(conn).RecordCall(ctx, request, o...)
 		return check.CallValue{Call: request.GetCallId(), Session: reply.GetSessionId(), Response: reply.GetResponseId()}, err
+	}
+}
+
+// exportSpans returns a model call as an OTLP export, whose parent span is labelled.
+func exportSpans(recorded *pb.RecordCallRequest, sent check.CallValue) call {
+	spans := rawcall.Spans(recorded, sent.Tokens)
+	sent.Labels = append(sent.Labels, spans[1].Name)
+	return call{
+		What: history.What{F: check.SpanPrefix + check.CallRecord, RPC: check.SpanExport, Value: sent},
+		over: func(ctx context.Context, conn grpc.ClientConnInterface, o ...grpc.CallOption) (any, error) {
+			return check.CallValue{Call: sent.Call}, rawcall.Export(ctx, conn, spans, o...)
+		},
 	}
 }
 

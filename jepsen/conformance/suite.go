@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
 // Run runs the whole table against a target, many cases at once. A case that declares a call which it did not make fails.
@@ -24,6 +26,7 @@ func Run(t *testing.T, target Target) {
 			if !c.NeedsLog {
 				t.Parallel()
 			}
+			budget.SkipIfSpent(t)
 			calls := newCallLog()
 			c.Run(t, newEnv(t, target.of(c), calls))
 			if missing := calls.missing(c.Calls); len(missing) > 0 && !t.Failed() {

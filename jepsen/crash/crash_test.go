@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/crash"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
 const (
@@ -28,7 +29,7 @@ func TestCrash(t *testing.T) {
 	seed := number(t, seedVariable, rand.Uint64())
 	t.Logf("seed %d", seed)
 	folder := filepath.Join(t.TempDir(), "data")
-	report, err := crash.Run(t.Context(), crash.Config{
+	report, err := crash.Run(budget.Part(budget.Context(t), 2), crash.Config{
 		Binary: binary, DataDir: folder, Seed: seed, Rounds: rounds, Writers: 6,
 		Args: cluster.Compacting(), Logf: t.Logf,
 	})
@@ -36,7 +37,8 @@ func TestCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if report.Acknowledged == 0 || report.Crashes != rounds || report.Compactions == 0 {
+	budget.Report(t, report.Crashes, rounds, "crashes")
+	if report.Acknowledged == 0 || report.Compactions == 0 {
 		t.Errorf("the run proved nothing: %+v", report)
 	}
 	if out, err := exec.CommandContext(t.Context(), binary, "check", "--data-dir", folder).CombinedOutput(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -47,18 +48,6 @@ func forget(m protoreflect.Message) {
 	})
 }
 
-// export reads everything.
-func (v verifier) export(ctx context.Context) (nodes []*graphpb.Node, edges []*graphpb.Edge, err error) {
-	parts, err := receive.All(v.transfer.Export(ctx, &graphpb.ExportRequest{}))
-	if err != nil {
-		return nil, nil, fmt.Errorf("export everything: %w", err)
-	}
-	for _, p := range parts {
-		nodes, edges = append(nodes, p.GetNodes()...), append(edges, p.GetEdges()...)
-	}
-	return nodes, edges, nil
-}
-
 // read reads everything of a server that has nothing but an import.
 func (l *life) read(ctx context.Context) (records, error) {
 	conn, v, err := l.dial()
@@ -66,7 +55,7 @@ func (l *life) read(ctx context.Context) (records, error) {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	nodes, edges, err := v.export(ctx)
+	nodes, edges, err := v.Export(ctx)
 	all := records{}
 	for _, n := range nodes {
 		all[nodeKey(n.GetId())] = textOf(timeless(n))
@@ -87,17 +76,18 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	if err := v.settle(ctx); err != nil {
+	v.Shared = true // with the import, whose records are compared below
+	if err := l.verifyWrites(ctx, v); err != nil {
 		return nil, err
 	}
-	nodes, edges, err := v.export(ctx)
+	nodes, edges, err := v.Export(ctx)
 	if err != nil {
 		return nil, err
 	}
-	got, mine := records{}, l.written()
+	got := records{}
 	var imported []*graphpb.Node
 	for _, n := range nodes {
-		if mine[n.GetId()] {
+		if v.Owns(n.GetId()) || v.Owns(n.GetSessionId()) {
 			continue
 		}
 		if err := r.asIntended(nodeKey(n.GetId()), textOf(timeless(n))); err != nil {
@@ -105,11 +95,10 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 		}
 		got[nodeKey(n.GetId())] = textOf(n)
 		imported = append(imported, n)
-		v.beside.count(n)
 	}
 	var links []*graphpb.Edge
 	for _, e := range edges {
-		if mine[e.GetFromNodeId()] {
+		if v.Owns(e.GetFromNodeId()) {
 			continue
 		}
 		if err := r.asIntended(edgeKey(e.GetId()), textOf(timeless(e))); err != nil {
@@ -118,20 +107,17 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 		got[edgeKey(e.GetId())] = textOf(e)
 		links = append(links, e)
 	}
-	if err := v.all(ctx); err != nil {
+	if err := indexed(ctx, v, imported); err != nil {
 		return nil, err
 	}
-	if err := v.indexed(ctx, imported); err != nil {
-		return nil, err
-	}
-	return got, v.joined(ctx, imported, links)
+	return got, joined(ctx, v, imported, links)
 }
 
 // asIntended wants a record to be one that the import makes without a crash.
 func (r *importRun) asIntended(key, text string) error {
 	want, ok := r.reference[key]
 	if !ok {
-		return fmt.Errorf("%w: %s is there and of nobody", errSurplus, key)
+		return fmt.Errorf("%w: %s is there and of nobody", oracle.ErrSurplus, key)
 	}
 	if want != text {
 		return fmt.Errorf("%w: %s is\n%s\nwant\n%s", errImport, key, text, want)
@@ -139,32 +125,8 @@ func (r *importRun) asIntended(key, text string) error {
 	return nil
 }
 
-// written are the ids of all that the writers have.
-func (l *life) written() map[string]bool {
-	ids := map[string]bool{}
-	for _, w := range l.writers {
-		for id := range w.model.nodes {
-			ids[id] = true
-		}
-		for _, s := range w.model.sessions {
-			ids[s.id] = true
-		}
-	}
-	return ids
-}
-
-func (t *tally) count(n *graphpb.Node) {
-	t.nodes++
-	if s := n.GetSession(); s != nil {
-		t.sessions++
-		if s.GetIsActive() {
-			t.active++
-		}
-	}
-}
-
 // indexed wants the index of each session to hold exactly the nodes that say to belong to it.
-func (v verifier) indexed(ctx context.Context, nodes []*graphpb.Node) error {
+func indexed(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node) error {
 	members := map[string][]string{}
 	for _, n := range nodes {
 		if s := n.GetSessionId(); s != "" {
@@ -172,15 +134,15 @@ func (v verifier) indexed(ctx context.Context, nodes []*graphpb.Node) error {
 		}
 	}
 	for session, want := range members {
-		found, err := receive.All(v.graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &session}))
+		found, err := receive.All(v.Graph.StreamQuery(ctx, &graphpb.QueryRequest{SessionId: &session}))
 		if err != nil {
 			return fmt.Errorf("read session %s: %w", session, err)
 		}
-		got := recordIDs(found)
+		got := oracle.RecordIDs(found)
 		slices.Sort(want)
 		slices.Sort(got)
 		if !slices.Equal(want, got) {
-			return fmt.Errorf("%w: session %s has %v by its index, want %v", errLost, session, got, want)
+			return fmt.Errorf("%w: session %s has %v by its index, want %v", oracle.ErrLost, session, got, want)
 		}
 	}
 	return nil
@@ -190,7 +152,7 @@ func (v verifier) indexed(ctx context.Context, nodes []*graphpb.Node) error {
 const joinedNodes = 300
 
 // joined wants the edges of a node to be those that start or end there.
-func (v verifier) joined(ctx context.Context, nodes []*graphpb.Node, edges []*graphpb.Edge) error {
+func joined(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node, edges []*graphpb.Edge) error {
 	touching := map[string][]string{}
 	for _, e := range edges {
 		touching[e.GetFromNodeId()] = append(touching[e.GetFromNodeId()], e.GetId())
@@ -201,19 +163,19 @@ func (v verifier) joined(ctx context.Context, nodes []*graphpb.Node, edges []*gr
 	step := max(1, len(nodes)/joinedNodes)
 	for i := 0; i < len(nodes); i += step {
 		n := nodes[i]
-		if _, err := v.graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: n.GetId()}); err != nil {
-			return fmt.Errorf("%w: %w", errLost, err)
+		if _, err := v.Graph.GetNode(ctx, &graphpb.GetNodeRequest{NodeId: n.GetId()}); err != nil {
+			return fmt.Errorf("%w: %w", oracle.ErrLost, err)
 		}
 		want := touching[n.GetId()]
-		reply, err := v.graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: n.GetId(), Direction: graphpb.EdgeDirection_EDGE_DIRECTION_BOTH.Enum()})
+		reply, err := v.Graph.GetEdges(ctx, &graphpb.GetEdgesRequest{NodeId: n.GetId(), Direction: graphpb.EdgeDirection_EDGE_DIRECTION_BOTH.Enum()})
 		if err != nil {
 			return fmt.Errorf("edges of %s: %w", n.GetId(), err)
 		}
-		got := recordIDs(reply.GetEdges())
+		got := oracle.RecordIDs(reply.GetEdges())
 		slices.Sort(want)
 		slices.Sort(got)
 		if !slices.Equal(want, got) {
-			return fmt.Errorf("%w: node %s has the edges %v, want %v", errLost, n.GetId(), got, want)
+			return fmt.Errorf("%w: node %s has the edges %v, want %v", oracle.ErrLost, n.GetId(), got, want)
 		}
 	}
 	return nil
@@ -222,9 +184,8 @@ func (v verifier) joined(ctx context.Context, nodes []*graphpb.Node, edges []*gr
 // told wants each record of the import that a subscriber was told of before the crash to be there. What was told was
 // committed; it is as good as acknowledged.
 func (l *life) told(got records) (seen int, err error) {
-	mine := l.written()
 	for _, event := range l.watcher.seen {
-		_, id, err := about(event)
+		_, id, err := oracle.About(event)
 		if err != nil {
 			return seen, err
 		}
@@ -240,8 +201,8 @@ func (l *life) told(got records) (seen int, err error) {
 			seen++
 			continue
 		}
-		if own := mine[id] || l.theirs(event, id); !own {
-			return seen, fmt.Errorf("%w: %s was told by event %s", errLost, key, event.GetId())
+		if !l.theirs(event, id) {
+			return seen, fmt.Errorf("%w: %s was told by event %s", oracle.ErrLost, key, event.GetId())
 		}
 	}
 	return seen, nil
@@ -253,7 +214,7 @@ func (l *life) theirs(event *graphpb.Event, id string) bool {
 		// The server makes the ids of most edges of writers; imports bring theirs, in the first version of names.
 		return !named(id)
 	}
-	return slices.ContainsFunc(l.writers, func(w *writer) bool { return w.model.created[id] || w.model.opened[id] })
+	return slices.ContainsFunc(l.writers, func(w *oracle.Writer) bool { return w.Created(id) })
 }
 
 // named reports a UUID that was made from a name, as importers do.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
@@ -74,6 +76,9 @@ func RunImports(ctx context.Context, config ImportConfig) (ImportReport, error) 
 	}
 	inTheMiddle := func() bool { return r.report.Partial > 0 && r.report.Seen > 0 }
 	for r.report.Rounds < config.Rounds || !inTheMiddle() && r.report.Rounds < 4*config.Rounds {
+		if inTheMiddle() && budget.Spent(ctx) {
+			break
+		}
 		r.report.Rounds++
 		if err := r.round(ctx); err != nil {
 			return r.report, fmt.Errorf("seed %d, round %d: %w", config.Seed, r.report.Rounds, err)
@@ -142,19 +147,16 @@ func errReplay(outcome string) error { return fmt.Errorf("replay gives %q", outc
 
 // round imports into an empty folder, with crashes, looks at what each has left, and lets the import be completed.
 func (r *importRun) round(ctx context.Context) (err error) {
-	var writers []*writer
-	for i := range r.config.Writers {
-		writers = append(writers, newWriter(r.config.Seed+uint64(r.report.Rounds)<<8, i))
-	}
+	writers := oracle.NewWriters(r.config.Seed+uint64(r.report.Rounds)<<8, r.config.Writers, oracle.GraphAndCalls)
 	life := r.newLife(fmt.Sprint("round-", r.report.Rounds), writers)
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\nserver printed:\n%s", err, life.node.Logs())
 		}
 		for _, w := range writers {
-			r.report.Acknowledged += w.acknowledged
-			r.report.Unknown += w.unknown
+			r.report.Acknowledged += w.Acknowledged
 		}
+		r.report.Unknown += life.unknown
 		err = errors.Join(err, life.end())
 	}()
 	for range 1 + r.random.IntN(mostCrashes) {
@@ -270,7 +272,7 @@ func (r *importRun) logf(format string, args ...any) {
 	}
 }
 
-func (r *importRun) newLife(name string, writers []*writer) *life {
+func (r *importRun) newLife(name string, writers []*oracle.Writer) *life {
 	return &life{
 		node:    cluster.New(cluster.Options{Binary: r.config.Binary, DataDir: r.folder(name), Args: snapshotting()}),
 		writers: writers, had: records{},

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/crash"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
 // TestKilledImports kills a server with SIGKILL while it imports and takes single writes, in five imports or as many as
@@ -26,14 +27,15 @@ func TestKilledImports(t *testing.T) {
 	rounds := int(number(t, roundsVariable, 5))
 	seed := number(t, seedVariable, rand.Uint64())
 	t.Logf("seed %d", seed)
-	report, err := crash.RunImports(t.Context(), crash.ImportConfig{
+	report, err := crash.RunImports(budget.Context(t), crash.ImportConfig{
 		Binary: binary, Folder: t.TempDir(), Paths: conversations(t), Seed: seed, Rounds: rounds, Writers: 2, Logf: t.Logf,
 	})
 	t.Logf("%+v", report)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if report.Crashes < rounds || report.Acknowledged == 0 || report.Records == 0 || report.Checks <= 2*rounds {
+	budget.Report(t, report.Rounds, rounds, "killed imports")
+	if report.Crashes < report.Rounds || report.Acknowledged == 0 || report.Records == 0 || report.Checks <= 2*report.Rounds {
 		t.Errorf("the run proved nothing: %+v", report)
 	}
 	if report.Partial == 0 || report.Seen == 0 {

@@ -11,16 +11,20 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // life is one data folder with those who use it.
 type life struct {
 	node    *cluster.Node
-	writers []*writer
+	writers []*oracle.Writer
 	watcher watcher
 	// had is what the import had made at the last look.
 	had records
+	// unknown counts the writes whose outcome a crash left open.
+	unknown int
 }
 
 // end stops and removes everything.
@@ -28,21 +32,36 @@ func (l *life) end() error {
 	return errors.Join(l.node.Kill(), os.RemoveAll(l.node.DataDir()))
 }
 
-func (l *life) dial() (*grpc.ClientConn, verifier, error) {
+func (l *life) dial() (*grpc.ClientConn, oracle.Verifier, error) {
 	conn, err := l.node.Dial(grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
-	if err != nil {
-		return nil, verifier{}, err
+	return conn, oracle.Verifier{Graph: rawcall.NewClient(conn), Writers: l.writers}, err
+}
+
+// verifyWrites resolves each writer's indeterminate write, and compares the records and events with the models.
+func (l *life) verifyWrites(ctx context.Context, v oracle.Verifier) error {
+	for _, w := range l.writers {
+		if w.Pending != nil {
+			l.unknown++
+		}
+		if err := w.Settle(ctx, v.Graph); err != nil {
+			return err
+		}
 	}
-	return conn, verifier{
-		graph: graphgrpc.NewMemoryGraphServiceClient(conn), transfer: graphgrpc.NewGraphTransferServiceClient(conn), writers: l.writers,
-	}, nil
+	if err := v.Records(ctx); err != nil {
+		return err
+	}
+	var all watcher
+	if err := v.Events(ctx, func(_ int, e *graphpb.Event) error { return all.take(e) }); err != nil {
+		return err
+	}
+	return l.watcher.compare(all.seen)
 }
 
 // kept wants what was there at the last look to be there as it was.
 func (l *life) kept(got records) error {
 	for key, text := range l.had {
 		if got[key] != text {
-			return fmt.Errorf("%w: %s was\n%s\nand is\n%s", errLost, key, text, got[key])
+			return fmt.Errorf("%w: %s was\n%s\nand is\n%s", oracle.ErrLost, key, text, got[key])
 		}
 	}
 	l.had = maps.Clone(got)
@@ -56,16 +75,19 @@ func (l *life) killUnderLoad(ctx context.Context, await func()) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	graph := graphgrpc.NewMemoryGraphServiceClient(conn)
-	for _, w := range l.writers {
-		if err := w.settle(ctx, graph); err != nil {
-			return err
-		}
-	}
+	graph := rawcall.NewClient(conn)
 	var busy sync.WaitGroup
 	failures := make([]error, len(l.writers)+1)
 	for i, w := range l.writers {
-		busy.Go(func() { failures[i] = w.write(ctx, graph) })
+		busy.Go(func() {
+			var err error
+			for err == nil {
+				err = w.Write(ctx, graph)
+			}
+			if !oracle.Indeterminate(err) {
+				failures[i] = err
+			}
+		})
 	}
 	busy.Go(func() { failures[len(l.writers)] = l.watcher.follow(ctx, graph) })
 	await()
@@ -73,17 +95,4 @@ func (l *life) killUnderLoad(ctx context.Context, await func()) error {
 	// Writers end when their next call fails; the watcher when its stream breaks.
 	busy.Wait()
 	return errors.Join(append(failures, err)...)
-}
-
-// settle resolves each writer's indeterminate write, and checks that repeating acknowledged ones changes nothing.
-func (v verifier) settle(ctx context.Context) error {
-	for _, w := range v.writers {
-		if err := w.settle(ctx, v.graph); err != nil {
-			return err
-		}
-		if err := w.repeat(ctx, v.graph); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // Config says how to run.
@@ -64,15 +66,13 @@ func Run(ctx context.Context, config Config) (Report, error) {
 		random: rand.New(rand.NewPCG(config.Seed, 0)),
 		life:   life{node: cluster.New(cluster.Options{Binary: config.Binary, DataDir: config.DataDir, Args: config.Args})},
 	}
-	for i := range config.Writers {
-		r.writers = append(r.writers, newWriter(config.Seed, i))
-	}
+	r.writers = oracle.NewWriters(config.Seed, config.Writers, oracle.GraphAndCalls)
 	err := r.all(ctx)
 	for _, w := range r.writers {
-		r.report.Acknowledged += w.acknowledged
-		r.report.Unknown += w.unknown
-		r.report.Retried += w.retried
+		r.report.Acknowledged += w.Acknowledged
+		r.report.Retried += w.Retried
 	}
+	r.report.Unknown = r.unknown
 	r.report.Events = len(r.watcher.seen)
 	if err != nil {
 		err = fmt.Errorf("seed %d, crash %d: %w\nserver printed:\n%s", config.Seed, r.report.Crashes, err, r.node.Logs())
@@ -87,6 +87,9 @@ func (r *run) all(ctx context.Context) error {
 	for range r.config.Rounds {
 		if err := r.round(ctx); err != nil {
 			return err
+		}
+		if budget.Spent(ctx) {
+			break
 		}
 	}
 	if err := r.inspect(ctx); err != nil {
@@ -111,10 +114,8 @@ func (r *run) age(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	graph, first := graphgrpc.NewMemoryGraphServiceClient(conn), r.writers[0]
 	for range ageing {
-		first.pending = first.next()
-		if err := first.try(ctx, graph); err != nil {
+		if err := r.writers[0].Write(ctx, rawcall.NewClient(conn)); err != nil {
 			return fmt.Errorf("before the first crash: %w", err)
 		}
 	}
@@ -182,13 +183,7 @@ func (r *run) inspect(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if err := v.settle(ctx); err != nil {
-		return err
-	}
-	if err := v.all(ctx); err != nil {
-		return err
-	}
-	return v.events(ctx, &r.watcher)
+	return r.verifyWrites(ctx, v)
 }
 
 func (r *run) logf(format string, args ...any) {

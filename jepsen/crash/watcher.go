@@ -7,16 +7,15 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var (
-	errEvents    = errors.New("events are not one order without gap or duplicate")
-	errForgotten = errors.New("events that were told are gone or changed")
-)
+var errForgotten = errors.New("events that were told are gone or changed")
 
 // watcher follows the events from the first on, resumes after each crash, and never forgets what it was told.
 type watcher struct {
@@ -52,10 +51,10 @@ func (w *watcher) follow(ctx context.Context, graph graphgrpc.MemoryGraphService
 
 func (w *watcher) take(event *graphpb.Event) error {
 	if event.GetId() <= w.last() || len(event.GetChain()) != 32 {
-		return fmt.Errorf("%w: %s with a chain of %d bytes after %s", errEvents, event.GetId(), len(event.GetChain()), w.last())
+		return fmt.Errorf("%w: %s with a chain of %d bytes after %s", oracle.ErrEvents, event.GetId(), len(event.GetChain()), w.last())
 	}
 	w.seen = append(w.seen, event)
-	if _, id, err := about(event); err == nil && named(id) {
+	if _, id, err := oracle.About(event); err == nil && named(id) {
 		w.imported.Add(1)
 	}
 	return nil

@@ -12,11 +12,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -63,7 +66,8 @@ type run struct {
 	node    *cluster.Node
 	conn    *grpc.ClientConn
 	client  graphgrpc.MemoryGraphServiceClient
-	writers []*writer
+	writers []*oracle.Writer
+	refused atomic.Int64
 	report  Report
 }
 
@@ -74,14 +78,12 @@ func Run(ctx context.Context, config Config) (Report, error) {
 		config: config, random: rand.New(rand.NewPCG(config.Seed, 1)),
 		node: cluster.New(cluster.Options{Binary: config.Binary, DataDir: filepath.Join(config.Folder, "data"), Args: args}),
 	}
-	for i := range config.Writers {
-		r.writers = append(r.writers, newWriter(config.Seed, i))
-	}
+	r.writers = oracle.NewWriters(config.Seed, config.Writers, oracle.Bulk)
 	err := r.all(ctx)
 	for _, w := range r.writers {
-		r.report.Acknowledged += len(w.kept)
-		r.report.Refused += len(w.refused)
+		r.report.Acknowledged += w.Acknowledged
 	}
+	r.report.Refused = int(r.refused.Load())
 	if err != nil {
 		err = fmt.Errorf("seed %d, filled %d times: %w\nserver printed:\n%s", config.Seed, r.report.Filled, err, r.node.Logs())
 	}
@@ -91,11 +93,6 @@ func Run(ctx context.Context, config Config) (Report, error) {
 func (r *run) all(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
-	}
-	for _, w := range r.writers {
-		if err := w.open(ctx, r.client); err != nil {
-			return err
-		}
 	}
 	for i := range r.config.Rounds {
 		if err := r.round(ctx); err != nil {
@@ -221,7 +218,7 @@ func (r *run) writeUntilError(ctx context.Context, meanwhile func()) []error {
 	for i, w := range r.writers {
 		writing.Go(func() {
 			for errs[i] == nil {
-				errs[i] = w.write(ctx, r.client, r.node.DataDir())
+				errs[i] = r.write(ctx, w)
 			}
 		})
 	}
@@ -233,7 +230,7 @@ func (r *run) writeUntilError(ctx context.Context, meanwhile func()) []error {
 // writeUntilRefused lets all writers write until each was refused, or the server is gone.
 func (r *run) writeUntilRefused(ctx context.Context) error {
 	for i, err := range r.writeUntilError(ctx, func() {}) {
-		if !errors.Is(err, errRefused) && (r.config.Reserve > 0 || !r.writers[i].pending) {
+		if !errors.Is(err, errRefused) && (r.config.Reserve > 0 || !oracle.Indeterminate(err)) {
 			return fmt.Errorf("writer %d: %w", i, err)
 		}
 	}
@@ -251,10 +248,8 @@ func (r *run) recover(ctx context.Context) error {
 		return err
 	}
 	for _, w := range r.writers {
-		for pending := true; pending; pending = w.pending {
-			if err := w.write(ctx, r.client, r.node.DataDir()); err != nil {
-				return err
-			}
+		if err := r.write(ctx, w); err != nil {
+			return err
 		}
 	}
 	return r.verify(ctx)
@@ -272,8 +267,8 @@ func (r *run) perhapsKill(ctx context.Context) error {
 		<-moment
 		killed = r.node.Kill()
 	})
-	for i, w := range r.writers {
-		if !w.pending && !errors.Is(errs[i], errRefused) {
+	for i := range errs {
+		if !oracle.Indeterminate(errs[i]) && !errors.Is(errs[i], errRefused) {
 			return fmt.Errorf("writer %d when the server was killed: %w", i, errs[i])
 		}
 	}
@@ -287,12 +282,7 @@ func (r *run) perhapsKill(ctx context.Context) error {
 }
 
 func (r *run) verify(ctx context.Context) error {
-	for _, w := range r.writers {
-		if err := w.verify(ctx, r.client); err != nil {
-			return fmt.Errorf("writer %s: %w", w.name, err)
-		}
-	}
-	return nil
+	return oracle.Verifier{Graph: r.client, Writers: r.writers}.Records(ctx)
 }
 
 // shows waits until health and metrics tell that the server refuses writes, or that it does not.
@@ -330,7 +320,7 @@ func (r *run) start(ctx context.Context) (err error) {
 	if r.conn, err = r.node.Dial(); err != nil {
 		return err
 	}
-	r.client = graphgrpc.NewMemoryGraphServiceClient(r.conn)
+	r.client = rawcall.NewClient(r.conn)
 	return nil
 }
 

@@ -13,9 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faults"
-	"go.uber.org/goleak"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 )
 
 const (
@@ -95,6 +97,7 @@ func number(t *testing.T, variable string, otherwise uint64) uint64 {
 // rig starts a cluster under load that ends with the test.
 func rig(t *testing.T, f form, config faults.Config) *faults.Rig {
 	t.Helper()
+	budget.SkipIfSpent(t)
 	server, err := binary()
 	if err != nil {
 		t.Fatal(err)
@@ -150,11 +153,12 @@ func folder(t *testing.T) string {
 // hurt runs rounds of a fault and says what they showed.
 func hurt(t *testing.T, r *faults.Rig, fault faults.Fault, rounds int) {
 	t.Helper()
-	figure, err := r.Rounds(t.Context(), fault.Name, rounds, fault.Hurt)
+	figure, err := r.Rounds(budget.Part(budget.Context(t), 10), fault.Name, rounds, fault.Hurt)
 	t.Log(figure.Row())
 	if err != nil {
 		t.Fatal(err)
 	}
+	budget.Report(t, len(figure.Gaps), rounds, "rounds of "+fault.Name)
 	if figure.Writes == 0 || figure.Reads == 0 || figure.Events == 0 {
 		t.Errorf("the run proved nothing: %+v", figure)
 	}
@@ -243,7 +247,13 @@ func TestEveryFault(t *testing.T) {
 	if !f.long {
 		t.Skipf("the long form (make faults) has %s=long", formVariable)
 	}
-	for _, fault := range append(faults.All(), faults.Swarm(number(t, seedVariable, rand.Uint64()))) {
+	seed := number(t, seedVariable, rand.Uint64())
+	all := append(faults.All(), faults.Swarm(seed))
+	if budget.Limited() { // so that repeated runs skip different faults
+		t.Logf("the order is that of seed %d", seed)
+		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	}
+	for _, fault := range all {
 		t.Run(fault.Name, func(t *testing.T) {
 			rounds, f := 1, f
 			switch fault.Name {

@@ -9,13 +9,14 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/faultfs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"google.golang.org/grpc"
 )
 
 const (
@@ -217,6 +218,7 @@ func openWorkload(ctx context.Context, r *Rig) (Load, error) {
 	load, err := workload.Open(ctx, workload.Config{
 		Writing: writing, Reading: reading, Watching: r.reading, Addresses: r.Cluster.Addresses, Seed: r.config.Seed,
 		Writers: r.config.Writers, Readers: r.config.Readers, Watchers: r.config.Watchers, Pace: r.config.Pace,
+		Calls: r.config.Caller == nil,
 	})
 	if err != nil {
 		return nil, err

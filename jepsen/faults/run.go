@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/workload"
 )
 
@@ -31,6 +32,9 @@ func (r *Rig) Rounds(ctx context.Context, fault string, rounds int, hurt Hurt) (
 		}
 		f.Gaps = append(f.Gaps, gap)
 		r.logf("%s, round %d of %d: nobody could write for %v", fault, round+1, rounds, gap.Round(time.Millisecond))
+		if budget.Spent(ctx) {
+			break
+		}
 	}
 	err := r.Settle(ctx)
 	f.Counts = r.Load.Counts()

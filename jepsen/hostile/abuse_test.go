@@ -15,14 +15,14 @@ import (
 	"testing"
 	"time"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/hostile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // abuses are what is done to a server by the frame. Each returns when it has done it, with its connections open where that is the
@@ -86,8 +86,12 @@ func TestAbuse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	share := budget.Part(budget.Context(t), 6)
 	for _, c := range abuses {
 		t.Run(c.name, func(t *testing.T) {
+			if budget.Spent(share) {
+				t.Skipf("budget: skipped %s", t.Name())
+			}
 			a := &abuse{node: node, graph: graph, session: session}
 			served := serve(t, graph)
 			c.do(t, a)

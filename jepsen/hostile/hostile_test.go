@@ -12,6 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/hostile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/malformed"
 )
 
 const (
@@ -36,6 +38,7 @@ func number(t *testing.T, variable string, otherwise uint64) uint64 {
 // start runs a server for a test.
 func start(t *testing.T, args ...string) *cluster.Node {
 	t.Helper()
+	budget.SkipIfSpent(t)
 	binary, err := cluster.Binary(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -59,22 +62,44 @@ func start(t *testing.T, args ...string) *cluster.Node {
 // calmWithin is how long a server may take to let go. One that is idle collects its garbage every two minutes.
 const calmWithin = 5 * time.Minute
 
-// TestHostileMessages sends 2,000 messages of seed 1, or as MEMORY_GRAPH_HOSTILE_MESSAGES and MEMORY_GRAPH_HOSTILE_SEED say.
-func TestHostileMessages(t *testing.T) {
-	node := start(t)
+func connect(t *testing.T, node *cluster.Node) *grpc.ClientConn {
+	t.Helper()
 	conn, err := node.Dial()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
-	report, err := hostile.Run(t.Context(), hostile.Config{
-		Conn: conn, Seed: number(t, seedVariable, 1), Messages: int(number(t, messagesVariable, 2000)),
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+// TestEveryField sends each method 20 requests with one defect, or all of them if MEMORY_GRAPH_HOSTILE_MESSAGES is set.
+func TestEveryField(t *testing.T) {
+	sample := 20
+	if os.Getenv(messagesVariable) != "" {
+		sample = 0
+	}
+	malformed.Sweep(budget.Part(budget.Context(t), 2), t, connect(t, start(t)), number(t, seedVariable, 1), sample)
+}
+
+func TestHostileExportsOverHTTP(t *testing.T) {
+	node := start(t)
+	messages := int(number(t, messagesVariable, 2000)) / 10
+	malformed.PostOTLP(budget.Part(budget.Context(t), 5), t, connect(t, node), node.Address(), number(t, seedVariable, 1), messages)
+}
+
+// TestHostileMessages sends 2,000 messages of seed 1, or as MEMORY_GRAPH_HOSTILE_MESSAGES and MEMORY_GRAPH_HOSTILE_SEED say.
+func TestHostileMessages(t *testing.T) {
+	conn := connect(t, start(t))
+	messages := int(number(t, messagesVariable, 2000))
+	report, err := hostile.Run(budget.Part(budget.Context(t), 2), hostile.Config{
+		Conn: conn, Seed: number(t, seedVariable, 1), Messages: messages,
 		Report: func(err error) { t.Error(err) },
 	})
 	t.Logf("%+v", report)
 	if err != nil {
 		t.Fatal(err)
 	}
+	budget.Report(t, report.Sent, messages, "random messages")
 	if report.Accepted*10 < report.Sent {
 		t.Errorf("of %d messages only %d were accepted: they do not come far", report.Sent, report.Accepted)
 	}
@@ -98,9 +123,11 @@ func TestNothingIsLeftBehind(t *testing.T) {
 	if err != nil {
 		t.Fatalf("after the warm-up: %v", err)
 	}
-	if err := hostile.Storm(t.Context(), dial, seed, callers, each, report); err != nil {
+	sent, err := malformed.Storm(budget.Part(budget.Context(t), 2), dial, seed, callers, each, report)
+	if err != nil {
 		t.Fatal(err)
 	}
+	budget.Report(t, sent, callers*each, "concurrent messages")
 	peak, err := hostile.ReadVitals(t.Context(), node.MetricsAddress())
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -63,7 +64,12 @@ func TestEveryShapeAnswersAlike(t *testing.T) {
 	if !ok {
 		first = 1
 	}
+	ctx := budget.Part(budget.Context(t), 2) // make metamorphic gives the other half to the state machine
 	for seed := first; seed < first+lists; seed++ {
+		if budget.Spent(ctx) {
+			budget.Report(t, int(seed-first), int(lists), fmt.Sprint("request lists, from seed ", seed))
+			break
+		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			plain := told(t, seed, shape{nodes: 1})
 			if len(plain) < 2*requests {

@@ -29,10 +29,9 @@ type feed struct {
 
 // told is what is kept of an event.
 type told struct {
-	id       string
-	chain    []byte
-	kind     pb.EventType
-	nodeType string
+	id    string
+	chain []byte
+	kind  pb.EventType
 	// about is the id of the record.
 	about string
 }
@@ -99,7 +98,7 @@ func parseEvent(e *pb.Event) (told, error) {
 	if err != nil {
 		return told{}, fmt.Errorf("%w: %w", ErrEvents, err)
 	}
-	seen := told{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), nodeType: payload.NodeType, about: payload.About()}
+	seen := told{id: e.GetId(), chain: e.GetChain(), kind: e.GetType(), about: payload.About()}
 	if len(seen.chain) != 32 || seen.about == "" {
 		return told{}, fmt.Errorf("%w: %s is about %q and has a chain of %d bytes", ErrEvents, seen.id, seen.about, len(seen.chain))
 	}

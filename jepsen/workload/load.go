@@ -9,18 +9,19 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 var (
 	// ErrLost: something acknowledged is not there, or not as it was acknowledged.
-	ErrLost = errors.New("acknowledged writes are lost or changed")
+	ErrLost = oracle.ErrLost
 	// ErrSurplus: something is there, or happened, that nobody was told of, or that happened twice.
-	ErrSurplus = errors.New("there is more than was acknowledged")
+	ErrSurplus = oracle.ErrSurplus
 	// ErrStale: a linearizable read did not see what was true before it began.
 	ErrStale = errors.New("a linearizable read went back")
 	// ErrEvents: the events are not one order, the same everywhere, without gap or duplicate.
-	ErrEvents = errors.New("events are not one order without gap or duplicate")
+	ErrEvents = oracle.ErrEvents
 	// ErrRefused: a call that must succeed did not, or not within its deadline.
 	ErrRefused = errors.New("a call failed")
 )
@@ -47,6 +48,8 @@ type Config struct {
 	Pace time.Duration
 	// Shared says that others write to the graph, too, so that what is there and was not made here may be theirs.
 	Shared bool
+	// Calls adds RecordCall and OTLP to the writes. Writing and Watching must then be of package client.
+	Calls bool
 }
 
 // Load is a workload with everything that it knows about the cluster.
@@ -59,7 +62,7 @@ type Load struct {
 	watchers []*watcher
 	feed     *feed
 	board    *board
-	template string
+	models   []*oracle.Writer
 
 	watching sync.WaitGroup
 	unwatch  context.CancelFunc
@@ -86,11 +89,16 @@ const maxFailures = 10
 // Open makes the sessions and records that the workers need, and starts the watchers, which go on until Close.
 func Open(ctx context.Context, config Config) (*Load, error) {
 	l := &Load{config: config, feed: newFeed(), board: &board{}}
-	if err := l.makeTemplate(ctx); err != nil {
-		return nil, err
+	mix := oracle.Graph
+	if config.Calls {
+		mix = oracle.GraphAndCalls
 	}
-	for i := range config.Writers {
-		l.writers = append(l.writers, newWriter(l, config.Seed, i))
+	l.models = oracle.NewWriters(config.Seed, config.Writers+1, mix) // the last only creates the template
+	for _, w := range l.models[:config.Writers] {
+		l.writers = append(l.writers, &writer{Writer: w, load: l, posted: map[string]*record{}})
+	}
+	if err := l.shareTemplate(ctx, &writer{Writer: l.models[config.Writers], load: l}); err != nil {
+		return nil, err
 	}
 	errs := make([]error, len(l.writers))
 	var opening sync.WaitGroup

@@ -1,16 +1,18 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -87,7 +89,7 @@ func (r *reader) value(ctx context.Context, of *register) error {
 	if err != nil {
 		return fmt.Errorf("%w: GetNode: %w", ErrRefused, err)
 	}
-	got, err := parseValue(node.GetPrompt().GetContent())
+	got, err := strconv.ParseInt(node.GetPrompt().GetContent(), 10, 64)
 	if err != nil {
 		return fmt.Errorf("%w: register %s is %q: %w", ErrLost, of.id, node.GetPrompt().GetContent(), err)
 	}
@@ -119,8 +121,8 @@ func (r *reader) record(ctx context.Context, of *record) error {
 		return fmt.Errorf("%w: GetNode: %w", ErrRefused, err)
 	case wasGone:
 		return fmt.Errorf("%w: %s was deleted and %s has it", ErrStale, of.id, at)
-	case contentOf(node) != of.content:
-		return fmt.Errorf("%w: %s is %q at %s, want %q", ErrLost, of.id, contentOf(node), at, of.content)
+	case !of.changed.Load() && !proto.Equal(oracle.DataOf(node), of.data):
+		return fmt.Errorf("%w: %s is %v at %s, want %v", ErrLost, of.id, node, at, of.data)
 	}
 	return nil
 }
@@ -131,9 +133,4 @@ func (r *reader) get(ctx context.Context, id string) (node *pb.Node, at string, 
 		return err
 	})
 	return node, o.Address, err
-}
-
-// contentOf is the part of a node that its writer made unique.
-func contentOf(n *pb.Node) string {
-	return cmp.Or(n.GetPrompt().GetContent(), n.GetResponse().GetContent(), n.GetToolInvocation().GetParameters())
 }

@@ -1,31 +1,50 @@
-// Package rawcall lists the calls of the published contract and lets a test send arbitrary bytes to them.
-//
-// It knows only the descriptors of the API. The conformance suite and the hostile-input run share it.
+// Package rawcall lets a test reach every method of the API and OTLP, also with arbitrary bytes.
 package rawcall
 
 import (
 	"fmt"
 	"slices"
+	"strings"
 
+	_ "go.opentelemetry.io/proto/otlp/collector/logs/v1"    // registers the service
+	_ "go.opentelemetry.io/proto/otlp/collector/metrics/v1" // registers the service
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// Methods returns the calls of MemoryGraphService and GraphTransferService.
+// Client is a graph client that is also a connection, for the other services.
+type Client struct {
+	graphgrpc.MemoryGraphServiceClient
+	grpc.ClientConnInterface
+}
+
+// NewClient returns the client of a connection.
+func NewClient(conn grpc.ClientConnInterface) Client {
+	return Client{MemoryGraphServiceClient: graphgrpc.NewMemoryGraphServiceClient(conn), ClientConnInterface: conn}
+}
+
+// Methods returns the methods of every service of the API and of OTLP, sorted by path.
 func Methods() []protoreflect.MethodDescriptor {
 	var all []protoreflect.MethodDescriptor
-	for _, file := range []protoreflect.FileDescriptor{
-		graphpb.File_llm_memory_graph_v1_memory_graph_proto, graphpb.File_llm_memory_graph_v1_transfer_proto,
+	for _, name := range []protoreflect.FullName{
+		"llm.memory.graph.v1", "opentelemetry.proto.collector.trace.v1", "opentelemetry.proto.collector.logs.v1",
+		"opentelemetry.proto.collector.metrics.v1",
 	} {
-		for i := range file.Services().Len() {
-			methods := file.Services().Get(i).Methods()
-			for j := range methods.Len() {
-				all = append(all, methods.Get(j))
+		protoregistry.GlobalFiles.RangeFilesByPackage(name, func(file protoreflect.FileDescriptor) bool {
+			for i := range file.Services().Len() {
+				methods := file.Services().Get(i).Methods()
+				for j := range methods.Len() {
+					all = append(all, methods.Get(j))
+				}
 			}
-		}
+			return true
+		})
 	}
+	slices.SortFunc(all, func(a, b protoreflect.MethodDescriptor) int { return strings.Compare(Path(a), Path(b)) })
 	return all
 }
 

@@ -1,4 +1,4 @@
-package hostile
+package malformed
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
@@ -20,14 +21,14 @@ const (
 	maxBody = 4 << 20
 	// maxTold is how long the message of an error may be: it travels in a header.
 	maxTold = 4 << 10
-	// malformed begins the answer to bytes in which no field can be blamed.
-	malformed = "the request is not a valid protobuf message"
+	// undecodable begins the answer to bytes in which no field can be blamed.
+	undecodable = "the request is not a valid protobuf message"
 )
 
 // judge says what is wrong with an answer, nil when nothing is. hurried calls may run out of time.
 func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 	code := a.code()
-	if hurried && code == codes.DeadlineExceeded {
+	if (hurried || m.waits()) && code == codes.DeadlineExceeded {
 		return nil // perhaps told by the client itself
 	}
 	if !rawcall.Precise(code) {
@@ -36,6 +37,9 @@ func judge(m method, bodies [][]byte, hurried bool, a answer) error {
 	large := slices.ContainsFunc(bodies, func(b []byte) bool { return len(b) > maxBody })
 	if large && code == codes.ResourceExhausted {
 		return nil
+	}
+	if len(bodies) == 1 && code != codes.InvalidArgument && proto.Unmarshal(bodies[0], newMessage(m.input)) != nil {
+		return errors.New("bytes that do not decode are not refused as INVALID_ARGUMENT")
 	}
 	for _, key := range []string{"memory-graph-revision", "memory-graph-lineage"} {
 		if len(a.told.Get(key)) == 0 {
@@ -61,21 +65,39 @@ func judgeDetails(m method, s *status.Status) error {
 		return fmt.Errorf("its message has %d bytes", len(s.Message()))
 	case info.GetReason() == "OVERLOADED" && !retry:
 		return errors.New("OVERLOADED does not say when to retry")
-	case s.Code() != codes.InvalidArgument, strings.HasPrefix(s.Message(), malformed):
+	case s.Code() != codes.InvalidArgument, strings.HasPrefix(s.Message(), undecodable):
 		return nil
 	case len(fields) == 0:
 		return errors.New("INVALID_ARGUMENT names no field")
 	}
 	for _, field := range fields {
-		if !slices.Contains(names, field) && !inMessage(m.input, field) {
+		if !slices.Contains(names, field) && !m.hasField(field) {
 			return fmt.Errorf("field %q is none of %s", field, m.input.FullName())
 		}
 	}
 	return nil
 }
 
+// Released errors of these methods name a group of fields, or leave out the beginning of a path.
+var (
+	fieldGroups     = map[string]string{"Dataset/AddItems": "request", "Plugin/Install": "module", "Score/Put": "target", "Score/Batch": "target"}
+	omittedPrefixes = map[string][]string{"Dataset/AddItems": {"calls.", "traces."}, "Dataset/PutRun": {"run."}, "Erasure/Preview": {"erasure."}}
+)
+
+// hasField reports whether a violation names a part of the request.
+func (m method) hasField(path string) bool {
+	if group, ok := fieldGroups[m.name()]; ok && strings.HasSuffix(path, group) {
+		return true
+	}
+	below := func(prefix string) bool { return inMessage(m.input, prefix+path) }
+	return below("") || slices.ContainsFunc(omittedPrefixes[m.name()], below)
+}
+
 // inMessage reports whether a path names a field of a message, an element of a list or an entry of a map.
 func inMessage(d protoreflect.MessageDescriptor, path string) bool {
+	if d.ParentFile().Path() == "google/protobuf/struct.proto" { // the path continues in the JSON value
+		return true
+	}
 	end := strings.IndexAny(path, ".[")
 	if end < 0 {
 		end = len(path)
@@ -100,8 +122,8 @@ func inMessage(d protoreflect.MessageDescriptor, path string) bool {
 	switch {
 	case rest == "":
 		return true
-	case rest[0] != '.' || f.Message() == nil:
-		return false
+	case f.Message() == nil:
+		return strings.HasSuffix(string(f.Name()), "json")
 	}
-	return inMessage(f.Message(), rest[1:])
+	return inMessage(f.Message(), strings.TrimPrefix(rest, "."))
 }

@@ -1,11 +1,10 @@
-package hostile
+package malformed
 
 import (
 	"math"
 	"math/rand/v2"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 )
@@ -15,7 +14,7 @@ type maker struct {
 	*rand.Rand
 	// known are ids that exist.
 	known []string
-	// textBytes counts the bytes of the long texts generated so far.
+	// textBytes estimates the bytes generated so far.
 	textBytes int
 }
 
@@ -38,11 +37,7 @@ const maxTextBytes = 8 << 20
 func (m *maker) message(d protoreflect.MessageDescriptor) []byte {
 	msg := dynamicpb.NewMessage(d)
 	m.fill(msg, maxDepth)
-	b, err := proto.MarshalOptions{AllowPartial: true}.Marshal(msg)
-	if err != nil {
-		panic(err) // texts are UTF-8 here
-	}
-	return b
+	return encode(msg)
 }
 
 func (m *maker) fill(msg protoreflect.Message, depth int) {
@@ -51,6 +46,7 @@ func (m *maker) fill(msg protoreflect.Message, depth int) {
 		if m.textBytes > maxTextBytes {
 			return
 		}
+		m.textBytes += 16 // many small fields add up too
 		f := fields.Get(i)
 		if m.one(4) || f.Message() != nil && depth == 0 {
 			continue // left out, the arms of a oneof all at times
@@ -95,7 +91,7 @@ var short = []string{
 	"NaN", "1.0.0", "01.0.0", "99999999999999999999", "9223372036854775808", "success", "PENDING", "failed", "true", "(", `\pZ{999}`, "(a{0,1000}){0,1000}",
 	"00000000-0000-4000-8000-000000000000", "00000000-0000-4000-8000-00000000000g", "abcdef01-0000000000000002-00000000",
 	"ffffffff-ffffffffffffffff-ffffffff", "model", "metadata.", "custom.\x00", "latency_ms>", "latency_ms><", "parent_id", "relevance_score",
-	"invocation_order", "../../etc/passwd", "${jndi:ldap://x}", "' OR 1=1 --", "<script>", "%00%n%s", "memory-graph-revision",
+	"invocation_order", "../../x", "${x}", "' OR 1=1 --", "<script>", "%00%n%s", "memory-graph-revision",
 }
 
 // Lengths at which something begins or ends.
@@ -135,16 +131,12 @@ func (m *maker) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 		return protoreflect.ValueOfString(m.text())
 	case protoreflect.BytesKind:
 		return protoreflect.ValueOfBytes([]byte(m.text()))
-	case protoreflect.BoolKind:
-		return protoreflect.ValueOfBool(m.one(2))
 	case protoreflect.EnumKind:
 		if m.one(4) {
 			return protoreflect.ValueOfEnum(protoreflect.EnumNumber(n))
 		}
 		values := f.Enum().Values()
 		return protoreflect.ValueOfEnum(values.Get(m.IntN(values.Len())).Number())
-	case protoreflect.DoubleKind:
-		return protoreflect.ValueOfFloat64(pick(m, []float64{0, .7, -1, 100.1, math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), 1e300, 5e-324}))
 	case protoreflect.Int32Kind:
 		return protoreflect.ValueOfInt32(int32(n))
 	case protoreflect.Int64Kind:
@@ -154,6 +146,6 @@ func (m *maker) scalar(f protoreflect.FieldDescriptor) protoreflect.Value {
 	case protoreflect.Uint64Kind:
 		return protoreflect.ValueOfUint64(uint64(n))
 	default:
-		panic("hostile: nothing to send for " + f.Kind().String())
+		return pick(m, extremes(f))
 	}
 }

@@ -1,8 +1,9 @@
-package crash
+package oracle
 
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -13,60 +14,65 @@ import (
 // lastEventHeader says the newest event at the call.
 const lastEventHeader = "memory-graph-last-event"
 
-// events compares all events with the models: each acknowledged change was told, once, and nothing else.
-func (v verifier) events(ctx context.Context, told *watcher) error {
+// Events reads the whole feed and passes each event to visit with its index. Each acknowledged change must appear once,
+// and nothing else. Records must have been called before.
+func (v Verifier) Events(ctx context.Context, visit func(int, *graphpb.Event) error) error {
 	all, err := v.readEvents(ctx)
 	if err != nil {
 		return err
 	}
-	if err := told.compare(all.seen); err != nil {
-		return err
-	}
-	told.seen = all.seen
 	want, got := v.expected(), make(map[string]int)
 	edges := make(map[string]bool)
-	for _, event := range all.seen {
-		kind, id, err := about(event)
+	for i, event := range all {
+		if err := visit(i, event); err != nil {
+			return err
+		}
+		kind, id, err := About(event)
 		if err != nil {
 			return err
+		}
+		if v.Shared && !v.Owns(id) {
+			continue
 		}
 		switch event.GetType() {
 		case graphpb.EventType_EVENT_TYPE_EDGE_CREATED:
 			if edges[id] {
-				return fmt.Errorf("%w: edge %s was made twice", errEvents, id)
+				return fmt.Errorf("%w: edge %s was made twice", ErrEvents, id)
 			}
 			edges[id] = true
 		case graphpb.EventType_EVENT_TYPE_EDGE_DELETED:
 			if !edges[id] {
-				return fmt.Errorf("%w: edge %s was deleted and was not there", errEvents, id)
+				return fmt.Errorf("%w: edge %s was deleted and was not there", ErrEvents, id)
 			}
 			delete(edges, id)
 		default:
-			if optional := kind == "NODE_TYPE_SESSION" || kind == "NODE_TYPE_TEMPLATE" &&
-				event.GetType() == graphpb.EventType_EVENT_TYPE_NODE_UPDATED; !optional {
+			templateUse := kind == "NODE_TYPE_TEMPLATE" && event.GetType() == graphpb.EventType_EVENT_TYPE_NODE_UPDATED
+			if kind != "NODE_TYPE_SESSION" && !templateUse {
 				got[fmt.Sprint(event.GetType(), " ", id)]++
 			}
 		}
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		return fmt.Errorf("%w: number of events by type and id (-want +got):\n%s", errEvents, diff)
+		return fmt.Errorf("%w: number of events by type and id (-want +got):\n%s", ErrEvents, diff)
+	}
+	if v.Shared || !v.canExport() {
+		return nil
 	}
 	there, err := v.edgeIDs(ctx)
 	if err != nil {
 		return err
 	}
 	if diff := cmp.Diff(there, edges); diff != "" {
-		return fmt.Errorf("%w: edges that are there and edges as told (-there +told):\n%s", errEvents, diff)
+		return fmt.Errorf("%w: edges that are there and edges as told (-there +told):\n%s", ErrEvents, diff)
 	}
 	return nil
 }
 
 // readEvents reads from the oldest to the newest event.
-func (v verifier) readEvents(ctx context.Context) (*watcher, error) {
+func (v Verifier) readEvents(ctx context.Context) (all []*graphpb.Event, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	all := &watcher{}
-	stream, err := v.graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{FromBeginning: true})
+	stream, err := v.Graph.StreamEvents(ctx, &graphpb.StreamEventsRequest{FromBeginning: true})
 	if err != nil {
 		return nil, fmt.Errorf("read the events: %w", err)
 	}
@@ -74,23 +80,22 @@ func (v verifier) readEvents(ctx context.Context) (*watcher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the events: %w", err)
 	}
-	last := header.Get(lastEventHeader)
-	for len(last) > 0 && last[0] != "" && all.last() < last[0] {
+	last := strings.Join(header.Get(lastEventHeader), "")
+	for at := ""; at < last; {
 		event, err := stream.Recv()
 		if err != nil {
 			return nil, fmt.Errorf("read the events: %w", err)
 		}
-		if err := all.take(event); err != nil {
-			return nil, err
-		}
+		all = append(all, event)
+		at = event.GetId()
 	}
 	return all, nil
 }
 
 // expected counts the events of all models, but those of edges, whose ids the server makes.
-func (v verifier) expected() map[string]int {
+func (v Verifier) expected() map[string]int {
 	want := make(map[string]int)
-	for _, w := range v.writers {
+	for _, w := range v.Writers {
 		for id := range w.model.created {
 			want[fmt.Sprint(graphpb.EventType_EVENT_TYPE_NODE_CREATED, " ", id)]++
 		}
@@ -110,11 +115,11 @@ func (v verifier) expected() map[string]int {
 	return want
 }
 
-// about is what an event is about: the type of node, if it is one, and the id.
-func about(event *graphpb.Event) (kind, id string, err error) {
+// About returns the id of the record of an event, and its type if it is a node.
+func About(event *graphpb.Event) (kind, id string, err error) {
 	payload, err := receive.PayloadOf(event)
 	if err == nil && payload.About() == "" {
-		err = fmt.Errorf("%w: event %s is about nothing", errEvents, event.GetId())
+		err = fmt.Errorf("%w: event %s is about nothing", ErrEvents, event.GetId())
 	}
 	return payload.NodeType, payload.About(), err
 }

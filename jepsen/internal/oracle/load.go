@@ -1,4 +1,4 @@
-package crash
+package oracle
 
 import (
 	"context"
@@ -20,21 +20,20 @@ type client = graphgrpc.MemoryGraphServiceClient
 // maxNodes keeps a writer's sessions small enough to be looked at after every crash.
 const maxNodes = 150
 
-// next decides on a write that must succeed.
-func (w *writer) next() *operation {
-	w.count++
-	op := w.choose()
-	op.key = fmt.Sprintf("%s-%d", w.name, w.count)
-	return op
-}
-
-func (w *writer) choose() *operation {
+// Choose returns a random write that must succeed.
+func (w *Writer) Choose() *Operation {
 	m := w.model
-	if len(m.sessions) < 2 || w.chance(2) {
+	sessions := m.sessions[w.reserved:]
+	if len(sessions) < 2 || w.chance(2) {
 		return w.createSession()
 	}
-	s := m.sessions[w.random.IntN(len(m.sessions))]
-	if len(m.sessions) > 4 || m.size() > maxNodes || w.chance(1) {
+	s := sessions[w.random.IntN(len(sessions))]
+	switch {
+	case w.mix != Graph && w.chance(15):
+		return w.modelCall()
+	case w.mix == Bulk:
+		return w.AddPrompt(s.id, w.text())
+	case len(sessions) > 4, m.size() > maxNodes, w.chance(1):
 		return w.deleteSession(s.id)
 	}
 	prompts, responses := w.of(s, promptKind), w.of(s, responseKind)
@@ -44,7 +43,7 @@ func (w *writer) choose() *operation {
 	case len(responses) > 0 && w.chance(15):
 		return w.addTool(w.pick(responses))
 	case len(prompts) > 0 && w.chance(12):
-		return w.update(w.pick(prompts))
+		return w.Update(w.pick(prompts), w.text())
 	case len(s.order) > 0 && w.chance(10):
 		return w.deleteNode(w.pick(s.order))
 	case len(s.order) > 1 && w.chance(8):
@@ -58,35 +57,54 @@ func (w *writer) choose() *operation {
 	case w.chance(20):
 		return w.batch(s.id)
 	case len(m.uses) == 0:
-		return w.createTemplate()
+		return w.CreateTemplate()
 	case w.chance(20):
 		return w.instantiate(s.id, w.pick(slices.Sorted(maps.Keys(m.uses))))
 	default:
-		return w.addPrompt(s.id)
+		return w.AddPrompt(s.id, w.text())
 	}
 }
 
-func (w *writer) chance(percent int) bool { return w.random.IntN(100) < percent }
+func (w *Writer) chance(percent int) bool { return w.random.IntN(100) < percent }
 
-func (w *writer) pick(ids []string) string { return ids[w.random.IntN(len(ids))] }
+func (w *Writer) pick(ids []string) string { return ids[w.random.IntN(len(ids))] }
 
 // of are the live nodes of a kind in a session.
-func (w *writer) of(s *session, kind graphpb.NodeType) []string {
+func (w *Writer) of(s *session, kind graphpb.NodeType) []string {
 	return slices.DeleteFunc(slices.Clone(s.order), func(id string) bool { return w.model.nodes[id].kind != kind })
 }
 
-// text is content that no other write has.
-func (w *writer) text() string {
-	return fmt.Sprintf("%s-%d-%x", w.name, w.count, make([]byte, w.random.IntN(400)))
+// text returns content that no other write has, and that hardly compresses.
+func (w *Writer) text() string {
+	size := w.random.IntN(400)
+	if w.mix == Bulk {
+		size = 2<<10 + w.random.IntN(22<<10)
+	}
+	text := fmt.Appendf(nil, "%s-%d-", w.name, w.count)
+	for len(text) < size {
+		text = fmt.Appendf(text, "%016x", w.random.Uint64())
+	}
+	return string(text)
 }
 
+// ReserveSession creates a session that random writes leave alone. It must precede them.
+func (w *Writer) ReserveSession() *Operation {
+	w.reserved++
+	return w.createSession()
+}
+
+// UseTemplate makes the writer instantiate a template that another one created.
+func (w *Writer) UseTemplate(id string) { w.model.uses[id] = 0 }
+
 // call is an operation that sends one request. done updates the model with the reply.
-func call[Q any, M proto.Message](name string, send method[Q, M], request Q, done func(reply M)) *operation {
-	op := &operation{name: name}
-	op.send = func(ctx context.Context, c client) (proto.Message, error) { return send(c, ctx, request) }
+func call[Q any, M proto.Message](name string, send method[Q, M], request Q, done func(reply M)) *Operation {
+	op := &Operation{Name: name}
+	op.send = func(ctx context.Context, c client, o ...grpc.CallOption) (proto.Message, error) {
+		return send(c, metadata.AppendToOutgoingContext(ctx, "idempotency-key", op.key), request, o...)
+	}
 	op.acknowledged = func(reply proto.Message) {
 		done(reply.(M))
-		op.made = idsOf(reply)
+		op.Made = idsOf(reply)
 	}
 	return op
 }
@@ -98,45 +116,48 @@ type method[Q, M any] func(client, context.Context, Q, ...grpc.CallOption) (M, e
 func idsOf(reply proto.Message) []string {
 	switch m := reply.(type) {
 	case *graphpb.BatchCreateNodesResponse:
-		return recordIDs(m.GetNodes())
+		return RecordIDs(m.GetNodes())
 	case interface{ GetId() string }:
 		return []string{m.GetId()}
 	}
 	return nil
 }
 
-func (w *writer) createSession() *operation {
-	request := &graphpb.CreateSessionRequest{Metadata: map[string]string{"writer": w.name, "text": w.text()}}
+func (w *Writer) createSession() *Operation {
+	request := &graphpb.CreateSessionRequest{Metadata: map[string]string{"writer": w.name, "write": fmt.Sprint(w.count)}}
 	return call("CreateSession", client.CreateSession, request, w.model.opens)
 }
 
-func (w *writer) closeSession(id string) *operation {
+func (w *Writer) closeSession(id string) *Operation {
 	request := &graphpb.CloseSessionRequest{SessionId: id}
 	return call("CloseSession", client.CloseSession, request, func(s *graphpb.Session) {
 		w.model.closes(id)
 	})
 }
 
-func (w *writer) deleteSession(id string) *operation {
+func (w *Writer) deleteSession(id string) *Operation {
 	request := &graphpb.DeleteSessionRequest{SessionId: id}
-	return call("DeleteSession", client.DeleteSession, request, func(*emptypb.Empty) { w.model.drops(id) })
+	op := call("DeleteSession", client.DeleteSession, request, func(*emptypb.Empty) { w.model.drops(id) })
+	op.Removes = slices.Clone(w.model.session(id).order)
+	return op
 }
 
-func (w *writer) addPrompt(session string) *operation {
-	request := &graphpb.AddPromptRequest{SessionId: session, Content: w.text()}
+// AddPrompt adds a prompt to a session.
+func (w *Writer) AddPrompt(session, content string) *Operation {
+	request := &graphpb.AddPromptRequest{SessionId: session, Content: content}
 	return call("AddPrompt", client.AddPrompt, request, func(p *graphpb.PromptNode) {
 		w.model.addsPrompt(p, "")
 	})
 }
 
-func (w *writer) addResponse(prompt string) *operation {
+func (w *Writer) addResponse(prompt string) *Operation {
 	request := &graphpb.AddResponseRequest{
 		PromptId: prompt, Content: w.text(), TokenUsage: &graphpb.TokenUsage{PromptTokens: 1, CompletionTokens: 2},
 	}
 	return call("AddResponse", client.AddResponse, request, w.model.addsResponse)
 }
 
-func (w *writer) addTool(response string) *operation {
+func (w *Writer) addTool(response string) *Operation {
 	request := &graphpb.AddToolInvocationRequest{ToolInvocation: &graphpb.ToolInvocationNode{
 		ResponseId: response, ToolName: "tool", Parameters: w.text(),
 	}}
@@ -144,7 +165,7 @@ func (w *writer) addTool(response string) *operation {
 }
 
 // batch makes a prompt, its response and two tool calls at once, and an agent.
-func (w *writer) batch(session string) *operation {
+func (w *Writer) batch(session string) *Operation {
 	id := func(part string) string { return fmt.Sprintf("%s-%d-%s", w.name, w.count, part) }
 	request := &graphpb.BatchCreateNodesRequest{Nodes: []*graphpb.Node{
 		{Id: id("p"), NodeData: &graphpb.Node_Prompt{Prompt: &graphpb.PromptNode{SessionId: session, Content: w.text()}}},
@@ -162,37 +183,43 @@ func (w *writer) batch(session string) *operation {
 	})
 }
 
-func (w *writer) update(prompt string) *operation {
+// Update replaces the content of a prompt.
+func (w *Writer) Update(prompt, content string) *Operation {
 	request := &graphpb.UpdateNodeRequest{Node: &graphpb.Node{
-		Id: prompt, NodeData: &graphpb.Node_Prompt{Prompt: &graphpb.PromptNode{Content: w.text()}},
+		Id: prompt, NodeData: &graphpb.Node_Prompt{Prompt: &graphpb.PromptNode{Content: content}},
 	}}
-	return call("UpdateNode", client.UpdateNode, request, w.model.changes)
+	op := call("UpdateNode", client.UpdateNode, request, w.model.changes)
+	op.Updates = prompt
+	return op
 }
 
-func (w *writer) deleteNode(id string) *operation {
+func (w *Writer) deleteNode(id string) *Operation {
 	doomed := []string{id}
 	cascade := w.chance(50)
 	if cascade {
 		doomed = w.model.below(id)
 	}
-	send := func(c client, ctx context.Context, r *graphpb.DeleteNodeRequest, _ ...grpc.CallOption) (*emptypb.Empty, error) {
+	send := func(c client, ctx context.Context, r *graphpb.DeleteNodeRequest, o ...grpc.CallOption) (*emptypb.Empty, error) {
 		if cascade {
 			ctx = metadata.AppendToOutgoingContext(ctx, "memory-graph-cascade", "true")
 		}
-		return c.DeleteNode(ctx, r)
+		return c.DeleteNode(ctx, r, o...)
 	}
 	request := &graphpb.DeleteNodeRequest{NodeId: id}
-	return call("DeleteNode", send, request, func(*emptypb.Empty) { w.model.removes(doomed...) })
+	op := call("DeleteNode", send, request, func(*emptypb.Empty) { w.model.removes(doomed...) })
+	op.Removes = doomed
+	return op
 }
 
-func (w *writer) createTemplate() *operation {
+// CreateTemplate creates a template.
+func (w *Writer) CreateTemplate() *Operation {
 	request := &graphpb.CreateNodeRequest{Node: &graphpb.Node{
 		NodeData: &graphpb.Node_Template{Template: &graphpb.TemplateNode{Name: "n", TemplateText: w.text()}},
 	}}
 	return call("CreateNode", client.CreateNode, request, w.model.addsNode)
 }
 
-func (w *writer) instantiate(session, template string) *operation {
+func (w *Writer) instantiate(session, template string) *Operation {
 	request := &graphpb.InstantiateTemplateRequest{TemplateId: template, SessionId: session}
 	return call("InstantiateTemplate", client.InstantiateTemplate, request, func(p *graphpb.PromptNode) {
 		w.model.addsPrompt(p, template)
@@ -200,7 +227,7 @@ func (w *writer) instantiate(session, template string) *operation {
 	})
 }
 
-func (w *writer) createEdge(from, to string) *operation {
+func (w *Writer) createEdge(from, to string) *Operation {
 	request := &graphpb.CreateEdgeRequest{Edge: &graphpb.Edge{
 		Type: graphpb.EdgeType_EDGE_TYPE_REFERENCES, FromNodeId: from, ToNodeId: to,
 	}}
@@ -209,13 +236,13 @@ func (w *writer) createEdge(from, to string) *operation {
 	})
 }
 
-func (w *writer) deleteEdge(id string) *operation {
+func (w *Writer) deleteEdge(id string) *Operation {
 	request := &graphpb.DeleteEdgeRequest{EdgeId: id}
 	return call("DeleteEdge", client.DeleteEdge, request, func(*emptypb.Empty) { delete(w.model.links, id) })
 }
 
-// recordIDs returns the ids of nodes or edges, in their order.
-func recordIDs[R interface{ GetId() string }](records []R) (ids []string) {
+// RecordIDs returns the ids of nodes or edges, in their order.
+func RecordIDs[R interface{ GetId() string }](records []R) (ids []string) {
 	for _, r := range records {
 		ids = append(ids, r.GetId())
 	}

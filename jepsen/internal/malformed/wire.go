@@ -1,9 +1,10 @@
-package hostile
+package malformed
 
 import (
 	"bytes"
 	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -99,4 +100,27 @@ func (m *maker) garbage() []byte {
 		}
 	}
 	return b
+}
+
+// wire is sent in place of a request.
+type wire struct {
+	name  string
+	bytes []byte
+}
+
+// unusable returns an empty request, an oversized one, and bytes from which no message decodes.
+func unusable() []wire {
+	return []wire{
+		{"no bytes", nil},
+		{"5 MiB", make([]byte, 5<<20)},
+		{"a tag without an end", []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}},
+		{"a length beyond the end", []byte{0x0a, 0x64, 'x'}},
+		{"a huge length", []byte{0x0a, 0xff, 0xff, 0xff, 0xff, 0x7f}},
+		{"an open group", []byte{0x0b}},
+		{"the end of no group", []byte{0x0c}},
+		{"field number 0", []byte{0x02, 0x00}},
+		{"a reserved wire type", []byte{0x0f, 0x00}},
+		{"a value without an end", []byte{0x08, 0x80}},
+		{"very deep groups", []byte(strings.Repeat("\xa3\x1f", 100_000))},
+	}
 }

@@ -1,11 +1,12 @@
-package crash
+package oracle
 
 import (
 	"fmt"
 	"slices"
 
-	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/protobuf/proto"
+
+	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
 // model is what one writer knows to be in the graph. Nobody else writes to its sessions.
@@ -23,6 +24,10 @@ type model struct {
 	// Sessions that were closed or deleted, with how often that was told.
 	ended map[string]int
 	gone  []string
+
+	conversations []*conversation
+	// recorded has the ids of their sessions and nodes.
+	recorded map[string]bool
 }
 
 // session is one that is not deleted.
@@ -49,7 +54,7 @@ func newModel() *model {
 	return &model{
 		nodes: map[string]*record{}, uses: map[string]int64{}, links: map[string]*graphpb.Edge{},
 		created: map[string]bool{}, deleted: map[string]bool{}, updates: map[string]int{},
-		opened: map[string]bool{}, ended: map[string]int{},
+		opened: map[string]bool{}, ended: map[string]int{}, recorded: map[string]bool{},
 	}
 }
 
@@ -130,26 +135,18 @@ func (m *model) addsNode(n *graphpb.Node) {
 	}
 }
 
-func dataOf(n *graphpb.Node) proto.Message {
-	switch data := n.GetNodeData().(type) {
-	case *graphpb.Node_Prompt:
-		return data.Prompt
-	case *graphpb.Node_Response:
-		return data.Response
-	case *graphpb.Node_ToolInvocation:
-		return data.ToolInvocation
-	case *graphpb.Node_Agent:
-		return data.Agent
-	case *graphpb.Node_Template:
-		return data.Template
-	case *graphpb.Node_Session:
-		return data.Session
+// DataOf returns the message inside a node, or nil.
+func DataOf(n *graphpb.Node) proto.Message {
+	m := n.ProtoReflect()
+	field := m.WhichOneof(m.Descriptor().Oneofs().ByName("node_data"))
+	if field == nil {
+		return nil
 	}
-	return nil
+	return m.Get(field).Message().Interface()
 }
 
 func (m *model) changes(n *graphpb.Node) {
-	m.nodes[n.GetId()].data = dataOf(n)
+	m.nodes[n.GetId()].data = DataOf(n)
 	m.updates[n.GetId()]++
 }
 

@@ -1,4 +1,4 @@
-package hostile
+package malformed
 
 import (
 	"context"
@@ -34,6 +34,9 @@ var hurry = []time.Duration{time.Nanosecond, 100 * time.Microsecond, time.Millis
 // headers gives a call metadata, one in three, and little time, one in thirty. hurried says that it may run out.
 func (m *maker) headers(ctx context.Context) (with context.Context, hurried bool, cancel context.CancelFunc) {
 	cancel = func() {}
+	if m == nil {
+		return ctx, false, cancel
+	}
 	if m.one(3) {
 		var pairs []string
 		for range 1 + m.IntN(3) {

@@ -1,42 +1,44 @@
-package hostile
+package malformed
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/rawcall"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // Storm sends messages of a seed by many callers at once, each on a connection of its own that dial opens. One call in four is
 // given up half way, and one in eight left open until its caller has sent all. What it checks is only that nothing is answered
-// with a code that blames the server; report hears of what is.
-func Storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, callers, each int, report func(error)) error {
+// with a code that blames the server; report receives those. It returns the number of calls.
+func Storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, callers, each int, report func(error)) (int, error) {
+	var sent atomic.Int64
 	var wg sync.WaitGroup
 	problems := make([]error, callers)
 	for caller := range callers {
 		wg.Go(func() {
-			if err := storm(ctx, dial, seed+uint64(caller), each, report); err != nil {
+			if err := storm(ctx, dial, seed+uint64(caller), each, &sent, report); err != nil {
 				problems[caller] = fmt.Errorf("caller of seed %d: %w", seed+uint64(caller), err)
 			}
 		})
 	}
 	wg.Wait()
-	return errors.Join(problems...)
+	return int(sent.Load()), errors.Join(problems...)
 }
 
-func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, each int, report func(error)) error {
+func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint64, each int, sent *atomic.Int64, report func(error)) error {
 	conn, err := dial()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	known, err := furnish(ctx, graphgrpc.NewMemoryGraphServiceClient(conn))
+	known, err := newFixture(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -47,7 +49,8 @@ func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint
 			end()
 		}
 	}()
-	for i := range each {
+	for i := 0; i < each && !budget.Spent(ctx); i++ {
+		sent.Add(1)
 		m := newMaker(seed, uint64(i), known.all())
 		method := pick(m, all)
 		bodies := m.bodies(method, known)
@@ -63,7 +66,8 @@ func storm(ctx context.Context, dial func() (*grpc.ClientConn, error), seed uint
 			method.begin(limited, conn, bodies)()
 		default:
 			a := method.send(limited, conn, bodies...)
-			if !rawcall.Precise(a.code()) && !(hurried && a.code() == codes.DeadlineExceeded) {
+			expired := (hurried || method.waits()) && a.code() == codes.DeadlineExceeded
+			if !rawcall.Precise(a.code()) && !expired {
 				report(fmt.Errorf("message %d of seed %d, %s %s: %w", i, seed, method.name(), shown(bodies), a.err))
 			}
 		}
