@@ -102,7 +102,7 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/mask"},
 	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},
 	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
-	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage"), modules: []string{protobuf, grpcModule, prometheus}},
+	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule, prometheus}},
 	{dir: "rpc/internal/infra/jobfailure", dirs: []string{"rpc/integration/outbound", "graph"}, modules: []string{minioS3}},
 	{dir: "rpc/internal/datapath/subject", dirs: []string{"rpc/internal/infra/mask", "rpc/internal/datapath/stored", "rpc/plugin/sdk", "graph", "proto"}, modules: []string{protobuf}},
 	// The read and write path knows no feature.
@@ -116,7 +116,7 @@ var layers = []layer{
 	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
 	{dir: "rpc/internal/datapath/ownership", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/record")},
-	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record"), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/auth"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/feature/trace", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/ingest", "rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/provenance", dirs: feature("rpc/internal/infra/message"), modules: []string{protobuf}},
 	{dir: "rpc/internal/feature/erase", dirs: feature("rpc/internal/datapath/ownership", "rpc/integration/erasure", "rpc/internal/infra/auth", "rpc/internal/feature/memory", "rpc/internal/datapath/record", "rpc/internal/infra/tenancy", "cluster/jobs"), modules: []string{protobuf, hclog}},

@@ -61,7 +61,8 @@ func TestAKeyThatCannotMoveItsCallWarns(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
 	a.ingest(spans(chatSpan(1, 3, 2, "q1", "a:r1"), chatSpan(1, 5, 4, "q2", "a:r2")), spans(keySpan(1, 2, 1, "first")))
-	a.wantPartial(spans(keySpan(1, 4, 1, "second")), 0, "stays in session")
+	a.ingest(spans(keySpan(1, 4, 1, "second"))) // this key can, because the first was only provisional
+	a.web(nil).call("GET /v1/session-summaries?metadata[session_key]=second", "").want(200, "q2").without("q1")
 
 	a.hold(a.turn("held", "q", "a:r").SessionId, "case 12")
 	a.ingest(spans(chatSpan(2, 7, 6, "q3", "a:r3")))

@@ -163,7 +163,7 @@ func TestAnotherTenantsIDsLookMissingInEveryField(t *testing.T) {
 			graphgrpc.GraphTransferService_Export_FullMethodName, graphgrpc.ArchiveService_List_FullMethodName,
 			graphgrpc.KeyService_List_FullMethodName, graphgrpc.ErasureService_List_FullMethodName,
 		} {
-			for _, reply := range must[[]proto.Message](t)(r.invokeAny(victim, name, methods[name], dynamicpb.NewMessage(methods[name].Input()))) {
+			for _, reply := range must[[]proto.Message](t)(r.invokeAny(r.withKey(victimKey), name, methods[name], dynamicpb.NewMessage(methods[name].Input()))) {
 				reply.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 					for i := 0; f.IsList() && i < v.List().Len(); i++ {
 						state = append(state, v.List().Get(i).Message().Interface())

@@ -90,7 +90,7 @@ func TestCodingClientEventsWithoutContent(t *testing.T) {
 		codexEvent(3, "sse_event", obj{"event.kind": "response.completed", "duration_ms": 1}),
 		codexEvent(3, "sse_event", obj{"event.kind": "response.completed", "input_token_count": 9, "output_token_count": 1}),
 	), 2, "not stored")
-	w.wantSenders("/ 4 1 ignored_logs=2")
+	w.wantSenders("/ 4 1 without_content=1 ignored_logs=2")
 	w.call("GET /v1/export", "").want(200).without("REDACTED")
 }
 

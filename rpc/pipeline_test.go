@@ -24,9 +24,9 @@ func TestAnImportedExperimentBecomesARun(t *testing.T) {
 
 func TestAWaitingSpanThatAPluginRefusesIsCounted(t *testing.T) {
 	t.Parallel()
-	root := testSpan(1, 1, 0, obj{"session.id": "zebra"})
+	waiting := testSpan(1, 1, 9, obj{"session.id": "zebra"}) // a root would give its key to the call too
 	for name, adopt := range map[string]func(*rig){
-		"by a call": func(r *rig) { r.record(obj{"trace_id": hex.EncodeToString(root.TraceId), "input": "q", "output": "a"}) },
+		"by a call": func(r *rig) { r.record(obj{"trace_id": hex.EncodeToString(waiting.TraceId), "input": "q", "output": "a"}) },
 		"by a span": func(r *rig) { r.ingest(spans(chatSpan(1, 3, 2, "q", "a:r"))) },
 	} {
 		r := start(t, with(plugged(t, on("guard", func(_ context.Context, c *sdk.Call) error {
@@ -35,7 +35,7 @@ func TestAWaitingSpanThatAPluginRefusesIsCounted(t *testing.T) {
 			}
 			return nil
 		}))))
-		r.ingest(spans(root))
+		r.ingest(spans(waiting))
 		adopt(r)
 		if got := r.metric("memory_graph_ingest_warnings_total", "reason", "refused"); got != 1 {
 			t.Errorf("adopted %s: %v refusals are counted, want 1", name, got)

@@ -129,7 +129,7 @@ func TestCapturesGiveTheSameTraceRowsInAnyOrder(t *testing.T) {
 			// Ids are generated, and the graph keeps the latency of the first of several reports of a call.
 			options := cmp.Options{
 				protocmp.Transform(), protocmp.IgnoreFields(&pb.TraceSummary{}, "session_id", "prompt_id", "response_id"),
-				protocmp.IgnoreFields(&pb.UsageRow{}, "latency"),
+				protocmp.IgnoreFields(&pb.UsageRow{}, "latency"), protocmp.IgnoreFields(&pb.TraceSummary{}, "arrived_at"),
 			}
 			if strings.Contains(path, "doubled") { // each call is in two traces, and counts in the first to arrive
 				check = (*rig).checkTraceTotals

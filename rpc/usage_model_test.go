@@ -236,7 +236,9 @@ func (m *usageModel) summaries(req *pb.ListSessionSummariesRequest) (list []*pb.
 			if n.SessionId == session.Id && n.GetPrompt() != nil {
 				s.Turns++
 			}
-			if n.SessionId == session.Id && (n.GetPrompt() != nil || n.GetResponse() != nil) {
+			isTurn := n.GetPrompt() != nil || n.GetResponse() != nil
+			isResent := session.Metadata["previous_session_id"] != "" && n.GetRecording().GetInferred() && n.Recording.Call == nil
+			if n.SessionId == session.Id && isTurn && !isResent {
 				started = min(started, graph.Time(n))
 			}
 			if n.SessionId == session.Id && n.GetSession() == nil && !graph.Hidden(n.Type) {

@@ -95,7 +95,7 @@ func mixedTraffic(seed uint64) (calls []obj) {
 
 var (
 	generatedID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
-	ofCommit    = regexp.MustCompile(`\b((created|updated)_at:\s*\{[^}]*\}|revision:\s*\d+)`)
+	ofCommit    = regexp.MustCompile(`\b((created|arrived|updated)_at:\s*\{[^}]*\}|revision:\s*\d+)`)
 )
 
 // dump returns all nodes with their edges, and then the results, without what depends on commits. Ids become numbers.
