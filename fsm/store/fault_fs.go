@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// faultFS reports failed writes and syncs, and reads that fail with an I/O error (docs/DECISIONS.md, D11). A write that
-// finds the disk full is retried if Options.OnFull has freed space.
+// faultFS reports failed writes and syncs (docs/DECISIONS.md, D11). A write that finds the disk full is retried if
+// Options.OnFull has freed space. A read that keeps failing returns ErrDamaged, which its caller may report.
 type faultFS struct {
 	vfs.FS
 	o      Options
@@ -52,12 +52,23 @@ func (f faultFS) tell(path string, err error) {
 	f.o.report(fmt.Errorf("write of file %s: %w", path, err))
 }
 
-// read reports an I/O error of the device (EIO). Other errors, such as io.EOF, are only returned.
-func (f faultFS) read(path string, err error) error {
-	if errors.Is(err, syscall.EIO) {
-		f.o.report(fmt.Errorf("read of file %s: %w", path, err))
+// readAttempts is how often a read must fail in a row before the file counts as corrupt.
+const readAttempts = 4
+
+// isUnreadable reports whether the device or the file system could not deliver a file's data. ext4 and XFS return
+// EBADMSG for a wrong checksum of their own.
+func isUnreadable(err error) bool {
+	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG)
+}
+
+// retryRead runs a read, and repeats it while the file is unreadable.
+func retryRead(path string, read func() error) (err error) {
+	for range readAttempts {
+		if err = read(); !isUnreadable(err) {
+			return err
+		}
 	}
-	return err
+	return fmt.Errorf("read of file %s: %w: %w", path, err, ErrDamaged)
 }
 
 func (f faultFS) Create(name string, c vfs.DiskWriteCategory) (file vfs.File, err error) {
@@ -68,9 +79,12 @@ func (f faultFS) Create(name string, c vfs.DiskWriteCategory) (file vfs.File, er
 	return f.file(name, file, err)
 }
 
-func (f faultFS) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
-	file, err := f.FS.Open(name, o...)
-	return f.file(name, file, f.read(name, err))
+func (f faultFS) Open(name string, o ...vfs.OpenOption) (file vfs.File, err error) {
+	err = retryRead(name, func() (err error) {
+		file, err = f.FS.Open(name, o...)
+		return err
+	})
+	return f.file(name, file, err)
 }
 
 func (f faultFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (file vfs.File, err error) {
@@ -112,18 +126,25 @@ type faultFile struct {
 	name string
 }
 
-func (f *faultFile) Read(p []byte) (int, error) {
-	n, err := f.File.Read(p)
-	return n, f.fs.read(f.name, err)
+func (f *faultFile) Read(p []byte) (n int, err error) {
+	err = retryRead(f.name, func() error {
+		m, err := f.File.Read(p[n:])
+		n += m
+		return err
+	})
+	return n, err
 }
 
-func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	n, err := f.File.ReadAt(p, off)
+func (f *faultFile) ReadAt(p []byte, off int64) (n int, err error) {
+	err = retryRead(f.name, func() (err error) {
+		n, err = f.File.ReadAt(p, off)
+		return err
+	})
 	// Pebble reads only blocks that it wrote, and would return a bare io.EOF.
 	if n < len(p) && errors.Is(err, io.EOF) && off >= fileHeader && strings.HasSuffix(f.name, ".sst") {
 		return n, fmt.Errorf("file %s is truncated: %w", f.name, ErrDamaged)
 	}
-	return n, f.fs.read(f.name, err)
+	return n, err
 }
 
 func (f *faultFile) Write(p []byte) (n int, err error) {

@@ -135,14 +135,50 @@ func TestWriteThatFailsIsToldAndNotTriedInALoop(t *testing.T) {
 	}
 }
 
-// TestReadThatTheDiskCannotDoIsTold checks that EIO is reported and EOF is not.
-func TestReadThatTheDiskCannotDoIsTold(t *testing.T) {
-	var heard []error
-	f := newFaultFS(vfs.NewMem(), Options{OnError: func(err error) { heard = append(heard, err) }})
-	if err := f.read("x", errors.New("EOF")); err == nil || len(heard) != 0 {
-		t.Errorf("end of a file: %v, told %v", err, heard)
-	}
-	if err := f.read("x", syscall.EIO); !errors.Is(err, syscall.EIO) || len(heard) != 1 || !strings.Contains(heard[0].Error(), "file x") {
-		t.Errorf("told %v", heard)
+func TestOnlyALastingReadErrorIsCorruption(t *testing.T) {
+	for _, tt := range []struct {
+		file     string
+		errno    error
+		failures int64
+		want     error
+	}{
+		{".sst", syscall.EIO, readAttempts - 1, nil},
+		{".sst", syscall.EIO, 1000, ErrDamaged},
+		{".sst", syscall.EBADMSG, 1000, ErrDamaged},
+		{".sst", syscall.ENOMEM, 1000, syscall.ENOMEM},
+		{"MANIFEST-", syscall.EIO, 1000, ErrDamaged},
+	} {
+		var left, reports atomic.Int64
+		inject := errorfs.InjectorFunc(func(op errorfs.Op) error {
+			isRead := op.Kind == errorfs.OpFileRead || op.Kind == errorfs.OpFileReadAt
+			if isRead && strings.Contains(op.Path, tt.file) && left.Add(-1) >= 0 {
+				return tt.errno
+			}
+			return nil
+		})
+		disk := vfs.NewMem()
+		s, err := openPebble(disk, crashDir, crashOptions())
+		noError(t, err)
+		work(t, s, 1)
+		noError(t, s.Close())
+
+		// A read-only engine has no background work that would meet the errors.
+		h := newPebbleHome(errorfs.Wrap(disk, inject), crashDir, Options{CacheBytes: 1, OnError: func(error) { reports.Add(1) }})
+		h.o.readOnly = true
+		s, err = h.open(h.openCurrent)
+		noError(t, err)
+		left.Store(tt.failures)
+		err = s.Scrub(unlimited)
+		corrupt := errors.Is(err, ErrDamaged)
+		if !errors.Is(err, tt.want) || corrupt != (tt.want == ErrDamaged) || reports.Load() > 0 {
+			t.Errorf("%+v: the scrub returned %v and reported %d errors", tt, err, reports.Load())
+		}
+		if corrupt && tt.file == ".sst" {
+			_, _, err := s.current.engine.durable(systemKey)
+			if !errors.Is(err, ErrDamaged) || reports.Load() == 0 {
+				t.Errorf("%+v: a read returned %v and reported %d errors", tt, err, reports.Load())
+			}
+		}
+		noError(t, s.releaseErr(s.current))
 	}
 }

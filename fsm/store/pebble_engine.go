@@ -146,9 +146,9 @@ func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 		Logger:                      pebbleLogger{o.Options},
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(err error) { o.report(kindOf(err)) },
-			DataCorruption: func(info pebble.DataCorruptionInfo) {
-				o.report(fmt.Errorf("file %s: %w: %w", info.Path, info.Details, ErrDamaged))
-			},
+			// This callback must not block, and the default ends the process. Pebble also returns the error, so
+			// BackgroundError or readError reports it.
+			DataCorruption: func(pebble.DataCorruptionInfo) {},
 		},
 	}
 	p.ApplyCompressionSettings(compressionSettings)
@@ -264,7 +264,7 @@ func (e *pebbleEngine) durable(key []byte) (value []byte, ok bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	defer func() { err = cmp.Or(kindOf(err), kindOf(it.Close())) }()
+	defer func() { err = e.o.readError(cmp.Or(err, it.Close())) }()
 	if !it.First() {
 		return nil, false, it.Error()
 	}
@@ -313,12 +313,13 @@ type pebbleReader struct {
 	filed  []*pebble.Iterator // guarded by mu: the same, skipping the memtables
 }
 
-// readError classifies the error of a read. It reports a corrupt header or a truncation, which Pebble does not.
-func (r *pebbleReader) readError(err error) error {
+// readError classifies the error of a read, and reports corruption before the read returns.
+func (o *Options) readError(err error) error {
+	err = kindOf(err)
 	if errors.Is(err, ErrDamaged) {
-		r.o.report(err)
+		o.report(err)
 	}
-	return kindOf(err)
+	return err
 }
 
 // get seeks with a pooled iterator. That is several times cheaper than Pebble's Get, which creates one for each call.
@@ -332,7 +333,7 @@ func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
 	if !it.SeekPrefixGE(key) {
 		if err := it.Error(); err != nil {
 			it.Close() //nolint:errcheck // the same error again
-			return nil, false, r.readError(err)
+			return nil, false, r.o.readError(err)
 		}
 		r.keep(list, it)
 		return nil, false, nil
@@ -340,7 +341,7 @@ func (r *pebbleReader) get(key []byte) ([]byte, bool, error) {
 	v, err := it.ValueAndErr()
 	if err != nil {
 		it.Close() //nolint:errcheck // the same error again
-		return nil, false, r.readError(err)
+		return nil, false, r.o.readError(err)
 	}
 	v = append(make([]byte, 0, len(v)), v...)
 	r.keep(list, it)
@@ -457,17 +458,17 @@ func (c *pebbleCursor) next() bool {
 }
 
 func (c *pebbleCursor) key() []byte { return c.it.Key() }
-func (c *pebbleCursor) err() error  { return c.reader.readError(c.it.Error()) }
+func (c *pebbleCursor) err() error  { return c.reader.o.readError(c.it.Error()) }
 
 func (c *pebbleCursor) value() ([]byte, error) {
 	v, err := c.it.ValueAndErr()
-	return v, c.reader.readError(err)
+	return v, c.reader.o.readError(err)
 }
 
 // close returns the iterator to the pool, unless it has failed.
 func (c *pebbleCursor) close() {
 	if c.it.Error() != nil {
-		c.it.Close() //nolint:errcheck // err has already returned this error
+		_ = c.reader.o.readError(c.it.Close()) // the caller may not have called err
 		return
 	}
 	c.reader.keep(&c.reader.free, c.it)

@@ -105,7 +105,7 @@ func compactDeleted(ctx context.Context, s *Store, e *pebbleEngine, write func(f
 	}
 	levels, err := e.db.SSTables()
 	if err != nil {
-		return fmt.Errorf("list tables: %w", kindOf(err))
+		return fmt.Errorf("list tables: %w", e.o.readError(err))
 	}
 	var flushed pebble.SeqNum
 	for _, t := range slices.Concat(levels...) {
@@ -115,7 +115,7 @@ func compactDeleted(ctx context.Context, s *Store, e *pebbleEngine, write func(f
 		return err
 	}
 	if levels, err = e.db.SSTables(pebble.WithProperties()); err != nil {
-		return fmt.Errorf("list tables: %w", kindOf(err))
+		return fmt.Errorf("list tables: %w", e.o.readError(err))
 	}
 	var stale []keyRange
 	for _, t := range slices.Concat(levels...) {
@@ -206,7 +206,7 @@ func (e *pebbleEngine) overlap(ranges []keyRange) (err error) {
 			err = b.Delete(r.lower, nil)
 		}
 		if err = errors.Join(err, it.Error()); err != nil {
-			return fmt.Errorf("row %s: %w", Describe(r.lower), kindOf(err))
+			return fmt.Errorf("row %s: %w", Describe(r.lower), e.o.readError(err))
 		}
 	}
 	if err := b.Commit(pebble.NoSync); err != nil || len(tombstones) == 0 {
@@ -279,7 +279,7 @@ func (e *pebbleEngine) storedTombstones() (left []keyRange, err error) {
 			stored, left = append(stored, key), append(left, r)
 		}
 		if err := it.Error(); err != nil {
-			return nil, kindOf(err)
+			return nil, e.o.readError(err)
 		}
 	}
 	p.tombstones = stored

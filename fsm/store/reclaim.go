@@ -63,7 +63,7 @@ func (s *Store) Reclaim(ctx context.Context, awaitReaders func(index uint64) err
 		}
 		levels, err := e.db.SSTables(pebble.WithProperties())
 		if err != nil {
-			return fmt.Errorf("list tables: %w", kindOf(err))
+			return fmt.Errorf("list tables: %w", e.o.readError(err))
 		}
 		if err := exclusive(func() error { return e.overlap(withTombstones(levels[len(levels)-1])) }); err != nil {
 			return err

@@ -25,6 +25,18 @@ func (st *Staged) SetConfig(index uint64, config []byte) {
 	st.system.ConfigIndex, st.system.Config = index, config
 }
 
+// Advance lets apply commit batches to the staged state, and then flushes it. apply must neither keep nor close its store.
+func (st *Staged) Advance(apply func(*Store) error) error {
+	s := newStore(st.store.o, st.store.home, &generation{engine: st.engine, cache: newWriteCache()}, st.system)
+	defer s.dropReadState()
+	err := apply(s)
+	st.system = s.System()
+	if err != nil {
+		return err
+	}
+	return s.Flush()
+}
+
 // Close removes what was staged. After Install it does nothing.
 func (st *Staged) Close() error {
 	if st.engine == nil {

@@ -34,7 +34,7 @@ func (s *Store) DiskUsage(t graph.Tenant) (all []SpaceUsage, err error) {
 		for _, prefix := range spacePrefixes(t) {
 			bytes, err := e.db.EstimateDiskUsage(prefix, successor(prefix))
 			if err != nil {
-				return fmt.Errorf("disk usage: %w", err)
+				return fmt.Errorf("disk usage: %w", e.o.readError(err))
 			}
 			all = append(all, SpaceUsage{Space: Space(prefix), Graph: prefix[0] == spaceTenant, Bytes: bytes})
 		}

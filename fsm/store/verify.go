@@ -106,7 +106,7 @@ func verifyFile(fs vfs.FS, path string, onBlock func(int) error) error {
 }
 
 // asCorruption classifies the failure to read a file that was once valid. It is corruption unless a system call failed
-// on an existing file, for example for lack of descriptors.
+// on an existing file, for example for lack of descriptors. faultFS has already classified an unreadable file.
 func asCorruption(err error) error {
 	var errno syscall.Errno
 	if errors.Is(err, ErrDamaged) || errors.As(err, &errno) && !errors.Is(err, os.ErrNotExist) {
