@@ -752,3 +752,18 @@ func TestSomebodyIsJoinedLater(t *testing.T) {
 		}
 	})
 }
+
+func TestUnjoinedListsEachSilentAddressOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTown(t)
+		n.name("peers", host(1), host(2), host(3))
+		c := n.config(t, 1)
+		c.Seeds = []string{"peers", host(3), "unknown", "unknown"}
+		g := n.open(t, 1, c)
+		var round silentError
+		until(t, g, "done with a round", func() bool { return errors.As(g.Unjoined(), &round) })
+		if diff := cmp.Diff([]string{"10.0.0.2:50053", "10.0.0.3:50053", "unknown"}, round.Silent()); diff != "" {
+			t.Error(diff)
+		}
+	})
+}

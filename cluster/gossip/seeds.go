@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -79,6 +80,17 @@ type refusedError struct{ error }
 // Refused identifies the error.
 func (refusedError) Refused() bool { return true }
 
+// A silentError is the worst error of a join round, with every address that could not be joined.
+type silentError struct {
+	error
+	addresses []string
+}
+
+func (e silentError) Unwrap() error { return e.error }
+
+// Silent returns the addresses, in order. A name that does not resolve counts as one.
+func (e silentError) Silent() []string { return e.addresses }
+
 // worse returns the error that is stronger evidence of a running node.
 func worse(before, err error) error {
 	if _, other := before.(otherClusterError); other {
@@ -104,6 +116,7 @@ func (g *Gossip) joinAll() error {
 	}
 	g.mu.Unlock()
 	var last error
+	var silent []string
 	missed := map[netip.AddrPort]bool{}
 	for _, s := range g.config.Seeds {
 		ctx, cancel := context.WithTimeout(g.life, lookUpTimeout)
@@ -111,11 +124,13 @@ func (g *Gossip) joinAll() error {
 		cancel()
 		if err != nil {
 			last = worse(last, refusedError{err})
+			silent = append(silent, s)
 		}
 		for _, at := range g.near(found) {
 			targets, missed[at] = append(targets, at), true
 		}
 	}
+	seeds := maps.Clone(missed)
 	for _, m := range g.Departed() {
 		if at, err := netip.ParseAddrPort(m.GossipAddr); err == nil && m.State == Dead {
 			targets = append(targets, at)
@@ -126,11 +141,22 @@ func (g *Gossip) joinAll() error {
 		if g.life.Err() != nil || slices.Contains(targets[:i], at) || g.isThere(at) {
 			continue
 		}
-		if _, err := g.list.Join([]string{at.String()}); err != nil && missed[at] {
-			last = worse(last, unwrapped(err))
+		_, err := g.list.Join([]string{at.String()})
+		if err == nil || !missed[at] {
+			continue
 		}
+		err = unwrapped(err)
+		if _, other := err.(otherClusterError); other && !seeds[at] {
+			continue // another cluster has been given a dead member's address
+		}
+		last = worse(last, err)
+		silent = append(silent, at.String())
 	}
-	return last
+	if last == nil {
+		return nil
+	}
+	slices.Sort(silent)
+	return silentError{error: last, addresses: slices.Compact(silent)}
 }
 
 // near returns the addresses of this node's IP family, or all of them if there are none. Each node advertises one
@@ -162,7 +188,7 @@ func unwrapped(err error) error {
 	return err
 }
 
-// isThere reports whether the address belongs to this node or to a live node of any cluster.
+// isThere reports whether the address belongs to this node or to a live node that is not in another cluster.
 func (g *Gossip) isThere(at netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -170,7 +196,7 @@ func (g *Gossip) isThere(at netip.AddrPort) bool {
 		return true
 	}
 	for _, m := range g.members {
-		if m.GossipAddr == at.String() {
+		if m.GossipAddr == at.String() && g.oursLocked(m.Metadata) {
 			return true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -115,6 +116,9 @@ func (f *Former) Round(ctx context.Context) (done bool, err error) {
 	if f.joining() {
 		return false, f.lonely()
 	}
+	if err := f.checkSilentAddresses(); err != nil && len(live) >= f.config.Expect {
+		return false, err
+	}
 	voters, err := f.candidates(live)
 	if err == nil {
 		err = f.unheard()
@@ -182,6 +186,22 @@ func (f *Former) candidates(live []Server) ([]Server, error) {
 		return nil, fmt.Errorf("waiting for %s to bootstrap the cluster", mine[0].ID)
 	}
 	return mine[:f.config.Expect], nil
+}
+
+// checkSilentAddresses blocks a multi-node bootstrap, without a time limit, while enough addresses are silent to be a
+// cluster of the expected size. That cluster may be down, and would return beside the new one.
+func (f *Former) checkSilentAddresses() error {
+	var round interface{ Silent() []string }
+	if f.config.Expect < 2 || !errors.As(f.config.Gossip.Unjoined(), &round) {
+		return nil
+	}
+	silent := round.Silent()
+	if len(silent) < f.config.Expect {
+		return nil
+	}
+	return fmt.Errorf("waiting for %s in --join, which do not answer and may be an existing cluster of %d nodes. Start those nodes; "+
+		"or, to bootstrap a new, empty cluster, restart this node without those addresses in --join",
+		strings.Join(silent, ", "), f.config.Expect)
 }
 
 // missesFor is how long a multi-node bootstrap waits for a seed that refuses connections or does not resolve.
@@ -313,6 +333,14 @@ func (f *Former) Pledge(p Pledge) error {
 		if s.ID < p.From && s.Expect == f.config.Expect && s.Role == RoleVoter {
 			return fmt.Errorf("%s has a smaller id: %w", s.ID, ErrNotYours)
 		}
+	}
+	// The coordinator may have fewer addresses in --join than this node.
+	var untried interface{ Untried() bool }
+	if errors.As(f.config.Gossip.Unjoined(), &untried) {
+		return fmt.Errorf("it has not tried its --join addresses yet: %w", ErrNotYours)
+	}
+	if err := f.checkSilentAddresses(); err != nil {
+		return fmt.Errorf("it reports %q: %w", err, ErrNotYours)
 	}
 	return f.pledge(p.From, f.config.Clock())
 }

@@ -455,6 +455,41 @@ func TestNewNodesDoNotWaitForEver(t *testing.T) {
 	}
 }
 
+// silence is the error of a join round in which some addresses refused connections.
+type silence struct {
+	refusal
+	addresses []string
+}
+
+func (s silence) Silent() []string { return s.addresses }
+
+func TestNoBootstrapWhileSilentAddressesCouldBeACluster(t *testing.T) {
+	refused := refusal{errors.New("connection refused")}
+	for informed := range 3 { // the only node that has these addresses in --join
+		town := newTown(3, 3)
+		node := town.houses[informed]
+		wait := func(silent ...string) {
+			node.unjoined = silence{refusal: refused, addresses: silent}
+			for range 5 {
+				for _, h := range town.houses {
+					h.start()
+					h.round()
+				}
+				town.now = town.now.Add(missesFor)
+			}
+		}
+		wait("a", "b", "c")
+		done, err := node.run.Round(t.Context())
+		if done || !strings.Contains(err.Error(), "a, b, c") || !strings.Contains(err.Error(), "restart this node without") {
+			t.Errorf("node %d: got %t, %v, want the addresses and the remedy", informed, done, err)
+		}
+		wait("a", "b")
+		if node.disk.cluster == "" {
+			t.Errorf("node %d: two silent addresses block a bootstrap of three nodes", informed)
+		}
+	}
+}
+
 func TestWhoIsRefused(t *testing.T) {
 	town := newTown(4, 3)
 	for _, h := range town.houses {

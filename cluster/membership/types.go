@@ -160,7 +160,8 @@ type Gossip interface {
 	// Left returns the nodes that left gracefully and have not returned. Old entries may be dropped.
 	Left() []NodeID
 	// Unjoined returns why a seed or a dead member could not be reached, or nil. An error with a Refused method means
-	// that nothing listens at the address.
+	// that nothing listens at the address. A Silent method lists all such addresses, and an Untried method means that
+	// none has been tried yet.
 	Unjoined() error
 	// Changed returns a channel that is closed when any of the results above may have changed.
 	Changed() <-chan struct{}
