@@ -208,7 +208,7 @@ func (l *leadership) handleClockSkew(ctx context.Context, c clockCheck) bool {
 		l.config.Events.clock(c.skew, false)
 		return false
 	}
-	better := mostUpToDate(c.voters, c.isInSync)
+	better := mostUpToDate(c.voters, func(v voterStatus) bool { return c.isInSync(v) && v.reply.Quarantine == "" })
 	soon, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	handed := better != nil && l.transfer(soon, string(better.server.ID)) == nil

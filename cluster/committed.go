@@ -75,7 +75,7 @@ func (n *Node) replayCommitted() (err error) {
 		p.committed.Store(known.Index)
 	}
 	for n.machine.Applied() < p.committed.Load() {
-		entries, err := n.raftFSM.nextEntries(p.committed.Load())
+		entries, err := n.raftFSM.nextEntries(n.machine.Applied(), p.committed.Load())
 		if err != nil {
 			return err
 		}
@@ -98,11 +98,11 @@ func (n *Node) replayCommitted() (err error) {
 // replayBytes bounds the entries that are replayed in one batch, unless one is larger.
 const replayBytes = 1 << 20
 
-// nextEntries reads one batch from the log: entries after the applied index, up to last.
-func (r *raftFSM) nextEntries(last uint64) ([]fsm.LogEntry, error) {
+// nextEntries reads one batch from the log: entries after applied, up to last.
+func (r *raftFSM) nextEntries(applied, last uint64) ([]fsm.LogEntry, error) {
 	var entries []fsm.LogEntry
 	size := 0
-	for index := r.machine.Applied() + 1; index <= last && size < replayBytes && len(entries) < maxAppendEntries; index++ {
+	for index := applied + 1; index <= last && size < replayBytes && len(entries) < maxAppendEntries; index++ {
 		var log raft.Log
 		if err := r.logs.GetLog(index, &log); err != nil {
 			return nil, fmt.Errorf("replay entry %d: %w", index, err)

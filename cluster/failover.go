@@ -53,7 +53,7 @@ func (f *failover) checkLeader(ctx context.Context) {
 	term := f.raft.CurrentTerm()
 	leader, _ := f.knownLeader.get()
 	for range probeAttempts {
-		if now, _ := f.knownLeader.get(); now != leader || !f.mayCampaign(leader) {
+		if now, _ := f.knownLeader.get(); now != leader || !f.isFollowingVoter(leader) {
 			return
 		}
 		alive, refused := f.probeLeader(leader)
@@ -62,6 +62,8 @@ func (f *failover) checkLeader(ctx context.Context) {
 		}
 		if !refused {
 			f.deadLeader.Store(nil)
+		} else if f.health.quarantined() != nil {
+			f.deadLeader.Store(&leader) // this node does not campaign, but another needs its confirmation
 		} else if preferred, dead := f.confirmLeaderDead(ctx, leader); dead {
 			f.campaign(ctx, leader, term, preferred)
 			return
@@ -74,11 +76,11 @@ func (f *failover) checkLeader(ctx context.Context) {
 	}
 }
 
-// mayCampaign reports whether this node follows a leader and is eligible to replace it.
-func (f *failover) mayCampaign(leader Leader) bool {
+// isFollowingVoter reports whether this node is a running voter that follows a leader.
+func (f *failover) isFollowingVoter(leader Leader) bool {
 	self := f.nodeID()
-	if leader.NodeID == "" || leader.NodeID == self || f.raft.State() != raft.Follower ||
-		f.health.quarantined() != nil || f.life.failed() != nil {
+	follows := leader.NodeID != "" && leader.NodeID != self && f.raft.State() == raft.Follower
+	if !follows || f.life.failed() != nil {
 		return false
 	}
 	for _, s := range f.members().Servers {
@@ -106,7 +108,9 @@ func (f *failover) confirmLeaderDead(ctx context.Context, leader Leader) (prefer
 		if r.LeaderRefuses {
 			found++
 		}
-		if cmp.Or(cmp.Compare(r.LastLogTerm, term), cmp.Compare(r.LastLogIndex, index), cmp.Compare(f.nodeID(), r.NodeId)) > 0 {
+		newer := cmp.Or(cmp.Compare(r.LastLogTerm, term), cmp.Compare(r.LastLogIndex, index))
+		winsTie := r.NodeId < f.nodeID() && r.Quarantine == ""
+		if newer > 0 || newer == 0 && winsTie {
 			preferred++
 		}
 	}

@@ -30,6 +30,10 @@ type Health struct {
 	Indexes error
 	// Jobs: as a voter, it is configured for every job that another voter is configured for.
 	Jobs error
+	// Store: its store is not known to be corrupt.
+	Store error
+	// Join: none of its join addresses answers for another cluster.
+	Join error
 }
 
 // The names of the checks, in the API and in metrics.
@@ -39,13 +43,15 @@ const (
 	CheckLeader  = "leader"
 	CheckIndexes = "indexes"
 	CheckJobs    = "jobs"
+	CheckStore   = "store"
+	CheckJoin    = "join"
 )
 
 // Checks yields the name and the result of each check.
 func (h Health) Checks() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		results := []error{h.Read, h.Write, h.Leader, h.Indexes, h.Jobs}
-		for i, name := range []string{CheckRead, CheckWrite, CheckLeader, CheckIndexes, CheckJobs} {
+		results := []error{h.Read, h.Write, h.Leader, h.Indexes, h.Jobs, h.Store, h.Join}
+		for i, name := range []string{CheckRead, CheckWrite, CheckLeader, CheckIndexes, CheckJobs, CheckStore, CheckJoin} {
 			if !yield(name, results[i]) {
 				return
 			}
@@ -61,7 +67,7 @@ func (n *Node) SetServiceChecks(checks ServiceChecks) { n.health.service.Store(&
 
 // Health returns the current health state. It calls no other node.
 func (n *Node) Health() Health {
-	h := Health{Leader: n.checkLeaderReachable(), Jobs: n.checkJobs()}
+	h := Health{Leader: n.checkLeaderReachable(), Jobs: n.checkJobs(), Store: n.checkStoreIntact(), Join: n.health.joinCheck.foreignCluster()}
 	if service := n.health.service.Load(); service != nil {
 		h.Read, h.Indexes = (*service)()
 	} else {
@@ -90,6 +96,18 @@ func (n *Node) checkLeaderReachable() error {
 		return fmt.Errorf("cannot reach the peer port of the leader %s at %s", leader.NodeID, leader.Address)
 	}
 	return nil
+}
+
+// checkStoreIntact names known corruption and its remedy.
+func (n *Node) checkStoreIntact() error {
+	switch {
+	case !n.Integrity().Corrupt:
+		return nil
+	case n.hasReplicas():
+		return errors.New("its store is corrupt and awaits a copy from a peer: if that lasts, see its log or memory-graph cluster jobs")
+	}
+	return errors.New("its store is corrupt and no other member has a copy: restore a backup, " +
+		"or stop it and run memory-graph check --data-dir OLD --salvage NEW")
 }
 
 // checkJobs names the jobs that would stop while this node is the leader.

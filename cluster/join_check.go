@@ -20,6 +20,8 @@ type joinCheck struct {
 	pending chan struct{}
 	// mismatch is why writes are refused, or nil.
 	mismatch error
+	// foreign is set, on any node, while a join address answers for another cluster.
+	foreign error
 }
 
 // begin blocks writes until update has a result.
@@ -37,6 +39,11 @@ func (c *joinCheck) update(members int, unjoined error) (mismatch error) {
 	pending := c.pending
 	var untried interface{ Untried() bool }
 	var other interface{ OtherCluster() bool }
+	c.foreign = nil
+	if errors.As(unjoined, &other) {
+		c.foreign = fmt.Errorf("--join reaches another cluster (%w): if they should be one, export what only one of them has, "+
+			"and restart its nodes with empty data directories; otherwise remove that address from --join", unjoined)
+	}
 	switch {
 	case pending == nil:
 		return nil
@@ -44,7 +51,7 @@ func (c *joinCheck) update(members int, unjoined error) (mismatch error) {
 		c.pending, c.mismatch = nil, nil
 	case errors.As(unjoined, &untried):
 		return nil
-	case c.mismatch == nil && errors.As(unjoined, &other):
+	case c.mismatch == nil && c.foreign != nil:
 		c.mismatch = definite(ClusterMismatch, fmt.Errorf("this node was restored or recovered as a new cluster, "+
 			"but --join reaches another (%v), so it accepts no writes. Restore on one node only: choose the cluster to keep, "+
 			"stop all nodes outside it, move their data directories away, and start them empty with --join. "+
@@ -64,6 +71,13 @@ func (c *joinCheck) refusal() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mismatch
+}
+
+// foreignCluster returns an error while a join address answers for another cluster.
+func (c *joinCheck) foreignCluster() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.foreign
 }
 
 // wait is like refusal, but first waits for the check to have a result.

@@ -51,4 +51,10 @@ func TestJoinCheck(t *testing.T) {
 	if err := errors.Join(unused.update(1, foreign), unused.wait(t.Context(), nil)); err != nil {
 		t.Errorf("a node that was not restored: %v", err)
 	}
+	if err := unused.foreignCluster(); !errors.Is(err, foreign) {
+		t.Errorf("got %v, want the foreign cluster", err)
+	}
+	if err := errors.Join(unused.update(1, down), unused.foreignCluster()); err != nil {
+		t.Errorf("after the foreign cluster has stopped: %v", err)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,12 +20,14 @@ const (
 	transferAttempts   = 3
 	transferTimeout    = 2 * time.Second
 	transferRetryPause = 50 * time.Millisecond
+	// targetStatusTimeout is the part of an attempt that may be spent on asking the target for its status.
+	targetStatusTimeout = transferTimeout / 4
 )
 
 // TransferLeadership transfers leadership to a voter, or to the best candidate if nodeID is empty, and returns once
 // this node is no longer the leader. Commands wait meanwhile. On a node that is not the leader, the error is an
-// [*Error] of the kind NoLeader. A named voter is refused if its disk is full, because it would transfer leadership
-// straight back, or if it needs a snapshot, because Raft would wait for that without a timeout.
+// [*Error] of the kind NoLeader. A named voter is refused if it is quarantined or its disk is full, because it would
+// transfer leadership straight back, or if it needs a snapshot, because Raft would wait for that without a timeout.
 func (n *Node) TransferLeadership(ctx context.Context, nodeID string) error {
 	if n.raft.State() == raft.Leader && n.health.space.Refusal() == nil && n.leadership.reportsDiskFull(ctx, nodeID) {
 		return fmt.Errorf("transfer leadership: the disk of %s is too full for writes: free space there, or choose another voter",
@@ -52,6 +55,20 @@ func (l *leadership) reportsDiskFull(ctx context.Context, nodeID string) bool {
 		}
 	}
 	return false
+}
+
+var errTargetQuarantined = errors.New("it is quarantined, or its corrupt store is being refilled: wait, or choose another voter")
+
+// reportsQuarantine asks a voter whether it is quarantined or suspended. Without a quick reply, its previous one counts.
+func (l *leadership) reportsQuarantine(ctx context.Context, nodeID string) bool {
+	id := raft.ServerID(nodeID)
+	if nodeID == l.nodeID() || !slices.Contains(l.voterIDs(), id) || l.peers == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, targetStatusTimeout)
+	defer cancel()
+	l.pollVoter(ctx, raft.Server{ID: id})
+	return l.peers.isQuarantined(id)
 }
 
 // transfer makes one attempt to transfer leadership, without checking the target's disk.
@@ -82,7 +99,14 @@ func (l *leadership) awaitTransferTarget(ctx context.Context, nodeID string) (ta
 		if l.peers != nil {
 			l.peers.transport.BeginTransfer()
 		}
-		if target = cmp.Or(nodeID, l.bestTransferTarget()); !l.isBehind(target) {
+		target = cmp.Or(nodeID, l.bestTransferTarget())
+		if l.reportsQuarantine(ctx, target) {
+			if nodeID == "" && l.bestTransferTarget() != target { // the reply has changed the ranking
+				continue
+			}
+			return "", fmt.Errorf("transfer leadership to %s: %w", target, errTargetQuarantined)
+		}
+		if !l.isBehind(target) {
 			return target, nil
 		}
 		select {
@@ -140,17 +164,19 @@ func (l *leadership) beginTransfer(nodeID string) raft.Future {
 
 // A candidate is a possible transfer target.
 type candidate struct {
-	nodeID                                                string
-	responsive, behind, nearlyCaughtUp, hasSpace, healthy bool
-	match                                                 uint64
+	nodeID                                                             string
+	responsive, quarantined, behind, nearlyCaughtUp, hasSpace, healthy bool
+	match                                                              uint64
 }
 
-// better ranks candidates by, in order: responded recently, not behind, nearly caught up, has disk space, passes all
-// health checks, longest log.
+// better ranks candidates by, in order: responded recently, not quarantined, not behind, nearly caught up, has disk
+// space, passes all health checks, longest log.
 func (c candidate) better(o candidate) bool {
 	switch {
 	case c.responsive != o.responsive:
 		return c.responsive
+	case c.quarantined != o.quarantined:
+		return o.quarantined
 	case c.behind != o.behind:
 		return o.behind
 	case c.nearlyCaughtUp != o.nearlyCaughtUp:
@@ -193,7 +219,7 @@ func (l *leadership) bestTransferTarget() string {
 		responsive := known && time.Since(a.SentAt) < l.config.Timing.Heartbeat
 		c := candidate{
 			nodeID: string(s.ID), responsive: responsive, behind: l.isBehind(string(s.ID)), match: a.Match,
-			nearlyCaughtUp: l.isNearlyCaughtUp(a.Match), hasSpace: !l.peers.isFull(s.ID),
+			nearlyCaughtUp: l.isNearlyCaughtUp(a.Match), hasSpace: !l.peers.isFull(s.ID), quarantined: l.peers.isQuarantined(s.ID),
 			healthy: len(l.peers.voters.get(s.ID).reply.GetHealth().GetProblems()) == 0,
 		}
 		if best.nodeID == "" || c.better(best) {
@@ -234,6 +260,9 @@ func (l *leadership) transferWithRetries(ctx context.Context, nodeID string) err
 		cancel()
 		if err == nil {
 			return nil
+		}
+		if errors.Is(err, errTargetQuarantined) {
+			continue // nothing was attempted
 		}
 		l.logger.Warn("leadership transfer failed", "try", try+1, "error", err)
 	}

@@ -170,6 +170,11 @@ func (p *peers) isFull(id raft.ServerID) bool {
 	return reply != nil && !reply.HasRoom
 }
 
+// isQuarantined reports whether a voter was quarantined, or its store suspended, when it last answered a poll.
+func (p *peers) isQuarantined(id raft.ServerID) bool {
+	return p.voters.get(id).reply.GetQuarantine() != ""
+}
+
 // maxConnections is the number of connections above which those to non-members are closed.
 const maxConnections = 32
 

@@ -94,6 +94,9 @@ func (m *maintenance) purge(index uint64) (done bool, err error) {
 	if err := m.health.serving.suspended(); err != nil { // the incoming copy may contain the purged data
 		return false, err
 	}
+	if m.raftFSM.copying.Load() {
+		return false, nil
+	}
 	p := &m.purgeState
 	p.mu.Lock()
 	defer p.mu.Unlock()

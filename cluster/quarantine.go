@@ -97,8 +97,10 @@ func (w *writePath) failAllQuarantined(cause error) {
 
 // stepDownQuarantined keeps trying to transfer leadership away from a quarantined leader.
 func (l *leadership) stepDownQuarantined(ctx context.Context) {
+	warned := false
 	for l.raft.State() == raft.Leader && l.life.failed() == nil && l.health.quarantined() != nil {
-		if err := l.transferWithRetries(ctx, ""); err != nil {
+		if err := l.transferWithRetries(ctx, ""); err != nil && !warned {
+			warned = true
 			l.logger.Warn("this node is quarantined and could not transfer leadership", "error", err)
 		}
 		select {

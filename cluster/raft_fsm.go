@@ -50,6 +50,8 @@ type raftFSM struct {
 	// mu held.
 	suspended  func() error
 	onRepaired func()
+	// copying is true while a refill stages a peer's copy. The log must keep the entries that the copy lacks.
+	copying atomic.Bool
 
 	// installed is the index of the latest snapshot installed since the start. Up to there, the log may hold entries
 	// that were never committed.
@@ -328,6 +330,9 @@ func (r *raftFSM) advanceTo(s *snapshotSink) (err error) {
 	defer r.mu.Unlock()
 	if err := r.stoppedLocked(); err != nil {
 		return err
+	}
+	if r.copying.Load() {
+		return errors.New("the log is kept until the corrupt store has been refilled")
 	}
 	if s.meta.Index <= r.machine.Applied() {
 		return nil

@@ -95,14 +95,10 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	if m.config.InMemory {
 		return m.awaitDerived(ctx, index)
 	}
-	st := m.machine.Store()
-	bytes, err := st.Bytes()
-	if err != nil {
-		return err
-	}
-	if disk := m.health.space.State(); disk.Reserve > 0 && disk.Free < bytes+disk.Resume {
-		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes,
-			disk.Resume, disk.Folder, disk.Free)
+	if m.health.space.State().Reserve > 0 {
+		if err := m.checkSpaceForSecondStore(); err != nil {
+			return err
+		}
 	}
 	if err := m.awaitReaders(ctx, index); err != nil {
 		return err
@@ -112,10 +108,23 @@ func (m *maintenance) compactStore(ctx context.Context, index uint64) error {
 	}
 	poll := time.NewTicker(purgePollInterval)
 	defer poll.Stop()
-	if err := st.Purge(ctx, m.raftFSM.exclusive, poll.C); err != nil {
+	if err := m.machine.Store().Purge(ctx, m.raftFSM.exclusive, poll.C); err != nil {
 		return err
 	}
 	return m.awaitFileDeletion(ctx)
+}
+
+// checkSpaceForSecondStore fails unless the store's size is free, in addition to the disk reserve.
+func (m *maintenance) checkSpaceForSecondStore() error {
+	bytes, err := m.machine.Store().Bytes()
+	if err != nil {
+		return err
+	}
+	if disk := m.health.space.State(); disk.Free < bytes+disk.Resume {
+		return fmt.Errorf("rewriting the store needs %d bytes plus a reserve of %d, but %s has %d free", bytes,
+			disk.Resume, disk.Folder, disk.Free)
+	}
+	return nil
 }
 
 func (m *maintenance) alignTables() (stop func()) { return m.machine.Store().AlignTables() }

@@ -13,6 +13,8 @@ func (*maintenance) compactStore(context.Context, uint64) error { return nil }
 
 func (*maintenance) checkNoOldCopies() error { return nil }
 
+func (*maintenance) checkSpaceForSecondStore() error { return nil }
+
 func (*Node) runScrub(context.Context) {}
 
 func (*Node) runReencryption(context.Context) {}

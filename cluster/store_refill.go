@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,18 +12,23 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
-// A member whose store is corrupt suspends it: the node stops serving, applying and compacting its log, and gives up
-// leadership. It keeps appending and voting, so Raft sees only a slow state machine. It then installs a peer's copy of
-// the store, applies the rest from its own log, and resumes (docs/DECISIONS.md, D21).
+// A member whose store is corrupt gives up leadership, stages a peer's copy, brings that up to date from its own log, and
+// swaps the stores (docs/DECISIONS.md, D21). The store is suspended for the swap, or from the moment that a read or a
+// compaction fails. The node then neither serves nor applies. It keeps appending and voting, so Raft sees only a slow
+// state machine.
 
 const (
 	refillBackoff    = 200 * time.Millisecond
 	maxRefillBackoff = 15 * time.Second
 	// refillPoll is how often a node with a staged copy checks whether its log has reached that copy.
 	refillPoll = 10 * time.Millisecond
+	// replayRounds is how often a staged copy catches up with the serving store before the swap. Each round replays
+	// what was applied during the one before.
+	replayRounds = 4
 )
 
 // repairState is what a node knows about corruption in its store.
@@ -161,11 +165,8 @@ func (n *Node) refill(ctx context.Context) error {
 		return nil
 	}
 	peers := n.pollPeers(ctx)
-	if latent := n.repair.latent.Load(); latent != nil {
-		n.handleLatent(ctx, peers, *latent)
-	}
 	if !n.Integrity().Refilling {
-		return errNoSource
+		n.transferToIntactVoter(ctx, peers)
 	}
 	var failures []error
 	for _, peer := range peers {
@@ -173,7 +174,7 @@ func (n *Node) refill(ctx context.Context) error {
 			continue
 		}
 		err := n.refillFrom(ctx, peer.Server)
-		if err == nil || !n.Integrity().Refilling { // a snapshot from the leader repairs the store too
+		if err == nil || !n.Integrity().Corrupt { // a snapshot from the leader repairs the store too
 			return nil
 		}
 		failures = append(failures, fmt.Errorf("copy the store of %s: %w", peer.ID, err))
@@ -181,31 +182,35 @@ func (n *Node) refill(ctx context.Context) error {
 	if len(failures) > 0 {
 		return errors.Join(failures...)
 	}
+	if !n.Integrity().Refilling {
+		return errNoSource
+	}
 	if first, err := n.logs.FirstIndex(); err == nil && first == 1 && len(peers) == len(n.members().Servers)-1 {
 		n.fatal(fmt.Errorf("%w, and no member can send a copy: the next start rebuilds it from the log", store.ErrDamaged))
 	}
 	return errNoSource
 }
 
-// handleLatent handles corruption that only verification has found. It suspends the store only if another member is
-// serving from an intact one. Each node publishes its own corruption before it polls the others, so if all are corrupt,
-// at least one keeps serving.
-func (n *Node) handleLatent(ctx context.Context, peers []peerState, corruption error) {
-	if slices.ContainsFunc(peers, func(p peerState) bool { return p.canSend() && p.status.Ready }) {
-		n.suspendStore(corruption)
-		return
-	}
-	// A member of an earlier release cannot send a copy, but as the leader it can send snapshots.
+// transferToIntactVoter gives up leadership if possible, because a leader with a corrupt store cannot send snapshots.
+func (n *Node) transferToIntactVoter(ctx context.Context, peers []peerState) {
 	for _, p := range peers {
-		if p.isIntact() && p.status.Ready && p.Suffrage == raft.Voter && n.leadership.transferWithRetries(ctx, string(p.ID)) == nil {
+		canLead := p.Suffrage == raft.Voter && p.status.Ready && p.status.HasRoom
+		if canLead && p.isIntact() && n.leadership.transferWithRetries(ctx, string(p.ID)) == nil {
 			return
 		}
 	}
 }
 
-// refillFrom installs a peer's copy of the store and applies the entries after it.
+// refillFrom replaces the store with a peer's copy.
 func (n *Node) refillFrom(ctx context.Context, peer raft.Server) (err error) {
-	staged, err := n.fetchStore(ctx, peer, max(n.machine.Applied(), n.raftFSM.positions.committed.Load()))
+	if !n.Integrity().Refilling { // a copy that does not fit would fill the disk of a serving node with each attempt
+		if err := n.maintenance.checkSpaceForSecondStore(); err != nil {
+			return err
+		}
+	}
+	n.raftFSM.copying.Store(true)
+	defer n.raftFSM.copying.Store(false)
+	staged, err := n.fetchStore(ctx, peer, n.oldestUsableCopy())
 	if err != nil {
 		return err
 	}
@@ -218,6 +223,35 @@ func (n *Node) refillFrom(ctx context.Context, peer raft.Server) (err error) {
 			return ctx.Err()
 		}
 	}
+	return n.swapStore(ctx, staged)
+}
+
+// oldestUsableCopy returns the entry that a copy must include. A serving node accepts any copy that its log continues,
+// because under load its peers may always be a little behind it.
+func (n *Node) oldestUsableCopy() uint64 {
+	first, err := n.logs.FirstIndex()
+	hasLog := err == nil && first > 0
+	if hasLog && !n.Integrity().Refilling {
+		return max(first-1, n.raftFSM.baseIndex.Load())
+	}
+	return max(n.machine.Applied(), n.raftFSM.positions.committed.Load())
+}
+
+// swapStore brings a verified copy up to date, suspends the store, replaces it and resumes.
+func (n *Node) swapStore(ctx context.Context, staged *store.Staged) error {
+	for range replayRounds {
+		if err := n.raftFSM.replayOnto(ctx, staged); err != nil {
+			return err
+		}
+	}
+	n.raftFSM.mu.Lock() // no batch is being applied, and no snapshot is repairing the store
+	if latent := n.repair.latent.Load(); latent != nil {
+		n.suspendStore(*latent)
+	}
+	n.raftFSM.mu.Unlock()
+	if err := n.raftFSM.replayOnto(ctx, staged); err != nil {
+		return err
+	}
 	if err := n.raftFSM.installCopy(staged); err != nil {
 		return err
 	}
@@ -227,6 +261,33 @@ func (n *Node) refillFrom(ctx context.Context, peer raft.Server) (err error) {
 		}
 	}
 	return ctx.Err()
+}
+
+// replayOnto applies to a staged copy the entries that only the store has, so that the swap takes no reader back in time.
+func (r *raftFSM) replayOnto(ctx context.Context, staged *store.Staged) (err error) {
+	from, last := staged.System().Applied, r.machine.Applied()
+	if from >= last {
+		return nil
+	}
+	if installed := r.installed.Load(); from < installed {
+		return fmt.Errorf("copy at entry %d is stale: a snapshot at entry %d was installed meanwhile", from, installed)
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("replay the log after entry %d on the copy: %v", from, p)
+		}
+	}()
+	return staged.Advance(func(s *store.Store) error {
+		machine := fsm.New(s)
+		for machine.Applied() < last && ctx.Err() == nil {
+			entries, err := r.nextEntries(machine.Applied(), last)
+			if err != nil {
+				return err
+			}
+			machine.Apply(entries)
+		}
+		return ctx.Err()
+	})
 }
 
 // installCopy replaces a suspended store. Unlike a Raft snapshot, the copy does not affect the log.
@@ -260,7 +321,7 @@ func (r *raftFSM) catchUp() (done bool, err error) {
 	if r.failed != nil || r.suspended() == nil {
 		return true, r.failed
 	}
-	entries, err := r.nextEntries(r.delivered)
+	entries, err := r.nextEntries(r.machine.Applied(), r.delivered)
 	if err != nil {
 		return false, err
 	}

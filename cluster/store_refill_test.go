@@ -210,6 +210,95 @@ func TestCorruptLeaderStepsDownAndKeepsTheQuorum(t *testing.T) {
 	c.wantRefilled(at, 40)
 }
 
+// markCorrupt records a finding of the scrub without starting the refill.
+func markCorrupt(n *Node) {
+	corruption := store.ErrDamaged
+	n.repair.latent.Store(&corruption)
+}
+
+func TestMemberServesUntilItHasACopy(t *testing.T) {
+	c := compactedTrio(t)
+	n := c.nodes[0]
+	for _, peer := range c.nodes {
+		peer.repair.sending.Store(true) // refuses to send a copy
+	}
+	serving := n.Fit()
+	markCorrupt(n)
+	if err := n.refill(timeout(t)); err == nil || n.Health().Store == nil {
+		t.Errorf("without a copy: got %v and %+v, want a failed refill and a failed check", err, n.Health())
+	}
+
+	n.raftFSM.copying.Store(true)
+	checkpoint, err := c.nodes[1].machine.Store().OpenCheckpoint()
+	if err != nil {
+		t.Fatal(err)
+	}
+	staged, err := n.machine.Store().Stage(checkpoint)
+	if err := errors.Join(err, checkpoint.Close()); err != nil {
+		t.Fatal(err)
+	}
+	c.createSessions(0, 20, 30)
+	if err := n.Snapshot(); err == nil {
+		t.Error("the node compacted entries that the copy lacks")
+	}
+	if done, _ := n.Purge(0); done {
+		t.Error("a purge finished beside a staged copy")
+	}
+	if serving.Err() != nil {
+		t.Error("the node stopped serving before the swap")
+	}
+	if err := n.swapStore(timeout(t), staged); err != nil {
+		t.Fatal(err)
+	}
+	n.raftFSM.copying.Store(false)
+	c.wantRefilled(0, 30)
+	if err := n.Health().Store; err != nil {
+		t.Errorf("after the refill: %v", err)
+	}
+}
+
+func TestLeadershipAvoidsSuspendedVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, small)
+		leader, at := c.leader()
+		c.agree()
+		first, second := c.nodes[c.followers(at)[0]], c.nodes[c.followers(at)[1]]
+		first.suspendStore(store.ErrDamaged)
+		term := leader.raft.CurrentTerm()
+		if err := leader.TransferLeadership(timeout(t), ""); err != nil {
+			t.Fatal(err)
+		}
+		if next, _ := c.leader(at); next != second {
+			t.Fatalf("the leader is %s, want %s", next.nodeID(), second.nodeID())
+		}
+		if err := second.TransferLeadership(timeout(t), first.nodeID()); !errors.Is(err, errTargetQuarantined) {
+			t.Errorf("transfer to the suspended voter: got %v, want a refusal", err)
+		}
+		c.crash(at)
+		second.suspendStore(store.ErrDamaged)
+		time.Sleep(10 * time.Second)
+		if got := second.raft.CurrentTerm() - term; got != 1 {
+			t.Errorf("got %d elections, want 1", got)
+		}
+	})
+}
+
+func TestSuspendedVoterHelpsAnotherToTakeOver(t *testing.T) {
+	for i := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTrio(t, 3, small)
+			leader, at := c.leader()
+			c.agree()
+			c.nodes[c.followers(at)[i]].suspendStore(store.ErrDamaged)
+			term := leader.raft.CurrentTerm()
+			c.crash(at)
+			if next, _ := c.leader(at); next.raft.CurrentTerm() != term+1 {
+				t.Errorf("got %d elections, want 1", next.raft.CurrentTerm()-term)
+			}
+		})
+	}
+}
+
 func TestStoreThatIsCorruptAtStartIsRefilled(t *testing.T) {
 	c := compactedTrio(t)
 	dir := identity.Folder(c.configs[0].Folder)
@@ -277,9 +366,8 @@ func TestOnlyCopyIsKept(t *testing.T) {
 
 func TestScrubDoesNotStopTheLastNodes(t *testing.T) {
 	c := compactedTrio(t)
-	corruption := store.ErrDamaged
 	for _, n := range c.nodes {
-		n.repair.latent.Store(&corruption)
+		markCorrupt(n)
 	}
 	for _, n := range c.nodes {
 		if err := n.refill(timeout(t)); !errors.Is(err, errNoSource) {
@@ -299,6 +387,9 @@ func TestBackgroundScrubReportsOnASingleNode(t *testing.T) {
 	corruptTables(t, config, 1)
 	c.until("the finding", func() bool { return n.Integrity().Corrupt })
 	ready(t, n)
+	if n.Health().Store == nil {
+		t.Error("the health state does not name the corruption")
+	}
 	corruptTables(t, config, 1) // restores the bits
 	c.until("a clean pass", func() bool { return !n.Integrity().Corrupt })
 }

@@ -84,6 +84,7 @@ func clusterHealth(leader string, members []*pb.ClusterMember, removalDelay time
 		} else if leader != "" {
 			addFailedChecks(r, m)
 		}
+		addDataRisks(r, m)
 	}
 	r.FailureTolerance = r.VotersWell - (r.Voters/2 + 1)
 	if leader != "" && r.FailureTolerance >= 0 && slices.ContainsFunc(members, isUnreachableVoter) {
@@ -120,6 +121,16 @@ func addFailedChecks(r *pb.ClusterHealthResponse, m *pb.ClusterMember) {
 		add(&r.Problems, failed[cluster.CheckJobs])
 	} else {
 		add(&r.Warnings, failed[cluster.CheckJobs])
+	}
+}
+
+// addDataRisks reports a corrupt store and a foreign cluster, even without a leader or beside another problem of the member.
+func addDataRisks(r *pb.ClusterHealthResponse, m *pb.ClusterMember) {
+	for _, c := range m.Checks {
+		isRisk := c.Name == cluster.CheckStore || c.Name == cluster.CheckJoin
+		if isRisk && c.Problem != "" {
+			r.Problems = append(r.Problems, m.Id+": "+c.Problem)
+		}
 	}
 }
 
@@ -281,7 +292,11 @@ func fillPeerStatus(m *pb.ClusterMember, r *peerpb.StatusReply, err error, leade
 	m.State = raftState(r.GetState())
 	if r.Health != nil {
 		for name := range (cluster.Health{}).Checks() {
-			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: r.Health.Problems[name]})
+			problem := r.Health.Problems[name]
+			if name == cluster.CheckStore && r.StoreCorrupt { // 0.4.0 sends only this field
+				problem = cmp.Or(problem, "its store is corrupt")
+			}
+			m.Checks = append(m.Checks, &pb.ClusterHealthCheck{Name: name, Problem: problem})
 		}
 	}
 	switch last := time.Duration(r.GetLastContact()); {

@@ -134,6 +134,8 @@ func TestFailedChecksAreReportedWithoutLoweringTheTolerance(t *testing.T) {
 		{"b", map[string]string{"read": "stale", "leader": "blocked"}, "a: cannot read or write: blocked", ""},
 		{"b", map[string]string{"leader": "in an election"}, "", ""},
 		{"b", map[string]string{"indexes": "building"}, "a: building", ""},
+		{"b", map[string]string{"store": "corrupt"}, "a: corrupt", ""},
+		{"b", map[string]string{"join": "another cluster"}, "a: another cluster", ""},
 		{"a", map[string]string{"jobs": "no vault"}, "a: no vault", ""},
 		{"b", map[string]string{"jobs": "no vault"}, "", "a: no vault"},
 	} {
@@ -145,5 +147,14 @@ func TestFailedChecksAreReportedWithoutLoweringTheTolerance(t *testing.T) {
 			h.Healthy != (tt.problem == "") || h.FailureTolerance != 1 {
 			t.Errorf("%+v: got %v", tt, h)
 		}
+	}
+}
+
+func TestCorruptionIsReportedBesideAFullDisk(t *testing.T) {
+	m := &pb.ClusterMember{Id: "a", Role: pb.ClusterMember_ROLE_VOTER}
+	fillPeerStatus(m, &peerpb.StatusReply{StoreCorrupt: true, Health: &peerpb.StatusReply_Health{}}, nil, "")
+	got := strings.Join(clusterHealth("", []*pb.ClusterMember{m}, time.Minute).Problems, "|")
+	if !strings.Contains(got, "disk too full") || !strings.Contains(got, "a: its store is corrupt") {
+		t.Errorf("got %s", got)
 	}
 }
