@@ -180,8 +180,8 @@ func TestImportedCallsCostWhatWasBilled(t *testing.T) {
 		`{"key":"a","response":` + gemini + `}`:                                      0.0625,
 		`{"messages":[` + asked + `,` + claude + `]}`:                                0.6,
 		`{` + logged + claude + `}`:                                                  0.6,
-		`{"api_base":"https://llm.example.com",` + logged + openAI + `}`:             0,
-		`{"provider":"acme","messages":[` + asked + `,` + claude + `]}`:              0,
+		`{"api_base":"https://llm.example.com",` + logged + openAI + `}`:             0.25,
+		`{"provider":"acme","messages":[` + asked + `,` + claude + `]}`:              0.6,
 		`{"resourceSpans":[{"scopeSpans":[` + scope("a") + `,` + scope("b") + `]}]}`: 0.25,
 	} {
 		var got []float64
