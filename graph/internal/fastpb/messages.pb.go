@@ -1269,11 +1269,11 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	}
 	if w, _ := m.Kind.(*v1.Recording_FoldedDigests); w != nil {
 		v := w.FoldedDigests
-		b = putMessage(putVarint(b, 1602), v, appendFoldedDigests)
+		b = putMessage(putVarint(b, 1218), v, appendFoldedDigests)
 	}
 	if w, _ := m.Kind.(*v1.Recording_ScoreDefinition); w != nil {
 		v := w.ScoreDefinition
-		b = putMessage(putVarint(b, 1610), v, appendScoreDefinition)
+		b = putMessage(putVarint(b, 1226), v, appendScoreDefinition)
 	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
@@ -1781,7 +1781,7 @@ func appendStoredSpan(b []byte, m *v1.StoredSpan) []byte {
 		b = putString(putVarint(b, 1162), v)
 	}
 	if v := m.StatedUsage; v != nil {
-		b = putMessage(putVarint(b, 186), v, appendTokenUsage)
+		b = putMessage(putVarint(b, 1170), v, appendTokenUsage)
 	}
 	return b
 }
@@ -6036,10 +6036,10 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1210:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_DailyTotal{DailyTotal: decodeDailyTotal(d, d.enter(), new(v1.DailyTotal))}
-		case 1602:
+		case 1218:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_FoldedDigests{FoldedDigests: decodeFoldedDigests(d, d.enter(), new(v1.FoldedDigests))}
-		case 1610:
+		case 1226:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_ScoreDefinition{ScoreDefinition: decodeScoreDefinition(d, d.enter(), new(v1.ScoreDefinition))}
 		case 1274:
@@ -6989,7 +6989,7 @@ func decodeStoredSpan(d *decoder, outerEnd int, m *v1.StoredSpan) *v1.StoredSpan
 			m.OutputForm = v1.ContentForm(d.readVarint())
 		case 1162:
 			m.Host = d.readString()
-		case 186:
+		case 1170:
 			d.require(m.StatedUsage == nil)
 			m.StatedUsage = decodeTokenUsage(d, d.enter(), new(v1.TokenUsage))
 		default:

@@ -363,7 +363,7 @@ func (x *ClusterMember) GetChecks() []*ClusterHealthCheck {
 // ClusterHealthCheck is one part of a member's health state.
 type ClusterHealthCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `read`, `write`, `leader`, `indexes` or `jobs`.
+	// `read`, `write`, `leader`, `indexes`, `jobs`, `store` or `join`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Why the check fails; empty if it passes.
 	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`

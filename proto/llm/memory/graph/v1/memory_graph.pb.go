@@ -5056,11 +5056,11 @@ type Recording_DailyTotal struct {
 }
 
 type Recording_FoldedDigests struct {
-	FoldedDigests *FoldedDigests `protobuf:"bytes,200,opt,name=folded_digests,json=foldedDigests,proto3,oneof"`
+	FoldedDigests *FoldedDigests `protobuf:"bytes,152,opt,name=folded_digests,json=foldedDigests,proto3,oneof"`
 }
 
 type Recording_ScoreDefinition struct {
-	ScoreDefinition *ScoreDefinition `protobuf:"bytes,201,opt,name=score_definition,json=scoreDefinition,proto3,oneof"`
+	ScoreDefinition *ScoreDefinition `protobuf:"bytes,153,opt,name=score_definition,json=scoreDefinition,proto3,oneof"`
 }
 
 func (*Recording_Extraction) isRecording_Kind() {}
@@ -5288,7 +5288,7 @@ type StoredSpan struct {
 	// Of an embedding or reranker span: as in ModelCall. Needs feature level 4.
 	Host string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
 	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them. Needs feature level 5.
-	StatedUsage   *TokenUsage `protobuf:"bytes,23,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
+	StatedUsage   *TokenUsage `protobuf:"bytes,146,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8693,8 +8693,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x0earchived_facts\x18\x96\x01 \x01(\v2\".llm.memory.graph.v1.ArchivedFactsH\x00R\rarchivedFacts\x12C\n" +
 	"\vdaily_total\x18\x97\x01 \x01(\v2\x1f.llm.memory.graph.v1.DailyTotalH\x00R\n" +
 	"dailyTotal\x12L\n" +
-	"\x0efolded_digests\x18\xc8\x01 \x01(\v2\".llm.memory.graph.v1.FoldedDigestsH\x00R\rfoldedDigests\x12R\n" +
-	"\x10score_definition\x18\xc9\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12=\n" +
+	"\x0efolded_digests\x18\x98\x01 \x01(\v2\".llm.memory.graph.v1.FoldedDigestsH\x00R\rfoldedDigests\x12R\n" +
+	"\x10score_definition\x18\x99\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
@@ -8713,7 +8713,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\x9f\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xa0\n" +
 	"\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
@@ -8751,8 +8751,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"input_form\x18\x88\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\tinputForm\x12B\n" +
 	"\voutput_form\x18\x89\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\n" +
 	"outputForm\x12\x13\n" +
-	"\x04host\x18\x91\x01 \x01(\tR\x04host\x12B\n" +
-	"\fstated_usage\x18\x17 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x1a=\n" +
+	"\x04host\x18\x91\x01 \x01(\tR\x04host\x12C\n" +
+	"\fstated_usage\x18\x92\x01 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
