@@ -63,7 +63,7 @@ type changeSearch struct {
 
 // ListChanges returns the rises since the period before, with their causes.
 func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (*pb.ListChangesResponse, error) {
-	low, err := parseScoreFilters(req.GetLowScore())
+	low, err := parseScoreFilters("low_score", req.GetLowScore())
 	if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,7 @@ func (q *Query) parseFilters() (err error) {
 	}
 	q.metadataKeys = slices.Collect(maps.Keys(q.selected.Metadata))
 	q.usedCallKeys = slices.Collect(maps.Keys(req.CallMetadata))
-	q.scores, err = parseScoreFilters(req.Score)
+	q.scores, err = parseScoreFilters("score", req.Score)
 	if req.GetError() != "" {
 		req.Error = new(errorGroup(*req.Error))
 	}

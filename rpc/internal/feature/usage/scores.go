@@ -95,13 +95,13 @@ type scoreFilter struct {
 // A name is quoted if it contains an operator.
 var scoreCondition = regexp.MustCompile(`(?s)^\s*(?:"(.+?)"|([^<>=]*?))\s*(?:(<=|>=|!=|==|<|>|=)\s*(.*?))?\s*$`)
 
-func parseScoreFilters(conditions []string) (filters []scoreFilter, err error) {
+func parseScoreFilters(field string, conditions []string) (filters []scoreFilter, err error) {
 	if len(conditions) > maxScoreFilters {
-		return nil, graph.Invalidf("score", "has %d entries, at most %d", len(conditions), maxScoreFilters)
+		return nil, graph.Invalidf(field, "has %d entries, at most %d", len(conditions), maxScoreFilters)
 	}
 	for _, text := range conditions {
 		if len(text) > 4*graph.MaxNameBytes {
-			return nil, graph.Invalidf("score", "has an entry of %d bytes, at most %d", len(text), 4*graph.MaxNameBytes)
+			return nil, graph.Invalidf(field, "has an entry of %d bytes, at most %d", len(text), 4*graph.MaxNameBytes)
 		}
 		parts := scoreCondition.FindStringSubmatch(text) // every text matches
 		f := scoreFilter{name: parts[1] + parts[2], operator: parts[3], label: parts[4]}
@@ -112,7 +112,7 @@ func parseScoreFilters(conditions []string) (filters []scoreFilter, err error) {
 			f.number = new(t.scoreSum())
 		}
 		if f.name == "" || f.operator != "" && f.label == "" || strings.ContainsAny(f.operator, "<>") && f.number == nil {
-			return nil, graph.Invalidf("score", "%.64q is not a condition such as helpful, helpful<0.5 or tone=rude", text)
+			return nil, graph.Invalidf(field, "%.64q is not a condition such as helpful, helpful<0.5 or tone=rude", text)
 		}
 		filters = append(filters, f)
 	}

@@ -41,7 +41,7 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 	started, startedErr := spanOf("", selected.Time)
 	active, activeErr := spanOf("active_", activity)
 	limit, order, pageErr := checkPage(req.GetLimit(), req.GetOrderBy(), sessionOrders[:]...)
-	scores, scoresErr := parseScoreFilters(req.GetScore())
+	scores, scoresErr := parseScoreFilters("score", req.GetScore())
 	if err := cmp.Or(startedErr, activeErr, pageErr, scoresErr); err != nil {
 		return nil, err
 	}

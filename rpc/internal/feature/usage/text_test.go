@@ -36,14 +36,14 @@ func TestScoreConditions(t *testing.T) {
 		"a b": true, "a": false, "a b=0.3333333333333333": true, " a b < true": true, "a b>=0.5": false, "a b!=rude": true,
 		"a b!=0.3333333333333333": false, `"x<y"`: true, `"x<y"=1`: true, `"x<y"!=1`: false, `"x<y">0`: false,
 	} {
-		filters, err := parseScoreFilters([]string{text})
+		filters, err := parseScoreFilters("score", []string{text})
 		succeed(t, err)
 		if got := filters[0].matches(number) || filters[0].matches(label); got != want {
 			t.Errorf("%s: got %v", text, got)
 		}
 	}
 	for _, text := range []string{"", "<1", "a<", "a<low", "a>NaN", strings.Repeat("a", 2000)} {
-		if _, err := parseScoreFilters([]string{text}); err == nil {
+		if _, err := parseScoreFilters("score", []string{text}); err == nil {
 			t.Errorf("%.20q is accepted", text)
 		}
 	}

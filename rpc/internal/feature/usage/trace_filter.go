@@ -99,7 +99,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 			return e.failure != "" && e.step().name == req.FailedStep, nil
 		}})
 	}
-	scores, err := parseScoreFilters(req.Score)
+	scores, err := parseScoreFilters("score", req.Score)
 	for _, score := range scores {
 		filters = append(filters, stepFilter{[]class{scoreClass}, func(e *entry) (bool, error) { return score.matches(&e.fact), nil }})
 	}
