@@ -70,8 +70,10 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 }
 
 // recordGatewayCalls calls models that have list prices, at each kind of host.
+// They are old, so that their prices do not affect the comparison of the last two weeks.
 func recordGatewayCalls(t *testing.T, a api) {
 	const call = `{"session_key": "gateways", "model": %q, "host": %q, "input": "Who is %[1]s at %[2]s?", "output": "A model.",
+		"start_time": "2026-09-01T12:00:00Z", "end_time": "2026-09-01T12:00:01Z",
 		"metadata": {"team": "a"}, "usage": {"prompt_tokens": 1000, "completion_tokens": 100}}`
 	for _, model := range []string{"gpt-4o", "deepseek-chat"} {
 		for _, host := range []string{"", "openrouter.ai", "llm.example.com", "localhost:4000"} {

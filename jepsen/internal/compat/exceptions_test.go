@@ -24,12 +24,17 @@ var corrections = []exception{
 		`(GET /v1/|POST /v1/|\$ )(calls|session-summaries|session list|usage).*(order.by|sort)\W+cost`, `\.(calls|sessions|rows)\[|\.next_page_token`,
 		"calls of gpt-4o through a gateway, and their sessions, ranked too low by cost",
 	},
+	{`GET /v1/cluster|\$ cluster`, `\.members\[0\]\.checks has 7`, "a member with a corrupt store, or beside another cluster, was healthy"},
+	{`(GET /v1/|POST /v1/|\$ )recall`, `\.warnings has 1 records, want 0`, "Recall did not say that archived turns were missing"},
+	{`GET /v1/usage/changes\?low_score=`, `\S*\.field is low_score`, "the error named a field that the request does not have"},
+	{`\$ score list --response=refund`, `\.scores has 1 records, want 0`, "the application's id of a scored call found no scores"},
 }
 
 // unstable are the fields that differ between two processes of one release, or that hold the version.
 var unstable = []exception{
 	{`GET /v1/cluster|\$ cluster`, `\.members\[0\]\.(clock|usage\.\w+|version|max_feature_level) is`, "the process"},
 	{`GET /v1/cluster|\$ cluster`, `\S*\.(\w*index|applied|revision|cursor|feature_level) is`, "dev finalizes, and jobs write at any time"},
+	{`(GET|POST) /v1/(export|sessions/\S+/records)`, `(\[\d+\])?\.revision is`, "dev finalizes"},
 	{`(GET /v1/|GET /api/public/|\$ )health`, `\.(uptime_seconds|version) is`, "the process"},
 	{`GET /v1/metrics|\$ stats`, `\.(avg_\w+_latency_ms|requests_per_second) is`, "measured times"},
 	{`(GET /v1/|\$ )senders`, `\S*\.since is`, "the start of the process"},
