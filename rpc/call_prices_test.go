@@ -60,7 +60,7 @@ func TestAPriceDependsOnHostTierAndCacheLifetime(t *testing.T) {
 		"an embedding's host": {
 			call(obj{"embedding": true, "model": "deepseek-r1", "usage": tokens, "host": "acme"}), 0, []string{"acme/deepseek-r1"},
 		},
-		"a gateway": {call(obj{"embedding": true, "model": "voyage-3", "usage": tokens, "host": "acme"}), 0.006, nil},
+		"a gateway":         {call(obj{"embedding": true, "model": "voyage-3", "usage": tokens, "host": "acme"}), 0.006, nil},
 		"a span's lifetime": {span(claude, obj{"gen_ai.usage.raw": hourWrites()}), 0.6, nil},
 		"a span's address": {
 			span("deepseek-r1", obj{"gen_ai.system": "openai", "server.address": "localhost"}), 0, []string{"local/deepseek-r1"},

@@ -26,7 +26,9 @@ func TestAWaitingSpanThatAPluginRefusesIsCounted(t *testing.T) {
 	t.Parallel()
 	waiting := testSpan(1, 1, 9, obj{"session.id": "zebra"}) // a root would give its key to the call too
 	for name, adopt := range map[string]func(*rig){
-		"by a call": func(r *rig) { r.record(obj{"trace_id": hex.EncodeToString(waiting.TraceId), "input": "q", "output": "a"}) },
+		"by a call": func(r *rig) {
+			r.record(obj{"trace_id": hex.EncodeToString(waiting.TraceId), "input": "q", "output": "a"})
+		},
 		"by a span": func(r *rig) { r.ingest(spans(chatSpan(1, 3, 2, "q", "a:r"))) },
 	} {
 		r := start(t, with(plugged(t, on("guard", func(_ context.Context, c *sdk.Call) error {
