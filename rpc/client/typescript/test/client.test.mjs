@@ -1,4 +1,5 @@
 // Runs in a project that has installed the packed package, against the server in MEMORY_GRAPH_BINARY.
+/* global Response, URL */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
