@@ -115,21 +115,23 @@ func TestComplianceWorkflow(t *testing.T) {
 	}
 }
 
-// bringBack makes a session that is said to be old, as those of a backup are.
+// bringBack gives an erased user an old session, as a backup would. An import refuses that, so the user is added afterwards.
 func (s *stage) bringBack(user string) {
 	s.t.Helper()
-	id := uuid.NewString()
+	old := &pb.Session{Id: uuid.NewString(), CreatedAt: timestamppb.New(time.Now().Add(-time.Hour))}
+	node := &pb.Node{Id: old.Id, CreatedAt: old.CreatedAt, NodeData: &pb.Node_Session{Session: old}}
 	stream, err := graphgrpc.NewGraphTransferServiceClient(dial(s.t, s.cluster.Nodes[0])).Import(s.t.Context())
-	if err == nil {
-		old := &pb.Session{Id: id, Metadata: map[string]string{"user": user}, CreatedAt: timestamppb.New(time.Now().Add(-time.Hour))}
-		err = stream.Send(&pb.ImportRequest{Nodes: []*pb.Node{{Id: id, CreatedAt: old.CreatedAt, NodeData: &pb.Node_Session{Session: old}}}})
-	}
-	if err == nil {
-		_, err = stream.CloseAndRecv()
-	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	if err := stream.Send(&pb.ImportRequest{Nodes: []*pb.Node{node}}); err != nil {
+		s.t.Fatal(err)
+	}
+	if _, err := stream.CloseAndRecv(); err != nil {
+		s.t.Fatal(err)
+	}
+	old.Metadata = map[string]string{"user": user}
+	call(s, graphgrpc.MemoryGraphServiceClient.UpdateNode, &pb.UpdateNodeRequest{Node: node})
 }
 
 // TestDisasterRecovery: all nodes are lost. The last backup and the archives bring everything back, but for what was erased since.
