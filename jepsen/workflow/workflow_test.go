@@ -115,10 +115,10 @@ func TestComplianceWorkflow(t *testing.T) {
 	}
 }
 
-// bringBack gives an erased user an old session, as a backup would. An import refuses that, so the user is added afterwards.
+// bringBack gives an erased user an old session, as a backup would. An import refuses that, so a new call adds the user.
 func (s *stage) bringBack(user string) {
 	s.t.Helper()
-	old := &pb.Session{Id: uuid.NewString(), CreatedAt: timestamppb.New(time.Now().Add(-time.Hour))}
+	old := &pb.Session{Id: uuid.NewString(), IsActive: true, CreatedAt: timestamppb.New(time.Now().Add(-time.Hour))}
 	node := &pb.Node{Id: old.Id, CreatedAt: old.CreatedAt, NodeData: &pb.Node_Session{Session: old}}
 	stream, err := graphgrpc.NewGraphTransferServiceClient(dial(s.t, s.cluster.Nodes[0])).Import(s.t.Context())
 	if err != nil {
@@ -130,8 +130,12 @@ func (s *stage) bringBack(user string) {
 	if _, err := stream.CloseAndRecv(); err != nil {
 		s.t.Fatal(err)
 	}
-	old.Metadata = map[string]string{"user": user}
-	call(s, graphgrpc.MemoryGraphServiceClient.UpdateNode, &pb.UpdateNodeRequest{Node: node})
+	named := &pb.RecordCallRequest{
+		SessionId: old.Id, SessionMetadata: map[string]string{"user": user}, InputJson: `"Hello again"`, EndTime: timestamppb.Now(),
+	}
+	if _, err := graphgrpc.NewCallServiceClient(dial(s.t, s.cluster.Nodes[0])).RecordCall(s.t.Context(), named); err != nil {
+		s.t.Fatal(err)
+	}
 }
 
 // TestDisasterRecovery: all nodes are lost. The last backup and the archives bring everything back, but for what was erased since.
