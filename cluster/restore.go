@@ -72,7 +72,8 @@ func (r Restore) run(method string) (done Restored, err error) {
 	if err := identity.BeginRestore(folder); err != nil {
 		return done, fmt.Errorf("restore: %w", err)
 	}
-	if done, err = r.into(folder, method); err != nil {
+	done, err = r.into(folder, method)
+	if err != nil {
 		return done, errors.Join(fmt.Errorf("restore: %w", err), identity.AbandonRestore(folder))
 	}
 	return done, identity.EndRestore(folder)
@@ -94,7 +95,8 @@ func (r Restore) into(folder identity.Folder, method string) (done Restored, err
 	if err := folder.Make(); err != nil {
 		return done, err
 	}
-	if done, err = r.rows(folder, meta, method); err != nil {
+	done, err = r.rows(folder, meta, method)
+	if err != nil {
 		return done, err
 	}
 	if err := restoredLog(folder, done.System); err != nil {

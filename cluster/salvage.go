@@ -66,7 +66,8 @@ type salvage struct {
 }
 
 func (s *salvage) checkDirectories() (err error) {
-	if s.meta, err = identity.Load(s.from); err != nil {
+	s.meta, err = identity.Load(s.from)
+	if err != nil {
 		return err
 	}
 	keys := s.into.Store.Keys

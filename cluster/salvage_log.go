@@ -103,7 +103,8 @@ func (l *salvageLog) read(index uint64) (e decodedEntry, err error) {
 		return e, nil
 	}
 	e.Data = stored.Data
-	if e.stamped, err = fsm.DecodeEntry(e.Data); err != nil {
+	e.stamped, err = fsm.DecodeEntry(e.Data)
+	if err != nil {
 		return e, err
 	}
 	for _, s := range e.stamped {
@@ -178,7 +179,8 @@ func (t *logTail) applyAfterLoss(e decodedEntry) (err error) {
 		e.stamped[i].Command = graph.Encode(c)
 	}
 	if len(e.commands) > 0 {
-		if e.Data, err = fsm.EncodeEntry(e.stamped); err != nil {
+		e.Data, err = fsm.EncodeEntry(e.stamped)
+		if err != nil {
 			return err
 		}
 	}

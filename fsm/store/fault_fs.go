@@ -64,7 +64,8 @@ func isUnreadable(err error) bool {
 // retryRead runs a read, and repeats it while the file is unreadable.
 func retryRead(path string, read func() error) (err error) {
 	for range readAttempts {
-		if err = read(); !isUnreadable(err) {
+		err = read()
+		if !isUnreadable(err) {
 			return err
 		}
 	}

@@ -112,7 +112,8 @@ func (c *salvageCopy) system(newestReadable []byte) error {
 		c.gaps = nil
 	}
 	if sys.Applied == 0 {
-		if sys, err = c.estimateSystem(newestReadable); err != nil {
+		sys, err = c.estimateSystem(newestReadable)
+		if err != nil {
 			return err
 		}
 	}
@@ -124,7 +125,8 @@ func (c *salvageCopy) system(newestReadable []byte) error {
 // estimateSystem replaces a lost system row with one that no readable row is ahead of.
 func (c *salvageCopy) estimateSystem(older []byte) (sys System, err error) {
 	if older != nil {
-		if sys, err = decodeSystem(older); err != nil {
+		sys, err = decodeSystem(older)
+		if err != nil {
 			return sys, err
 		}
 	}

@@ -72,7 +72,8 @@ func (fs *manifestFS) open(dir string, o pebbleOptions) (*pebble.DB, error) {
 		if err != nil {
 			return nil, kindOf(err)
 		}
-		if _, err = db.SSTables(); err == nil {
+		_, err = db.SSTables()
+		if err == nil {
 			return db, nil
 		}
 		err = errors.Join(err, db.Close())

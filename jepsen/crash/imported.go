@@ -202,7 +202,7 @@ func (l *life) told(got records) (seen int, err error) {
 			continue
 		}
 		if !l.theirs(event, id) {
-			return seen, fmt.Errorf("%w: %s was told by event %s", oracle.ErrLost, key, event.GetId())
+			return seen, fmt.Errorf("%w: %s was announced by event %s", oracle.ErrLost, key, event.GetId())
 		}
 	}
 	return seen, nil

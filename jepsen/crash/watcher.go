@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-var errForgotten = errors.New("events that were told are gone or changed")
+var errForgotten = errors.New("delivered events are gone or changed")
 
 // watcher follows the events from the first on, resumes after each crash, and never forgets what it was told.
 type watcher struct {

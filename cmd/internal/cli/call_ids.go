@@ -134,7 +134,8 @@ func (c *Call) TraceOfNode(ctx context.Context, id string) (string, error) {
 			return "", err
 		}
 		for _, span := range page.Spans {
-			if span.TraceId == id || span.SpanId == id || span.ResponseId == id || slices.Contains(span.NodeIds, id) {
+			isOwnID := span.TraceId == id || span.SpanId == id || span.ResponseId == id
+			if isOwnID || slices.Contains(span.NodeIds, id) {
 				return span.TraceId, nil
 			}
 		}

@@ -86,7 +86,7 @@ func (m *maker) bodies(method method, r fixture) [][]byte {
 	return all
 }
 
-// shown is how messages are reported: as hex, large ones by their beginning; seed and number tell the rest.
+// shown is how messages are reported: as hex, large ones by their beginning; the seed and the number reproduce the rest.
 func shown(bodies [][]byte) string {
 	const most = 300
 	text := ""

@@ -63,7 +63,7 @@ func (v Verifier) Events(ctx context.Context, visit func(int, *graphpb.Event) er
 		return err
 	}
 	if diff := cmp.Diff(there, edges); diff != "" {
-		return fmt.Errorf("%w: edges that are there and edges as told (-there +told):\n%s", ErrEvents, diff)
+		return fmt.Errorf("%w: stored edges differ from their events (-stored +events):\n%s", ErrEvents, diff)
 	}
 	return nil
 }

@@ -67,7 +67,8 @@ func (t *trace) loadAcrossGaps(kept recorded.Trace, now tree) error {
 		s, hasGap := now.statedScope(id)
 		lacksUser := s.User == "" && now.guess.user != ""
 		lacksKey := s.Session == "" && now.guess.session != ""
-		needsRoot = needsRoot || hasGap && (lacksUser || lacksKey)
+		needsGuess := hasGap && (lacksUser || lacksKey)
+		needsRoot = needsRoot || needsGuess
 		bringsRoot = bringsRoot || t.links[id].Parent == "" && id != rootID(t.id)
 	}
 	switch {

@@ -126,7 +126,8 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	var turns []candidate
 	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
-		if turns, err = r.findTurns(req, wanted, floor); err != nil {
+		turns, err = r.findTurns(req, wanted, floor)
+		if err != nil {
 			return nil, err
 		}
 	}
