@@ -167,8 +167,8 @@ func TestEveryServiceOfTheAPIIsServed(t *testing.T) {
 	})
 }
 
+// It changes the role table, so it must not be parallel.
 func TestServerDoesNotStartWithAMethodWithoutARole(t *testing.T) {
-	t.Parallel()
 	const method = graphgrpc.BackupService_Create_FullMethodName
 	log := newMemoryLog(t)
 	row := methodRoles[method]
