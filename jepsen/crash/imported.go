@@ -117,7 +117,7 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 func (r *importRun) asIntended(key, text string) error {
 	want, ok := r.reference[key]
 	if !ok {
-		return fmt.Errorf("%w: %s is there and of nobody", oracle.ErrSurplus, key)
+		return fmt.Errorf("%w: %s is stored, but no import sent it", oracle.ErrSurplus, key)
 	}
 	if want != text {
 		return fmt.Errorf("%w: %s is\n%s\nwant\n%s", errImport, key, text, want)

@@ -113,7 +113,7 @@ func (r *reader) record(ctx context.Context, of *record) error {
 	node, at, err := r.get(ctx, of.id)
 	switch {
 	case status.Code(err) == codes.NotFound:
-		if !of.doomed.Load() {
+		if !of.deleting.Load() {
 			return fmt.Errorf("%w: %s was made at revision %s and %s says: %w", ErrStale, of.id, of.revision, at, err)
 		}
 		return nil

@@ -31,8 +31,8 @@ type writer struct {
 type record struct {
 	id, revision string
 	data         proto.Message
-	// changed is set before an update is sent, doomed before the deletion is sent, and gone once that is acknowledged.
-	changed, doomed, gone atomic.Bool
+	// changed is set before an update is sent, deleting before the deletion is sent, and gone once that is acknowledged.
+	changed, deleting, gone atomic.Bool
 }
 
 // A register is a prompt with a number that one writer raises and all readers read.
@@ -81,7 +81,7 @@ func (w *writer) write(ctx context.Context) error {
 		w.posted[op.Updates].changed.Store(true)
 	}
 	for _, id := range op.Removes {
-		w.posted[id].doomed.Store(true)
+		w.posted[id].deleting.Store(true)
 	}
 	revision, err := w.send(ctx, op)
 	if err != nil {

@@ -162,8 +162,11 @@ func (p *placement) moveEdges(ownSession string) {
 			e.ToNodeId = p.parents[e.FromNodeId]
 		}
 		to, toMember := p.homes[e.ToNodeId]
+		fromUnplaced := fromMember && from == ""
+		toUnplaced := toMember && to == ""
+		crossesSessions := fromMember && toMember && from != to
 		switch {
-		case fromMember && from == "", toMember && to == "", fromMember && toMember && from != to:
+		case fromUnplaced, toUnplaced, crossesSessions:
 			continue
 		}
 		kept = append(kept, withEdgeID(e))
