@@ -206,6 +206,7 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/tlsconfig"},
 	// Leaf packages that all of rpc may import.
 	{dir: timetext, modules: []string{protobuf}, forbidden: impure},
+	{dir: scoring, dirs: []string{"proto"}, forbidden: impure},
 	{dir: paging, dirs: []string{"proto"}, modules: []string{protobuf, grpcModule}},
 	{dir: "rpc/internal/infra/portmux", modules: []string{grpcModule, xnet}},
 	{
@@ -280,6 +281,7 @@ const (
 	textfile     = "graph/textfile"
 	timetext     = "rpc/internal/infra/timetext"
 	paging       = "rpc/internal/infra/paging"
+	scoring      = "rpc/internal/datapath/scoring"
 	graphtest    = "rpc/internal/feature/graphapi/graphtest"
 	callService  = "rpc/internal/feature/calls"
 	logMessages  = "proto/llm/memory/graph/log"
@@ -381,7 +383,7 @@ func TestImportsGoDownOnly(t *testing.T) {
 			t.Errorf("%s belongs to no layer", f.name)
 			continue
 		}
-		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging})
+		dirs := slices.Concat(r.dirs, []string{textfile, timetext, paging, scoring})
 		if f.test {
 			dirs = slices.Concat(dirs, testDirs[r.dir], []string{r.dir, "graph/samples", graphtest, callService, ingestDir})
 		}

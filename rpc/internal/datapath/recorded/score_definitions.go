@@ -5,13 +5,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-)
-
-// The directions of a score: which numbers are better.
-const (
-	HigherIsBetter = "higher"
-	LowerIsBetter  = "lower"
 )
 
 // ScoreDefinitionID returns the node id of a score's definition. It derives from the name, so an import cannot add a second.
@@ -23,4 +18,10 @@ func ScoreDefinitionID(name string) string {
 func ScoreDefinition(v graph.View, name string) (*pb.ScoreDefinition, error) {
 	n, err := stored.Decode(v.NodeByID(ScoreDefinitionID(name)))
 	return n.GetRecording().GetScoreDefinition(), err
+}
+
+// ScoreScale returns the meaning of the scores with a name, defined or not.
+func ScoreScale(v graph.View, name string, overrides scoring.Overrides) (*scoring.Scale, error) {
+	definition, err := ScoreDefinition(v, name)
+	return scoring.New(name, definition, overrides), err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -108,7 +109,7 @@ func checkScale(d *pb.ScoreDefinition) error {
 	lowest := *cmp.Or(d.Min, new(math.Inf(-1)))
 	highest := *cmp.Or(d.Max, new(math.Inf(1)))
 	switch {
-	case !slices.Contains([]string{"", recorded.HigherIsBetter, recorded.LowerIsBetter}, d.Direction):
+	case !slices.Contains([]string{"", scoring.Higher, scoring.Lower}, d.Direction):
 		return graph.Invalidf("direction", "is %.32q, must be higher or lower", d.Direction)
 	case lowest >= highest:
 		return graph.Invalidf("min", "is %g, must be below max (%g)", lowest, highest)
