@@ -100,6 +100,7 @@ var layers = []layer{
 	{dir: "rpc/internal/infra/derived", dirs: []string{"cluster/jobs", "fsm", "graph", "proto"}, modules: []string{protobuf, hclog}},
 	{dir: "rpc/internal/datapath/stored", dirs: []string{"graph", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/mask"},
+	{dir: "rpc/internal/infra/stats"},
 	{dir: "rpc/internal/infra/tally", dirs: []string{"graph", "proto"}},
 	{dir: "rpc/internal/infra/compression", modules: []string{grpcModule, compress}},
 	{dir: "rpc/internal/feature/senders", dirs: feature("rpc/internal/feature/usage", "rpc/internal/datapath/record"), modules: []string{protobuf, grpcModule, prometheus}},
@@ -338,7 +339,7 @@ func feature(more ...string) []string {
 	return append(more,
 		"rpc/internal/datapath/facts", "rpc/internal/datapath/keyed", "rpc/internal/datapath/recorded",
 		"rpc/internal/datapath/selection", "rpc/internal/datapath/txn", "rpc/internal/datapath/stored", "rpc/internal/datapath/subject",
-		"rpc/internal/infra/mask", "rpc/internal/infra/derived", "rpc/internal/infra/tally", "fsm", "graph", "proto")
+		"rpc/internal/infra/mask", "rpc/internal/infra/derived", "rpc/internal/infra/stats", "rpc/internal/infra/tally", "fsm", "graph", "proto")
 }
 
 func layerOf(dir string) layer {
