@@ -196,7 +196,7 @@ func (c *salvageCopy) settings() error {
 		{auditedTenantsKey, "read auditing may be off: turn it on again"},
 		{pricesPrefix, "prices may be lost: set them again"},
 		{aliasesPrefix, "attribute aliases may be lost: set them again"},
-		{[]byte{spaceOutcome}, "idempotency records may be lost: a retry, or a late call of an erased session, may be stored"},
+		{[]byte{spaceOutcome}, "idempotency records may be lost: a retry may be stored twice, and data erased in the last 24 hours is accepted if it is sent again"},
 		{[]byte{spaceDoomed}, "tombstones may be lost: repeat the deletions that had not finished"},
 	} {
 		if c.gaps.overlap(kind.prefix) {
