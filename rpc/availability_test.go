@@ -17,6 +17,20 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+func TestARequestThatFindsCorruptionIsSentToAnotherMember(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	failing := chain{{"handler", func(context.Context, *call, chain) error { return errDisk }}}
+	if err := r.server.mapErrors(t.Context(), &call{}, failing); status.Code(err) != codes.DataLoss {
+		t.Errorf("a node that cannot refill its store returns %v", err)
+	}
+	r.log.set(func() { r.log.ready = &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("refilling")} })
+	err := r.server.mapErrors(t.Context(), &call{}, failing)
+	if status.Code(err) != codes.Unavailable || infoOf(err).Metadata["not_proposed"] != "false" {
+		t.Errorf("a member that refills its store returns %v with %v", err, infoOf(err))
+	}
+}
+
 // A fenced node refuses even local reads, and ends open streams. It still reports its health.
 func TestAFencedNodeServesNoState(t *testing.T) {
 	t.Parallel()

@@ -129,7 +129,19 @@ func (s *Server) mapErrors(ctx context.Context, c *call, next chain) error {
 	st, corrupt := toStatus(err)
 	if corrupt {
 		s.logger.Error("cannot read the store", "method", c.Method, "error", err)
+		return cmp.Or(failoverStatus(s.log), st)
 	}
+	return st
+}
+
+// failoverStatus returns the status that sends a client to another node, if this one has taken its store out of service.
+// The data is not lost then. The outcome of a write stays indeterminate.
+func failoverStatus(log Log) error {
+	refusal, ok := errors.AsType[*LogError](log.Ready())
+	if !ok || refusal.Kind != Quarantined {
+		return nil
+	}
+	st, _ := toStatus(&LogError{Kind: Quarantined, Err: refusal.Err})
 	return st
 }
 
