@@ -21,7 +21,9 @@ func checkPut(req *pb.PutCheckpointsRequest) error {
 	const anyID = "00000000-0000-4000-8000-000000000000"
 	check := func(list string, i int, field string, t pb.NodeType, r *pb.Recording) {
 		invalid := graph.CheckImport("", &pb.Node{Id: anyID, SessionId: anyID, Type: t, Recording: r})
-		err = cmp.Or(err, graph.Moved(invalid, "recording."+field, fmt.Sprintf("%s[%d]", list, i)))
+		path := fmt.Sprintf("%s[%d]", list, i)
+		invalid = graph.Moved(invalid, "recording."+field, path)
+		err = cmp.Or(err, graph.Moved(invalid, "recording", path))
 	}
 	for i, r := range req.Records {
 		check("records", i, "checkpoint", stored.CheckpointType, &pb.Recording{Checkpoint: r})

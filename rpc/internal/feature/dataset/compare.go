@@ -24,6 +24,7 @@ const changeShift = 56
 // CompareRuns returns a page of the results of two runs, and on the first page a verdict.
 func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsRequest) (*pb.CompareDatasetRunsResponse, error) {
 	c, err := newComparison(req)
+	err = cmp.Or(err, checkName("baseline", req.Baseline, true), checkName("candidate", req.Candidate, true))
 	if err != nil {
 		return nil, err
 	}

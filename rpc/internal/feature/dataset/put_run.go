@@ -114,6 +114,9 @@ func putRun(req *pb.PutDatasetRunRequest, fromSpans bool) change[*pb.DatasetRunR
 			if !fromSpans || !p.isErased(recorded.TraceMark(sent.TraceId)) {
 				replaced.keepReplacedCalls(id, sent)
 				p.saveResult(run, sent, fromSpans)
+				for _, field := range []string{"output", "error", "scores"} {
+					p.err = graph.Moved(p.err, field, txn.At("items", next)+"."+field)
+				}
 			}
 		}
 		p.plan.Final = next == len(req.Items)
