@@ -2196,6 +2196,9 @@ func appendStoredDatasetRunItem(b []byte, m *v1.StoredDatasetRunItem) []byte {
 	if v := m.UpdatedAt; v != nil {
 		b = putMessage(putVarint(b, 74), v, appendTimestamp)
 	}
+	if v := m.Repetition; v != 0 {
+		b = putVarint(putVarint(b, 2160), v)
+	}
 	return b
 }
 
@@ -2430,6 +2433,18 @@ func appendScoreDefinition(b []byte, m *v1.ScoreDefinition) []byte {
 	if v := m.UpdatedAt; v != nil {
 		b = putMessage(putVarint(b, 66), v, appendTimestamp)
 	}
+	if v := m.CreatedAt; v != nil {
+		b = putMessage(putVarint(b, 74), v, appendTimestamp)
+	}
+	if v := m.ConfigId; len(v) > 0 {
+		b = putString(putVarint(b, 82), v)
+	}
+	if v := m.DataType; len(v) > 0 {
+		b = putString(putVarint(b, 90), v)
+	}
+	if v := m.Archived; v {
+		b = putBool(putVarint(b, 96), v)
+	}
 	return b
 }
 
@@ -2442,6 +2457,10 @@ func appendScoreLabel(b []byte, m *v1.ScoreLabel) []byte {
 	}
 	if v := m.Good; v {
 		b = putBool(putVarint(b, 16), v)
+	}
+	if m.Value != nil {
+		v := *m.Value
+		b = putDouble(putVarint(b, 25), v)
 	}
 	return b
 }
@@ -2482,6 +2501,12 @@ func appendArchivedNode(b []byte, m *v1.ArchivedNode) []byte {
 		b = putString(putVarint(b, 10), k)
 		b = putBool(putVarint(b, 16), v)
 		b = setLength(b, start)
+	}
+	if v := m.AskedId; len(v) > 0 {
+		b = putString(putVarint(b, 34), v)
+	}
+	if v := m.AnswerId; len(v) > 0 {
+		b = putString(putVarint(b, 42), v)
 	}
 	return b
 }
@@ -7772,6 +7797,9 @@ func sizeStoredDatasetRunItem(s *sizer, m *v1.StoredDatasetRunItem) (n int) {
 	if v := m.UpdatedAt; v != nil {
 		n += 1 + delimited(sizeTimestamp(s, v))
 	}
+	if v := m.Repetition; v != 0 {
+		n += 2 + s.ofVarint(uint64(v))
+	}
 	return n
 }
 
@@ -7799,6 +7827,8 @@ func decodeStoredDatasetRunItem(d *decoder, outerEnd int, m *v1.StoredDatasetRun
 		case 74:
 			d.require(m.UpdatedAt == nil)
 			m.UpdatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 2160:
+			m.Repetition = int32(d.readVarint())
 		default:
 			d.fail()
 		}
@@ -8221,6 +8251,18 @@ func sizeScoreDefinition(s *sizer, m *v1.ScoreDefinition) (n int) {
 	if v := m.UpdatedAt; v != nil {
 		n += 1 + delimited(sizeTimestamp(s, v))
 	}
+	if v := m.CreatedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.ConfigId; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.DataType; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Archived; v {
+		n += 1 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -8247,6 +8289,15 @@ func decodeScoreDefinition(d *decoder, outerEnd int, m *v1.ScoreDefinition) *v1.
 		case 66:
 			d.require(m.UpdatedAt == nil)
 			m.UpdatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 74:
+			d.require(m.CreatedAt == nil)
+			m.CreatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 82:
+			m.ConfigId = d.readString()
+		case 90:
+			m.DataType = d.readString()
+		case 96:
+			m.Archived = d.readBool()
 		default:
 			d.fail()
 		}
@@ -8266,6 +8317,10 @@ func sizeScoreLabel(s *sizer, m *v1.ScoreLabel) (n int) {
 	if v := m.Good; v {
 		n += 1 + s.ofBool(v)
 	}
+	if m.Value != nil {
+		v := *m.Value
+		n += 1 + s.ofDouble(v)
+	}
 	return n
 }
 
@@ -8276,6 +8331,9 @@ func decodeScoreLabel(d *decoder, outerEnd int, m *v1.ScoreLabel) *v1.ScoreLabel
 			m.Label = d.readString()
 		case 16:
 			m.Good = d.readBool()
+		case 25:
+			v := d.readDouble()
+			m.Value = &v
 		default:
 			d.fail()
 		}
@@ -8337,6 +8395,12 @@ func sizeArchivedNode(s *sizer, m *v1.ArchivedNode) (n int) {
 	for k, v := range m.InContext {
 		n += 1 + delimited(2+s.ofString(k)+s.ofBool(v))
 	}
+	if v := m.AskedId; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.AnswerId; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
 	return n
 }
 
@@ -8354,6 +8418,10 @@ func decodeArchivedNode(d *decoder, outerEnd int, m *v1.ArchivedNode) *v1.Archiv
 			d.require(d.readVarint() == 16)
 			setEntry(&m.InContext, k, d.readBool())
 			d.leave(end)
+		case 34:
+			m.AskedId = d.readString()
+		case 42:
+			m.AnswerId = d.readString()
 		default:
 			d.fail()
 		}

@@ -567,8 +567,10 @@ type AddDatasetItemsRequest struct {
 	Traces *ListTracesRequest `protobuf:"bytes,4,opt,name=traces,proto3" json:"traces,omitempty"`
 	// Without a correction, expect the call's own answer. By default such an item has no expected output.
 	ExpectAnswers bool `protobuf:"varint,5,opt,name=expect_answers,json=expectAnswers,proto3" json:"expect_answers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Do not add the calls that the reply counts as duplicates.
+	SkipDuplicates bool `protobuf:"varint,270,opt,name=skip_duplicates,json=skipDuplicates,proto3" json:"skip_duplicates,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AddDatasetItemsRequest) Reset() {
@@ -636,6 +638,13 @@ func (x *AddDatasetItemsRequest) GetExpectAnswers() bool {
 	return false
 }
 
+func (x *AddDatasetItemsRequest) GetSkipDuplicates() bool {
+	if x != nil {
+		return x.SkipDuplicates
+	}
+	return false
+}
+
 type AddDatasetItemsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	DatasetId string                 `protobuf:"bytes,1,opt,name=dataset_id,json=datasetId,proto3" json:"dataset_id,omitempty"`
@@ -643,8 +652,10 @@ type AddDatasetItemsResponse struct {
 	// The calls that were in the dataset already. Their items only gain an expected output that they lacked.
 	Existing int32 `protobuf:"varint,3,opt,name=existing,proto3" json:"existing,omitempty"`
 	// The calls that could not be copied, and the reasons of the first 20.
-	Skipped       int32    `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Skipped  int32    `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The new calls with the messages, tools and variables of another item. They count as added too, unless skip_duplicates is set.
+	Duplicates    int32 `protobuf:"varint,270,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +723,13 @@ func (x *AddDatasetItemsResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *AddDatasetItemsResponse) GetDuplicates() int32 {
+	if x != nil {
+		return x.Duplicates
+	}
+	return 0
 }
 
 type DatasetItemRequest struct {
@@ -1195,9 +1213,9 @@ func (x *DatasetRunSummary) GetEndTime() *timestamppb.Timestamp {
 // DatasetRunItem is the result of one item in a run.
 type DatasetRunItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A result with a known item_id and trace_id updates the earlier one.
+	// A result with a known item_id and repetition, or without a repetition a known item_id and trace_id, updates the earlier one.
 	ItemId string `protobuf:"bytes,1,opt,name=item_id,json=itemId,proto3" json:"item_id,omitempty"`
-	// By default, the output of the span or of the last call.
+	// By default, the output of the span or of the call that answered.
 	Output *structpb.Value `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
 	Error  string          `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// The calls that the task made, for their cost and scores: a trace or the part of it below a span, and at most 64 response
@@ -1221,9 +1239,13 @@ type DatasetRunItem struct {
 	// The last of the calls.
 	ResponseId string `protobuf:"bytes,16,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	// A span or a call of trace_id is stored.
-	HasTrace      bool `protobuf:"varint,110,opt,name=has_trace,json=hasTrace,proto3" json:"has_trace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HasTrace bool `protobuf:"varint,110,opt,name=has_trace,json=hasTrace,proto3" json:"has_trace,omitempty"`
+	// Set by the client: which execution of the item this is, 1 to 1,000, or 0 for no number. Needs feature level 5.
+	Repetition int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
+	// Only in a comparison: the number of repetitions that this result stands for. Its scores are then their means.
+	AveragedRepetitions int32 `protobuf:"varint,271,opt,name=averaged_repetitions,json=averagedRepetitions,proto3" json:"averaged_repetitions,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *DatasetRunItem) Reset() {
@@ -1373,6 +1395,20 @@ func (x *DatasetRunItem) GetHasTrace() bool {
 		return x.HasTrace
 	}
 	return false
+}
+
+func (x *DatasetRunItem) GetRepetition() int32 {
+	if x != nil {
+		return x.Repetition
+	}
+	return 0
+}
+
+func (x *DatasetRunItem) GetAveragedRepetitions() int32 {
+	if x != nil {
+		return x.AveragedRepetitions
+	}
+	return 0
 }
 
 type PutDatasetRunRequest struct {
@@ -1751,7 +1787,7 @@ type CompareDatasetRunsRequest struct {
 	WorseFirst bool `protobuf:"varint,100,opt,name=worse_first,json=worseFirst,proto3" json:"worse_first,omitempty"`
 	// The names of the scores to compare; by default all. This list and the next two have at most 64 entries.
 	Scores []string `protobuf:"bytes,101,rep,name=scores,proto3" json:"scores,omitempty"`
-	// The names of the scores for which a lower value is better.
+	// The names of the scores for which a lower value is better. This and good_labels override a score's definition.
 	LowerIsBetter []string `protobuf:"bytes,102,rep,name=lower_is_better,json=lowerIsBetter,proto3" json:"lower_is_better,omitempty"`
 	// Entries NAME=LABEL. These labels of a score count as 1, and its others as 0.
 	GoodLabels []string `protobuf:"bytes,103,rep,name=good_labels,json=goodLabels,proto3" json:"good_labels,omitempty"`
@@ -1964,7 +2000,11 @@ type DatasetVerdict struct {
 	Same     int32 `protobuf:"varint,8,opt,name=same,proto3" json:"same,omitempty"`
 	Unpaired int32 `protobuf:"varint,9,opt,name=unpaired,proto3" json:"unpaired,omitempty"`
 	// By name.
-	Scores        []*ScoreComparison `protobuf:"bytes,10,rep,name=scores,proto3" json:"scores,omitempty"`
+	Scores []*ScoreComparison `protobuf:"bytes,10,rep,name=scores,proto3" json:"scores,omitempty"`
+	// Why the comparison could not have shown a regression. A gate that requires evidence fails unless this is empty.
+	MissingEvidence []*EvidenceGap `protobuf:"bytes,270,rep,name=missing_evidence,json=missingEvidence,proto3" json:"missing_evidence,omitempty"`
+	// A sentence that names the scores whose direction was assumed, or empty.
+	Assumption    string `protobuf:"bytes,271,opt,name=assumption,proto3" json:"assumption,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2069,6 +2109,84 @@ func (x *DatasetVerdict) GetScores() []*ScoreComparison {
 	return nil
 }
 
+func (x *DatasetVerdict) GetMissingEvidence() []*EvidenceGap {
+	if x != nil {
+		return x.MissingEvidence
+	}
+	return nil
+}
+
+func (x *DatasetVerdict) GetAssumption() string {
+	if x != nil {
+		return x.Assumption
+	}
+	return ""
+}
+
+// EvidenceGap is a reason why a comparison cannot decide.
+type EvidenceGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// unpaired (the baseline lacks most or all of the scores), worst_baseline (no item can get worse), or few_items (no drop can
+	// be significant).
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Empty if it concerns all scores.
+	Score         string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvidenceGap) Reset() {
+	*x = EvidenceGap{}
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvidenceGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvidenceGap) ProtoMessage() {}
+
+func (x *EvidenceGap) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvidenceGap.ProtoReflect.Descriptor instead.
+func (*EvidenceGap) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *EvidenceGap) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *EvidenceGap) GetScore() string {
+	if x != nil {
+		return x.Score
+	}
+	return ""
+}
+
+func (x *EvidenceGap) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ScoreComparison compares a score over the items that have it in both runs. An item with several results has their mean.
 type ScoreComparison struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2083,14 +2201,24 @@ type ScoreComparison struct {
 	// Of a two-sided paired permutation test.
 	PValue float64 `protobuf:"fixed64,8,opt,name=p_value,json=pValue,proto3" json:"p_value,omitempty"`
 	// p_value is below 0.05 divided by the number of scores that differ.
-	Significant   bool `protobuf:"varint,9,opt,name=significant,proto3" json:"significant,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Significant bool `protobuf:"varint,9,opt,name=significant,proto3" json:"significant,omitempty"`
+	// The 95% confidence interval of improvement. Absent for a single item.
+	IntervalLow  *float64 `protobuf:"fixed64,270,opt,name=interval_low,json=intervalLow,proto3,oneof" json:"interval_low,omitempty"`
+	IntervalHigh *float64 `protobuf:"fixed64,271,opt,name=interval_high,json=intervalHigh,proto3,oneof" json:"interval_high,omitempty"`
+	// An estimate of the smallest drop of the mean that would be significant in 80% of such comparisons. Absent if none can be.
+	DetectableDrop *float64 `protobuf:"fixed64,272,opt,name=detectable_drop,json=detectableDrop,proto3,oneof" json:"detectable_drop,omitempty"`
+	// The distance from baseline_mean to the worst value. Absent if the range of the score is unknown.
+	PossibleDrop  *float64 `protobuf:"fixed64,273,opt,name=possible_drop,json=possibleDrop,proto3,oneof" json:"possible_drop,omitempty"`
+	LowerIsBetter bool     `protobuf:"varint,274,opt,name=lower_is_better,json=lowerIsBetter,proto3" json:"lower_is_better,omitempty"`
+	// Neither the request nor a definition gives the direction.
+	DirectionAssumed bool `protobuf:"varint,275,opt,name=direction_assumed,json=directionAssumed,proto3" json:"direction_assumed,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ScoreComparison) Reset() {
 	*x = ScoreComparison{}
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2230,7 @@ func (x *ScoreComparison) String() string {
 func (*ScoreComparison) ProtoMessage() {}
 
 func (x *ScoreComparison) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[22]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2243,7 @@ func (x *ScoreComparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreComparison.ProtoReflect.Descriptor instead.
 func (*ScoreComparison) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{22}
+	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ScoreComparison) GetName() string {
@@ -2181,7 +2309,50 @@ func (x *ScoreComparison) GetSignificant() bool {
 	return false
 }
 
-// DatasetRunPair has the results of one item. Either may be absent.
+func (x *ScoreComparison) GetIntervalLow() float64 {
+	if x != nil && x.IntervalLow != nil {
+		return *x.IntervalLow
+	}
+	return 0
+}
+
+func (x *ScoreComparison) GetIntervalHigh() float64 {
+	if x != nil && x.IntervalHigh != nil {
+		return *x.IntervalHigh
+	}
+	return 0
+}
+
+func (x *ScoreComparison) GetDetectableDrop() float64 {
+	if x != nil && x.DetectableDrop != nil {
+		return *x.DetectableDrop
+	}
+	return 0
+}
+
+func (x *ScoreComparison) GetPossibleDrop() float64 {
+	if x != nil && x.PossibleDrop != nil {
+		return *x.PossibleDrop
+	}
+	return 0
+}
+
+func (x *ScoreComparison) GetLowerIsBetter() bool {
+	if x != nil {
+		return x.LowerIsBetter
+	}
+	return false
+}
+
+func (x *ScoreComparison) GetDirectionAssumed() bool {
+	if x != nil {
+		return x.DirectionAssumed
+	}
+	return false
+}
+
+// DatasetRunPair has the results of one item. Either may be absent. Numbered repetitions form one pair, which shows an
+// example from each run. Other results of one item form several pairs. In both cases the means of the item are compared.
 type DatasetRunPair struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Baseline  *DatasetRunItem        `protobuf:"bytes,1,opt,name=baseline,proto3" json:"baseline,omitempty"`
@@ -2197,7 +2368,7 @@ type DatasetRunPair struct {
 
 func (x *DatasetRunPair) Reset() {
 	*x = DatasetRunPair{}
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2380,7 @@ func (x *DatasetRunPair) String() string {
 func (*DatasetRunPair) ProtoMessage() {}
 
 func (x *DatasetRunPair) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[23]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2393,7 @@ func (x *DatasetRunPair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatasetRunPair.ProtoReflect.Descriptor instead.
 func (*DatasetRunPair) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{23}
+	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DatasetRunPair) GetBaseline() *DatasetRunItem {
@@ -2264,7 +2435,7 @@ type DeleteDatasetRunRequest struct {
 
 func (x *DeleteDatasetRunRequest) Reset() {
 	*x = DeleteDatasetRunRequest{}
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2276,7 +2447,7 @@ func (x *DeleteDatasetRunRequest) String() string {
 func (*DeleteDatasetRunRequest) ProtoMessage() {}
 
 func (x *DeleteDatasetRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[24]
+	mi := &file_llm_memory_graph_v1_dataset_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2289,7 +2460,7 @@ func (x *DeleteDatasetRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDatasetRunRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDatasetRunRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{24}
+	return file_llm_memory_graph_v1_dataset_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteDatasetRunRequest) GetRun() string {
@@ -2366,20 +2537,24 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12'\n" +
 	"\x0fexpected_output\x18\x02 \x01(\tR\x0eexpectedOutput\x12\x1a\n" +
 	"\bmetadata\x18\x03 \x01(\tR\bmetadata\x12\x1c\n" +
-	"\tvariables\x18d \x01(\tR\tvariables\"\xe8\x01\n" +
+	"\tvariables\x18d \x01(\tR\tvariables\"\x92\x02\n" +
 	"\x16AddDatasetItemsRequest\x12\x18\n" +
 	"\adataset\x18\x01 \x01(\tR\adataset\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12;\n" +
 	"\x05calls\x18\x03 \x01(\v2%.llm.memory.graph.v1.ListCallsRequestR\x05calls\x12>\n" +
 	"\x06traces\x18\x04 \x01(\v2&.llm.memory.graph.v1.ListTracesRequestR\x06traces\x12%\n" +
-	"\x0eexpect_answers\x18\x05 \x01(\bR\rexpectAnswers\"\xa0\x01\n" +
+	"\x0eexpect_answers\x18\x05 \x01(\bR\rexpectAnswers\x12(\n" +
+	"\x0fskip_duplicates\x18\x8e\x02 \x01(\bR\x0eskipDuplicates\"\xc1\x01\n" +
 	"\x17AddDatasetItemsResponse\x12\x1d\n" +
 	"\n" +
 	"dataset_id\x18\x01 \x01(\tR\tdatasetId\x12\x14\n" +
 	"\x05added\x18\x02 \x01(\x05R\x05added\x12\x1a\n" +
 	"\bexisting\x18\x03 \x01(\x05R\bexisting\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x05R\askipped\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"=\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x1f\n" +
+	"\n" +
+	"duplicates\x18\x8e\x02 \x01(\x05R\n" +
+	"duplicates\"=\n" +
 	"\x12DatasetItemRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aas_json\x18\x02 \x01(\bR\x06asJson\"\xe6\x02\n" +
@@ -2440,7 +2615,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
 	"\x05value\x18\x02 \x01(\v2!.llm.memory.graph.v1.ScoreSummaryR\x05value:\x028\x01B\a\n" +
 	"\x05_costB\x12\n" +
-	"\x10_mean_latency_ms\"\x84\x06\n" +
+	"\x10_mean_latency_ms\"\xd9\x06\n" +
 	"\x0eDatasetRunItem\x12\x17\n" +
 	"\aitem_id\x18\x01 \x01(\tR\x06itemId\x12.\n" +
 	"\x06output\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x06output\x12\x14\n" +
@@ -2463,7 +2638,11 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\ftotal_tokens\x18\x0f \x01(\x03R\vtotalTokens\x12\x1f\n" +
 	"\vresponse_id\x18\x10 \x01(\tR\n" +
 	"responseId\x12\x1b\n" +
-	"\thas_trace\x18n \x01(\bR\bhasTrace\x1aQ\n" +
+	"\thas_trace\x18n \x01(\bR\bhasTrace\x12\x1f\n" +
+	"\n" +
+	"repetition\x18\x8e\x02 \x01(\x05R\n" +
+	"repetition\x122\n" +
+	"\x14averaged_repetitions\x18\x8f\x02 \x01(\x05R\x13averagedRepetitions\x1aQ\n" +
 	"\vScoresEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
 	"\x05value\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x05value:\x028\x01B\r\n" +
@@ -2518,7 +2697,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05pairs\x18\x03 \x03(\v2#.llm.memory.graph.v1.DatasetRunPairR\x05pairs\x12&\n" +
 	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12=\n" +
 	"\averdict\x18d \x01(\v2#.llm.memory.graph.v1.DatasetVerdictR\averdict\x12\x1b\n" +
-	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\xae\x02\n" +
+	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\x9d\x03\n" +
 	"\x0eDatasetVerdict\x12\x18\n" +
 	"\aoutcome\x18\x01 \x01(\tR\aoutcome\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x14\n" +
@@ -2530,7 +2709,15 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x04same\x18\b \x01(\x05R\x04same\x12\x1a\n" +
 	"\bunpaired\x18\t \x01(\x05R\bunpaired\x12<\n" +
 	"\x06scores\x18\n" +
-	" \x03(\v2$.llm.memory.graph.v1.ScoreComparisonR\x06scores\"\x92\x02\n" +
+	" \x03(\v2$.llm.memory.graph.v1.ScoreComparisonR\x06scores\x12L\n" +
+	"\x10missing_evidence\x18\x8e\x02 \x03(\v2 .llm.memory.graph.v1.EvidenceGapR\x0fmissingEvidence\x12\x1f\n" +
+	"\n" +
+	"assumption\x18\x8f\x02 \x01(\tR\n" +
+	"assumption\"Q\n" +
+	"\vEvidenceGap\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05score\x18\x02 \x01(\tR\x05score\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xe0\x04\n" +
 	"\x0fScoreComparison\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05items\x18\x02 \x01(\x05R\x05items\x12#\n" +
@@ -2540,7 +2727,17 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x05worse\x18\x06 \x01(\x05R\x05worse\x12 \n" +
 	"\vimprovement\x18\a \x01(\x01R\vimprovement\x12\x17\n" +
 	"\ap_value\x18\b \x01(\x01R\x06pValue\x12 \n" +
-	"\vsignificant\x18\t \x01(\bR\vsignificant\"\xc4\x01\n" +
+	"\vsignificant\x18\t \x01(\bR\vsignificant\x12'\n" +
+	"\finterval_low\x18\x8e\x02 \x01(\x01H\x00R\vintervalLow\x88\x01\x01\x12)\n" +
+	"\rinterval_high\x18\x8f\x02 \x01(\x01H\x01R\fintervalHigh\x88\x01\x01\x12-\n" +
+	"\x0fdetectable_drop\x18\x90\x02 \x01(\x01H\x02R\x0edetectableDrop\x88\x01\x01\x12)\n" +
+	"\rpossible_drop\x18\x91\x02 \x01(\x01H\x03R\fpossibleDrop\x88\x01\x01\x12'\n" +
+	"\x0flower_is_better\x18\x92\x02 \x01(\bR\rlowerIsBetter\x12,\n" +
+	"\x11direction_assumed\x18\x93\x02 \x01(\bR\x10directionAssumedB\x0f\n" +
+	"\r_interval_lowB\x10\n" +
+	"\x0e_interval_highB\x12\n" +
+	"\x10_detectable_dropB\x10\n" +
+	"\x0e_possible_drop\"\xc4\x01\n" +
 	"\x0eDatasetRunPair\x12?\n" +
 	"\bbaseline\x18\x01 \x01(\v2#.llm.memory.graph.v1.DatasetRunItemR\bbaseline\x12A\n" +
 	"\tcandidate\x18\x02 \x01(\v2#.llm.memory.graph.v1.DatasetRunItemR\tcandidate\x12\x16\n" +
@@ -2581,7 +2778,7 @@ func file_llm_memory_graph_v1_dataset_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_dataset_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_dataset_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_llm_memory_graph_v1_dataset_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_llm_memory_graph_v1_dataset_proto_goTypes = []any{
 	(*Dataset)(nil),                    // 0: llm.memory.graph.v1.Dataset
 	(*DatasetRequest)(nil),             // 1: llm.memory.graph.v1.DatasetRequest
@@ -2605,51 +2802,52 @@ var file_llm_memory_graph_v1_dataset_proto_goTypes = []any{
 	(*CompareDatasetRunsRequest)(nil),  // 19: llm.memory.graph.v1.CompareDatasetRunsRequest
 	(*CompareDatasetRunsResponse)(nil), // 20: llm.memory.graph.v1.CompareDatasetRunsResponse
 	(*DatasetVerdict)(nil),             // 21: llm.memory.graph.v1.DatasetVerdict
-	(*ScoreComparison)(nil),            // 22: llm.memory.graph.v1.ScoreComparison
-	(*DatasetRunPair)(nil),             // 23: llm.memory.graph.v1.DatasetRunPair
-	(*DeleteDatasetRunRequest)(nil),    // 24: llm.memory.graph.v1.DeleteDatasetRunRequest
-	nil,                                // 25: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
-	nil,                                // 26: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
-	nil,                                // 27: llm.memory.graph.v1.DatasetRunItem.ScoresEntry
-	(*structpb.Value)(nil),             // 28: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil),      // 29: google.protobuf.Timestamp
-	(*ListCallsRequest)(nil),           // 30: llm.memory.graph.v1.ListCallsRequest
-	(*ListTracesRequest)(nil),          // 31: llm.memory.graph.v1.ListTracesRequest
-	(*ScoreSummary)(nil),               // 32: llm.memory.graph.v1.ScoreSummary
-	(*emptypb.Empty)(nil),              // 33: google.protobuf.Empty
+	(*EvidenceGap)(nil),                // 22: llm.memory.graph.v1.EvidenceGap
+	(*ScoreComparison)(nil),            // 23: llm.memory.graph.v1.ScoreComparison
+	(*DatasetRunPair)(nil),             // 24: llm.memory.graph.v1.DatasetRunPair
+	(*DeleteDatasetRunRequest)(nil),    // 25: llm.memory.graph.v1.DeleteDatasetRunRequest
+	nil,                                // 26: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
+	nil,                                // 27: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
+	nil,                                // 28: llm.memory.graph.v1.DatasetRunItem.ScoresEntry
+	(*structpb.Value)(nil),             // 29: google.protobuf.Value
+	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
+	(*ListCallsRequest)(nil),           // 31: llm.memory.graph.v1.ListCallsRequest
+	(*ListTracesRequest)(nil),          // 32: llm.memory.graph.v1.ListTracesRequest
+	(*ScoreSummary)(nil),               // 33: llm.memory.graph.v1.ScoreSummary
+	(*emptypb.Empty)(nil),              // 34: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
-	28, // 0: llm.memory.graph.v1.Dataset.metadata:type_name -> google.protobuf.Value
-	28, // 1: llm.memory.graph.v1.Dataset.input_schema:type_name -> google.protobuf.Value
-	28, // 2: llm.memory.graph.v1.Dataset.expected_output_schema:type_name -> google.protobuf.Value
-	29, // 3: llm.memory.graph.v1.Dataset.created_at:type_name -> google.protobuf.Timestamp
-	29, // 4: llm.memory.graph.v1.Dataset.updated_at:type_name -> google.protobuf.Timestamp
+	29, // 0: llm.memory.graph.v1.Dataset.metadata:type_name -> google.protobuf.Value
+	29, // 1: llm.memory.graph.v1.Dataset.input_schema:type_name -> google.protobuf.Value
+	29, // 2: llm.memory.graph.v1.Dataset.expected_output_schema:type_name -> google.protobuf.Value
+	30, // 3: llm.memory.graph.v1.Dataset.created_at:type_name -> google.protobuf.Timestamp
+	30, // 4: llm.memory.graph.v1.Dataset.updated_at:type_name -> google.protobuf.Timestamp
 	0,  // 5: llm.memory.graph.v1.ListDatasetsResponse.datasets:type_name -> llm.memory.graph.v1.Dataset
-	28, // 6: llm.memory.graph.v1.DatasetItem.input:type_name -> google.protobuf.Value
-	28, // 7: llm.memory.graph.v1.DatasetItem.expected_output:type_name -> google.protobuf.Value
-	28, // 8: llm.memory.graph.v1.DatasetItem.metadata:type_name -> google.protobuf.Value
+	29, // 6: llm.memory.graph.v1.DatasetItem.input:type_name -> google.protobuf.Value
+	29, // 7: llm.memory.graph.v1.DatasetItem.expected_output:type_name -> google.protobuf.Value
+	29, // 8: llm.memory.graph.v1.DatasetItem.metadata:type_name -> google.protobuf.Value
 	5,  // 9: llm.memory.graph.v1.DatasetItem.json:type_name -> llm.memory.graph.v1.DatasetItemJson
-	29, // 10: llm.memory.graph.v1.DatasetItem.created_at:type_name -> google.protobuf.Timestamp
-	29, // 11: llm.memory.graph.v1.DatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	28, // 12: llm.memory.graph.v1.DatasetItem.variables:type_name -> google.protobuf.Value
-	30, // 13: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
-	31, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
-	29, // 15: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
+	30, // 10: llm.memory.graph.v1.DatasetItem.created_at:type_name -> google.protobuf.Timestamp
+	30, // 11: llm.memory.graph.v1.DatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	29, // 12: llm.memory.graph.v1.DatasetItem.variables:type_name -> google.protobuf.Value
+	31, // 13: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
+	32, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
+	30, // 15: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
 	4,  // 16: llm.memory.graph.v1.ListDatasetItemsResponse.items:type_name -> llm.memory.graph.v1.DatasetItem
-	28, // 17: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
-	29, // 18: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
-	29, // 19: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	29, // 17: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
+	30, // 18: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
+	30, // 19: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
 	12, // 20: llm.memory.graph.v1.DatasetRun.summary:type_name -> llm.memory.graph.v1.DatasetRunSummary
-	25, // 21: llm.memory.graph.v1.DatasetRunSummary.scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
-	26, // 22: llm.memory.graph.v1.DatasetRunSummary.run_scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
-	29, // 23: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
-	29, // 24: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
-	28, // 25: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
-	27, // 26: llm.memory.graph.v1.DatasetRunItem.scores:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoresEntry
-	29, // 27: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	29, // 28: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
-	28, // 29: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
-	28, // 30: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
+	26, // 21: llm.memory.graph.v1.DatasetRunSummary.scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
+	27, // 22: llm.memory.graph.v1.DatasetRunSummary.run_scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
+	30, // 23: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
+	30, // 24: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
+	29, // 25: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
+	28, // 26: llm.memory.graph.v1.DatasetRunItem.scores:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoresEntry
+	30, // 27: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	30, // 28: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
+	29, // 29: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
+	29, // 30: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
 	11, // 31: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
 	13, // 32: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
 	11, // 33: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
@@ -2657,47 +2855,48 @@ var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
 	11, // 35: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
 	11, // 36: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
 	11, // 37: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
-	23, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
+	24, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
 	21, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
-	22, // 40: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
-	13, // 41: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
-	13, // 42: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
-	32, // 43: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	32, // 44: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	28, // 45: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
-	0,  // 46: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
-	1,  // 47: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	2,  // 48: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
-	1,  // 49: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	4,  // 50: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
-	6,  // 51: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
-	8,  // 52: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	9,  // 53: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
-	8,  // 54: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	14, // 55: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
-	15, // 56: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
-	17, // 57: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
-	19, // 58: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
-	24, // 59: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
-	0,  // 60: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
-	0,  // 61: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
-	3,  // 62: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
-	33, // 63: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
-	4,  // 64: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
-	7,  // 65: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
-	4,  // 66: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
-	10, // 67: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
-	33, // 68: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
-	16, // 69: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	16, // 70: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	18, // 71: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
-	20, // 72: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
-	33, // 73: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
-	60, // [60:74] is the sub-list for method output_type
-	46, // [46:60] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	23, // 40: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
+	22, // 41: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
+	13, // 42: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
+	13, // 43: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
+	33, // 44: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	33, // 45: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	29, // 46: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
+	0,  // 47: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
+	1,  // 48: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	2,  // 49: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
+	1,  // 50: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	4,  // 51: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
+	6,  // 52: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
+	8,  // 53: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	9,  // 54: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
+	8,  // 55: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	14, // 56: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
+	15, // 57: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
+	17, // 58: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
+	19, // 59: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
+	25, // 60: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
+	0,  // 61: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
+	0,  // 62: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
+	3,  // 63: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
+	34, // 64: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
+	4,  // 65: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
+	7,  // 66: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
+	4,  // 67: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
+	10, // 68: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
+	34, // 69: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
+	16, // 70: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	16, // 71: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	18, // 72: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
+	20, // 73: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
+	34, // 74: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
+	61, // [61:75] is the sub-list for method output_type
+	47, // [47:61] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_dataset_proto_init() }
@@ -2712,13 +2911,14 @@ func file_llm_memory_graph_v1_dataset_proto_init() {
 	file_llm_memory_graph_v1_dataset_proto_msgTypes[11].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_dataset_proto_msgTypes[12].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_dataset_proto_msgTypes[13].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_dataset_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_dataset_proto_rawDesc), len(file_llm_memory_graph_v1_dataset_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -222,7 +222,10 @@ type ProvenanceNode struct {
 	// The reply may lack relations of this node, because of a bound. Start a walk here to get them.
 	Truncated bool `protobuf:"varint,16,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
-	Archived      bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	// How to present it in an upstream walk: `source` (a document, a memory or a failed tool) and `path` (it leads to a source)
+	// come first, and `history` (an earlier message) can be folded with the nodes behind it. Otherwise empty.
+	Prominence    string `protobuf:"bytes,360,opt,name=prominence,proto3" json:"prominence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -376,6 +379,13 @@ func (x *ProvenanceNode) GetArchived() bool {
 	return false
 }
 
+func (x *ProvenanceNode) GetProminence() string {
+	if x != nil {
+		return x.Prominence
+	}
+	return ""
+}
+
 // ProvenanceEdge says that one node depends on another. It points upstream in both directions of the walk.
 type ProvenanceEdge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -475,7 +485,7 @@ const file_llm_memory_graph_v1_provenance_proto_rawDesc = "" +
 	"\x05edges\x18\x02 \x03(\v2#.llm.memory.graph.v1.ProvenanceEdgeR\x05edges\x12\x1c\n" +
 	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x1c\n" +
 	"\tdirection\x18\x04 \x01(\tR\tdirection\x12\x1b\n" +
-	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\xed\x03\n" +
+	"\bwarnings\x18\xbe\x01 \x03(\tR\bwarnings\"\x8e\x04\n" +
 	"\x0eProvenanceNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x1d.llm.memory.graph.v1.NodeTypeR\x04type\x12\x1d\n" +
@@ -495,7 +505,10 @@ const file_llm_memory_graph_v1_provenance_proto_rawDesc = "" +
 	"\arefused\x18\x0e \x01(\bR\arefused\x12\x18\n" +
 	"\achanged\x18\x0f \x01(\bR\achanged\x12\x1c\n" +
 	"\ttruncated\x18\x10 \x01(\bR\ttruncated\x12\x1b\n" +
-	"\barchived\x18\xbe\x01 \x01(\bR\barchived\"\x9c\x02\n" +
+	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12\x1f\n" +
+	"\n" +
+	"prominence\x18\xe8\x02 \x01(\tR\n" +
+	"prominence\"\x9c\x02\n" +
 	"\x0eProvenanceEdge\x12 \n" +
 	"\ffrom_node_id\x18\x01 \x01(\tR\n" +
 	"fromNodeId\x12\x1c\n" +

@@ -762,8 +762,8 @@ func (x *ListScoresResponse) GetWarnings() []string {
 type ScoreSourcesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// An answer is low if the mean of its scores is below this; false is 0 and true is 1. By default, the middle between the
-	// lowest and the highest score, or 0.5 if all are between 0 and 1.
+	// An answer is low if the mean of its scores is below this; false is 0 and true is 1. By default the score's definition
+	// decides. Without one it is the middle between the lowest and the highest score, or 0.5 if all are between 0 and 1.
 	Below *float64 `protobuf:"fixed64,2,opt,name=below,proto3,oneof" json:"below,omitempty"`
 	// Instead: an answer is low if its mean is above this, or if it has one of these labels.
 	Above  *float64               `protobuf:"fixed64,3,opt,name=above,proto3,oneof" json:"above,omitempty"`
@@ -946,7 +946,13 @@ type ScoreSourcesResponse struct {
 	// Only the newest 10,000 scored answers were examined.
 	Truncated bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// What the filters could not decide.
-	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The threshold that was used, if lower is better.
+	Above *float64 `protobuf:"fixed64,7,opt,name=above,proto3,oneof" json:"above,omitempty"`
+	// The condition with which ListTraces selects the low answers, such as `hallucination>0.5`.
+	Condition string `protobuf:"bytes,8,opt,name=condition,proto3" json:"condition,omitempty"`
+	// What was assumed because neither the request nor a definition states it.
+	Assumption    string `protobuf:"bytes,9,opt,name=assumption,proto3" json:"assumption,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1023,6 +1029,27 @@ func (x *ScoreSourcesResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *ScoreSourcesResponse) GetAbove() float64 {
+	if x != nil && x.Above != nil {
+		return *x.Above
+	}
+	return 0
+}
+
+func (x *ScoreSourcesResponse) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
+}
+
+func (x *ScoreSourcesResponse) GetAssumption() string {
+	if x != nil {
+		return x.Assumption
+	}
+	return ""
+}
+
 type ScoreSource struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// `document`, `memory` or `prompt`.
@@ -1034,8 +1061,10 @@ type ScoreSource struct {
 	Others int32 `protobuf:"varint,4,opt,name=others,proto3" json:"others,omitempty"`
 	// One of the low answers.
 	ExampleResponseId string `protobuf:"bytes,5,opt,name=example_response_id,json=exampleResponseId,proto3" json:"example_response_id,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Its answers are low more often than chance explains. Sessions are the unit, and the number of sources is allowed for.
+	BeyondChance  bool `protobuf:"varint,6,opt,name=beyond_chance,json=beyondChance,proto3" json:"beyond_chance,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScoreSource) Reset() {
@@ -1101,6 +1130,13 @@ func (x *ScoreSource) GetExampleResponseId() string {
 		return x.ExampleResponseId
 	}
 	return ""
+}
+
+func (x *ScoreSource) GetBeyondChance() bool {
+	if x != nil {
+		return x.BeyondChance
+	}
+	return false
 }
 
 type ListScoreDefinitionsRequest struct {
@@ -1439,21 +1475,28 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x06_aboveB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xff\x01\n" +
+	"\b_release\"\xe2\x02\n" +
 	"\x14ScoreSourcesResponse\x12:\n" +
 	"\asources\x18\x01 \x03(\v2 .llm.memory.graph.v1.ScoreSourceR\asources\x12#\n" +
 	"\rlow_responses\x18\x02 \x01(\x05R\flowResponses\x12'\n" +
 	"\x0fother_responses\x18\x03 \x01(\x05R\x0eotherResponses\x12\x19\n" +
 	"\x05below\x18\x04 \x01(\x01H\x00R\x05below\x88\x01\x01\x12\x1c\n" +
 	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarningsB\b\n" +
-	"\x06_below\"\xb4\x01\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x19\n" +
+	"\x05above\x18\a \x01(\x01H\x01R\x05above\x88\x01\x01\x12\x1c\n" +
+	"\tcondition\x18\b \x01(\tR\tcondition\x12\x1e\n" +
+	"\n" +
+	"assumption\x18\t \x01(\tR\n" +
+	"assumptionB\b\n" +
+	"\x06_belowB\b\n" +
+	"\x06_above\"\xd9\x01\n" +
 	"\vScoreSource\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x127\n" +
 	"\x04node\x18\x02 \x01(\v2#.llm.memory.graph.v1.ProvenanceNodeR\x04node\x12\x10\n" +
 	"\x03low\x18\x03 \x01(\x05R\x03low\x12\x16\n" +
 	"\x06others\x18\x04 \x01(\x05R\x06others\x12.\n" +
-	"\x13example_response_id\x18\x05 \x01(\tR\x11exampleResponseId\"\x1d\n" +
+	"\x13example_response_id\x18\x05 \x01(\tR\x11exampleResponseId\x12#\n" +
+	"\rbeyond_chance\x18\x06 \x01(\bR\fbeyondChance\"\x1d\n" +
 	"\x1bListScoreDefinitionsRequest\"f\n" +
 	"\x1cListScoreDefinitionsResponse\x12F\n" +
 	"\vdefinitions\x18\x01 \x03(\v2$.llm.memory.graph.v1.ScoreDefinitionR\vdefinitions\"2\n" +

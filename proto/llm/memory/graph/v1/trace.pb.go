@@ -76,13 +76,21 @@ type ListTracesRequest struct {
 	Score []string `protobuf:"bytes,130,rep,name=score,proto3" json:"score,omitempty"`
 	// A model, a tool or another span of this name failed.
 	FailedStep string `protobuf:"bytes,131,opt,name=failed_step,json=failedStep,proto3" json:"failed_step,omitempty"`
-	// A document of this source was retrieved for the trace's answer.
+	// A document of this source was retrieved for any call of the trace.
 	Source string `protobuf:"bytes,132,opt,name=source,proto3" json:"source,omitempty"`
 	// The least duration_ms.
 	MinDurationMs int64 `protobuf:"varint,133,opt,name=min_duration_ms,json=minDurationMs,proto3" json:"min_duration_ms,omitempty"`
 	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
 	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	// Ids of AgentEdge that a trace must all have; at most 16.
+	Edges []string `protobuf:"bytes,360,rep,name=edges,proto3" json:"edges,omitempty"`
+	// Also return the agents and tools of the matches. Ignored with a page_token.
+	WithGraph bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
+	// time (of the start; the default), duration or cost, highest first. Unknown values come last. Only time allows oldest_first.
+	OrderBy string `protobuf:"bytes,300,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	// Return up to 1,000,000 bytes each of question and answer, instead of 200 characters.
+	WholeTexts    bool `protobuf:"varint,301,opt,name=whole_texts,json=wholeTexts,proto3" json:"whole_texts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +363,34 @@ func (x *ListTracesRequest) GetArrivedBefore() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ListTracesRequest) GetEdges() []string {
+	if x != nil {
+		return x.Edges
+	}
+	return nil
+}
+
+func (x *ListTracesRequest) GetWithGraph() bool {
+	if x != nil {
+		return x.WithGraph
+	}
+	return false
+}
+
+func (x *ListTracesRequest) GetOrderBy() string {
+	if x != nil {
+		return x.OrderBy
+	}
+	return ""
+}
+
+func (x *ListTracesRequest) GetWholeTexts() bool {
+	if x != nil {
+		return x.WholeTexts
+	}
+	return false
+}
+
 type ListTracesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Traces []*TraceSummary        `protobuf:"bytes,1,rep,name=traces,proto3" json:"traces,omitempty"`
@@ -363,7 +399,9 @@ type ListTracesResponse struct {
 	// Set if masked values could not be compared with a filter.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Only if with_total was set.
-	Total         *int64 `protobuf:"varint,4,opt,name=total,proto3,oneof" json:"total,omitempty"`
+	Total *int64 `protobuf:"varint,4,opt,name=total,proto3,oneof" json:"total,omitempty"`
+	// Only if with_graph was set.
+	Graph         *AgentGraph `protobuf:"bytes,360,opt,name=graph,proto3" json:"graph,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -426,6 +464,229 @@ func (x *ListTracesResponse) GetTotal() int64 {
 	return 0
 }
 
+func (x *ListTracesResponse) GetGraph() *AgentGraph {
+	if x != nil {
+		return x.Graph
+	}
+	return nil
+}
+
+// AgentGraph sums how work passed between the agents and tools of some traces.
+type AgentGraph struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The highest count first; at most 1000.
+	Edges []*AgentEdge `protobuf:"bytes,1,rep,name=edges,proto3" json:"edges,omitempty"`
+	// How many traces it covers.
+	Traces int64 `protobuf:"varint,2,opt,name=traces,proto3" json:"traces,omitempty"`
+	// Set if it covers only the latest matches: those that start at or after this time.
+	After *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	// The currency of the costs, as in PriceTable.
+	Currency string `protobuf:"bytes,4,opt,name=currency,proto3" json:"currency,omitempty"`
+	// The limits that were reached.
+	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AgentGraph) Reset() {
+	*x = AgentGraph{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AgentGraph) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AgentGraph) ProtoMessage() {}
+
+func (x *AgentGraph) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AgentGraph.ProtoReflect.Descriptor instead.
+func (*AgentGraph) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AgentGraph) GetEdges() []*AgentEdge {
+	if x != nil {
+		return x.Edges
+	}
+	return nil
+}
+
+func (x *AgentGraph) GetTraces() int64 {
+	if x != nil {
+		return x.Traces
+	}
+	return 0
+}
+
+func (x *AgentGraph) GetAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *AgentGraph) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *AgentGraph) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// AgentEdge leads to an agent or a tool. The empty name stands for the calls that name no agent.
+type AgentEdge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind and the two quoted names, such as `handoff "triage" "billing"`.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// start (from the start of a trace to an agent), handoff (between agents) or tool. Later releases may add others.
+	Kind   string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	Target string `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	// How often the edge was taken, and in how many traces.
+	Count  int64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	Traces int64 `protobuf:"varint,6,opt,name=traces,proto3" json:"traces,omitempty"`
+	// How many of the hand-offs follow from the times of calls, and were not recorded.
+	Inferred int64 `protobuf:"varint,7,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	// The model calls that the target agent made after it was reached by this edge.
+	Calls int64 `protobuf:"varint,8,opt,name=calls,proto3" json:"calls,omitempty"`
+	// How many of those calls, or of the tool's invocations, failed.
+	Failures int64 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The cost of those calls. For a tool, that of the calls that requested it, each divided among its invocations. Absent if
+	// no call has a price.
+	Cost *float64 `protobuf:"fixed64,10,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	// Whether the cost leaves out calls without a price.
+	HasUnpricedCalls bool `protobuf:"varint,11,opt,name=has_unpriced_calls,json=hasUnpricedCalls,proto3" json:"has_unpriced_calls,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *AgentEdge) Reset() {
+	*x = AgentEdge{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AgentEdge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AgentEdge) ProtoMessage() {}
+
+func (x *AgentEdge) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AgentEdge.ProtoReflect.Descriptor instead.
+func (*AgentEdge) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AgentEdge) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AgentEdge) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AgentEdge) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *AgentEdge) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *AgentEdge) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetTraces() int64 {
+	if x != nil {
+		return x.Traces
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetInferred() int64 {
+	if x != nil {
+		return x.Inferred
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetCalls() int64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetFailures() int64 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetCost() float64 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
+}
+
+func (x *AgentEdge) GetHasUnpricedCalls() bool {
+	if x != nil {
+		return x.HasUnpricedCalls
+	}
+	return false
+}
+
 // TraceSummary is one trace, without its steps: spans, model calls and tool invocations.
 type TraceSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -452,11 +713,11 @@ type TraceSummary struct {
 	Tags []string `protobuf:"bytes,12,rep,name=tags,proto3" json:"tags,omitempty"`
 	// Calls, tokens, cost and scores, as Usage counts them.
 	Usage *UsageRow `protobuf:"bytes,13,opt,name=usage,proto3" json:"usage,omitempty"`
-	// The first 200 characters of the first call's prompt and of the last call's response, or else of the root span's input
-	// and output. An input in plain text is preferred to the prompt.
+	// The first 200 characters of what the user asked and got; see whole_texts. The answer is that of the scored call, or else
+	// the root span's output, or else that of the last call that is no safety check or title. A structured answer is JSON.
 	Question string `protobuf:"bytes,14,opt,name=question,proto3" json:"question,omitempty"`
 	Answer   string `protobuf:"bytes,15,opt,name=answer,proto3" json:"answer,omitempty"`
-	// Where the whole texts are. Each is empty if the trace has no such record.
+	// The prompt that holds the question, the call that gave the answer, and the root. Each is empty if there is none.
 	PromptId   string `protobuf:"bytes,16,opt,name=prompt_id,json=promptId,proto3" json:"prompt_id,omitempty"`
 	ResponseId string `protobuf:"bytes,17,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	RootSpanId string `protobuf:"bytes,18,opt,name=root_span_id,json=rootSpanId,proto3" json:"root_span_id,omitempty"`
@@ -467,14 +728,16 @@ type TraceSummary struct {
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
 	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
 	// When the server stored the latest of its steps.
-	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	// The steps state no times from which a duration follows, and duration_ms is 0.
+	DurationUnknown bool `protobuf:"varint,300,opt,name=duration_unknown,json=durationUnknown,proto3" json:"duration_unknown,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TraceSummary) Reset() {
 	*x = TraceSummary{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -486,7 +749,7 @@ func (x *TraceSummary) String() string {
 func (*TraceSummary) ProtoMessage() {}
 
 func (x *TraceSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[2]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -499,7 +762,7 @@ func (x *TraceSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceSummary.ProtoReflect.Descriptor instead.
 func (*TraceSummary) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{2}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TraceSummary) GetTraceId() string {
@@ -656,6 +919,13 @@ func (x *TraceSummary) GetArrivedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *TraceSummary) GetDurationUnknown() bool {
+	if x != nil {
+		return x.DurationUnknown
+	}
+	return false
+}
+
 type GetTraceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As it was sent; hex digits in either case.
@@ -673,7 +943,7 @@ type GetTraceRequest struct {
 
 func (x *GetTraceRequest) Reset() {
 	*x = GetTraceRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +955,7 @@ func (x *GetTraceRequest) String() string {
 func (*GetTraceRequest) ProtoMessage() {}
 
 func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[3]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +968,7 @@ func (x *GetTraceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTraceRequest.ProtoReflect.Descriptor instead.
 func (*GetTraceRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{3}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTraceRequest) GetTraceId() string {
@@ -762,7 +1032,7 @@ type Trace struct {
 
 func (x *Trace) Reset() {
 	*x = Trace{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +1044,7 @@ func (x *Trace) String() string {
 func (*Trace) ProtoMessage() {}
 
 func (x *Trace) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[4]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +1057,7 @@ func (x *Trace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trace.ProtoReflect.Descriptor instead.
 func (*Trace) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{4}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Trace) GetTraceId() string {
@@ -903,7 +1173,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1185,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1198,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Span) GetSpanId() string {
@@ -1131,7 +1401,7 @@ type ListSpansRequest struct {
 
 func (x *ListSpansRequest) Reset() {
 	*x = ListSpansRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1413,7 @@ func (x *ListSpansRequest) String() string {
 func (*ListSpansRequest) ProtoMessage() {}
 
 func (x *ListSpansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1426,7 @@ func (x *ListSpansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSpansRequest.ProtoReflect.Descriptor instead.
 func (*ListSpansRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListSpansRequest) GetSessionId() string {
@@ -1320,7 +1590,7 @@ type ListSpansResponse struct {
 
 func (x *ListSpansResponse) Reset() {
 	*x = ListSpansResponse{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1602,7 @@ func (x *ListSpansResponse) String() string {
 func (*ListSpansResponse) ProtoMessage() {}
 
 func (x *ListSpansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1615,7 @@ func (x *ListSpansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSpansResponse.ProtoReflect.Descriptor instead.
 func (*ListSpansResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListSpansResponse) GetSpans() []*Span {
@@ -1394,7 +1664,7 @@ type PutMediaRequest struct {
 
 func (x *PutMediaRequest) Reset() {
 	*x = PutMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1676,7 @@ func (x *PutMediaRequest) String() string {
 func (*PutMediaRequest) ProtoMessage() {}
 
 func (x *PutMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1689,7 @@ func (x *PutMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMediaRequest.ProtoReflect.Descriptor instead.
 func (*PutMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PutMediaRequest) GetSha256() []byte {
@@ -1472,7 +1742,7 @@ type GetAliasesRequest struct {
 
 func (x *GetAliasesRequest) Reset() {
 	*x = GetAliasesRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1754,7 @@ func (x *GetAliasesRequest) String() string {
 func (*GetAliasesRequest) ProtoMessage() {}
 
 func (x *GetAliasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1767,7 @@ func (x *GetAliasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAliasesRequest.ProtoReflect.Descriptor instead.
 func (*GetAliasesRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{11}
 }
 
 // Aliases are names of span attributes. A name matches the last words of a key, whatever their case and separators, also
@@ -1516,7 +1786,7 @@ type Aliases struct {
 
 func (x *Aliases) Reset() {
 	*x = Aliases{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1798,7 @@ func (x *Aliases) String() string {
 func (*Aliases) ProtoMessage() {}
 
 func (x *Aliases) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[10]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1811,7 @@ func (x *Aliases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Aliases.ProtoReflect.Descriptor instead.
 func (*Aliases) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{10}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Aliases) GetUser() []string {
@@ -1575,7 +1845,7 @@ type GetMediaRequest struct {
 
 func (x *GetMediaRequest) Reset() {
 	*x = GetMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1857,7 @@ func (x *GetMediaRequest) String() string {
 func (*GetMediaRequest) ProtoMessage() {}
 
 func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[11]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1870,7 @@ func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{11}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetMediaRequest) GetMediaId() string {
@@ -1633,7 +1903,7 @@ type Media struct {
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1915,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[12]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1928,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{12}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Media) GetMediaId() string {
@@ -1700,7 +1970,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xad\f\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xa2\r\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -1743,7 +2013,13 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x06source\x18\x84\x01 \x01(\tR\x06source\x12'\n" +
 	"\x0fmin_duration_ms\x18\x85\x01 \x01(\x03R\rminDurationMs\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
-	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12\x15\n" +
+	"\x05edges\x18\xe8\x02 \x03(\tR\x05edges\x12\x1e\n" +
+	"\n" +
+	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x12\x1a\n" +
+	"\border_by\x18\xac\x02 \x01(\tR\aorderBy\x12 \n" +
+	"\vwhole_texts\x18\xad\x02 \x01(\bR\n" +
+	"wholeTexts\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -1761,13 +2037,35 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x11_template_versionB\x10\n" +
 	"\x0e_finish_reasonB\b\n" +
 	"\x06_errorB\x0e\n" +
-	"\f_cache_cause\"\xb8\x01\n" +
+	"\f_cache_cause\"\xf0\x01\n" +
 	"\x12ListTracesResponse\x129\n" +
 	"\x06traces\x18\x01 \x03(\v2!.llm.memory.graph.v1.TraceSummaryR\x06traces\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x19\n" +
-	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01B\b\n" +
-	"\x06_total\"\xca\x05\n" +
+	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01\x126\n" +
+	"\x05graph\x18\xe8\x02 \x01(\v2\x1f.llm.memory.graph.v1.AgentGraphR\x05graphB\b\n" +
+	"\x06_total\"\xc4\x01\n" +
+	"\n" +
+	"AgentGraph\x124\n" +
+	"\x05edges\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.AgentEdgeR\x05edges\x12\x16\n" +
+	"\x06traces\x18\x02 \x01(\x03R\x06traces\x120\n" +
+	"\x05after\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x12\x1a\n" +
+	"\bcurrency\x18\x04 \x01(\tR\bcurrency\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xab\x02\n" +
+	"\tAgentEdge\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\tR\x06source\x12\x16\n" +
+	"\x06target\x18\x04 \x01(\tR\x06target\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\x03R\x05count\x12\x16\n" +
+	"\x06traces\x18\x06 \x01(\x03R\x06traces\x12\x1a\n" +
+	"\binferred\x18\a \x01(\x03R\binferred\x12\x14\n" +
+	"\x05calls\x18\b \x01(\x03R\x05calls\x12\x1a\n" +
+	"\bfailures\x18\t \x01(\x03R\bfailures\x12\x17\n" +
+	"\x04cost\x18\n" +
+	" \x01(\x01H\x00R\x04cost\x88\x01\x01\x12,\n" +
+	"\x12has_unpriced_calls\x18\v \x01(\bR\x10hasUnpricedCallsB\a\n" +
+	"\x05_cost\"\xf6\x05\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -1800,7 +2098,8 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"incomplete\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
 	"\n" +
-	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\"\xaa\x01\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12*\n" +
+	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -1941,77 +2240,82 @@ func file_llm_memory_graph_v1_trace_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_trace_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListTracesRequest)(nil),     // 0: llm.memory.graph.v1.ListTracesRequest
 	(*ListTracesResponse)(nil),    // 1: llm.memory.graph.v1.ListTracesResponse
-	(*TraceSummary)(nil),          // 2: llm.memory.graph.v1.TraceSummary
-	(*GetTraceRequest)(nil),       // 3: llm.memory.graph.v1.GetTraceRequest
-	(*Trace)(nil),                 // 4: llm.memory.graph.v1.Trace
-	(*Span)(nil),                  // 5: llm.memory.graph.v1.Span
-	(*ListSpansRequest)(nil),      // 6: llm.memory.graph.v1.ListSpansRequest
-	(*ListSpansResponse)(nil),     // 7: llm.memory.graph.v1.ListSpansResponse
-	(*PutMediaRequest)(nil),       // 8: llm.memory.graph.v1.PutMediaRequest
-	(*GetAliasesRequest)(nil),     // 9: llm.memory.graph.v1.GetAliasesRequest
-	(*Aliases)(nil),               // 10: llm.memory.graph.v1.Aliases
-	(*GetMediaRequest)(nil),       // 11: llm.memory.graph.v1.GetMediaRequest
-	(*Media)(nil),                 // 12: llm.memory.graph.v1.Media
-	nil,                           // 13: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	nil,                           // 14: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	nil,                           // 15: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(*UsageRow)(nil),              // 17: llm.memory.graph.v1.UsageRow
-	(*structpb.Struct)(nil),       // 18: google.protobuf.Struct
-	(ContentForm)(0),              // 19: llm.memory.graph.v1.ContentForm
-	(*Labels)(nil),                // 20: llm.memory.graph.v1.Labels
-	(*TokenUsage)(nil),            // 21: llm.memory.graph.v1.TokenUsage
+	(*AgentGraph)(nil),            // 2: llm.memory.graph.v1.AgentGraph
+	(*AgentEdge)(nil),             // 3: llm.memory.graph.v1.AgentEdge
+	(*TraceSummary)(nil),          // 4: llm.memory.graph.v1.TraceSummary
+	(*GetTraceRequest)(nil),       // 5: llm.memory.graph.v1.GetTraceRequest
+	(*Trace)(nil),                 // 6: llm.memory.graph.v1.Trace
+	(*Span)(nil),                  // 7: llm.memory.graph.v1.Span
+	(*ListSpansRequest)(nil),      // 8: llm.memory.graph.v1.ListSpansRequest
+	(*ListSpansResponse)(nil),     // 9: llm.memory.graph.v1.ListSpansResponse
+	(*PutMediaRequest)(nil),       // 10: llm.memory.graph.v1.PutMediaRequest
+	(*GetAliasesRequest)(nil),     // 11: llm.memory.graph.v1.GetAliasesRequest
+	(*Aliases)(nil),               // 12: llm.memory.graph.v1.Aliases
+	(*GetMediaRequest)(nil),       // 13: llm.memory.graph.v1.GetMediaRequest
+	(*Media)(nil),                 // 14: llm.memory.graph.v1.Media
+	nil,                           // 15: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	nil,                           // 16: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	nil,                           // 17: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*UsageRow)(nil),              // 19: llm.memory.graph.v1.UsageRow
+	(*structpb.Struct)(nil),       // 20: google.protobuf.Struct
+	(ContentForm)(0),              // 21: llm.memory.graph.v1.ContentForm
+	(*Labels)(nil),                // 22: llm.memory.graph.v1.Labels
+	(*TokenUsage)(nil),            // 23: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
-	16, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
-	16, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
-	13, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	14, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	16, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	16, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
-	2,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
-	16, // 7: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	17, // 8: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	16, // 9: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
-	5,  // 10: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	16, // 11: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	16, // 12: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	18, // 13: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	19, // 14: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	19, // 15: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	20, // 16: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	21, // 17: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	16, // 18: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
-	16, // 19: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	16, // 20: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	15, // 21: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	16, // 22: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	16, // 23: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
-	5,  // 24: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
-	16, // 25: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 26: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
-	3,  // 27: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
-	6,  // 28: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
-	8,  // 29: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	11, // 30: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	9,  // 31: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
-	10, // 32: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
-	1,  // 33: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	4,  // 34: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	7,  // 35: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	12, // 36: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	12, // 37: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	10, // 38: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
-	10, // 39: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	18, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
+	18, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
+	15, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	16, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	18, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	18, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	4,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
+	2,  // 7: llm.memory.graph.v1.ListTracesResponse.graph:type_name -> llm.memory.graph.v1.AgentGraph
+	3,  // 8: llm.memory.graph.v1.AgentGraph.edges:type_name -> llm.memory.graph.v1.AgentEdge
+	18, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
+	18, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	19, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	18, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	7,  // 13: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
+	18, // 14: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	18, // 15: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	20, // 16: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	21, // 17: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	21, // 18: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	22, // 19: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	23, // 20: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	18, // 21: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
+	18, // 22: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	18, // 23: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	17, // 24: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	18, // 25: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	18, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	7,  // 27: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
+	18, // 28: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 29: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
+	5,  // 30: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
+	8,  // 31: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
+	10, // 32: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
+	13, // 33: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	11, // 34: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	12, // 35: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 36: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	6,  // 37: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	9,  // 38: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	14, // 39: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	14, // 40: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	12, // 41: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	12, // 42: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_trace_proto_init() }
@@ -2023,16 +2327,17 @@ func file_llm_memory_graph_v1_trace_proto_init() {
 	file_llm_memory_graph_v1_usage_proto_init()
 	file_llm_memory_graph_v1_trace_proto_msgTypes[0].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[1].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_trace_proto_msgTypes[5].OneofWrappers = []any{}
-	file_llm_memory_graph_v1_trace_proto_msgTypes[6].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_trace_proto_msgTypes[3].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_trace_proto_msgTypes[7].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_trace_proto_msgTypes[8].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_trace_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_trace_proto_rawDesc), len(file_llm_memory_graph_v1_trace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -67,7 +67,8 @@ type UsageRequest struct {
 	// Entries that the call's own metadata must have; at most 16.
 	CallMetadata map[string]string `protobuf:"bytes,21,rep,name=call_metadata,json=callMetadata,proto3" json:"call_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// At most 16 conditions, each met by a score of the call: a name, or a name, one of = != < <= > >=, and a value.
-	// For example `helpful`, `helpful<0.5` or `tone=rude`.
+	// For example `helpful`, `helpful<0.5` or `tone=rude`. < and > compare the mean of an answer's ratings. `helpful=` selects
+	// what lacks the score, and `tone=@bad` what the score's definition calls bad.
 	Score   []string `protobuf:"bytes,22,rep,name=score,proto3" json:"score,omitempty"`
 	TraceId string   `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	// The same as metadata[session_key].
@@ -3161,8 +3162,8 @@ type PeriodRequest struct {
 	ExcludeEnvironment string            `protobuf:"bytes,9,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
 	Release            *string           `protobuf:"bytes,10,opt,name=release,proto3,oneof" json:"release,omitempty"`
 	Tags               []string          `protobuf:"bytes,11,rep,name=tags,proto3" json:"tags,omitempty"`
-	// For ListChanges: at most 16 conditions that define a low score, such as `toxicity>0.8` or `tone=rude`. Any other numeric score
-	// is low below the middle between its lowest and its highest value, or below 0.5 if all are between 0 and 1.
+	// For ListChanges: at most 16 conditions that define a low score, such as `toxicity>0.8` or `tone=rude`. They override a score's
+	// definition. Without either, the reply's warnings state what was assumed.
 	LowScore      []string `protobuf:"bytes,12,rep,name=low_score,json=lowScore,proto3" json:"low_score,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3381,7 +3382,9 @@ type HealthPoint struct {
 	// The durations of the traces. Absent if none has a duration.
 	Latency *Latency `protobuf:"bytes,5,opt,name=latency,proto3" json:"latency,omitempty"`
 	// Calls, tokens, cost and scores, as Usage counts them.
-	Usage         *UsageRow `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`
+	Usage *UsageRow `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`
+	// The releases whose first trace of both periods started in the range, at most 10. Only in `points`.
+	NewReleases   []string `protobuf:"bytes,7,rep,name=new_releases,json=newReleases,proto3" json:"new_releases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3458,14 +3461,28 @@ func (x *HealthPoint) GetUsage() *UsageRow {
 	return nil
 }
 
+func (x *HealthPoint) GetNewReleases() []string {
+	if x != nil {
+		return x.NewReleases
+	}
+	return nil
+}
+
 type ListChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Failures, cost, then low scores by name. A rise that is small, or could be chance, is left out.
+	// Failures, cost, then low scores by name. A rise that is small, or could be chance, is left out. `findings` has these and more.
 	Changes []*Rise `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The currency of costs.
 	Currency string `protobuf:"bytes,2,opt,name=currency,proto3" json:"currency,omitempty"`
-	// Set if masked values could not be compared with a filter.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What was assumed about scores, and what could not be read or compared.
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Everything that was found, including the rises in `changes`.
+	Findings []*ChangeFinding `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"`
+	// `worse` with any finding except of the kind `traffic`. Otherwise `too_little_data` if no measure could be compared with the
+	// period before, or else `steady`.
+	Verdict string `protobuf:"bytes,5,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// The measures that could not be compared with the period before.
+	Untested      []*UntestedMeasure `protobuf:"bytes,6,rep,name=untested,proto3" json:"untested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3521,6 +3538,234 @@ func (x *ListChangesResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *ListChangesResponse) GetFindings() []*ChangeFinding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *ListChangesResponse) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *ListChangesResponse) GetUntested() []*UntestedMeasure {
+	if x != nil {
+		return x.Untested
+	}
+	return nil
+}
+
+// ChangeFinding is a difference that is large, and beyond chance.
+type ChangeFinding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// rise: worse than in the period before. shift: the same, but because the traffic changed. canary: a new version or source is
+	// worse than the rest. runaway: a few traces used far more than the others. traffic: far more or fewer traces.
+	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// failures, latency, cost, tokens, low_scores, mean_score or traces.
+	Measure string `protobuf:"bytes,2,opt,name=measure,proto3" json:"measure,omitempty"`
+	// As in Rise. A mean_score has no condition.
+	Score     string `protobuf:"bytes,3,opt,name=score,proto3" json:"score,omitempty"`
+	Condition string `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
+	// The score is one of whole sessions, so the figures count sessions as traces.
+	OfSessions bool `protobuf:"varint,5,opt,name=of_sessions,json=ofSessions,proto3" json:"of_sessions,omitempty"`
+	// A headline, and sentences with the figures. Both are plain text, and contain recorded names.
+	Title  string `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
+	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	// This period and the one before. For a canary or runaway, its traces and the rest.
+	Current  *TraceMeasure `protobuf:"bytes,8,opt,name=current,proto3" json:"current,omitempty"`
+	Baseline *TraceMeasure `protobuf:"bytes,9,opt,name=baseline,proto3" json:"baseline,omitempty"`
+	// As in Rise, with the further kinds agent, environment, name (of the trace) and tag. A canary has one, itself, without a share.
+	Causes []*RiseCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
+	// One-sided, before the correction for the number of tests. Absent for a runaway.
+	PValue *float64 `protobuf:"fixed64,11,opt,name=p_value,json=pValue,proto3,oneof" json:"p_value,omitempty"`
+	// The largest runaway traces, at most 5.
+	TraceIds      []string `protobuf:"bytes,12,rep,name=trace_ids,json=traceIds,proto3" json:"trace_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeFinding) Reset() {
+	*x = ChangeFinding{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeFinding) ProtoMessage() {}
+
+func (x *ChangeFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeFinding.ProtoReflect.Descriptor instead.
+func (*ChangeFinding) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ChangeFinding) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetMeasure() string {
+	if x != nil {
+		return x.Measure
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetScore() string {
+	if x != nil {
+		return x.Score
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetOfSessions() bool {
+	if x != nil {
+		return x.OfSessions
+	}
+	return false
+}
+
+func (x *ChangeFinding) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *ChangeFinding) GetCurrent() *TraceMeasure {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *ChangeFinding) GetBaseline() *TraceMeasure {
+	if x != nil {
+		return x.Baseline
+	}
+	return nil
+}
+
+func (x *ChangeFinding) GetCauses() []*RiseCause {
+	if x != nil {
+		return x.Causes
+	}
+	return nil
+}
+
+func (x *ChangeFinding) GetPValue() float64 {
+	if x != nil && x.PValue != nil {
+		return *x.PValue
+	}
+	return 0
+}
+
+func (x *ChangeFinding) GetTraceIds() []string {
+	if x != nil {
+		return x.TraceIds
+	}
+	return nil
+}
+
+// UntestedMeasure is a measure without a verdict.
+type UntestedMeasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in ChangeFinding.
+	Measure string `protobuf:"bytes,1,opt,name=measure,proto3" json:"measure,omitempty"`
+	Score   string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
+	// Plain text that names the measure and what it lacks.
+	Detail        string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UntestedMeasure) Reset() {
+	*x = UntestedMeasure{}
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UntestedMeasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UntestedMeasure) ProtoMessage() {}
+
+func (x *UntestedMeasure) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UntestedMeasure.ProtoReflect.Descriptor instead.
+func (*UntestedMeasure) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *UntestedMeasure) GetMeasure() string {
+	if x != nil {
+		return x.Measure
+	}
+	return ""
+}
+
+func (x *UntestedMeasure) GetScore() string {
+	if x != nil {
+		return x.Score
+	}
+	return ""
+}
+
+func (x *UntestedMeasure) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 // Rise is a measure that is worse than in the period before.
 type Rise struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3539,7 +3784,7 @@ type Rise struct {
 
 func (x *Rise) Reset() {
 	*x = Rise{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3796,7 @@ func (x *Rise) String() string {
 func (*Rise) ProtoMessage() {}
 
 func (x *Rise) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[27]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3564,7 +3809,7 @@ func (x *Rise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rise.ProtoReflect.Descriptor instead.
 func (*Rise) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{27}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Rise) GetMeasure() string {
@@ -3614,7 +3859,7 @@ type TraceMeasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For low_scores, only the traces that have the score.
 	Traces int64 `protobuf:"varint,1,opt,name=traces,proto3" json:"traces,omitempty"`
-	// How many of them failed or scored low, or what they cost.
+	// How many of them failed or scored low, or what they cost. In a ChangeFinding also the sum of their milliseconds, tokens or scores.
 	Value         float64 `protobuf:"fixed64,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3622,7 +3867,7 @@ type TraceMeasure struct {
 
 func (x *TraceMeasure) Reset() {
 	*x = TraceMeasure{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3879,7 @@ func (x *TraceMeasure) String() string {
 func (*TraceMeasure) ProtoMessage() {}
 
 func (x *TraceMeasure) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[28]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3892,7 @@ func (x *TraceMeasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceMeasure.ProtoReflect.Descriptor instead.
 func (*TraceMeasure) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{28}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TraceMeasure) GetTraces() int64 {
@@ -3685,7 +3930,7 @@ type RiseCause struct {
 
 func (x *RiseCause) Reset() {
 	*x = RiseCause{}
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[29]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3942,7 @@ func (x *RiseCause) String() string {
 func (*RiseCause) ProtoMessage() {}
 
 func (x *RiseCause) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[29]
+	mi := &file_llm_memory_graph_v1_usage_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3955,7 @@ func (x *RiseCause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RiseCause.ProtoReflect.Descriptor instead.
 func (*RiseCause) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{29}
+	return file_llm_memory_graph_v1_usage_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RiseCause) GetKind() string {
@@ -4242,18 +4487,43 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\binterval\x18\x03 \x01(\tR\binterval\x128\n" +
 	"\x06points\x18\x04 \x03(\v2 .llm.memory.graph.v1.HealthPointR\x06points\x12I\n" +
 	"\x0fprevious_points\x18\x05 \x03(\v2 .llm.memory.graph.v1.HealthPointR\x0epreviousPoints\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\x9d\x02\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xc0\x02\n" +
 	"\vHealthPoint\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x16\n" +
 	"\x06traces\x18\x03 \x01(\x03R\x06traces\x12#\n" +
 	"\rfailed_traces\x18\x04 \x01(\x03R\ffailedTraces\x126\n" +
 	"\alatency\x18\x05 \x01(\v2\x1c.llm.memory.graph.v1.LatencyR\alatency\x123\n" +
-	"\x05usage\x18\x06 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05usage\"\x82\x01\n" +
+	"\x05usage\x18\x06 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05usage\x12!\n" +
+	"\fnew_releases\x18\a \x03(\tR\vnewReleases\"\x9e\x02\n" +
 	"\x13ListChangesResponse\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.RiseR\achanges\x12\x1a\n" +
 	"\bcurrency\x18\x02 \x01(\tR\bcurrency\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x88\x02\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12>\n" +
+	"\bfindings\x18\x04 \x03(\v2\".llm.memory.graph.v1.ChangeFindingR\bfindings\x12\x18\n" +
+	"\averdict\x18\x05 \x01(\tR\averdict\x12@\n" +
+	"\buntested\x18\x06 \x03(\v2$.llm.memory.graph.v1.UntestedMeasureR\buntested\"\xbb\x03\n" +
+	"\rChangeFinding\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\ameasure\x18\x02 \x01(\tR\ameasure\x12\x14\n" +
+	"\x05score\x18\x03 \x01(\tR\x05score\x12\x1c\n" +
+	"\tcondition\x18\x04 \x01(\tR\tcondition\x12\x1f\n" +
+	"\vof_sessions\x18\x05 \x01(\bR\n" +
+	"ofSessions\x12\x14\n" +
+	"\x05title\x18\x06 \x01(\tR\x05title\x12\x16\n" +
+	"\x06detail\x18\a \x01(\tR\x06detail\x12;\n" +
+	"\acurrent\x18\b \x01(\v2!.llm.memory.graph.v1.TraceMeasureR\acurrent\x12=\n" +
+	"\bbaseline\x18\t \x01(\v2!.llm.memory.graph.v1.TraceMeasureR\bbaseline\x126\n" +
+	"\x06causes\x18\n" +
+	" \x03(\v2\x1e.llm.memory.graph.v1.RiseCauseR\x06causes\x12\x1c\n" +
+	"\ap_value\x18\v \x01(\x01H\x00R\x06pValue\x88\x01\x01\x12\x1b\n" +
+	"\ttrace_ids\x18\f \x03(\tR\btraceIdsB\n" +
+	"\n" +
+	"\b_p_value\"Y\n" +
+	"\x0fUntestedMeasure\x12\x18\n" +
+	"\ameasure\x18\x01 \x01(\tR\ameasure\x12\x14\n" +
+	"\x05score\x18\x02 \x01(\tR\x05score\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x88\x02\n" +
 	"\x04Rise\x12\x18\n" +
 	"\ameasure\x18\x01 \x01(\tR\ameasure\x12\x14\n" +
 	"\x05score\x18\x02 \x01(\tR\x05score\x12\x1c\n" +
@@ -4297,7 +4567,7 @@ func file_llm_memory_graph_v1_usage_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_usage_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_llm_memory_graph_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*UsageRequest)(nil),                 // 0: llm.memory.graph.v1.UsageRequest
 	(*UsageResponse)(nil),                // 1: llm.memory.graph.v1.UsageResponse
@@ -4326,121 +4596,128 @@ var file_llm_memory_graph_v1_usage_proto_goTypes = []any{
 	(*HealthReport)(nil),                 // 24: llm.memory.graph.v1.HealthReport
 	(*HealthPoint)(nil),                  // 25: llm.memory.graph.v1.HealthPoint
 	(*ListChangesResponse)(nil),          // 26: llm.memory.graph.v1.ListChangesResponse
-	(*Rise)(nil),                         // 27: llm.memory.graph.v1.Rise
-	(*TraceMeasure)(nil),                 // 28: llm.memory.graph.v1.TraceMeasure
-	(*RiseCause)(nil),                    // 29: llm.memory.graph.v1.RiseCause
-	nil,                                  // 30: llm.memory.graph.v1.UsageRequest.MetadataEntry
-	nil,                                  // 31: llm.memory.graph.v1.UsageRequest.CallMetadataEntry
-	nil,                                  // 32: llm.memory.graph.v1.UsageRow.GroupEntry
-	nil,                                  // 33: llm.memory.graph.v1.UsageRow.ScoresEntry
-	nil,                                  // 34: llm.memory.graph.v1.ScoreSummary.LabelsEntry
-	nil,                                  // 35: llm.memory.graph.v1.ListCallsRequest.MetadataEntry
-	nil,                                  // 36: llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
-	nil,                                  // 37: llm.memory.graph.v1.CallSummary.CallMetadataEntry
-	nil,                                  // 38: llm.memory.graph.v1.CallSummary.ScoresEntry
-	nil,                                  // 39: llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
-	nil,                                  // 40: llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
-	nil,                                  // 41: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	nil,                                  // 42: llm.memory.graph.v1.SessionSummary.MetadataEntry
-	nil,                                  // 43: llm.memory.graph.v1.SessionSummary.ScoresEntry
-	nil,                                  // 44: llm.memory.graph.v1.PeriodRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil),        // 45: google.protobuf.Timestamp
+	(*ChangeFinding)(nil),                // 27: llm.memory.graph.v1.ChangeFinding
+	(*UntestedMeasure)(nil),              // 28: llm.memory.graph.v1.UntestedMeasure
+	(*Rise)(nil),                         // 29: llm.memory.graph.v1.Rise
+	(*TraceMeasure)(nil),                 // 30: llm.memory.graph.v1.TraceMeasure
+	(*RiseCause)(nil),                    // 31: llm.memory.graph.v1.RiseCause
+	nil,                                  // 32: llm.memory.graph.v1.UsageRequest.MetadataEntry
+	nil,                                  // 33: llm.memory.graph.v1.UsageRequest.CallMetadataEntry
+	nil,                                  // 34: llm.memory.graph.v1.UsageRow.GroupEntry
+	nil,                                  // 35: llm.memory.graph.v1.UsageRow.ScoresEntry
+	nil,                                  // 36: llm.memory.graph.v1.ScoreSummary.LabelsEntry
+	nil,                                  // 37: llm.memory.graph.v1.ListCallsRequest.MetadataEntry
+	nil,                                  // 38: llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
+	nil,                                  // 39: llm.memory.graph.v1.CallSummary.CallMetadataEntry
+	nil,                                  // 40: llm.memory.graph.v1.CallSummary.ScoresEntry
+	nil,                                  // 41: llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
+	nil,                                  // 42: llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
+	nil,                                  // 43: llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	nil,                                  // 44: llm.memory.graph.v1.SessionSummary.MetadataEntry
+	nil,                                  // 45: llm.memory.graph.v1.SessionSummary.ScoresEntry
+	nil,                                  // 46: llm.memory.graph.v1.PeriodRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil),        // 47: google.protobuf.Timestamp
 }
 var file_llm_memory_graph_v1_usage_proto_depIdxs = []int32{
-	45, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
-	30, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
-	31, // 3: llm.memory.graph.v1.UsageRequest.call_metadata:type_name -> llm.memory.graph.v1.UsageRequest.CallMetadataEntry
+	47, // 0: llm.memory.graph.v1.UsageRequest.after:type_name -> google.protobuf.Timestamp
+	47, // 1: llm.memory.graph.v1.UsageRequest.before:type_name -> google.protobuf.Timestamp
+	32, // 2: llm.memory.graph.v1.UsageRequest.metadata:type_name -> llm.memory.graph.v1.UsageRequest.MetadataEntry
+	33, // 3: llm.memory.graph.v1.UsageRequest.call_metadata:type_name -> llm.memory.graph.v1.UsageRequest.CallMetadataEntry
 	2,  // 4: llm.memory.graph.v1.UsageResponse.rows:type_name -> llm.memory.graph.v1.UsageRow
 	2,  // 5: llm.memory.graph.v1.UsageResponse.total:type_name -> llm.memory.graph.v1.UsageRow
-	32, // 6: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
+	34, // 6: llm.memory.graph.v1.UsageRow.group:type_name -> llm.memory.graph.v1.UsageRow.GroupEntry
 	10, // 7: llm.memory.graph.v1.UsageRow.latency:type_name -> llm.memory.graph.v1.Latency
 	10, // 8: llm.memory.graph.v1.UsageRow.tool_latency:type_name -> llm.memory.graph.v1.Latency
 	10, // 9: llm.memory.graph.v1.UsageRow.time_to_first_token:type_name -> llm.memory.graph.v1.Latency
-	33, // 10: llm.memory.graph.v1.UsageRow.scores:type_name -> llm.memory.graph.v1.UsageRow.ScoresEntry
-	34, // 11: llm.memory.graph.v1.ScoreSummary.labels:type_name -> llm.memory.graph.v1.ScoreSummary.LabelsEntry
-	45, // 12: llm.memory.graph.v1.ListCallsRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 13: llm.memory.graph.v1.ListCallsRequest.before:type_name -> google.protobuf.Timestamp
-	35, // 14: llm.memory.graph.v1.ListCallsRequest.metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.MetadataEntry
-	36, // 15: llm.memory.graph.v1.ListCallsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
-	45, // 16: llm.memory.graph.v1.ListCallsRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	45, // 17: llm.memory.graph.v1.ListCallsRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	35, // 10: llm.memory.graph.v1.UsageRow.scores:type_name -> llm.memory.graph.v1.UsageRow.ScoresEntry
+	36, // 11: llm.memory.graph.v1.ScoreSummary.labels:type_name -> llm.memory.graph.v1.ScoreSummary.LabelsEntry
+	47, // 12: llm.memory.graph.v1.ListCallsRequest.after:type_name -> google.protobuf.Timestamp
+	47, // 13: llm.memory.graph.v1.ListCallsRequest.before:type_name -> google.protobuf.Timestamp
+	37, // 14: llm.memory.graph.v1.ListCallsRequest.metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.MetadataEntry
+	38, // 15: llm.memory.graph.v1.ListCallsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListCallsRequest.CallMetadataEntry
+	47, // 16: llm.memory.graph.v1.ListCallsRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	47, // 17: llm.memory.graph.v1.ListCallsRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	6,  // 18: llm.memory.graph.v1.ListCallsResponse.calls:type_name -> llm.memory.graph.v1.CallSummary
-	45, // 19: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
-	45, // 20: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
-	37, // 21: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
-	38, // 22: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
-	45, // 23: llm.memory.graph.v1.CallSummary.arrived_at:type_name -> google.protobuf.Timestamp
-	45, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 25: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
-	39, // 26: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
-	40, // 27: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
+	47, // 19: llm.memory.graph.v1.CallSummary.start_time:type_name -> google.protobuf.Timestamp
+	47, // 20: llm.memory.graph.v1.CallSummary.end_time:type_name -> google.protobuf.Timestamp
+	39, // 21: llm.memory.graph.v1.CallSummary.call_metadata:type_name -> llm.memory.graph.v1.CallSummary.CallMetadataEntry
+	40, // 22: llm.memory.graph.v1.CallSummary.scores:type_name -> llm.memory.graph.v1.CallSummary.ScoresEntry
+	47, // 23: llm.memory.graph.v1.CallSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	47, // 24: llm.memory.graph.v1.ListToolInvocationsRequest.after:type_name -> google.protobuf.Timestamp
+	47, // 25: llm.memory.graph.v1.ListToolInvocationsRequest.before:type_name -> google.protobuf.Timestamp
+	41, // 26: llm.memory.graph.v1.ListToolInvocationsRequest.metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.MetadataEntry
+	42, // 27: llm.memory.graph.v1.ListToolInvocationsRequest.call_metadata:type_name -> llm.memory.graph.v1.ListToolInvocationsRequest.CallMetadataEntry
 	9,  // 28: llm.memory.graph.v1.ListToolInvocationsResponse.tool_invocations:type_name -> llm.memory.graph.v1.ToolInvocationSummary
-	45, // 29: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
-	41, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
-	45, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 32: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
-	45, // 33: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
-	45, // 34: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
+	47, // 29: llm.memory.graph.v1.ToolInvocationSummary.timestamp:type_name -> google.protobuf.Timestamp
+	43, // 30: llm.memory.graph.v1.ListSessionSummariesRequest.metadata:type_name -> llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntry
+	47, // 31: llm.memory.graph.v1.ListSessionSummariesRequest.after:type_name -> google.protobuf.Timestamp
+	47, // 32: llm.memory.graph.v1.ListSessionSummariesRequest.before:type_name -> google.protobuf.Timestamp
+	47, // 33: llm.memory.graph.v1.ListSessionSummariesRequest.active_after:type_name -> google.protobuf.Timestamp
+	47, // 34: llm.memory.graph.v1.ListSessionSummariesRequest.active_before:type_name -> google.protobuf.Timestamp
 	14, // 35: llm.memory.graph.v1.ListSessionSummariesResponse.sessions:type_name -> llm.memory.graph.v1.SessionSummary
-	45, // 36: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
-	45, // 37: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
-	42, // 38: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
-	45, // 39: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
-	45, // 40: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
+	47, // 36: llm.memory.graph.v1.SessionSummary.created_at:type_name -> google.protobuf.Timestamp
+	47, // 37: llm.memory.graph.v1.SessionSummary.updated_at:type_name -> google.protobuf.Timestamp
+	44, // 38: llm.memory.graph.v1.SessionSummary.metadata:type_name -> llm.memory.graph.v1.SessionSummary.MetadataEntry
+	47, // 39: llm.memory.graph.v1.SessionSummary.started_at:type_name -> google.protobuf.Timestamp
+	47, // 40: llm.memory.graph.v1.SessionSummary.last_activity_at:type_name -> google.protobuf.Timestamp
 	2,  // 41: llm.memory.graph.v1.SessionSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	43, // 42: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
+	45, // 42: llm.memory.graph.v1.SessionSummary.scores:type_name -> llm.memory.graph.v1.SessionSummary.ScoresEntry
 	16, // 43: llm.memory.graph.v1.ModelPrice.tiers:type_name -> llm.memory.graph.v1.PriceTier
 	15, // 44: llm.memory.graph.v1.PriceTable.prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 45: llm.memory.graph.v1.PriceTable.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 46: llm.memory.graph.v1.UpdatePricesRequest.prices:type_name -> llm.memory.graph.v1.ModelPrice
 	15, // 47: llm.memory.graph.v1.UpdatePricesRequest.default_prices:type_name -> llm.memory.graph.v1.ModelPrice
 	22, // 48: llm.memory.graph.v1.ResolveResponse.matches:type_name -> llm.memory.graph.v1.Reference
-	45, // 49: llm.memory.graph.v1.PeriodRequest.after:type_name -> google.protobuf.Timestamp
-	45, // 50: llm.memory.graph.v1.PeriodRequest.before:type_name -> google.protobuf.Timestamp
-	44, // 51: llm.memory.graph.v1.PeriodRequest.metadata:type_name -> llm.memory.graph.v1.PeriodRequest.MetadataEntry
+	47, // 49: llm.memory.graph.v1.PeriodRequest.after:type_name -> google.protobuf.Timestamp
+	47, // 50: llm.memory.graph.v1.PeriodRequest.before:type_name -> google.protobuf.Timestamp
+	46, // 51: llm.memory.graph.v1.PeriodRequest.metadata:type_name -> llm.memory.graph.v1.PeriodRequest.MetadataEntry
 	25, // 52: llm.memory.graph.v1.HealthReport.total:type_name -> llm.memory.graph.v1.HealthPoint
 	25, // 53: llm.memory.graph.v1.HealthReport.previous_total:type_name -> llm.memory.graph.v1.HealthPoint
 	25, // 54: llm.memory.graph.v1.HealthReport.points:type_name -> llm.memory.graph.v1.HealthPoint
 	25, // 55: llm.memory.graph.v1.HealthReport.previous_points:type_name -> llm.memory.graph.v1.HealthPoint
-	45, // 56: llm.memory.graph.v1.HealthPoint.after:type_name -> google.protobuf.Timestamp
-	45, // 57: llm.memory.graph.v1.HealthPoint.before:type_name -> google.protobuf.Timestamp
+	47, // 56: llm.memory.graph.v1.HealthPoint.after:type_name -> google.protobuf.Timestamp
+	47, // 57: llm.memory.graph.v1.HealthPoint.before:type_name -> google.protobuf.Timestamp
 	10, // 58: llm.memory.graph.v1.HealthPoint.latency:type_name -> llm.memory.graph.v1.Latency
 	2,  // 59: llm.memory.graph.v1.HealthPoint.usage:type_name -> llm.memory.graph.v1.UsageRow
-	27, // 60: llm.memory.graph.v1.ListChangesResponse.changes:type_name -> llm.memory.graph.v1.Rise
-	28, // 61: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	28, // 62: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	29, // 63: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
-	28, // 64: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
-	28, // 65: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
-	3,  // 66: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 67: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	3,  // 68: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	0,  // 69: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
-	23, // 70: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
-	23, // 71: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
-	4,  // 72: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
-	7,  // 73: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
-	11, // 74: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
-	13, // 75: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
-	20, // 76: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
-	18, // 77: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
-	19, // 78: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
-	1,  // 79: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
-	24, // 80: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
-	26, // 81: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
-	5,  // 82: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
-	8,  // 83: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
-	12, // 84: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
-	14, // 85: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
-	21, // 86: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
-	17, // 87: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
-	17, // 88: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
-	79, // [79:89] is the sub-list for method output_type
-	69, // [69:79] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	29, // 60: llm.memory.graph.v1.ListChangesResponse.changes:type_name -> llm.memory.graph.v1.Rise
+	27, // 61: llm.memory.graph.v1.ListChangesResponse.findings:type_name -> llm.memory.graph.v1.ChangeFinding
+	28, // 62: llm.memory.graph.v1.ListChangesResponse.untested:type_name -> llm.memory.graph.v1.UntestedMeasure
+	30, // 63: llm.memory.graph.v1.ChangeFinding.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 64: llm.memory.graph.v1.ChangeFinding.baseline:type_name -> llm.memory.graph.v1.TraceMeasure
+	31, // 65: llm.memory.graph.v1.ChangeFinding.causes:type_name -> llm.memory.graph.v1.RiseCause
+	30, // 66: llm.memory.graph.v1.Rise.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 67: llm.memory.graph.v1.Rise.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	31, // 68: llm.memory.graph.v1.Rise.causes:type_name -> llm.memory.graph.v1.RiseCause
+	30, // 69: llm.memory.graph.v1.RiseCause.current:type_name -> llm.memory.graph.v1.TraceMeasure
+	30, // 70: llm.memory.graph.v1.RiseCause.previous:type_name -> llm.memory.graph.v1.TraceMeasure
+	3,  // 71: llm.memory.graph.v1.UsageRow.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 72: llm.memory.graph.v1.CallSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	3,  // 73: llm.memory.graph.v1.SessionSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	0,  // 74: llm.memory.graph.v1.UsageService.Usage:input_type -> llm.memory.graph.v1.UsageRequest
+	23, // 75: llm.memory.graph.v1.UsageService.GetHealth:input_type -> llm.memory.graph.v1.PeriodRequest
+	23, // 76: llm.memory.graph.v1.UsageService.ListChanges:input_type -> llm.memory.graph.v1.PeriodRequest
+	4,  // 77: llm.memory.graph.v1.UsageService.ListCalls:input_type -> llm.memory.graph.v1.ListCallsRequest
+	7,  // 78: llm.memory.graph.v1.UsageService.ListToolInvocations:input_type -> llm.memory.graph.v1.ListToolInvocationsRequest
+	11, // 79: llm.memory.graph.v1.UsageService.ListSessionSummaries:input_type -> llm.memory.graph.v1.ListSessionSummariesRequest
+	13, // 80: llm.memory.graph.v1.UsageService.GetSessionSummary:input_type -> llm.memory.graph.v1.GetSessionSummaryRequest
+	20, // 81: llm.memory.graph.v1.UsageService.Resolve:input_type -> llm.memory.graph.v1.ResolveRequest
+	18, // 82: llm.memory.graph.v1.UsageService.ListPrices:input_type -> llm.memory.graph.v1.ListPricesRequest
+	19, // 83: llm.memory.graph.v1.UsageService.UpdatePrices:input_type -> llm.memory.graph.v1.UpdatePricesRequest
+	1,  // 84: llm.memory.graph.v1.UsageService.Usage:output_type -> llm.memory.graph.v1.UsageResponse
+	24, // 85: llm.memory.graph.v1.UsageService.GetHealth:output_type -> llm.memory.graph.v1.HealthReport
+	26, // 86: llm.memory.graph.v1.UsageService.ListChanges:output_type -> llm.memory.graph.v1.ListChangesResponse
+	5,  // 87: llm.memory.graph.v1.UsageService.ListCalls:output_type -> llm.memory.graph.v1.ListCallsResponse
+	8,  // 88: llm.memory.graph.v1.UsageService.ListToolInvocations:output_type -> llm.memory.graph.v1.ListToolInvocationsResponse
+	12, // 89: llm.memory.graph.v1.UsageService.ListSessionSummaries:output_type -> llm.memory.graph.v1.ListSessionSummariesResponse
+	14, // 90: llm.memory.graph.v1.UsageService.GetSessionSummary:output_type -> llm.memory.graph.v1.SessionSummary
+	21, // 91: llm.memory.graph.v1.UsageService.Resolve:output_type -> llm.memory.graph.v1.ResolveResponse
+	17, // 92: llm.memory.graph.v1.UsageService.ListPrices:output_type -> llm.memory.graph.v1.PriceTable
+	17, // 93: llm.memory.graph.v1.UsageService.UpdatePrices:output_type -> llm.memory.graph.v1.PriceTable
+	84, // [84:94] is the sub-list for method output_type
+	74, // [74:84] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_usage_proto_init() }
@@ -4459,13 +4736,14 @@ func file_llm_memory_graph_v1_usage_proto_init() {
 	file_llm_memory_graph_v1_usage_proto_msgTypes[15].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[16].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[23].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_usage_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_usage_proto_rawDesc), len(file_llm_memory_graph_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -43,7 +43,7 @@ type UsageServiceClient interface {
 	Usage(ctx context.Context, in *v1.UsageRequest, opts ...grpc.CallOption) (*v1.UsageResponse, error)
 	// GetHealth returns traces, failures, latency, cost, tokens and scores over time, for a period and for the one before it.
 	GetHealth(ctx context.Context, in *v1.PeriodRequest, opts ...grpc.CallOption) (*v1.HealthReport, error)
-	// ListChanges returns the rises in failures, cost and low scores since the period before, and what accounts for them.
+	// ListChanges returns what got worse in failures, latency, cost, tokens and scores, and what accounts for it.
 	ListChanges(ctx context.Context, in *v1.PeriodRequest, opts ...grpc.CallOption) (*v1.ListChangesResponse, error)
 	// ListCalls lists the model calls that match every filter: the latest, slowest, most expensive or largest first.
 	ListCalls(ctx context.Context, in *v1.ListCallsRequest, opts ...grpc.CallOption) (*v1.ListCallsResponse, error)
@@ -181,7 +181,7 @@ type UsageServiceServer interface {
 	Usage(context.Context, *v1.UsageRequest) (*v1.UsageResponse, error)
 	// GetHealth returns traces, failures, latency, cost, tokens and scores over time, for a period and for the one before it.
 	GetHealth(context.Context, *v1.PeriodRequest) (*v1.HealthReport, error)
-	// ListChanges returns the rises in failures, cost and low scores since the period before, and what accounts for them.
+	// ListChanges returns what got worse in failures, latency, cost, tokens and scores, and what accounts for it.
 	ListChanges(context.Context, *v1.PeriodRequest) (*v1.ListChangesResponse, error)
 	// ListCalls lists the model calls that match every filter: the latest, slowest, most expensive or largest first.
 	ListCalls(context.Context, *v1.ListCallsRequest) (*v1.ListCallsResponse, error)
