@@ -346,8 +346,12 @@ func (m *model) importing(node, edge string, done *graph.Imported) error {
 	n := modelNode{id: a["id"], session: a["session"], typ: promptType, text: a["content"], time: int(a.number("time", int64(m.now)))}
 	old, there := m.nodes[n.id]
 	s := m.nodes[n.session]
+	samePlace := old.typ == n.typ && old.session == n.session
+	sameContent := old.text == n.text && old.lookup == n.lookup
+	sameTime := !a.has("time") || old.time == n.time
+	same := samePlace && sameContent && sameTime
 	switch {
-	case there && (old.typ != n.typ || old.session != n.session || old.text != n.text || a.has("time") && old.time != n.time):
+	case there && !same:
 		return graph.Exists
 	case there:
 		done.NodesUnchanged++
