@@ -38,7 +38,7 @@ func (s *CallFilter) AddFlags(p *Program, f *pflag.FlagSet, toolHelp string) {
 
 // Help texts that other flags share.
 const (
-	ScoreConditionHelp = "helpful, 'helpful<0.5' or tone=rude; may be repeated"
+	ScoreConditionHelp = "helpful, 'helpful<0.5', tone=rude, tone=@bad, or helpful= for none; may be repeated"
 	CacheCauseHelp     = "only calls with this result in the prompt cache, such as system_changed"
 )
 

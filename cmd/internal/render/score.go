@@ -77,6 +77,9 @@ func ScoreSources(r *pb.ScoreSourcesResponse) string {
 	if r.Below != nil {
 		text += fmt.Sprintf(" (below %g)", *r.Below)
 	}
+	if r.Above != nil {
+		text += fmt.Sprintf(" (above %g)", *r.Above)
+	}
 	if r.Truncated {
 		text += "; older ones were not examined"
 	}
@@ -89,11 +92,16 @@ func ScoreSources(r *pb.ScoreSourcesResponse) string {
 		if s.Kind == "memory" || name == "" {
 			name = cmp.Or(s.Node.GetText(), "(deleted)")
 		}
+		beyondChance := "no"
+		if s.BeyondChance {
+			beyondChance = "yes"
+		}
 		rows = append(rows, []string{
 			s.Kind, name, fmt.Sprintf("%d/%d", s.Low, r.LowResponses), fmt.Sprintf("%d/%d", s.Others, r.OtherResponses), s.Node.GetId(),
+			beyondChance,
 		})
 	}
-	return text + "\n" + Table(strings.Fields("kind source low others node"), rows)
+	return text + "\n" + Table([]string{"kind", "source", "low", "others", "node", "beyond chance"}, rows)
 }
 
 // ScoreDefinitions formats the definitions of scores.

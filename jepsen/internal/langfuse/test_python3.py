@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 from urllib.parse import quote
 
-from all_versions import MAJOR, QUESTION, AllVersions, check_session, equal, image_message, unique
+from all_versions import MAJOR, QUESTION, AllVersions, check_session, equal, image_message, native, unique
 from langfuse import Evaluation, propagate_attributes
 
 
@@ -38,6 +38,23 @@ class Python3(AllVersions, unittest.TestCase):
         scores = (api.score_v_2.get if MAJOR == 3 else api.scores.get_many)(name=name).data
         got = {s.data_type: getattr(s, "string_value", None) or s.value for s in scores}
         equal(got, {"CATEGORICAL": "polite", "NUMERIC": 0.5, "BOOLEAN": "True" if MAJOR < 5 else True})
+
+    def test_score_configs(self) -> None:
+        name, configs = unique("tone"), self.client.api.score_configs
+        categories = [{"label": "rude", "value": 0}, {"label": "polite", "value": 2}]
+        if MAJOR == 3:
+            config = configs.create(request={"name": name, "dataType": "CATEGORICAL", "categories": categories})
+            configs.update(config.id, request={"description": "Manners"})
+        else:
+            config = configs.create(name=name, data_type="CATEGORICAL", categories=categories)
+            configs.update(config.id, description="Manners")
+        got = configs.get_by_id(config.id)
+        equal((got.description, [c.value for c in got.categories]), ("Manners", [0, 2]))
+        assert got in configs.get().data
+        self.client.create_score(name=name, value="polite", config_id=config.id, session_id=unique("session"))
+        self.client.flush()
+        (score,) = native("/api/public/v2/scores", configId=config.id)["data"]
+        equal((score["value"], score["stringValue"]), (2, "polite"))
 
     def test_media(self) -> None:
         sent = image_message()

@@ -3,6 +3,7 @@ package story
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 )
@@ -36,6 +37,30 @@ func readScoreSources(w *world) {
 	}
 	for _, clock := range []string{"score", "call"} {
 		w.fields(nil, "score-sources", clock, add(object{"uses": 0.0}, w.get(path+"&time_of="+clock)), want)
+	}
+}
+
+// helpfulThreshold is defined with the survey. It differs from the default.
+const helpfulThreshold = 0.8
+
+// readScoreFilters checks the traces that lack a score, and those that its definition calls bad.
+func readScoreFilters(w *world) {
+	isUnscored := func(t *Trace) bool { return !t.Has(Score) }
+	filters := map[string]func(*Trace) bool{"helpful=": isUnscored, "helpful=&with_total=true": isUnscored}
+	if w.surveyExpired {
+		filters["helpful=@bad"] = func(t *Trace) bool { return t.Has(Score) && scoreValue(t) < helpfulThreshold }
+	}
+	for _, query := range slices.Sorted(maps.Keys(filters)) {
+		got := traceList.byOwner(w, w.pages(traceList.path+"score="+query, traceList.member))
+		for _, s := range w.in() {
+			var want []row
+			for _, t := range s.Traces {
+				if !s.Gone() && filters[query](t) {
+					want = append(want, row{key: s.traceID(t)})
+				}
+			}
+			w.rows(s, "traces["+query+"]", got[s], traceList.key, want)
+		}
 	}
 }
 

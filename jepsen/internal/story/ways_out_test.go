@@ -33,6 +33,7 @@ var waysOut = []func(*world){
 	readCacheReport,
 	readSessionsByCost,
 	readScoreSources,
+	readScoreFilters,
 	readSearch,
 	readWhy,
 	readRecall,

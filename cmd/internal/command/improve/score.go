@@ -165,8 +165,9 @@ func newScoreSourcesCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "sources NAME", Short: "List the documents, memories and prompt versions behind low scores", Args: cobra.ExactArgs(1),
 		Long: `List the documents, memories and prompt versions that the low-scored answers were given, with their counts among
-the other scored answers. Sources typical of low scores come first. By default an answer is low if its mean score is
-in the lower half of the scale.`,
+the other scored answers. Sources typical of low scores come first. A source that is not marked as beyond chance may be
+a coincidence. The score's definition says which answers are low. Without one or a flag, they are those whose mean is in
+the lower half of the scale.`,
 		Example: `  memory-graph score sources helpful --after 7d --time-of call
   memory-graph score sources hallucination --above 0.5
   memory-graph score sources tone --label rude`,
@@ -189,6 +190,9 @@ in the lower half of the scale.`,
 				return err
 			}
 			c.PrintWarnings(reply.Warnings)
+			if reply.Assumption != "" {
+				c.PrintWarnings([]string{reply.Assumption})
+			}
 			if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) == limit {
 				c.PrintWarnings([]string{fmt.Sprintf("the list stops at %d sources; raise --limit to see any others", limit)})
 			}

@@ -18,13 +18,15 @@ func newScoreDefineCommand(p *cli.Program) *cobra.Command {
 	var labels, good []string
 	return p.Client(cli.Verb{
 		Use: "define NAME", Short: "Create or replace the definition of a score", Kind: cli.Write, Args: cobra.ExactArgs(1),
-		Long: `Say what the values of a score mean. The daily totals keep its defined labels when a session expires. The command
-replaces the whole definition. Scores outside it are still accepted.`,
+		Long: `Say what the values of a score mean. Verdicts and the review form read the definition, and the daily totals keep its
+labels when a session expires. The command replaces the whole definition.
+Scores outside it are still accepted.`,
 		Example: `  memory-graph score define hallucination --direction lower --min 0 --max 1 --threshold 0.5
   memory-graph score define tone --good-label polite --label curt --label rude`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringVar(&req.Direction, "direction", "", "which numbers are better: higher or lower")
+			f.StringVar(&req.DataType, "data-type", "", "numeric, boolean, categorical or text; by default categorical if it has labels")
 			f.Func("min", "the lowest `number` of the range", optionalNumber(&req.Min))
 			f.Func("max", "the highest `number` of the range", optionalNumber(&req.Max))
 			f.Func("threshold", "a score on the worse side of this `number` is bad", optionalNumber(&req.Threshold))

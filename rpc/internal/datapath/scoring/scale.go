@@ -38,6 +38,8 @@ type Scale struct {
 	definition *pb.ScoreDefinition
 	overrides  Overrides
 	goodLabels []string
+	// labelsByValue is true if goodLabels follow from the labels' numbers.
+	labelsByValue bool
 	// lowest and highest are the extremes of the observed numbers.
 	lowest, highest float64
 }
@@ -55,7 +57,46 @@ func New(name string, definition *pb.ScoreDefinition, overrides Overrides) *Scal
 	if len(overrides.GoodLabels) > 0 {
 		s.goodLabels = overrides.GoodLabels
 	}
+	if len(s.goodLabels) == 0 {
+		s.judgeLabelsByValue()
+	}
 	return s
+}
+
+func (s *Scale) judgeLabelsByValue() {
+	valued := slices.DeleteFunc(slices.Clone(s.definition.Labels), func(l *pb.ScoreLabel) bool { return l.Value == nil })
+	for _, l := range valued {
+		s.Observe(*l.Value)
+	}
+	for _, l := range valued {
+		if !s.IsBadNumber(*l.Value) {
+			s.goodLabels = append(s.goodLabels, l.Label)
+		}
+	}
+	s.labelsByValue = len(valued) > 0
+}
+
+// DataType returns the data type of a definition, stated or implied.
+func DataType(d *pb.ScoreDefinition) string {
+	if len(d.GetLabels()) > 0 {
+		return cmp.Or(d.DataType, "categorical")
+	}
+	return cmp.Or(d.GetDataType(), "numeric")
+}
+
+// Label returns a label of a definition, or nil.
+func Label(d *pb.ScoreDefinition, label string) *pb.ScoreLabel {
+	for _, l := range d.GetLabels() {
+		if l.Label == label {
+			return l
+		}
+	}
+	return nil
+}
+
+// InRange reports whether a definition allows a number.
+func InRange(d *pb.ScoreDefinition, number float64) bool {
+	return number >= *cmp.Or(d.Min, &number) && number <= *cmp.Or(d.Max, &number)
 }
 
 // Observe notes a number that occurs. Observe all before judging any: they supply the range if the definition has none.
@@ -77,6 +118,13 @@ func (s *Scale) LowerIsBetter() bool {
 // HasDirection reports whether the definition or the request states the direction.
 func (s *Scale) HasDirection() bool {
 	return s.definition.Direction != "" || s.overrides.LowerIsBetter || s.overrides.decide()
+}
+
+// JudgesNumbers reports whether the definition says which numbers are bad, whatever others occur.
+func (s *Scale) JudgesNumbers() bool {
+	d := s.definition
+	hasRange := d.Min != nil && d.Max != nil || d.DataType == "boolean"
+	return s.HasDirection() && (hasRange || d.Threshold != nil)
 }
 
 // Range returns the defined range. A missing end is the observed one, or 0 or 1 if all numbers lie between those.
@@ -176,7 +224,7 @@ func (s *Scale) Condition() string {
 
 // Assumption returns the sentence that a verdict must show, or "" if the direction or the good labels are stated.
 func (s *Scale) Assumption() string {
-	if s.HasDirection() || s.JudgesLabels() {
+	if s.HasDirection() || s.JudgesLabels() && !s.labelsByValue {
 		return ""
 	}
 	return fmt.Sprintf("assuming that higher is better for the score %q; set its direction with `memory-graph score define`", s.Name)

@@ -198,7 +198,7 @@ var kinds = []*Kind{{
 }, {
 	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Text:        paths("recording.score_definition.{description,labels.label}"),
-	Identifiers: paths("recording.score_definition.{name,direction}"),
+	Identifiers: paths("recording.score_definition.{name,direction,config_id,data_type}"),
 	Opaque:      paths("recording.keys"),
 }, {
 	Type: BudgetType, Owner: Server, Subjects: NoSubjects, Screening: EachText,

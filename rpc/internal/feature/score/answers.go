@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
@@ -21,10 +22,8 @@ type answer struct {
 	// id is empty for an answer from the index.
 	id string
 	// newest is the position of its newest score.
-	newest     graph.Position
-	sum, count float64
-	// hasLabel is true if a score has one of the request's labels.
-	hasLabel bool
+	newest  graph.Position
+	ratings scoring.Ratings
 }
 
 // An answerKey is the position of a response, or the id of one that is gone.
@@ -36,15 +35,15 @@ type answerKey struct {
 // An answerSet holds the first maxAnswers answers whose scores it is given.
 type answerSet struct {
 	*filter
-	lowLabels []string
+	scale *scoring.Scale
 	// callTime is the range of the calls, or nil if the filter has that of the scores.
 	callTime  *selection.Range
 	answers   map[answerKey]*answer
 	truncated bool
 }
 
-func newAnswerSet(f *filter, lowLabels []string, clock usage.Clock) *answerSet {
-	s := &answerSet{filter: f, lowLabels: lowLabels, answers: map[answerKey]*answer{}}
+func newAnswerSet(f *filter, scale *scoring.Scale, clock usage.Clock) *answerSet {
+	s := &answerSet{filter: f, scale: scale, answers: map[answerKey]*answer{}}
 	if clock == usage.TimeOfCall {
 		s.callTime = new(f.selected.Time)
 		f.selected.Time = selection.Range{From: math.MinInt64, To: math.MaxInt64}
@@ -120,11 +119,7 @@ func (s *answerSet) add(score usage.IndexedScore, responseID string) {
 		s.answers[key] = a
 	}
 	a.newest = max(a.newest, score.Position)
-	a.hasLabel = a.hasLabel || score.Label != "" && slices.Contains(s.lowLabels, score.Label)
-	if !math.IsNaN(score.Number) {
-		a.sum += score.Number
-		a.count++
-	}
+	a.ratings = append(a.ratings, scoring.Rating{Number: score.Number, Label: score.Label})
 }
 
 // sorted returns the answers grouped by session, newest first.

@@ -61,12 +61,42 @@ func definitionsKey() []byte { return stored.PlainKey("score definitions") }
 
 func planDefinition(d *txn.Draft, n *pb.Node) (*txn.Plan, error) {
 	d.RequireKey(definitionsKey())
-	if d.Node(n.Id) != nil {
-		d.RequireNode(n.Id)
-	} else if len(d.Positions(0, definitionsKey(), maxDefinitions)) == maxDefinitions {
-		return nil, &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("a tenant has at most %d score definitions", maxDefinitions)}
+	n = proto.CloneOf(n) // planning may be repeated
+	definition := n.Recording.GetScoreDefinition()
+	all, err := readDefinitions(d.Snap.Graph)
+	if err != nil {
+		return nil, err
 	}
-	n.Recording.GetScoreDefinition().UpdatedAt = timestamppb.New(d.Snap.Now)
+	byID := map[string]*pb.ScoreDefinition{}
+	for _, other := range all {
+		byID[cmp.Or(other.ConfigId, recorded.ScoreDefinitionID(other.Name))] = other
+	}
+	named := d.Node(n.Id).GetRecording().GetScoreDefinition()
+	earlier := cmp.Or(byID[definition.ConfigId], named)
+	switch {
+	case earlier == nil && len(all) >= maxDefinitions:
+		return nil, &graph.Error{Kind: graph.Exhausted, Message: fmt.Sprintf("a tenant has at most %d score definitions", maxDefinitions)}
+	case earlier == nil:
+	case earlier.Name == definition.Name:
+		d.RequireNode(n.Id)
+	case named != nil:
+		return nil, graph.Invalidf("name", "%q is that of another definition", definition.Name)
+	default:
+		d.RequireNode(recorded.ScoreDefinitionID(earlier.Name))
+		d.Delete(recorded.ScoreDefinitionID(earlier.Name))
+	}
+	freeID := n.Id
+	if byID[freeID] != nil { // a renamed definition keeps its id
+		freeID = txn.NewID()
+	}
+	definition.ConfigId = cmp.Or(definition.ConfigId, earlier.GetConfigId(), freeID)
+	definition.UpdatedAt = timestamppb.New(d.Snap.Now)
+	definition.CreatedAt = cmp.Or(earlier.GetCreatedAt(), definition.UpdatedAt)
+	for _, l := range definition.Labels {
+		if same := scoring.Label(earlier, l.Label); same != nil {
+			l.Value = cmp.Or(l.Value, same.Value)
+		}
+	}
 	d.Put(n, "")
 	plan := d.Plan()
 	plan.Final = true
@@ -84,14 +114,14 @@ func checkName(field, name string) error {
 func checkDefinition(d *pb.ScoreDefinition) error {
 	err := cmp.Or(checkName("name", d.Name), checkSizes(maxDescriptionBytes, "description", d.Description),
 		checkNumber("min", d.GetMin()), checkNumber("max", d.GetMax()), checkNumber("threshold", d.GetThreshold()),
-		checkScale(d), txn.AtMost("labels", len(d.Labels), maxDefinedLabels))
+		checkSizes(maxNameBytes, "config_id", d.ConfigId), checkScale(d), txn.AtMost("labels", len(d.Labels), maxDefinedLabels))
 	if err != nil {
 		return err
 	}
 	seen := map[string]bool{}
 	for i, l := range d.Labels {
 		field := txn.At("labels", i) + ".label"
-		if err := checkName(field, l.GetLabel()); err != nil {
+		if err := cmp.Or(checkName(field, l.GetLabel()), checkNumber(txn.At("labels", i)+".value", l.GetValue())); err != nil {
 			return err
 		}
 		if seen[l.Label] {
@@ -111,6 +141,8 @@ func checkScale(d *pb.ScoreDefinition) error {
 	switch {
 	case !slices.Contains([]string{"", scoring.Higher, scoring.Lower}, d.Direction):
 		return graph.Invalidf("direction", "is %.32q, must be higher or lower", d.Direction)
+	case !slices.Contains([]string{"", Numeric, Boolean, Categorical, Text}, d.DataType):
+		return graph.Invalidf("data_type", "is %.32q, must be numeric, boolean, categorical or text", d.DataType)
 	case lowest >= highest:
 		return graph.Invalidf("min", "is %g, must be below max (%g)", lowest, highest)
 	case d.Threshold == nil:
@@ -131,15 +163,19 @@ func (s *Service) ListDefinitions(ctx context.Context, _ *pb.ListScoreDefinition
 		return nil, err
 	}
 	defer st.Close()
-	var all []*pb.ScoreDefinition
-	for n, err := range stored.Walk(st.Graph, graph.Walk{Type: stored.DefinitionType}) {
+	all, err := readDefinitions(st.Graph)
+	return &pb.ListScoreDefinitionsResponse{Definitions: all}, err
+}
+
+func readDefinitions(v stored.View) (all []*pb.ScoreDefinition, _ error) {
+	for n, err := range stored.Walk(v, graph.Walk{Type: stored.DefinitionType}) {
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, n.Recording.GetScoreDefinition())
 	}
 	slices.SortFunc(all, func(a, b *pb.ScoreDefinition) int { return strings.Compare(a.Name, b.Name) })
-	return &pb.ListScoreDefinitionsResponse{Definitions: all}, nil
+	return all, nil
 }
 
 // DeleteDefinition removes a definition.

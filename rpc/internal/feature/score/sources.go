@@ -10,6 +10,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -40,7 +42,11 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 		return nil, err
 	}
 	defer f.Close()
-	set := newAnswerSet(f, req.Labels, clocks[req.TimeOf])
+	scale, err := recorded.ScoreScale(f.Scope.View, req.Name, scoring.Overrides{Below: req.Below, Above: req.Above, BadLabels: req.Labels})
+	if err != nil {
+		return nil, err
+	}
+	set := newAnswerSet(f, scale, clocks[req.TimeOf])
 	if s.Index != nil && f.selected.SessionID == "" && len(f.selected.Metadata) == 0 {
 		reply, err := s.compareIndexed(ctx, set, req)
 		if !errors.Is(err, derived.ErrBehind) && !txn.HasReason(err, "FEATURE_LEVEL") {
@@ -81,22 +87,23 @@ func (r inputReader) of(a *answer) (responseID string, inputs map[provenance.Inp
 // compare divides the answers into low ones and others, and ranks their sources.
 func compare(set *answerSet, req *pb.ScoreSourcesRequest, reader inputReader) (*pb.ScoreSourcesResponse, error) {
 	answers := set.sorted()
-	reply := &pb.ScoreSourcesResponse{Truncated: set.truncated, Below: req.Below, Warnings: set.warnings()}
+	reply := &pb.ScoreSourcesResponse{Truncated: set.truncated, Below: req.Below, Above: req.Above, Warnings: set.warnings()}
 	if len(req.Labels) == 0 && len(answers) > 0 {
-		answers = slices.DeleteFunc(answers, func(a *answer) bool { return a.count == 0 })
+		answers = slices.DeleteFunc(answers, func(a *answer) bool {
+			_, known := set.scale.Judge(a.ratings)
+			return !known
+		})
 		if len(answers) == 0 {
 			return nil, graph.Invalidf("labels", "is required: these scores have no numbers, so name the labels that count as low")
 		}
-		if req.Below == nil && req.Above == nil {
-			reply.Below = new(midpoint(answers))
-		}
 	}
-	err := countSources(reader, answers, reply, func(a *answer) bool {
-		mean := a.sum / a.count // NaN without a number, which is neither below nor above
-		return a.hasLabel || reply.Below != nil && mean < *reply.Below || req.Above != nil && mean > *req.Above
-	})
+	applyScale(set.scale, answers, reply)
+	err := countSources(reader, answers, reply, set.scale)
 	if limit := cmp.Or(int(req.Limit), defaultSources); len(reply.Sources) > limit {
 		reply.Warnings = append(reply.Warnings, fmt.Sprintf("only the first %d of %d sources are listed: raise limit", limit, len(reply.Sources)))
+		if slices.ContainsFunc(reply.Sources[limit:], (*pb.ScoreSource).GetBeyondChance) {
+			reply.Warnings = append(reply.Warnings, "a source that is not listed is beyond chance")
+		}
 		reply.Sources = reply.Sources[:limit]
 	}
 	for _, source := range reply.Sources {
@@ -123,27 +130,37 @@ func checkSources(req *pb.ScoreSourcesRequest) error {
 	return err
 }
 
-// midpoint returns the middle of the scale that the answers appear to be scored on.
-func midpoint(answers []*answer) float64 {
-	lowest, highest := math.Inf(1), math.Inf(-1)
+// applyScale completes a scale with the numbers that occur, and states it in a reply.
+func applyScale(scale *scoring.Scale, answers []*answer, reply *pb.ScoreSourcesResponse) {
+	if len(answers) == 0 {
+		return
+	}
 	for _, a := range answers {
-		lowest, highest = min(lowest, a.sum/a.count), max(highest, a.sum/a.count)
+		scale.Observe(a.ratings.Mean())
 	}
-	if lowest >= 0 && highest <= 1 {
-		return 0.5
+	reply.Condition = scale.Condition()
+	reply.Assumption = scale.Assumption()
+	switch {
+	case scale.JudgesLabels():
+	case scale.LowerIsBetter():
+		reply.Above = new(scale.Threshold())
+	default:
+		reply.Below = new(scale.Threshold())
 	}
-	return (lowest + highest) / 2
 }
 
 // countSources fills in the counts of a reply, and all sources of its low answers in their order.
-func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesResponse, isLow func(*answer) bool) error {
+func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesResponse, scale *scoring.Scale) error {
+	evidence := newSourceEvidence()
 	sources := map[provenance.InputKey]*pb.ScoreSource{}
 	for _, a := range answers {
 		id, inputs, err := reader.of(a)
 		if err != nil {
 			return err
 		}
-		low := isLow(a)
+		low, _ := scale.Judge(a.ratings)
+		share := scale.BadShare(a.ratings)
+		evidence.all.add(a.call.Session, share)
 		if low {
 			reply.LowResponses++
 		} else {
@@ -154,6 +171,7 @@ func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesR
 				sources[key] = &pb.ScoreSource{Kind: key.Kind}
 			}
 			source := sources[key]
+			evidence.of(source).add(a.call.Session, share)
 			if !low {
 				source.Others++
 				continue
@@ -165,6 +183,7 @@ func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesR
 			source.Low++
 		}
 	}
+	evidence.markBeyondChance()
 	excess := func(s *pb.ScoreSource) int32 { return s.Low*max(reply.OtherResponses, 1) - s.Others*reply.LowResponses }
 	slices.SortFunc(reply.Sources, func(a, b *pb.ScoreSource) int {
 		return cmp.Or(cmp.Compare(excess(b), excess(a)), cmp.Compare(b.Low, a.Low), cmp.Compare(a.Kind, b.Kind),

@@ -130,3 +130,17 @@ func TestSourcesCostTheSameWithLongerContextsAndOlderScores(t *testing.T) {
 		t.Errorf("allocations grow from %.0f to %.0f", costs[0], costs[1])
 	}
 }
+
+func TestSourcesFollowTheDefinitionUnlessTheRequestOverridesIt(t *testing.T) {
+	f := newFixture(t)
+	f.call("c", `"session_key": "k", "documents": [{"source": "a.md"}]`)
+	f.put(`"name": "n", "value": 0.9, "call_id": "c"`)
+	f.put(`"name": "tone", "value": "rude", "call_id": "c"`)
+	f.wantSources(`"name": "n"`, "0/1")
+	for _, d := range []*pb.ScoreDefinition{{Name: "n", Direction: "lower"}, {Name: "tone", Labels: []*pb.ScoreLabel{{Label: "kind", Good: true}}}} {
+		txntest.Must(f.scores.SetDefinition(t.Context(), d))(t)
+		f.wantSources(`"name": "`+d.Name+`"`, "1/0 a.md 1/0")
+	}
+	f.wantSources(`"name": "n", "below": 0.5`, "0/1")
+	f.wantSources(`"name": "tone", "labels": ["curt"]`, "0/1")
+}

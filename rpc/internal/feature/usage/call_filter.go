@@ -40,7 +40,7 @@ type resolvedSession struct {
 func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	req := s.req
 	if c.kind == sessionScore {
-		return !s.filtersCalls(), nil
+		return !s.filtersCalls() && len(s.scores) == 0, nil
 	}
 	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	labels := s.selected.Labels
@@ -64,6 +64,9 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 		ok = s.hasMetadata(of.metadata, s.selected.Metadata)
 	}
 	if ok && err == nil && len(s.scores) > 0 {
+		if e.kind == otherFailure && e.call == 0 { // it is no call, so it is not an unscored one
+			return false, nil
+		}
 		ok, err = s.hasScores(ctx, factKey(e.session, cmp.Or(e.call, e.node)), s.scores)
 	}
 	if ok && err == nil && len(s.req.CallMetadata) > 0 {

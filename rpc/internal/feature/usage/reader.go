@@ -6,6 +6,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -34,6 +35,8 @@ type Reader struct {
 	pricer *Pricer
 	cells  cellCache
 	names  map[graph.Position]name
+	// definedScales has, by name, those that filters have read.
+	definedScales map[string]*scoring.Scale
 	// state is nil in a reader that answers no request.
 	state *txn.Snapshot
 	// pricesDigest is that of Prices, once a list of sessions needs it.

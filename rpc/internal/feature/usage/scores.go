@@ -13,6 +13,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -85,7 +87,7 @@ func keepMostFrequent[V any](m map[string]V, limit int, countOf func(V) int64) {
 	}
 }
 
-// A scoreFilter is a condition on one score. Without an operator, any value meets it.
+// A scoreFilter is a condition on the scores with one name. Without an operator, any value meets it.
 type scoreFilter struct {
 	name, operator, label string
 	// number is set if the label is also a number or a boolean.
@@ -107,11 +109,11 @@ func parseScoreFilters(field string, conditions []string) (filters []scoreFilter
 		f := scoreFilter{name: parts[1] + parts[2], operator: parts[3], label: parts[4]}
 		number := cmp.Or(map[string]string{"true": "1", "false": "0"}[strings.ToLower(f.label)], f.label)
 		if value, err := strconv.ParseFloat(number, 64); err == nil && !math.IsNaN(value) {
-			var t totals
-			t.setScoreValue(value) // round as the scores were rounded
-			f.number = new(t.scoreSum())
+			f.number = new(roundScore(value))
 		}
-		if f.name == "" || f.operator != "" && f.label == "" || strings.ContainsAny(f.operator, "<>") && f.number == nil {
+		lacksValue := f.operator != "" && f.label == "" && !f.selectsUnscored()
+		lacksNumber := f.comparesMean() && f.number == nil
+		if f.name == "" || lacksValue || lacksNumber {
 			return nil, graph.Invalidf(field, "%.64q is not a condition such as helpful, helpful<0.5 or tone=rude", text)
 		}
 		filters = append(filters, f)
@@ -119,14 +121,37 @@ func parseScoreFilters(field string, conditions []string) (filters []scoreFilter
 	return filters, nil
 }
 
+// roundScore rounds a number as the totals do.
+func roundScore(value float64) float64 {
+	var t totals
+	t.setScoreValue(value)
+	return t.scoreSum()
+}
+
+func (f scoreFilter) selectsUnscored() bool { return f.operator == "=" && f.label == "" }
+func (f scoreFilter) selectsBad() bool      { return f.operator == "=" && f.label == scoring.BadValue }
+func (f scoreFilter) comparesMean() bool    { return strings.ContainsAny(f.operator, "<>") }
+
 func (f scoreFilter) matches(score *fact) bool {
-	if score.score != f.name || f.operator == "" {
-		return score.score == f.name
+	return score.score == f.name && f.matchesRating(scoring.Rating{Number: score.number, Label: score.label})
+}
+
+// matchesRatings applies the filter to one answer: < and > to its mean, and = and != to each rating.
+func (f scoreFilter) matchesRatings(all scoring.Ratings) bool {
+	if f.comparesMean() {
+		return f.matchesRating(scoring.Rating{Number: all.Mean()})
+	}
+	return slices.ContainsFunc(all, f.matchesRating)
+}
+
+func (f scoreFilter) matchesRating(r scoring.Rating) bool {
+	if f.label == "" {
+		return true
 	}
 	relation := "" // of different labels, and of a label and a number
-	if f.number != nil && score.counters[numericScores] > 0 {
-		relation = [...]string{"<", "=", ">"}[1+cmp.Compare(score.scoreSum(), *f.number)]
-	} else if score.label == f.label {
+	if f.number != nil && !math.IsNaN(r.Number) {
+		relation = [...]string{"<", "=", ">"}[1+cmp.Compare(roundScore(r.Number), *f.number)]
+	} else if r.Label == f.label {
 		relation = "="
 	}
 	if f.operator == "!=" {
@@ -135,15 +160,111 @@ func (f scoreFilter) matches(score *fact) bool {
 	return relation != "" && strings.Contains(f.operator, relation)
 }
 
-// hasScores reports whether each filter is met by a score of a session or of a call, given by its key.
-func (r *Reader) hasScores(ctx context.Context, key []byte, filters []scoreFilter) (bool, error) {
-	if len(filters) == 0 {
-		return true, nil
+// A ratedAnswer is what raters share: a call, or else a trace without calls, or else a session.
+type ratedAnswer struct {
+	call  graph.Position
+	trace traceKey
+}
+
+// matchingTraces returns the traces in which an answer meets a filter, among the scores that each visits. For a filter that selects
+// the unscored, those are the traces with the score.
+func (r *Reader) matchingTraces(f scoreFilter, each func(visit func(*entry) error) error) (map[traceKey]bool, error) {
+	matches, err := r.matcherOf(f)
+	if err != nil {
+		return nil, err
 	}
-	unmet := slices.Clone(filters)
-	err := r.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: key}, func(e *entry) (bool, error) {
-		unmet = slices.DeleteFunc(unmet, func(f scoreFilter) bool { return f.matches(&e.fact) })
-		return len(unmet) > 0, nil
+	answers := map[ratedAnswer]scoring.Ratings{}
+	err = each(func(e *entry) error {
+		if e.score == f.name {
+			key := ratedAnswer{call: e.call, trace: e.trace}
+			answers[key] = append(answers[key], scoring.Rating{Number: e.number, Label: e.label})
+		}
+		return nil
 	})
-	return len(unmet) == 0, err
+	traces := map[traceKey]bool{}
+	for answer, ratings := range answers {
+		if matches(ratings) {
+			traces[answer.trace] = true
+		}
+	}
+	return traces, err
+}
+
+// matcherOf returns the test of an answer's ratings. It reads the score's definition if the filter refers to that.
+func (r *Reader) matcherOf(f scoreFilter) (_ func(scoring.Ratings) bool, err error) {
+	if !f.selectsBad() {
+		return f.matchesRatings, nil
+	}
+	if r.definedScales == nil {
+		r.definedScales = map[string]*scoring.Scale{}
+	}
+	if r.definedScales[f.name] == nil {
+		r.definedScales[f.name], err = recorded.ScoreScale(r.View, f.name, scoring.Overrides{})
+	}
+	scale := r.definedScales[f.name]
+	if !scale.JudgesNumbers() && !scale.JudgesLabels() {
+		return nil, cmp.Or[error](err, graph.Invalidf("score",
+			"%s needs a definition of %.64q with good labels, or with a direction and a range or threshold", scoring.BadValue, f.name))
+	}
+	return func(all scoring.Ratings) bool {
+		bad, _ := scale.Judge(all)
+		return bad
+	}, nil
+}
+
+// hasScores reports whether a session or a call, given by its key, meets all filters.
+func (r *Reader) hasScores(ctx context.Context, key []byte, filters []scoreFilter) (bool, error) {
+	for _, f := range filters {
+		found, err := r.matchingTraces(f, func(visit func(*entry) error) error {
+			return r.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: key}, func(e *entry) (bool, error) { return true, visit(e) })
+		})
+		hasMatch := len(found) > 0
+		if err != nil || hasMatch == f.selectsUnscored() {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// filterByScores finds the traces that meet each score filter. A page of unscored traces looks up only its candidates, unless it
+// must count them all.
+func (l *traceListing) filterByScores() error {
+	filters, err := parseScoreFilters("score", l.req.Score)
+	for _, f := range filters {
+		if f.selectsUnscored() && l.total == nil {
+			l.unscored.names = append(l.unscored.names, f.name)
+			continue
+		}
+		traces, err := l.matchingTraces(f, func(visit func(*entry) error) error { return l.eachOfTraces([]class{scoreClass}, visit) })
+		if err != nil {
+			return err
+		}
+		if f.selectsUnscored() {
+			maps.Copy(traces, l.unscored.excluded)
+			l.unscored.excluded = traces
+		} else {
+			l.require(traces)
+		}
+	}
+	return err
+}
+
+// An unscoredFilter selects the traces that are not excluded, and have no score with one of the names.
+type unscoredFilter struct {
+	names    []string
+	excluded map[traceKey]bool
+}
+
+func (f unscoredFilter) matches(rows *derived.Tx, trace traceKey) (bool, error) {
+	unscored := !f.excluded[trace]
+	if !unscored || len(f.names) == 0 {
+		return unscored, nil
+	}
+	err := scanRows(rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, _ []byte) (bool, error) {
+		d := decoder{rest: key[len(trace):]}
+		d.ordered() // the day
+		unscored = !slices.Contains(f.names, d.cell().score)
+		return unscored, d.err
+	})
+	return unscored, err
 }

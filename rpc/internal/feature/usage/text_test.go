@@ -1,6 +1,8 @@
 package usage
 
 import (
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"math"
 	"strings"
 	"testing"
 )
@@ -30,19 +32,21 @@ func TestErrorsThatDifferInIDsAndNumbersAreOneGroup(t *testing.T) {
 }
 
 func TestScoreConditions(t *testing.T) {
-	number, label := &fact{cell: cell{score: "a b"}}, &fact{cell: cell{score: "x<y", label: "1"}}
-	number.setScoreValue(1.0 / 3)
+	ratings := map[string]scoring.Ratings{
+		"a b": {{Number: 1.0 / 3}}, "x<y": {{Number: math.NaN(), Label: "1"}}, "two": {{Number: 0.1}, {Number: 0.7}},
+	}
 	for text, want := range map[string]bool{
 		"a b": true, "a": false, "a b=0.3333333333333333": true, " a b < true": true, "a b>=0.5": false, "a b!=rude": true,
 		"a b!=0.3333333333333333": false, `"x<y"`: true, `"x<y"=1`: true, `"x<y"!=1`: false, `"x<y">0`: false,
+		"two<0.4": false, "two<=0.4": true, "two>0.5": false, "two=0.7": true,
 	} {
 		filters, err := parseScoreFilters("score", []string{text})
 		succeed(t, err)
-		if got := filters[0].matches(number) || filters[0].matches(label); got != want {
+		if got := filters[0].matchesRatings(ratings[filters[0].name]); got != want {
 			t.Errorf("%s: got %v", text, got)
 		}
 	}
-	for _, text := range []string{"", "<1", "a<", "a<low", "a>NaN", strings.Repeat("a", 2000)} {
+	for _, text := range []string{"", "<1", "a<", "a!=", "=", "a<low", "a>NaN", strings.Repeat("a", 2000)} {
 		if _, err := parseScoreFilters("score", []string{text}); err == nil {
 			t.Errorf("%.20q is accepted", text)
 		}

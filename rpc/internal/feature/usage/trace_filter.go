@@ -99,11 +99,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 			return e.failure != "" && e.step().name == req.FailedStep, nil
 		}})
 	}
-	scores, err := parseScoreFilters("score", req.Score)
-	for _, score := range scores {
-		filters = append(filters, stepFilter{[]class{scoreClass}, func(e *entry) (bool, error) { return score.matches(&e.fact), nil }})
-	}
-	return filters, err
+	return filters, nil
 }
 
 // filterBySteps finds the traces that meet each filter. If they are few, the search reads only their rows.
@@ -124,12 +120,16 @@ func (l *traceListing) filterBySteps() error {
 		if err != nil {
 			return err
 		}
-		l.required = append(l.required, traces)
-		if len(traces) <= maxListedTraces {
-			l.traces = traces
-		}
+		l.require(traces)
 	}
-	return nil
+	return l.filterByScores()
+}
+
+func (l *traceListing) require(traces map[traceKey]bool) {
+	l.required = append(l.required, traces)
+	if len(traces) <= maxListedTraces {
+		l.traces = traces
+	}
 }
 
 // sourcesOf returns the sources of the documents that were retrieved for a call, which may be 0.

@@ -60,12 +60,13 @@ type traceListing struct {
 	req *pb.ListTracesRequest
 	// required has, for each filter on steps or scores, the traces that meet it.
 	required []map[traceKey]bool
+	unscored unscoredFilter
 }
 
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
 func (l *traceListing) takeTotal() (*int64, error) {
 	filtersRows := l.req.Name+l.req.Source != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
-	canSum := l.hasRollups() && len(l.required) == 0 && !filtersRows
+	canSum := l.hasRollups() && len(l.required)+len(l.req.Score) == 0 && !filtersRows
 	if l.total == nil || !canSum {
 		return l.total, nil
 	}
@@ -141,6 +142,9 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 	lacks := func(traces map[traceKey]bool) bool { return !traces[row.trace] }
 	if !l.HasArrival(row.arrived) || row.durationMs() < l.req.MinDurationMs || slices.ContainsFunc(l.required, lacks) {
 		return false, nil
+	}
+	if ok, err := l.unscored.matches(l.Rows, row.trace); err != nil || !ok {
+		return false, err
 	}
 	session, err := l.selectedSession(row)
 	if err != nil || session == 0 || l.req.Source == "" {

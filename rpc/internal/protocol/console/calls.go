@@ -154,7 +154,7 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 	}
 	reply, err := c.usage.Usage(v.ctx, req)
 	view.Truncated, view.Warnings = reply.GetTruncated(), reply.GetWarnings()
-	all := figures{filters: maps.Clone(v.query)}
+	all := figures{filters: maps.Clone(v.query), definitions: v.definitions}
 	for _, name := range []string{"group_by", "order_by", "page", "kind"} {
 		all.filters.Del(name)
 	}

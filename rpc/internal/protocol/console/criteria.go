@@ -17,6 +17,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -29,12 +30,19 @@ const (
 	// The default criteria come from the newest scoresPerName scores of each of the maxScoreNames most frequent names.
 	scoresPerName = 20
 	maxScoreNames = 30
+	// definedScale is the scale of a criterion that follows its score's definition.
+	definedScale = "defined"
+	// maxDefinedSteps is the width of the widest defined range that is offered as choices.
+	maxDefinedSteps = 10
 )
 
-// A criterion is a named score. Without choices it takes any number.
+// A criterion is a named score. Without choices it takes a number.
 type criterion struct {
 	Name    string
 	Choices []choice
+	// Scale is as in the text of the criteria. Definition is nil unless the criterion follows it.
+	Scale      string
+	Definition *pb.ScoreDefinition
 }
 
 // A choice is a value of a criterion. Key is the digit that selects it, if any does.
@@ -46,18 +54,26 @@ type choice struct {
 var wholeRange = regexp.MustCompile(`^(-?\d{1,6}) ?- ?(\d{1,6})$`)
 
 // parseCriteria reads lines of the form NAME or NAME: SCALE.
-func parseCriteria(text string) (all []criterion, err error) {
+func parseCriteria(text string, defined scoreDefinitions) (all []criterion, err error) {
 	for line := range strings.Lines(text) {
 		name, scale := strings.TrimSpace(line), "yes/no"
 		if name == "" {
 			continue
 		}
-		if at := strings.LastIndex(name, ":"); at >= 0 {
+		if defined[name] != nil {
+			scale = definedScale
+		} else if at := strings.LastIndex(name, ":"); at >= 0 {
 			name, scale = strings.TrimSpace(name[:at]), strings.TrimSpace(name[at+1:])
 		}
-		choices := choicesOf(scale)
+		next := criterion{Name: name, Scale: scale, Choices: choicesOf(scale)}
+		hasScale := scale == "number" || len(next.Choices) >= 2 && len(next.Choices) <= maxChoices
+		if scale == definedScale && defined[name] != nil {
+			next.Definition = defined[name]
+			next.Choices = definedChoices(next.Definition)
+			hasScale = true
+		}
 		switch {
-		case name == "" || scale != "number" && (len(choices) < 2 || len(choices) > maxChoices):
+		case name == "" || !hasScale:
 			return nil, badRequest("The criterion %.60q needs a name and a scale: yes/no, true/false, number, a range such as 1-5, "+
 				"or labels with commas between them. A scale has 2 to %d values.", strings.TrimSpace(line), maxChoices)
 		case name == correctionName || slices.ContainsFunc(all, func(c criterion) bool { return c.Name == name }):
@@ -65,7 +81,7 @@ func parseCriteria(text string) (all []criterion, err error) {
 		case len(all) == maxCriteria || len(text) > maxCriteriaBytes:
 			return nil, badRequest("A review has at most %d criteria in %d bytes.", maxCriteria, maxCriteriaBytes)
 		}
-		all = append(all, criterion{name, choices})
+		all = append(all, next)
 	}
 	return all, nil
 }
@@ -90,6 +106,35 @@ func choicesOf(scale string) (choices []choice) {
 	return choices
 }
 
+// definedChoices returns the labels of a definition, or the whole numbers of a short range other than 0 to 1.
+func definedChoices(d *pb.ScoreDefinition) (choices []choice) {
+	steps := *cmp.Or(d.Max, new(math.Inf(1))) - *cmp.Or(d.Min, new(math.Inf(-1)))
+	wholeNumbers := fmt.Sprint(d.GetMin(), "-", d.GetMax())
+	switch {
+	case scoring.DataType(d) == "categorical":
+		for i, l := range d.Labels {
+			choices = append(choices, choice{Label: l.Label, Key: strconv.Itoa(i + 1), Value: l.Label})
+		}
+	case d.Name == ratingName && (wholeNumbers == "0-1" || d.DataType == "boolean"): // the same score as a rating in a conversation
+		return choicesOf("yes/no")
+	case d.DataType == "boolean":
+		return choicesOf("true/false")
+	case steps > 1 && steps <= maxDefinedSteps && wholeRange.MatchString(wholeNumbers):
+		return choicesOf(wholeNumbers)
+	}
+	return choices
+}
+
+// Hint returns what the definition says to a reviewer.
+func (c criterion) Hint() string {
+	d := cmp.Or(c.Definition, &pb.ScoreDefinition{})
+	hint := map[string]string{scoring.Higher: "Higher is better. ", scoring.Lower: "Lower is better. "}[d.Direction]
+	if len(c.Choices) == 0 && d.Min != nil && d.Max != nil {
+		hint = fmt.Sprintf("From %g to %g. %s", *d.Min, *d.Max, hint)
+	}
+	return strings.TrimSpace(hint + d.Description)
+}
+
 // Field returns the name of the criterion's field in the form.
 func (c criterion) Field() string { return "score." + c.Name }
 
@@ -107,11 +152,14 @@ func (c criterion) parse(text string) (*structpb.Value, error) {
 	if err != nil || len(c.Choices) > 0 {
 		return nil, badRequest("%.40q is not a value of %.60q.", text, c.Name)
 	}
+	if c.Definition != nil && !scoring.InRange(c.Definition, number) {
+		return nil, badRequest("%g is outside the range of %.60q.", number, c.Name)
+	}
 	return structpb.NewNumberValue(number), nil
 }
 
 // teamCriteria returns the criteria of the tenant's latest review, or else those that its scores suggest.
-func (c *console) teamCriteria(v *visit) (string, error) {
+func (c *console) teamCriteria(v *visit, defined scoreDefinitions) (string, error) {
 	usage, err := c.usage.Usage(v.ctx, &pb.UsageRequest{ExcludeEnvironment: stored.ExperimentEnvironment})
 	if err != nil {
 		return "", err
@@ -126,20 +174,41 @@ func (c *console) teamCriteria(v *visit) (string, error) {
 		}
 		for _, s := range list.Scores {
 			text := s.Metadata.GetStructValue().GetFields()[criteriaKey].GetStringValue()
-			if s.Timestamp.AsTime().After(latest.AsTime()) && areCriteria(text) {
+			if s.Timestamp.AsTime().After(latest.AsTime()) && areCriteria(text, defined) {
 				latest = s.Timestamp
 				saved = text
 			}
 		}
-		if longer := suggested + name + ": " + scaleOf(usage.Total.Scores[name], list.Scores) + "\n"; areCriteria(longer) {
+		if longer := suggested + name + ": " + scaleOf(usage.Total.Scores[name], list.Scores) + "\n"; areCriteria(longer, defined) {
 			suggested = longer
 		}
 	}
-	return strings.TrimSpace(cmp.Or(saved, suggested, ratingName+": yes/no")), nil
+	return strings.TrimSpace(cmp.Or(followDefinitions(cmp.Or(saved, suggested), defined, latest), ratingName+": yes/no")), nil
 }
 
-func areCriteria(text string) bool {
-	criteria, err := parseCriteria(text)
+// followDefinitions gives valid criteria their defined scales, and adds the scores that were defined after the latest review.
+func followDefinitions(text string, defined scoreDefinitions, latest *timestamppb.Timestamp) (followed string) {
+	criteria, _ := parseCriteria(text, defined)
+	for _, name := range slices.Sorted(maps.Keys(defined)) {
+		if defined[name].UpdatedAt.AsTime().After(latest.AsTime()) {
+			criteria = append(criteria, criterion{Name: name, Scale: definedScale})
+		}
+	}
+	for _, c := range criteria {
+		d := cmp.Or(defined[c.Name], &pb.ScoreDefinition{})
+		if cmp.Or(d.Min, d.Max) != nil || scoring.DataType(d) != "numeric" {
+			c.Scale = definedScale
+		}
+		longer := followed + c.Name + ": " + c.Scale + "\n"
+		if !d.Archived && d.DataType != "text" && areCriteria(longer, defined) {
+			followed = longer
+		}
+	}
+	return followed
+}
+
+func areCriteria(text string, defined scoreDefinitions) bool {
+	criteria, err := parseCriteria(text, defined)
 	return err == nil && len(criteria) > 0
 }
 

@@ -4,25 +4,29 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
 // figures are totals with the filters that select their calls, so that each can link to those.
 type figures struct {
 	*pb.UsageRow
 	filters url.Values
+	// definitions is nil where scores have no colors.
+	definitions definitionReader
 }
 
 // Figures returns totals with their filters, given as names and values. Without any, those are the page's selection.
 func (v *visit) Figures(row *pb.UsageRow, filters ...string) figures {
 	if len(filters) == 0 {
-		return figures{row, v.selected}
+		return figures{UsageRow: row, filters: v.selected, definitions: v.definitions}
 	}
-	return figures{}.of(row, filters...)
+	return figures{definitions: v.definitions}.of(row, filters...)
 }
 
 // of returns the totals of a part of the calls. An empty value selects the calls that state none.
@@ -41,7 +45,7 @@ func (f figures) of(row *pb.UsageRow, filters ...string) figures {
 			query.Add(name, value)
 		}
 	}
-	return figures{row, query}
+	return figures{UsageRow: row, filters: query, definitions: f.definitions}
 }
 
 // repeatedFilters are the parameters that may have several values, which must all hold.
@@ -58,7 +62,7 @@ func (f figures) CallFailures() int64 {
 }
 
 // A scoreFigure is the mean of a score, or the count of one of its labels.
-type scoreFigure struct{ Name, Value, Title, Link string }
+type scoreFigure struct{ Name, Value, Title, Link, Verdict string }
 
 // maxScoreFigures bounds the scores in one cell of a table.
 const maxScoreFigures = 12
@@ -69,15 +73,17 @@ func (f figures) ScoreFigures() (all []scoreFigure) {
 		s, condition := f.Scores[name], scoreCondition(name)
 		title := plural(s.Count, "score")
 		if s.Mean != nil {
-			all = append(all, scoreFigure{name, fmt.Sprintf("%.4g", *s.Mean), title, f.To("calls", "score", condition)})
+			verdict := f.definitions.verdict(name, scoring.Rating{Number: *s.Mean})
+			all = append(all, scoreFigure{name, fmt.Sprintf("%.4g", *s.Mean), title, f.To("calls", "score", condition), verdict})
 		}
 		for _, label := range slices.Sorted(maps.Keys(s.Labels)) {
+			verdict := f.definitions.verdict(name, scoring.Rating{Number: math.NaN(), Label: label})
 			value := excerpt(label, 40) + " × " + count(s.Labels[label])
-			all = append(all, scoreFigure{name, value, title, f.To("calls", "score", condition+"="+label)})
+			all = append(all, scoreFigure{name, value, title, f.To("calls", "score", condition+"="+label), verdict})
 		}
 	}
 	if len(all) > maxScoreFigures {
-		return append(all[:maxScoreFigures], scoreFigure{count(len(all) - maxScoreFigures), "more", "All scores", f.To("scores")})
+		return append(all[:maxScoreFigures], scoreFigure{count(len(all) - maxScoreFigures), "more", "All scores", f.To("scores"), ""})
 	}
 	return all
 }

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -65,18 +66,25 @@ func (c *console) reviewPage(v *visit) error {
 	if err != nil || len(list.Traces) == 0 {
 		return cmp.Or(err, v.show("review", "Review", view))
 	}
+	defined, err := v.definitions()
+	if err != nil {
+		return err
+	}
 	if view.CriteriaText == "" {
-		if view.CriteriaText, err = c.teamCriteria(v); err != nil {
+		if view.CriteriaText, err = c.teamCriteria(v, defined); err != nil {
 			return err
 		}
 	}
-	view.Criteria, err = parseCriteria(view.CriteriaText)
+	view.Criteria, err = parseCriteria(view.CriteriaText, defined)
 	v.Refusal = problem(err)
 	view.Next = v.Typed("next", view.nextQuery(v, list.NextPageToken))
 	if view.Trace, err = c.withScores(v, list.Traces[0], maxReviewScores); err != nil {
 		return err
 	}
 	view.findOwnScores(v)
+	if condition := view.resumeCondition(v); condition != "" {
+		return v.redirect(v.withParams("score", condition))
+	}
 	view.Problem = problem(c.readExchange(v, view))
 	return v.show("review", "Review", view)
 }
@@ -91,6 +99,41 @@ func (r *reviewView) nextQuery(v *visit, token string) string {
 		query.Set("done", "1")
 	}
 	return query.Encode()
+}
+
+// resumeCondition returns the filter that skips the scored traces, if a review would restart with one that the user has scored.
+func (r *reviewView) resumeCondition(v *visit) string {
+	if v.Submitted("trace") || v.Param("score")+v.Param("trace_id")+v.Param("seen") != "" {
+		return ""
+	}
+	for _, c := range r.Criteria {
+		if r.Own[c.Name] != "" {
+			return scoring.Quote(c.Name) + "="
+		}
+	}
+	return ""
+}
+
+// Queues returns, for each criterion, the URL of the review of the selected traces that lack it.
+func (r *reviewView) Queues(v *visit) (all []reference) {
+	for _, c := range r.Criteria {
+		query := traceQuery(v)
+		query.Del("trace_id")
+		query["score"] = slices.DeleteFunc(v.filterList("score"), func(condition string) bool { return strings.HasSuffix(condition, "=") })
+		address := figures{filters: query}.To("review", "score", scoring.Quote(c.Name)+"=", "criteria", r.CriteriaText)
+		all = append(all, reference{ID: address, Label: c.Name})
+	}
+	return all
+}
+
+// Reviewed returns the URL of the reviewed traces, which now have the scores that they lacked.
+func (r *reviewView) Reviewed(v *visit) string {
+	query := traceQuery(v)
+	query.Del("score")
+	for _, condition := range v.filterList("score") {
+		query.Add("score", strings.TrimSuffix(condition, "="))
+	}
+	return figures{filters: query}.To("traces")
 }
 
 func (r *reviewView) findOwnScores(v *visit) {
@@ -144,7 +187,11 @@ func (c *console) readExchange(v *visit, view *reviewView) error {
 
 // reviewScores returns a score for each field of the form. That of an empty field has no value.
 func reviewScores(v *visit) (scores []*pb.Score, err error) {
-	criteria, err := parseCriteria(v.field("criteria"))
+	defined, err := v.definitions()
+	if err != nil {
+		return nil, err
+	}
+	criteria, err := parseCriteria(v.field("criteria"), defined)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,11 @@ const (
 	maxEntryScores, maxSessionScores = 10, 1000
 )
 
-type scoreRow struct{ *pb.Score }
+type scoreRow struct {
+	*pb.Score
+	// Verdict is "good", "bad" or "".
+	Verdict string
+}
 
 // Shown returns the value as text.
 func (s scoreRow) Shown() string {
@@ -86,12 +90,12 @@ func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry
 			e = lastOfTrace[s.TraceId]
 		}
 		if e != nil && len(e.Scores) < maxEntryScores {
-			e.Scores = append(e.Scores, scoreRow{s})
+			e.Scores = append(e.Scores, newScoreRow(b.v, s))
 		} else if e != nil {
 			b.v.noteCut("An answer shows only its newest %d scores. The page Scores has all.", maxEntryScores)
 		}
 		if e != nil && e.Rating != nil && s.Id == ratingID(b.v, e.ID) {
-			e.Rating = &rating{Value: scoreRow{s}.Shown(), Comment: s.Comment}
+			e.Rating = &rating{Value: scoreRow{Score: s}.Shown(), Comment: s.Comment}
 		}
 	}
 	if e := answers[b.v.field("response")]; e != nil && e.Rating != nil {
@@ -138,7 +142,7 @@ func (c *console) scoresPage(v *visit) error {
 		Warnings               []string
 	}{NextPageToken: list.NextPageToken, Warnings: list.Warnings}
 	for _, s := range list.Scores {
-		view.Rows = append(view.Rows, scoreRow{s})
+		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}
 	if v.Param("name") != "" && v.Param("page")+v.Param("source") == "" {
 		req := withFilters(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call"}, selected)
@@ -146,7 +150,7 @@ func (c *console) scoresPage(v *visit) error {
 		view.Sources, err = scores.Sources(v.ctx, req)
 		view.Problem = problem(err)
 		if view.Sources.GetLowResponses() > 0 {
-			view.Answers = v.To("traces", "score", lowCondition(req, view.Sources.GetBelow()))
+			view.Answers = v.To("traces", "score", view.Sources.Condition)
 		}
 	}
 	return v.show("scores", "Scores", view)
@@ -161,17 +165,5 @@ func setLow(req *pb.ScoreSourcesRequest, low string) {
 		req.Below = &bound
 	case low != "":
 		req.Labels = []string{low}
-	}
-}
-
-// lowCondition returns the filter for the scores that a request counts as low. below is the threshold of its reply.
-func lowCondition(req *pb.ScoreSourcesRequest, below float64) string {
-	switch name := scoreCondition(req.Name); {
-	case req.Above != nil:
-		return fmt.Sprint(name, ">", *req.Above)
-	case len(req.Labels) > 0:
-		return name + "=" + req.Labels[0]
-	default:
-		return fmt.Sprint(name, "<", below)
 	}
 }

@@ -199,10 +199,13 @@ func (v *visit) ActiveFilters() (all []reference) {
 }
 
 // AsTraces returns the URL of the list of traces, or of their review, with this page's filters.
-func (v *visit) AsTraces(page string) string {
+func (v *visit) AsTraces(page string) string { return figures{filters: traceQuery(v)}.To(page) }
+
+// traceQuery returns the parameters of a page that select traces.
+func traceQuery(v *visit) url.Values {
 	query := maps.Clone(v.query)
 	for _, name := range []string{"page", "order_by", "group_by", "kind", "criteria", "seen", "of", "done"} {
 		query.Del(name)
 	}
-	return figures{filters: query}.To(page)
+	return query
 }

@@ -76,7 +76,7 @@ func (c *console) withScores(v *visit, t *pb.TraceSummary, limit int32) (traceRo
 	}
 	list, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, &pb.ListScoresRequest{TraceId: t.TraceId, Limit: limit})
 	for _, s := range list.GetScores() {
-		row.Scores = append(row.Scores, scoreRow{s})
+		row.Scores = append(row.Scores, newScoreRow(v, s))
 	}
 	row.MoreScores = list.GetNextPageToken() != ""
 	return row, err

@@ -90,7 +90,7 @@ func (u *usageView) between(start, end time.Time) figures {
 	filters := maps.Clone(u.v.selected)
 	filters.Del("from")
 	filters.Del("to")
-	return figures{filters: filters}.of(nil, u.v.within(u.selected, u.v.startOf(start), u.v.startOf(end))...)
+	return figures{filters: filters, definitions: u.v.definitions}.of(nil, u.v.within(u.selected, u.v.startOf(start), u.v.startOf(end))...)
 }
 
 // FailuresLink returns the list of the page's sessions that have a failure.

@@ -37,7 +37,8 @@ type visit struct {
 	ctx  context.Context
 	zone *time.Location
 	// selected has the parameters of the selection, on a page that takes one.
-	selected url.Values
+	selected    url.Values
+	definitions definitionReader
 
 	template string
 	code     int
@@ -103,6 +104,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
 		}
+		v.definitions = newDefinitionReader(v, c.cfg)
 		// Before a slot is taken, so that a slow sender holds none.
 		if r.Method == http.MethodPost && r.ParseForm() != nil {
 			http.Error(w, "the form is malformed or larger than 64 KiB", http.StatusBadRequest)

@@ -35,19 +35,20 @@ type filter []condition
 
 // operators compare the values of an item, none if it is null, with those of a condition.
 var operators = map[string]func(have, want []string) bool{
-	"=":           some(func(a, b string) bool { return compare(a, b) == 0 }),
-	"!=":          some(func(a, b string) bool { return compare(a, b) != 0 }),
-	"<":           some(func(a, b string) bool { return compare(a, b) < 0 }),
-	"<=":          some(func(a, b string) bool { return compare(a, b) <= 0 }),
-	">":           some(func(a, b string) bool { return compare(a, b) > 0 }),
-	">=":          some(func(a, b string) bool { return compare(a, b) >= 0 }),
-	"contains":    some(strings.Contains),
-	"starts with": some(strings.HasPrefix),
-	"ends with":   some(strings.HasSuffix),
-	"any of":      anyOf,
-	"none of":     func(have, want []string) bool { return !anyOf(have, want) },
-	"is null":     func(have, _ []string) bool { return have == nil },
-	"is not null": func(have, _ []string) bool { return have != nil },
+	"=":                some(func(a, b string) bool { return compare(a, b) == 0 }),
+	"!=":               some(func(a, b string) bool { return compare(a, b) != 0 }),
+	"<":                some(func(a, b string) bool { return compare(a, b) < 0 }),
+	"<=":               some(func(a, b string) bool { return compare(a, b) <= 0 }),
+	">":                some(func(a, b string) bool { return compare(a, b) > 0 }),
+	">=":               some(func(a, b string) bool { return compare(a, b) >= 0 }),
+	"contains":         some(strings.Contains),
+	"does not contain": func(have, want []string) bool { return !some(strings.Contains)(have, want) },
+	"starts with":      some(strings.HasPrefix),
+	"ends with":        some(strings.HasSuffix),
+	"any of":           anyOf,
+	"none of":          func(have, want []string) bool { return !anyOf(have, want) },
+	"is null":          func(have, _ []string) bool { return have == nil },
+	"is not null":      func(have, _ []string) bool { return have != nil },
 	"all of": func(have, want []string) bool {
 		return !slices.ContainsFunc(want, func(w string) bool { return !slices.Contains(have, w) })
 	},
@@ -109,6 +110,8 @@ func (r *request) filter(example object, date, columns string) (f filter, err er
 		switch values := textsOf(c.Value); {
 		case !isColumn || operators[c.Operator] == nil:
 			return nil, graph.Invalidf("filter", "the condition %.40q on the column %.40q is not supported", c.Operator, c.Column)
+		case c.Column == "score_categories" && c.Key == "":
+			return nil, graph.Invalidf("filter", "a condition on score_categories needs the name of a score as its key")
 		case len(values) > maxValues:
 			return nil, graph.Invalidf(c.Column, "has %d values, at most %d", len(values), maxValues)
 		case c.Type == "datetime":

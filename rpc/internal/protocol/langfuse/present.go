@@ -97,15 +97,19 @@ func costsOf(s *pb.Span) map[string]float64 {
 	return costs
 }
 
+func levelOf(s *pb.Span) string {
+	level := "DEFAULT"
+	if s.Error != "" {
+		level = "ERROR"
+	}
+	return cmp.Or(spanText(s, legacy.Observation+"level"), level)
+}
+
 // presentObservation returns an observation without its input and output. trace is its trace as it is presented.
 func presentObservation(s *pb.Span, trace object) object {
 	text := func(name string) string { return spanText(s, legacy.Observation+name) }
 	costs := costsOf(s)
 	parent := s.ParentSpanId
-	level := "DEFAULT"
-	if s.Error != "" {
-		level = "ERROR"
-	}
 	if parent == legacy.RootID(s.TraceId) {
 		parent = ""
 	}
@@ -116,7 +120,7 @@ func presentObservation(s *pb.Span, trace object) object {
 	version, _ := decodedText(text("prompt.version")).(json.Number)
 	o := object{
 		"id": s.SpanId, "traceId": s.TraceId, "parentObservationId": orNull(parent), "isRootObservation": parent == "",
-		"type": stored.ObservationType(text("type"), s.Kind), "name": orNull(s.Name), "level": cmp.Or(text("level"), level),
+		"type": stored.ObservationType(text("type"), s.Kind), "name": orNull(s.Name), "level": levelOf(s),
 		"statusMessage": orNull(cmp.Or(text("status_message"), s.Error)), "version": orNull(spanText(s, "langfuse.version")),
 		"startTime": timeOf(startOf(s)), "endTime": timeOf(s.EndTime), "latency": secondsBetween(s.StartTime, s.EndTime),
 		"completionStartTime": timeOf(firstToken), "timeToFirstToken": secondsBetween(s.StartTime, firstToken),

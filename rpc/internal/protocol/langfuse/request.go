@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
@@ -45,6 +46,8 @@ type request struct {
 	clock   func() time.Time
 	// warnings are those of the lists that were read.
 	warnings []string
+	// definitions is nil until a score config is needed.
+	definitions *pb.ListScoreDefinitionsResponse
 }
 
 // scheduleBatch makes the request wait for its turn before its body is decoded. The handler must call done.

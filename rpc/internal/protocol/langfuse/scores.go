@@ -24,6 +24,8 @@ func (a *API) scoreRoutes() []route {
 		{"POST /scores", a.createScores}, {"DELETE /scores/{id...}", a.deleteScore},
 		{"GET /scores", a.listScores}, {"GET /v2/scores", a.listScores}, {"GET /v3/scores", a.listScores},
 		{"GET /scores/{id...}", a.getScore}, {"GET /v2/scores/{id...}", a.getScore},
+		{"POST /score-configs", a.createConfig}, {"GET /score-configs", a.listConfigs},
+		{"GET /score-configs/{id}", a.getConfig}, {"PATCH /score-configs/{id}", a.updateConfig},
 	}
 }
 
@@ -103,6 +105,9 @@ func (a *API) putScores(r *request, events []*event) error {
 func (a *API) scoreOf(r *request, e *event) (s *pb.Score, err error) {
 	s, err = legacy.Score(e.Event)
 	if err != nil {
+		return nil, err
+	}
+	if err := a.applyConfig(r, s); err != nil {
 		return nil, err
 	}
 	if s.TraceId == "" && s.SpanId != "" {
@@ -210,14 +215,18 @@ func (a *API) presentScores(r *request, scores []*pb.Score, view scoreView) ([]o
 		}
 	}
 	traces, err := a.findTraces(r, req)
-	return presentEach(scores, func(s *pb.Score) object {
+	presented := presentEach(scores, func(s *pb.Score) object {
 		o := presentScore(s, r.project, view.typed)
+		if err == nil {
+			err = a.addCategoryValue(r, o)
+		}
 		if summary := traces[s.TraceId]; summary != nil && (req.User == "" || req.User == summary.User) {
 			t := presentTrace(summary, r.project)
 			o["trace"] = object{"userId": t["userId"], "sessionId": t["sessionId"], "tags": t["tags"], "environment": t["environment"]}
 		}
 		return o
-	}), err
+	})
+	return presented, err
 }
 
 // scoreFilter returns the conditions of a list. In version 3 (typed), each parameter is a list with commas.
@@ -288,7 +297,8 @@ func (a *API) getScore(r *request) (any, error) {
 		return nil, err
 	}
 	s.TraceId = s.ListedTraceId
-	return presentScore(s, r.project, false), nil
+	o := presentScore(s, r.project, false)
+	return o, a.addCategoryValue(r, o)
 }
 
 func (a *API) deleteScore(r *request) (any, error) {

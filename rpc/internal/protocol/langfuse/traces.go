@@ -13,6 +13,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
@@ -166,15 +167,56 @@ func (a *API) getTrace(r *request) (any, error) {
 
 // traceColumns returns a trace with at least some of its members. It reads the spans only if it must.
 func (a *API) traceColumns(r *request, summary *pb.TraceSummary, columns ...string) (object, error) {
-	t := presentTrace(summary, r.project)
-	if !anyOf(columns, spanColumns) {
+	t := filterableTrace(summary, r.project)
+	if !anyOf(columns, spanColumns) && !anyOf(columns, levelColumns) {
 		return t, nil
 	}
-	return t, a.addSpanColumns(r, t, summary, func(*pb.Span) error { return nil })
+	counts := map[string]int{}
+	err := a.addSpanColumns(r, t, summary, func(s *pb.Span) error {
+		if !isTrace(s) {
+			counts[levelOf(s)]++
+		}
+		return nil
+	})
+	addLevelColumns(t, counts)
+	return t, err
+}
+
+// levelColumns summarize the levels of a trace's observations.
+var levelColumns = []string{"level", "debugCount", "defaultCount", "warningCount", "errorCount"}
+
+func addLevelColumns(t object, counts map[string]int) {
+	t["level"] = "DEFAULT"
+	for _, level := range []string{"DEBUG", "DEFAULT", "WARNING", "ERROR"} {
+		t[strings.ToLower(level)+"Count"] = counts[level]
+		if counts[level] > 0 {
+			t["level"] = level
+		}
+	}
+}
+
+// filterableTrace returns a trace with the columns that only filters have. The key of a score column is a score's name.
+func filterableTrace(summary *pb.TraceSummary, project string) object {
+	means, labels := object{}, object{}
+	var all scoring.Ratings
+	for name, s := range summary.GetUsage().GetScores() {
+		labels[name] = slices.Collect(maps.Keys(s.Labels))
+		if s.Mean != nil {
+			means[name] = *s.Mean
+			all = append(all, scoring.Rating{Number: *s.Mean})
+		}
+	}
+	if len(all) > 0 {
+		means[""] = all.Mean() // for a condition without a key
+	}
+	t := presentTrace(summary, project)
+	maps.Copy(t, object{"scores_avg": means, "scores": means, "score_categories": labels})
+	addLevelColumns(t, nil)
+	return t
 }
 
 func (a *API) listTraces(r *request) (any, error) {
-	f, err := r.filter(presentTrace(nil, ""), "timestamp", "name userId sessionId version release environment")
+	f, err := r.filter(filterableTrace(nil, ""), "timestamp", "name userId sessionId version release environment")
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,59 @@
+package console
+
+import (
+	"math"
+	"sync"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+)
+
+// scoreDefinitions are those of a tenant, by name.
+type scoreDefinitions map[string]*pb.ScoreDefinition
+
+// A definitionReader reads them once for a page, when they are first needed.
+type definitionReader func() (scoreDefinitions, error)
+
+func newDefinitionReader(v *visit, cfg Config) definitionReader {
+	return sync.OnceValues(func() (scoreDefinitions, error) {
+		reply, err := graphgrpc.NewScoreServiceClient(cfg.Conn).ListDefinitions(v.ctx, &pb.ListScoreDefinitionsRequest{})
+		all := scoreDefinitions{}
+		for _, d := range reply.GetDefinitions() {
+			all[d.Name] = d
+		}
+		return all, err
+	})
+}
+
+// verdict returns "good" or "bad", which are also CSS classes. It is "" unless a definition decides.
+func (read definitionReader) verdict(name string, r scoring.Rating) string {
+	if read == nil {
+		return ""
+	}
+	all, _ := read() // the score is still shown, without a color
+	scale := scoring.New(name, all[name], scoring.Overrides{})
+	if !scale.JudgesNumbers() {
+		r.Number = math.NaN()
+	}
+	switch bad, known := scale.Judge(scoring.Ratings{r}); {
+	case !known || scale.Assumption() != "":
+		return ""
+	case bad:
+		return "bad"
+	}
+	return "good"
+}
+
+func newScoreRow(v *visit, s *pb.Score) scoreRow {
+	r := scoring.Rating{Number: math.NaN(), Label: s.Label}
+	switch s.DataType {
+	case "numeric":
+		r.Number = s.Value.GetNumberValue()
+	case "boolean":
+		r.Number = map[bool]float64{false: 0, true: 1}[s.Value.GetBoolValue()]
+	case "categorical":
+		r.Label = s.Value.GetStringValue()
+	}
+	return scoreRow{Score: s, Verdict: v.definitions.verdict(s.Name, r)}
+}
