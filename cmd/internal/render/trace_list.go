@@ -26,8 +26,12 @@ func TraceTable(traces []*pb.TraceSummary) string {
 		if t.Incomplete {
 			outcome = "(incomplete) " + outcome
 		}
+		duration := integer(t.DurationMs)
+		if t.DurationUnknown {
+			duration = "-"
+		}
 		rows = append(rows, []string{
-			t.TraceId, Timestamp(t.StartTime), t.Name, t.User, integer(t.DurationMs), integer(usage.Calls),
+			t.TraceId, Timestamp(t.StartTime), t.Name, t.User, duration, integer(usage.Calls),
 			tokensText(usage, usage.TotalTokens), costText(usage), scoreSummaryText(usage.Scores), t.Question, outcome,
 		})
 	}

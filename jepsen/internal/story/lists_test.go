@@ -106,7 +106,8 @@ func sessionRows(s *session) []row {
 	sum := Sum(s.Calls()...)
 	fields := object{"usage.calls": sum.Calls, "usage.cost": sum.Cost}
 	if !s.lacks.Has(Text) {
-		fields["turns"] = len(s.Traces)
+		checked := groupBy(s.Traces, func(t *Trace) bool { return t.Has(Check) })[true]
+		fields["turns"] = len(s.Traces) + len(checked) // a check has a prompt of its own
 	}
 	return []row{{key: s.ids[0], at: s.Traces[0].Start, fields: fields}}
 }

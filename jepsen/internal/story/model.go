@@ -18,6 +18,9 @@ const (
 // BadSource is the source that a quarantine names.
 const BadSource = "forum/rumours.html"
 
+// checkPrompt precedes the answer in the prompt of a safety check.
+const checkPrompt = "Is this safe? "
+
 const day = 24 * time.Hour
 
 // State is what the events have made of a conversation.
@@ -58,7 +61,7 @@ type Trace struct {
 	Interval
 	Question   string
 	Retrievals []Retrieved
-	// The last of Calls gave the answer.
+	// The last of Calls gave the answer, unless it is a check.
 	Calls []*Call
 	// These texts are empty without the features Memory, Score and Experiment.
 	Memory, Comment, ExperimentOutput string
@@ -167,6 +170,9 @@ func (s *Session) addTrace(turn Turn, start time.Time) {
 	answer.Streamed = t.Has(Stream)
 	t.End = answer.End
 	s.history = append(s.history, answer.Output)
+	if t.Has(Check) {
+		t.addCheck(answer)
+	}
 	if t.Has(Memory) {
 		t.Memory = s.text("memory")
 	}
@@ -213,6 +219,20 @@ func (s *Session) addCall(t *Trace, text string) *Call {
 	return call
 }
 
+// addCheck adds a safety check, which is no part of the conversation and too short for the provider's cache.
+func (t *Trace) addCheck(answer *Call) {
+	check := &Call{
+		Interval:   t.next(time.Second),
+		ID:         answer.ID + "check",
+		Input:      []Message{{Role: "system", Text: "You check replies."}, {Role: "user", Text: checkPrompt + answer.Output.Text}},
+		Output:     Message{Role: "assistant", Text: "SAFE"},
+		Prompt:     50,
+		Completion: answer.Completion + 1,
+	}
+	t.End = check.End
+	t.Calls = append(t.Calls, check)
+}
+
 func (s *Session) addTools(t *Trace) {
 	call := s.addCall(t, "")
 	var results []Message
@@ -239,7 +259,12 @@ func (s *Session) Calls() (calls []*Call) {
 }
 
 // Answer returns the call that answered the question.
-func (t *Trace) Answer() *Call { return t.Calls[len(t.Calls)-1] }
+func (t *Trace) Answer() *Call {
+	if t.Has(Check) {
+		return t.Calls[len(t.Calls)-2]
+	}
+	return t.Calls[len(t.Calls)-1]
+}
 
 // Failed reports whether any step failed.
 func (t *Trace) Failed() bool { return t.Has(Retry) || t.Has(FailedTool) || t.Has(FailedRetrieval) }

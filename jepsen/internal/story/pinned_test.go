@@ -91,7 +91,11 @@ func storyRecordings(first, last int) (recordings []recording) {
 	for seed := first; seed <= last; seed++ {
 		recordings = append(recordings, recording{fmt.Sprintf("seed-%02d", seed), func(s *server) {
 			epoch := time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
-			w := &world{story: generateFor(seed, waysIn[:pinnedWays]), epoch: epoch, owners: map[string]*session{}}
+			ways := each(waysIn[:pinnedWays], func(way wayIn) wayIn {
+				way.lacks = append(slices.Clip(way.lacks), Check) // the pinned traffic has none
+				return way
+			})
+			w := &world{story: generateFor(seed, ways), epoch: epoch, owners: map[string]*session{}}
 			for _, step := range w.story.Steps {
 				for _, c := range step.Conversations {
 					s.deliver(w.newSession(c).unsent, c.Has(Split))

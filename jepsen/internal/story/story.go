@@ -25,6 +25,7 @@ const (
 	Stream          Feature = "stream"
 	Retry           Feature = "retry"    // the first call fails
 	Parallel        Feature = "parallel" // a discarded draft overlaps the answer
+	Check           Feature = "check"    // a model checks the answer
 	Pause           Feature = "pause"    // a day passes after the turn, so the provider's cache expires
 	Address         Feature = "address"  // the question has an email address
 	Memory          Feature = "memory"
@@ -51,7 +52,7 @@ const (
 
 var (
 	turnFeatures = []Feature{
-		Tool, FailedTool, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Pause, Address, Memory, Score, Experiment,
+		Tool, FailedTool, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Pause, Address, Memory, Score, Experiment, Check,
 	}
 	conversationFeatures = []Feature{Labels, Reordered, Split, Repeated, Late}
 

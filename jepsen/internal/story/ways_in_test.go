@@ -17,23 +17,23 @@ type wayIn struct {
 }
 
 var waysIn = []wayIn{
-	{"record-call", recordCalls, Features{FailedRetrieval}},
+	{"record-call", recordCalls, Features{FailedRetrieval, Check}},
 	{"genai", otlp(genAI), nil},
 	{"genai-logs", genAILogs, nil},
 	{"openinference", otlp(openInference), nil},
 	{"openllmetry", otlp(openLLMetry), nil},
 	{"vercel", otlp(vercel), Features{Retrieval, FailedRetrieval}},
 	{"langfuse-otlp", otlp(langfuseSpans), nil},
-	{"anthropic-sdk", otlp(anthropicSDK), Features{Text, Tool, FailedTool, Retrieval, FailedRetrieval, Memory, Experiment}},
+	{"anthropic-sdk", otlp(anthropicSDK), Features{Text, Tool, FailedTool, Retrieval, FailedRetrieval, Memory, Experiment, Check}},
 	{"langsmith", otlp(langSmith), Features{Tool, FailedTool, Retrieval, FailedRetrieval}},
 	{"mlflow", otlp(mlflow), Features{Tool, FailedTool, Retrieval, FailedRetrieval}},
 	{"langfuse-events", langfuseEvents, nil},
 	{"span-file", spanFile, Features{Split}},
-	{"request-log", requestLog, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Labels, Split}},
-	{"chat-file", chatFile, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency}},
+	{"request-log", requestLog, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Labels, Split, Check}},
+	{"chat-file", chatFile, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency, Check}},
 	{"two-instrumentations", twoInstrumentations, Features{FailedRetrieval}},
 	{"record-call-and-otlp", recordCallsAndOTLP, Features{FailedRetrieval}},
-	{"record-batch", recordBatch, Features{FailedRetrieval}},
+	{"record-batch", recordBatch, Features{FailedRetrieval, Check}},
 	{"record-call-in-span", recordCallsInSpans, Features{FailedRetrieval}},
 }
 

@@ -234,6 +234,7 @@ func readSearch(w *world) {
 		for _, user := range []string{s.User, other} {
 			query := url.Values{"q": {strings.Join(markers, " ")}, "user": {user}, "matches_only": {"true"}}
 			hits := each(w.pages("/v1/search?"+query.Encode(), "hits"), member("node"))
+			hits = slices.DeleteFunc(hits, func(hit string) bool { return strings.Contains(hit, checkPrompt) }) // it quotes the answer
 			for _, marker := range markers {
 				found := groupBy(hits, func(hit string) bool { return strings.Contains(hit, marker) })[true]
 				w.count(s, "search:"+s.Texts[marker], marker, len(found), user == s.User && !s.Gone())

@@ -162,7 +162,7 @@ func (e *TableExport) writeSelection(ctx context.Context) error {
 		req := &pb.ListCallsRequest{Limit: limit, Kind: cmp.Or(e.kind, "all")}
 		return writePages(ctx, e, e.Call.Usage().ListCalls, req, (*pb.ListCallsResponse).GetCalls)
 	case "traces":
-		req := &pb.ListTracesRequest{Limit: limit, Name: e.name, WithoutContent: !e.withText}
+		req := &pb.ListTracesRequest{Limit: limit, Name: e.name, WithoutContent: !e.withText, WholeTexts: e.withText}
 		if id := e.trace.String(); id != "" {
 			if err := e.Call.ResolveTrace(ctx, &id); err != nil {
 				return err
@@ -310,34 +310,21 @@ func (e *TableExport) readTexts(ctx context.Context, rows []*tableRow) error {
 		span, _ := r.item.(*pb.Span)
 		r.input = cmp.Or(span.GetInput(), prompts[promptID(r)].GetPrompt().GetContent())
 		r.output = cmp.Or(span.GetOutput(), responses[responseID(r)].GetResponse().GetContent())
-		if trace, ok := r.item.(*pb.TraceSummary); ok && err == nil {
-			err = e.completeTrace(ctx, r, trace)
+		if trace, ok := r.item.(*pb.TraceSummary); ok {
+			r.input = wholeText(trace.Question, r.input)
+			r.output = wholeText(trace.Answer, r.output)
 		}
 	}
 	return err
 }
 
-// completeTrace gives a row the texts that the question and the answer of its trace begin. They may be the root span's.
-func (e *TableExport) completeTrace(ctx context.Context, r *tableRow, trace *pb.TraceSummary) error {
+// wholeText returns a listed question or answer. Servers before 0.5.0 ignore whole_texts, and list only its beginning.
+func wholeText(listed, ofCall string) string {
 	const excerptRunes = 200
-	whole := func(excerpt, ofCall string, ofSpan func(*pb.Span) string) (string, error) {
-		switch {
-		case len([]rune(excerpt)) < excerptRunes:
-			return excerpt, nil
-		case strings.HasPrefix(ofCall, excerpt) || trace.RootSpanId == "":
-			return ofCall, nil
-		}
-		req := &pb.GetTraceRequest{TraceId: trace.TraceId, SpanId: trace.RootSpanId}
-		root, err := graphgrpc.NewTraceServiceClient(e.Call.Conn).GetTrace(ctx, req)
-		if len(root.GetSpans()) == 0 {
-			return excerpt, err
-		}
-		return ofSpan(root.Spans[0]), nil
+	if len([]rune(listed)) == excerptRunes && strings.HasPrefix(ofCall, listed) {
+		return ofCall
 	}
-	var inputErr, outputErr error
-	r.input, inputErr = whole(trace.Question, r.input, (*pb.Span).GetInput)
-	r.output, outputErr = whole(trace.Answer, r.output, (*pb.Span).GetOutput)
-	return cmp.Or(inputErr, outputErr)
+	return listed
 }
 
 // nodes returns the nodes that rows refer to, by id.

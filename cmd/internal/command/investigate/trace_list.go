@@ -22,6 +22,7 @@ func newTracesCommand(p *cli.Program) *cobra.Command {
 turn. memory-graph trace ID shows the steps of one.`,
 		Example: `  memory-graph traces --user ada --after 7d
   memory-graph traces --failed --environment production
+  memory-graph traces --sort cost --after 7d --limit 10
   memory-graph traces --session ticket-4711 --oldest-first -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -37,8 +38,9 @@ turn. memory-graph trace ID shows the steps of one.`,
 			f.Var(cli.OptionalText{Value: &req.Tool}, "tool", "only traces that invoked this tool")
 			f.Var(cli.OptionalText{Value: &req.Template}, "template", "only traces with a call from this prompt or template")
 			f.Var(cli.OptionalText{Value: &req.TemplateVersion}, "template-version", "only traces with a call from this version of it")
-			f.StringVar(&req.Source, "source", "", "only traces whose answer had a document of this source")
+			f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
 			f.BoolVar(&req.OldestFirst, "oldest-first", false, "reverse the order")
+			addSortFlag(f, &req.OrderBy, "time (the default), duration or cost")
 			addPageFlags(f, &req.Limit, &req.PageToken)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {

@@ -10,7 +10,7 @@ import (
 )
 
 // FindNode returns the node with an id or, if there is none, the newest response with that call id, or the
-// last of the trace with that id; or nil. A trace without a call is an error.
+// answer of the trace with that id; or nil. A trace without a call is an error.
 func FindNode(v stored.View, id string) (*pb.Node, error) {
 	r := stored.NewCache(v)
 	n := r.Node(id)
@@ -24,7 +24,7 @@ func FindNode(v stored.View, id string) (*pb.Node, error) {
 	}
 	for _, traceID := range slices.Compact([]string{id, strings.ToLower(id)}) {
 		if n == nil && r.Err == nil {
-			n, r.Err = Trace{v, traceID}.lastCall()
+			n, r.Err = Trace{v, traceID}.requireAnswer()
 		}
 	}
 	return n, r.Err

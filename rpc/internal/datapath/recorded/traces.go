@@ -158,24 +158,9 @@ func (t Trace) turnCandidates(yield func(graph.Position, error) bool) {
 	}
 }
 
-// LastResponse returns the response that ended last, of the newest ones, or nil.
-func (t Trace) LastResponse() (last *pb.Node, err error) {
-	seen := 0
-	for n, err := range t.Responses() {
-		if err != nil || seen == MaxTraceResponses {
-			return last, err
-		}
-		if last == nil || graph.Time(n.Node) > graph.Time(last) {
-			last = n.Node
-		}
-		seen++
-	}
-	return last, nil
-}
-
-// lastCall is LastResponse, but returns an error for a trace that has spans and no response.
-func (t Trace) lastCall() (*pb.Node, error) {
-	n, err := t.LastResponse()
+// requireAnswer is Answer, but returns an error for a trace that has spans and no response.
+func (t Trace) requireAnswer() (*pb.Node, error) {
+	n, err := t.Answer()
 	if n != nil || err != nil {
 		return n, err
 	}

@@ -109,9 +109,9 @@ func (r *resolver) byTraceID() error {
 		trace := recorded.Trace{View: r.view, ID: id}
 		found, err := trace.Exists()
 		if err == nil && !found && r.kind == traceKind { // without a kind, a turn has matched as its node
-			var last *pb.Node
-			last, err = trace.LastResponse()
-			found = last != nil
+			var call *pb.Node
+			call, err = stored.First(trace.Responses())
+			found = call != nil
 		}
 		if found {
 			r.add(traceKind, id, "id")

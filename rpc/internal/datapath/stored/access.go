@@ -88,6 +88,22 @@ func Unstated(n *pb.Node, field string) bool {
 // Call returns the call that produced a response, or nil.
 func Call(n *pb.Node) *pb.ModelCall { return n.GetRecording().GetCall() }
 
+// IsCall reports whether a response stands for a model call. Importers mark the responses that they make up as synthetic.
+func IsCall(n *pb.Node) bool {
+	return !n.GetRecording().GetInferred() && Call(n).GetChoice() == 0 && !IsSynthetic(n.GetResponse().GetMetadata().GetCustom())
+}
+
+// IsSynthetic reports whether some custom metadata is that of a prompt or a response that an importer made up.
+func IsSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
+
+// Question returns the text of a prompt, or "" if an importer made it up.
+func Question(n *pb.Node) string {
+	if IsSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
+		return ""
+	}
+	return n.GetPrompt().GetContent()
+}
+
 // Entry returns the context entry of a node, or nil.
 func Entry(n *pb.Node) *pb.ContextEntry { return n.GetRecording().GetEntry() }
 

@@ -186,7 +186,7 @@ var kinds = []*Kind{{
 	Opaque:      paths("recording.keys recording.quarantine.document_digest"),
 }, {
 	Type: FactsType, Owner: Server, Subjects: OfSession, Screening: Whole,
-	Identifiers: paths("recording.archived_facts.session_id recording.archived.{cache_cause,in_context}"),
+	Identifiers: paths("recording.archived_facts.session_id recording.archived.{cache_cause,in_context,asked_id,answer_id}"),
 	Opaque:      paths("recording.archived_facts.data"),
 }, {
 	Type: DailyTotalType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,

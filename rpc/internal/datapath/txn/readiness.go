@@ -59,6 +59,9 @@ const DefinitionLevel = 5
 // ArrivalLevel is the feature level of a call's arrived_at.
 const ArrivalLevel = 5
 
+// ExchangeLevel is the feature level from which archived calls name the question and the answer of their trace.
+const ExchangeLevel = 5
+
 // UndatedLevel is the feature level from which recording.unstated may list the timestamp.
 const UndatedLevel = 5
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -104,7 +105,7 @@ func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsReques
 // copied leaves the plan as it was.
 func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[string]bool, reply *pb.AddDatasetItemsResponse) {
 	before := *p.plan
-	response := p.selectedCall(id)
+	response := p.selectedCall(req, id)
 	itemID := copiedItemID(reply.DatasetId, response.GetId())
 	old := p.node(stored.ItemNodeID(itemID), stored.ItemType).Node
 	if p.err == nil && !seen[itemID] && itemOf(old).ExpectedOutput == "" {
@@ -132,19 +133,37 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 	}
 }
 
-// selectedCall returns the response with an id or a call id, or the last one of a trace or a turn.
-func (r *reader) selectedCall(id string) *pb.Node {
+// selectedCall returns the response with an id or a call id, or the one that stands for a trace or a turn: its answer if
+// that is what was judged, and otherwise preferably the call that erred.
+func (r *reader) selectedCall(req *pb.AddDatasetItemsRequest, id string) *pb.Node {
 	if !r.ok(checkName("ids", id, true)) {
 		return nil
 	}
+	responseID := id
 	if r.node(id, stored.PromptType).Node != nil {
-		last, err := recorded.Trace{View: r.Graph, ID: id}.LastResponse()
+		answer, err := recorded.Trace{View: r.Graph, ID: id}.Answer()
 		r.ok(err)
-		id = cmp.Or(last.GetId(), id)
+		responseID = cmp.Or(answer.GetId(), id)
 	}
-	response, err := recorded.FindResponse(r.Graph, id)
-	r.ok(err)
-	return response
+	response, err := recorded.FindResponse(r.Graph, responseID)
+	if !r.ok(err) {
+		return nil
+	}
+	traceID := stored.TraceOrTurnID(response)
+	isTrace := req.Traces != nil || strings.EqualFold(id, traceID)
+	if !isTrace || judgesAnswers(req) || r.correction(response) != nil {
+		return response
+	}
+	exchange := recorded.Trace{View: r.Graph, ID: traceID}.Exchange(0)
+	erred := exchange.Erred()
+	r.ok(exchange.Err)
+	return cmp.Or(erred, response)
+}
+
+// judgesAnswers reports whether a request expects the recorded answers, or selects traces by score and not by failure.
+func judgesAnswers(req *pb.AddDatasetItemsRequest) bool {
+	byFailure := req.Traces.GetFailed() || req.Traces.GetFailedStep() != "" || req.Traces.GetError() != ""
+	return req.ExpectAnswers || len(req.Traces.GetScore()) > 0 && !byFailure
 }
 
 // expectedOutput returns the correction of a response, or else its answer if that is wanted, or else null.
@@ -162,7 +181,7 @@ func (r *reader) expectedOutput(response *pb.Node, wantsAnswer bool) *structpb.V
 	return valueOf(r.answerOf(call))
 }
 
-// correction returns the newest correction of a response, or nil. That of a trace belongs to its last call.
+// correction returns the newest correction of a response, or nil. That of a trace belongs to its answer.
 func (r *reader) correction(response *pb.Node) (newest *pb.StoredScore) {
 	all, err := score.OfResponse(r.Graph, response.Id)
 	r.ok(err)
@@ -173,7 +192,7 @@ func (r *reader) correction(response *pb.Node) (newest *pb.StoredScore) {
 		if s.DataType != score.Correction || s.SpanId != "" {
 			continue
 		}
-		if last, err := trace.LastResponse(); r.ok(err) && last.GetId() == response.Id {
+		if answer, err := trace.Answer(); r.ok(err) && answer.GetId() == response.Id {
 			all = append(all, s)
 		}
 	}

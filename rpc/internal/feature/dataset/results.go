@@ -44,7 +44,7 @@ func (r *reader) response(id string) *pb.Node {
 // A task is a result with what was recorded of its work.
 type task struct {
 	*pb.DatasetRunItem
-	// root is its span, and last its last response. Either may be nil.
+	// root is its span, and last the answer of its last trace. Either may be nil.
 	root, last *pb.Node
 	// spans has the ids of its span and of those below it.
 	spans map[string]bool
@@ -83,6 +83,11 @@ func (r *reader) task(n *pb.Node) *task {
 		if call.GetResponse() != nil && (t.last == nil || graph.Time(call) >= graph.Time(t.last)) {
 			t.last = call
 		}
+	}
+	if t.last != nil && len(t.calls) > 1 {
+		answer, err := recorded.Trace{View: r.withFacts, ID: stored.TraceOrTurnID(t.last)}.Answer()
+		r.ok(err)
+		t.last = cmp.Or(t.calls[answer.GetId()], t.last)
 	}
 	if span := stored.Span(t.root); span.GetEndTime().AsTime().After(span.GetStartTime().AsTime()) {
 		latency = new(float64(span.EndTime.AsTime().Sub(span.StartTime.AsTime()).Microseconds()) / 1000)

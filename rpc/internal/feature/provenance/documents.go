@@ -27,12 +27,12 @@ func (v meteredView) NodeAt(at graph.Position) (graph.NodeRecord, bool, error) {
 
 // documentsOf returns the documents that were retrieved for a response.
 func (r *reader) documentsOf(n *node) []*pb.DocumentUse {
-	if n.call.GetTraceId() == "" && len(n.call.GetDocuments()) == 0 {
-		return nil
-	}
 	if uses, cached := r.documents[n]; cached {
 		r.spend(len(uses), nil)
 		return uses
+	}
+	if n.call.GetTraceId() == "" && len(n.call.GetDocuments()) == 0 {
+		return nil
 	}
 	v := meteredView{r.view, r}
 	response, err := stored.Decode(v.NodeAt(n.at))

@@ -38,7 +38,7 @@ func (in *InputReader) References(responseID string, hasPassages bool) (all []Re
 		return nil, false, r.err
 	}
 	complete = true
-	for l := range retrievedDocuments(r, n) {
+	for l := range in.documents(r, n) {
 		complete = complete && !l.node.Deleted
 		switch d := l.node; {
 		case d.Type != stored.DocumentType:

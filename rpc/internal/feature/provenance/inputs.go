@@ -2,8 +2,11 @@ package provenance
 
 import (
 	"cmp"
+	"iter"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -11,10 +14,16 @@ import (
 type InputKey struct{ Kind, name, version string }
 
 // An InputReader finds what the calls behind responses were given. It is fastest for the responses of a session in a row.
-type InputReader struct{ reader *reader }
+type InputReader struct {
+	reader *reader
+	// exchange is that of the last trace that was read, within one session.
+	exchange *recorded.Exchange
+	traceID  string
+	session  graph.Position
+}
 
 // NewInputReader returns a reader of a view.
-func NewInputReader(v stored.View) *InputReader { return &InputReader{newUnboundedReader(v)} }
+func NewInputReader(v stored.View) *InputReader { return &InputReader{reader: newUnboundedReader(v)} }
 
 // maxCachedNodes is the size at which a reader without a budget should be replaced.
 const maxCachedNodes = 50_000
@@ -41,7 +50,7 @@ func (in *InputReader) Inputs(responseID string) (map[InputKey]*pb.ProvenanceNod
 	if n == nil {
 		return nil, r.err
 	}
-	for _, next := range []neighbours{retrievedDocuments, recalledInContext, memorySources} {
+	for _, next := range []neighbours{in.documents, recalledInContext, memorySources} {
 		for l := range next(r, n) {
 			switch source := l.node; source.Type {
 			case stored.DocumentType:
@@ -57,21 +66,35 @@ func (in *InputReader) Inputs(responseID string) (map[InputKey]*pb.ProvenanceNod
 	return inputs, r.err
 }
 
-// DocumentSources returns the sources of the documents among a response's inputs, without reading its context.
-func (in *InputReader) DocumentSources(responseID string) (sources []string, err error) {
-	r := in.current()
-	n := r.byID(responseID)
-	if n == nil {
-		return nil, r.err
+// documents yields the documents of a call. The answer of a trace also has those of its other calls in the session.
+func (in *InputReader) documents(r *reader, n *node) iter.Seq[link] {
+	count, err := r.view.CountNodes(n.session, stored.DocumentType)
+	r.spend(0, err)
+	if count == 0 {
+		return retrievedDocuments(r, n)
 	}
-	for _, next := range []neighbours{retrievedDocuments, memorySources} {
-		for l := range next(r, n) {
-			if l.node.Type == stored.DocumentType && l.node.Name != "" {
-				sources = append(sources, l.node.Name)
-			}
+	if id := cmp.Or(n.call.GetTraceId(), n.parentID, n.Id); id != in.traceID || n.session != in.session {
+		in.exchange = recorded.Trace{View: r.view, ID: id}.Exchange(n.session)
+		in.traceID = id
+		in.session = n.session
+	}
+	if in.exchange.Answer.GetId() == n.Id {
+		r.documents[n] = in.exchange.Documents()
+	}
+	r.spend(0, in.exchange.Err)
+	return retrievedDocuments(r, n)
+}
+
+// TraceSources returns the sources of the documents that were retrieved for any call of a trace. Some may repeat.
+func (in *InputReader) TraceSources(traceID string) (sources []string, err error) {
+	r := in.current()
+	uses, err := recorded.Trace{View: r.view, ID: traceID}.Documents()
+	for _, use := range uses {
+		if n := r.byID(use.NodeId); n != nil && n.Name != "" {
+			sources = append(sources, n.Name)
 		}
 	}
-	return sources, r.err
+	return sources, cmp.Or(err, r.err)
 }
 
 // promptVersion returns the prompt that a call names, or else the template of its message, or nil.

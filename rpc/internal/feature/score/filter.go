@@ -34,8 +34,8 @@ type filter struct {
 	keys    [][]byte
 	// ofTrace has the scores of the selected trace and of its calls, oldest first.
 	ofTrace []graph.Position
-	// lastOfTrace caches the id of the last response of each trace.
-	lastOfTrace map[string]string
+	// traceAnswer caches the id of the last response of each trace.
+	traceAnswer map[string]string
 	// omitted is a waiting score that the page left out because an archived one has its id.
 	omitted *pb.Score
 	// omittedSessions has the warnings about sessions that the selection cannot match.
@@ -65,7 +65,7 @@ func (s *Service) openFilter(ctx context.Context, req *pb.ListScoresRequest) (*f
 	if err != nil {
 		return nil, err
 	}
-	f := &filter{Read: read, req: req, selected: selected, lastOfTrace: map[string]string{"": ""}}
+	f := &filter{Read: read, req: req, selected: selected, traceAnswer: map[string]string{"": ""}}
 	f.view = recorded.WithFacts(read.State.Graph)
 	f.Scope.View = f.view
 	err = cmp.Or(f.resolveTargets(), f.resolveTrace(), f.resolveKey(), f.resolveSession())
@@ -293,14 +293,14 @@ func (f *filter) hasFields(n stored.Node) bool {
 		f.selected.Time.Contains(s.GetTimestamp().AsTime().UnixNano()) && (f.session == 0 || f.session == n.Record.Session)
 }
 
-// responseOf returns the id of the response that a score is about, which for a trace is the last one, or "".
+// responseOf returns the id of the response that a score is about, which for a trace is its answer, or "".
 func (f *filter) responseOf(s *pb.StoredScore) (string, error) {
-	if _, known := f.lastOfTrace[s.TraceId]; !known && s.ResponseId == "" {
-		last, err := recorded.Trace{View: f.view, ID: s.TraceId}.LastResponse()
+	if _, known := f.traceAnswer[s.TraceId]; !known && s.ResponseId == "" {
+		answer, err := recorded.Trace{View: f.view, ID: s.TraceId}.Answer()
 		if err != nil {
 			return "", err
 		}
-		f.lastOfTrace[s.TraceId] = last.GetId()
+		f.traceAnswer[s.TraceId] = answer.GetId()
 	}
-	return cmp.Or(s.ResponseId, f.lastOfTrace[s.TraceId]), nil
+	return cmp.Or(s.ResponseId, f.traceAnswer[s.TraceId]), nil
 }

@@ -42,7 +42,7 @@ func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, d
 func billedFact(n *pb.Node) *fact {
 	f := &fact{time: graph.Time(n)}
 	switch {
-	case n.GetResponse() != nil && isCall(n):
+	case n.GetResponse() != nil && stored.IsCall(n):
 		f.model = statedModel(n.GetResponse().GetMetadata().GetModel())
 		f.setChatCall(n)
 	case isSpanCall(stored.Span(n)):

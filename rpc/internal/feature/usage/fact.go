@@ -117,13 +117,6 @@ func errorOf(n *pb.Node) string {
 	return cmp.Or(custom[stored.ErrorMetadata], n.GetToolInvocation().GetError(), stored.Span(n).GetError())
 }
 
-// isCall reports whether a response stands for a model call. Importers mark the responses that they make up as synthetic.
-func isCall(n *pb.Node) bool {
-	return !n.GetRecording().GetInferred() && stored.Call(n).GetChoice() == 0 && !isSynthetic(n.GetResponse().GetMetadata().GetCustom())
-}
-
-func isSynthetic(custom map[string]string) bool { return custom["synthetic"] == "true" }
-
 // statedModel returns "" for the default.
 func statedModel(name string) string {
 	if name == "unknown" {
@@ -360,7 +353,7 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 			f.cell = d.cellOf(f.call, n)
 		}
 		f.tool, f.totals = tool.ToolName, single(tool.Status == "failed", tool.DurationMs, false)
-	case n.GetResponse() != nil && isCall(n):
+	case n.GetResponse() != nil && stored.IsCall(n):
 		f.cell = d.cellOf(at, n)
 		f.setChatCall(n)
 		f.setStart(stored.Call(n).GetStartTime())

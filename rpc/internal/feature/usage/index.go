@@ -139,6 +139,8 @@ func (s *step) apply(changes []derived.Change) {
 	for _, c := range changes {
 		s.track(c.Old, false)
 		s.track(c.New, true)
+		s.trackAnswer(c.Old)
+		s.trackAnswer(c.New)
 		s.countSpan(c.Old, -1)
 		s.countSpan(c.New, 1)
 		if c.Old == nil {

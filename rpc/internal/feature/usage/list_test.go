@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -117,19 +118,37 @@ func scoreNode(at graph.Position, v vote) *pb.Node {
 	score := &pb.StoredScore{Name: "helpful", Number: &v.value, ResponseId: v.responseID, TraceId: v.traceID}
 	return &pb.Node{
 		Id: fmt.Sprint(at), Type: scoreType, CreatedAt: timestamppb.New(monthStart.AddDate(1, 0, 0)),
-		Recording: &pb.Recording{Kind: &pb.Recording_Score{Score: score}},
+		Recording: &pb.Recording{Kind: &pb.Recording_Score{Score: score}, Keys: recorded.ScoreKeys(score)},
 	}
 }
 
 func (h *scoreHistory) instant() time.Time { return monthStart.Add(time.Duration(h.Int64N(3 * day))) }
 
-func (h *scoreHistory) votesOf(c *listedCall) (values []float64) {
-	isLast := true
-	for _, other := range h.calls {
-		isLast = isLast && !(other.session == c.session && other.trace == c.trace && other.end.After(c.end))
+// answerOf returns the last scored call of a trace in a session, or else its last call. All calls have the same prompt, so a
+// later one is the retry of one that failed.
+func (h *scoreHistory) answerOf(session graph.Position, trace string) *listedCall {
+	var calls []*listedCall
+	for _, c := range h.calls {
+		if c.session == session && c.trace == trace {
+			calls = append(calls, c)
+		}
 	}
+	slices.SortFunc(calls, func(a, b *listedCall) int { return b.end.Compare(a.end) })
+	for i, c := range calls {
+		isRetried := i > 0 && c.failure != ""
+		for _, v := range h.votes {
+			if !isRetried && v.session == session && v.responseID == fmt.Sprint(c.at) {
+				return c
+			}
+		}
+	}
+	return calls[0]
+}
+
+func (h *scoreHistory) votesOf(c *listedCall) (values []float64) {
+	isAnswer := h.answerOf(c.session, c.trace) == c
 	for _, v := range h.votes {
-		if v.session == c.session && (v.responseID == fmt.Sprint(c.at) || v.responseID == "" && v.traceID == c.trace && isLast) {
+		if v.session == c.session && (v.responseID == fmt.Sprint(c.at) || v.responseID == "" && v.traceID == c.trace && isAnswer) {
 			values = append(values, v.value)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // This file files each score under the call that it counts for, and follows the changes of that call.
 
-// A scoreTarget is a response, or else the last call of a trace, or else a whole session.
+// A scoreTarget is a response, or else the answer of a trace, or else a whole session.
 type scoreTarget struct {
 	session             graph.Position
 	responseID, traceID string
@@ -72,23 +72,43 @@ func (d *deriver) callOf(t scoreTarget) *fact {
 	return f
 }
 
-func (d *deriver) responseOf(t scoreTarget) (last stored.Node) {
-	consider := func(n stored.Node, err error) bool {
-		d.err = cmp.Or(d.err, err)
-		if n.GetResponse() == nil || n.Record.Session != t.session || d.removed[n.Record.Position] {
-			return err == nil
-		}
-		if t.responseID != "" || isCall(n.Node) && (last.Node == nil || graph.Time(n.Node) > graph.Time(last.Node)) {
-			last = n
-		}
-		return true
-	}
+func (d *deriver) responseOf(t scoreTarget) stored.Node {
+	view := remainingView{d.view.(stored.View), d.removed}
 	if t.responseID != "" {
-		consider(stored.Decode(d.view.NodeByID(t.responseID)))
+		n, err := stored.Decode(view.NodeByID(t.responseID))
+		d.err = cmp.Or(d.err, err)
+		if n.GetResponse() != nil && n.Record.Session == t.session {
+			return n
+		}
 	} else if t.traceID != "" {
-		recorded.Trace{View: d.view.(stored.View), ID: t.traceID}.Responses()(consider)
+		exchange := recorded.Trace{View: view, ID: t.traceID}.Exchange(t.session)
+		d.err = cmp.Or(d.err, exchange.Err)
+		if stored.IsCall(exchange.Answer.Node) {
+			return exchange.Answer
+		}
 	}
-	return last
+	return stored.Node{}
+}
+
+// trackAnswer notes that the answer of a trace may have changed with one of its spans, tool invocations or scores.
+func (s *step) trackAnswer(v *store.NodeVersion) {
+	if v == nil || !s.hasScores {
+		return
+	}
+	if v.Type != spanType && v.Type != toolType && v.Type != scoreType {
+		return
+	}
+	n, err := v.Node()
+	s.ok(err)
+	traceID := stored.Span(n).GetTraceId()
+	if id := cmp.Or(n.GetRecording().GetScore().GetResponseId(), n.GetToolInvocation().GetResponseId()); id != "" {
+		call, err := stored.Decode(s.view.NodeByID(id))
+		s.ok(err)
+		traceID = stored.TraceOrTurnID(call.Node)
+	}
+	if traceID != "" {
+		s.stale[scoreTarget{session: v.Session, traceID: traceID}] = true
+	}
 }
 
 // track follows the dependencies that are no edges, for a version of a node that the step adds or removes: those of
@@ -130,8 +150,11 @@ func (s *step) markScores(session graph.Position, n *pb.Node) {
 func (s *step) refreshScores() {
 	var scores []graph.Position
 	for t := range s.stale {
-		if n, err := s.view.CountNodes(t.session, scoreType); !s.ok(err) || n == 0 {
+		if !s.hasMembers(t.session, scoreType) {
 			continue
+		}
+		if t.traceID != "" && s.hasMembers(t.session, stored.DocumentType) {
+			s.inputs.targets[t] = true // an answer has the documents of the other calls
 		}
 		s.ok(s.tx.Scan(derived.Range{Kind: kindScoreTarget, Prefix: t.key()}, func(key, _ []byte) (bool, error) {
 			scores = append(scores, lastPosition(key))
@@ -143,4 +166,9 @@ func (s *step) refreshScores() {
 			s.refresh(at)
 		}
 	}
+}
+
+func (s *step) hasMembers(session graph.Position, t pb.NodeType) bool {
+	n, err := s.view.CountNodes(session, t)
+	return s.ok(err) && n > 0
 }

@@ -155,7 +155,7 @@ func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 		if err := cmp.Or(err, otherErr); err != nil {
 			return err
 		}
-		if !isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
+		if !stored.IsSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
 			s.FirstPrompt = firstRunes(n.GetPrompt().GetContent(), firstPromptRunes)
 			break
 		}

@@ -132,7 +132,7 @@ func (l *traceListing) require(traces map[traceKey]bool) {
 	}
 }
 
-// sourcesOf returns the sources of the documents that were retrieved for a call, which may be 0.
+// sourcesOf returns the sources of the documents that were retrieved for any call of a trace. It takes one of those calls, or 0.
 func (s *traceSearch) sourcesOf(call graph.Position) (sources []string, err error) {
 	n, _, err := nodeAt(s.View, call)
 	if err != nil || n == nil {
@@ -141,7 +141,7 @@ func (s *traceSearch) sourcesOf(call graph.Position) (sources []string, err erro
 	if s.inputs == nil {
 		s.inputs = provenance.NewInputReader(s.View.(stored.View))
 	}
-	sources, err = s.inputs.DocumentSources(n.Id)
+	sources, err = s.inputs.TraceSources(stored.TraceOrTurnID(n))
 	slices.Sort(sources)
 	return slices.Compact(sources), err
 }

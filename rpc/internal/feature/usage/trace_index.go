@@ -36,7 +36,7 @@ func (d *deriver) traceID(at graph.Position, n *pb.Node) string {
 		d.lastInvoker.Record.Position = from
 	}
 	response := d.lastInvoker.Node
-	if own := stored.TraceID(n); response.GetResponse() == nil || own != "" && !isCall(response) {
+	if own := stored.TraceID(n); response.GetResponse() == nil || own != "" && !stored.IsCall(response) {
 		return own
 	}
 	return d.traceID(from, response)
@@ -49,6 +49,9 @@ func (f *fact) end() int64 {
 	}
 	return max(f.time, f.time+f.latency()*millisecond)
 }
+
+// isTimed reports whether a call states its latency or its time. Otherwise it has the time of its commit.
+func (f *fact) isTimed() bool { return f.latency() >= 0 || f.time != f.arrived }
 
 // A stepWriter adds the entries of a step if sign is 1, and removes them if it is -1.
 type stepWriter struct {
@@ -116,7 +119,8 @@ func (s *step) countInTrace(e *entry, sign int64) {
 	if e.tool == "" {
 		w.putEntry(partFirstCall, e.start, value)
 		// Imported calls may all have one time. The last is then the one that was stored last.
-		w.put(kindTracePart, appendPlace(w.trace.part(partLastCall), graph.Place{Time: e.end(), Position: e.node}), noValue)
+		key := appendPlace(w.trace.part(partLastCall), graph.Place{Time: e.end(), Position: e.node})
+		w.put(kindTracePart, key, appendFlag(nil, e.isTimed()))
 	} else {
 		w.putEntry(partToolEnd, ^e.end(), noValue)
 	}
@@ -210,7 +214,7 @@ func (s *step) putTrace(row *traceRow, value []byte) {
 
 // deriveTrace reads the parts of a trace. A short trace takes one scan, and a long part is skipped with another.
 func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
-	row := &traceRow{latest: math.MinInt64}
+	row := &traceRow{latest: math.MinInt64, isTimed: true}
 	var read [math.MaxUint8 + 1]int
 	tags := map[string]bool{}
 	for next := trace[:]; next != nil; {
@@ -258,11 +262,13 @@ func (t *traceRow) add(p part, key, value *decoder) {
 	case partLastCall:
 		t.latest = ^key.ordered()
 		t.lastCall = lastPosition(key.rest)
+		t.isTimed = value.flag()
 	case partToolEnd:
 		t.latest = max(t.latest, ^key.ordered())
 	case partSpans:
 		t.earliest = key.ordered()
 	case partSpanEnd:
+		t.isTimed = true
 		t.latest = ^key.ordered()
 	case partRoot:
 		root := value.traceStep()

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -20,9 +19,12 @@ import (
 
 // ListTraces returns a page of traces.
 func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*pb.ListTracesResponse, error) {
-	limit, err := txn.Limit(req.GetLimit())
+	limit, order, err := checkPage(req.GetLimit(), req.GetOrderBy(), "duration", "cost")
 	if err != nil {
 		return nil, err
+	}
+	if order != "time" && req.OldestFirst {
+		return nil, graph.Invalidf("oldest_first", "needs the order by time, not by %s", order)
 	}
 	if n := len(req.GetTraceIds()); n > maxListedTraces {
 		return nil, graph.Invalidf("trace_ids", "has %d entries, at most %d", n, maxListedTraces)
@@ -30,6 +32,9 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	reply := &pb.ListTracesResponse{}
 	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
 		l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
+		if order != "time" {
+			l.starts = map[graph.Position]int64{}
+		}
 		if err := l.begin(st, req, req.TraceIds); err != nil {
 			return err
 		}
@@ -83,6 +88,9 @@ func (l *traceListing) takeTotal() (*int64, error) {
 }
 
 func (l *traceListing) find() error {
+	if l.isRanked() {
+		return l.findRanked()
+	}
 	if l.traces == nil {
 		return l.scan(kindTraceTime, nil, func(value []byte) (bool, error) {
 			row, err := decodeTraceRow(value)
@@ -108,7 +116,7 @@ const maxMovedWarnings = 10
 // movedWarnings names the traces that may have moved back across the cursor: they span it, and their root has arrived since
 // the previous page.
 func (l *traceListing) movedWarnings() (warnings []string, err error) {
-	if l.cursor == nil || l.newest == l.newestBefore || l.cursor.Time < l.Time.From {
+	if !l.mayHaveMoved() || l.cursor.Time < l.Time.From {
 		return nil, nil
 	}
 	effect := "may be listed twice"
@@ -166,15 +174,11 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	d := &deriver{view: l.View, err: err}
 	session, _ := d.node(at)
 	root, _ := d.node(row.Position)
-	firstCall, _ := d.node(row.firstCall)
-	lastCall, _ := d.node(row.lastCall)
-	if row.isSpan && !stored.HasAnswer(lastCall) {
-		// A call that two instrumentations report counts in one trace, but may be the answer of both.
-		shared, err := recorded.Trace{View: l.View.(stored.View), ID: stored.TraceID(root)}.LastResponse()
-		if err != nil {
-			return nil, err
-		}
-		firstCall, lastCall = cmp.Or(firstCall, shared), cmp.Or(shared, lastCall)
+	trace := recorded.Trace{View: l.View.(stored.View), ID: d.traceID(row.Position, root)}
+	exchange := trace.Exchange(0)
+	asked := exchange.Asked()
+	if asked.Node == nil {
+		asked.Node, _ = d.node(row.firstCall)
 	}
 	metadata := session.GetSession().GetMetadata()
 	resolved, err := resolveSession(l.Rows, l.View, session.GetSession())
@@ -182,13 +186,13 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		return nil, err
 	}
 	t := &pb.TraceSummary{
-		TraceId: d.traceID(row.Position, root), Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
-		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: row.durationMs(),
+		TraceId: trace.ID, Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
+		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: row.durationMs(), DurationUnknown: !row.hasDuration(),
 		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
-		PromptId: firstCall.GetResponse().GetPromptId(), ResponseId: lastCall.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
-		Archived: stored.IsArchived(root) || stored.IsArchived(lastCall), ArrivedAt: graph.Timestamp(row.arrived),
+		PromptId: asked.GetResponse().GetPromptId(), ResponseId: exchange.Answer.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
+		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),
 	}
-	t.Incomplete, err = recorded.Trace{View: l.View.(stored.View), ID: t.TraceId}.Incomplete()
+	t.Incomplete, err = trace.Incomplete()
 	if err != nil {
 		return nil, err
 	}
@@ -198,9 +202,18 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	if !l.req.WithoutContent {
 		failure, _ := d.node(row.failure)
 		t.Error = firstRunes(errorOf(failure), excerptRunes)
-		err = l.addPreviews(t, root, lastCall)
+		question, answer := exchange.Texts(asked, root)
+		t.Question = l.shorten(question)
+		t.Answer = l.shorten(answer)
 	}
-	return t, cmp.Or(d.err, err, l.addTraceUsage(t, row.trace))
+	return t, cmp.Or(d.err, exchange.Err, l.addTraceUsage(t, row.trace))
+}
+
+func (l *traceListing) shorten(text string) string {
+	if l.req.WholeTexts {
+		return recorded.Clip(text, graph.MaxContentBytes)
+	}
+	return firstRunes(text, excerptRunes)
 }
 
 // userOf returns the user that the spans of a trace name, or else that of its session. A selected user is shown unmasked.
@@ -219,37 +232,23 @@ func (r *Reader) question(promptID string) (string, error) {
 		return "", nil
 	}
 	n, err := stored.Decode(r.View.NodeByID(promptID))
-	if isSynthetic(n.GetPrompt().GetMetadata().GetCustom()) {
-		return "", err
-	}
-	return n.GetPrompt().GetContent(), err
-}
-
-func (r *Reader) addPreviews(t *pb.TraceSummary, root, lastCall *pb.Node) error {
-	question, err := r.question(t.PromptId)
-	if err != nil {
-		return err
-	}
-	ofRoot, _, err := (&stored.SpanReader{Read: stored.In(r.View)}).Text(root)
-	// A prompt may wrap the question in a template and documents, whereas JSON is usually the state of a framework.
-	if ofRoot.Input != "" && !strings.ContainsAny(ofRoot.Input[:1], `{["`) {
-		question = ofRoot.Input
-	}
-	t.Question = firstRunes(cmp.Or(question, ofRoot.Input), excerptRunes)
-	t.Answer = firstRunes(cmp.Or(lastCall.GetResponse().GetContent(), ofRoot.Output), excerptRunes)
-	return err
+	return stored.Question(n.Node), err
 }
 
 func (r *Reader) addTraceUsage(t *pb.TraceSummary, trace traceKey) error {
 	var sum tally
+	err := r.eachTraceTotal(trace, func(l line, row *totals) { sum.of(l).add(row, 1) })
+	t.Usage = sum.row(r.prices().currency)
+	return err
+}
+
+func (r *Reader) eachTraceTotal(trace traceKey, visit func(line, *totals)) error {
 	var row totals
-	err := scanRows(r.Rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, value []byte) (bool, error) {
+	return scanRows(r.Rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, value []byte) (bool, error) {
 		d := decoder{rest: key[len(trace):]}
 		dayBucket := d.ordered()
 		err := row.decode(value)
-		sum.of(r.prices().line(d.cell(), dayBucket)).add(&row, 1)
+		visit(r.prices().line(d.cell(), dayBucket), &row)
 		return true, cmp.Or(err, d.err)
 	})
-	t.Usage = sum.row(r.prices().currency)
-	return err
 }

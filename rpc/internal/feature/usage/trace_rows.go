@@ -30,7 +30,7 @@ type part byte
 const (
 	partCallsAndTools part = iota // start, node → step
 	partFirstCall                 // start, node → step
-	partLastCall                  // ^end, ^node, node
+	partLastCall                  // ^end, ^node, node → whether it is timed
 	partToolEnd                   // ^end, node
 	partSpans                     // start, node → step
 	partSpanEnd                   // ^end, node
@@ -103,6 +103,8 @@ type traceRow struct {
 	// user is the one that the spans name. tags is encoded as in a cell.
 	user, tags                   string
 	isPublic, hasSeveralSessions bool
+	// isTimed is false if latest is only when the server stored a call.
+	isTimed bool
 }
 
 // encode returns nil for a trace without steps.
@@ -115,7 +117,7 @@ func (t *traceRow) encode() []byte {
 		b = appendNumber(b, int64(at))
 	}
 	b = appendText(appendText(b, t.user), t.tags)
-	return appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions)
+	return appendFlag(appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions), t.isTimed)
 }
 
 // decodeTraceRow returns the zero row for nil.
@@ -127,7 +129,7 @@ func decodeTraceRow(value []byte) (traceRow, error) {
 	row := traceRow{
 		traceStep: d.traceStep(), earliest: d.ordered(), latest: d.ordered(),
 		firstCall: d.position(), lastCall: d.position(), failure: d.position(),
-		user: d.text(), tags: d.text(), isPublic: d.flag(), hasSeveralSessions: d.flag(),
+		user: d.text(), tags: d.text(), isPublic: d.flag(), hasSeveralSessions: d.flag(), isTimed: d.flag(),
 	}
 	return row, d.err
 }

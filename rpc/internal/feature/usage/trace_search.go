@@ -48,6 +48,8 @@ type traceSearch struct {
 	oldestFirst   bool
 
 	found []graph.Place
+	// starts is nil in the order by time. Otherwise places and cursors have a rank as their Time, and it has the starts of found.
+	starts map[graph.Position]int64
 	// next is the cursor of the next page, once tracePage has found that there is one.
 	next *graph.Place
 	// total is nil unless the matches are counted.
@@ -84,6 +86,7 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 		if req.GetWithTotal() {
 			s.total = new(int64)
 		}
+	case s.isRanked():
 	case s.oldestFirst && cursor.Time >= s.from.Time:
 		s.from = graph.Place{Time: cursor.Time, Position: cursor.Position + 1}
 	case !s.oldestFirst && cursor.Time < s.to.Time:
@@ -100,6 +103,13 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 		s.traces[row.trace] = true
 	}
 	return s.findScope(st)
+}
+
+func (s *traceSearch) isRanked() bool { return s.starts != nil }
+
+// mayHaveMoved reports whether the search continues from a time, and the graph has grown since the previous page.
+func (s *traceSearch) mayHaveMoved() bool {
+	return s.cursor != nil && !s.isRanked() && s.newest != s.newestBefore
 }
 
 func (s *traceSearch) token(next *graph.Place) string {
@@ -262,7 +272,7 @@ func (s *traceSearch) count() {
 // covered returns the times that the page and its total cover.
 func (s *traceSearch) covered(req traceRequest) span {
 	switch {
-	case s.cursor == nil && req.GetWithTotal():
+	case s.isRanked(), s.cursor == nil && req.GetWithTotal():
 		return allTime
 	case s.oldestFirst:
 		return pageSpan("time", s.next, s.cursor)
@@ -273,7 +283,7 @@ func (s *traceSearch) covered(req traceRequest) span {
 // crossedWarnings warns if an archival or a restore may have moved rows of a time index across the cursor. Of the rows that
 // tie with the cursor and have a new position, the lowest is a live one if there is any, and the highest was archived last.
 func (s *traceSearch) crossedWarnings(kind byte) (warnings []string, err error) {
-	if s.cursor == nil || s.newest == s.newestBefore {
+	if !s.mayHaveMoved() {
 		return nil, nil
 	}
 	from := placeKey(graph.Place{Time: s.cursor.Time, Position: s.newestBefore + 1})
@@ -302,7 +312,11 @@ func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value [
 	}
 	page := txn.NewPage[M](s.ctx, s.limit)
 	for _, place := range s.found[min(len(s.found), s.offset):] {
-		value, err := s.Rows.Get(kind, placeKey(place))
+		inIndex := place
+		if s.isRanked() {
+			inIndex.Time = s.starts[place.Position]
+		}
+		value, err := s.Rows.Get(kind, placeKey(inIndex))
 		if err != nil {
 			return nil, "", err
 		}

@@ -10,7 +10,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-func (t *traceRow) durationMs() int64 { return max(0, t.latest-t.earliest) / millisecond }
+func (t *traceRow) hasDuration() bool { return t.isTimed && t.latest > t.earliest }
+
+// durationMs returns 0 if the duration is unknown.
+func (t *traceRow) durationMs() int64 {
+	if !t.hasDuration() {
+		return 0
+	}
+	return max(0, t.latest-t.earliest) / millisecond
+}
 
 func (t *traceRow) totals() *totals { return new(single(t.failure != 0, t.durationMs(), false)) }
 

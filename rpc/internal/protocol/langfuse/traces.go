@@ -93,6 +93,9 @@ func (a *API) addSpanColumns(r *request, t object, summary *pb.TraceSummary, vis
 			}
 		}
 	}
+	if summary.DurationUnknown {
+		latency = 0
+	}
 	maps.Copy(metadata, stated)
 	maps.Copy(t, object{"metadata": metadata, "latency": latency, "totalCost": cost})
 	return nil
@@ -105,7 +108,7 @@ func (a *API) readTrace(r *request, summary *pb.TraceSummary, whole bool) (objec
 	observations := []any{}
 	err := a.addSpanColumns(r, t, summary, func(s *pb.Span) error {
 		var shown any = s.SpanId
-		// Without a root, the last call has the question and the answer of the turn.
+		// Without a root, the answering call has the question and the answer of the turn.
 		if isMain := s.SpanId == cmp.Or(summary.RootSpanId, summary.ResponseId); isMain || whole {
 			o := presentObservation(s, t)
 			if err := r.hold(s, a.addContent(r, o, s)); err != nil {

@@ -43,6 +43,9 @@ func PackFacts(snap *txn.Snapshot, source stored.View, sessionID string, annotat
 	p := &packer{
 		draft: snap.Draft(), source: recorded.WithFacts(source), session: session, spanKeys: map[string]bool{}, repeated: map[string]bool{},
 	}
+	if snap.System().FeatureLevel >= txn.ExchangeLevel {
+		annotators = append(slices.Clip(annotators), recorded.KeepExchanges(p.source))
+	}
 	days, err := recorded.SeriesDays(snap.Graph, stub)
 	p.inSeries = p.draft.OK(err) && days != nil
 	members := []facts.Member{{Edges: p.edges(session)}}
