@@ -313,6 +313,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".HealthReport":                    "reply of UsageService.GetHealth",
 	apiPackage + ".HealthPoint":                     "part of HealthReport",
 	apiPackage + ".ListChangesResponse":             "reply of UsageService.ListChanges",
+	apiPackage + ".ChangeFinding":                   "part of ListChangesResponse",
+	apiPackage + ".UntestedMeasure":                 "part of ListChangesResponse",
 	apiPackage + ".Rise":                            "part of ListChangesResponse",
 	apiPackage + ".RiseCause":                       "part of Rise",
 	apiPackage + ".TraceMeasure":                    "part of Rise",

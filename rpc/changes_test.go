@@ -95,6 +95,7 @@ func TestChangesNameWhatAccountsForARise(t *testing.T) {
 				t.Errorf("where high scores are bad, got %q", got)
 			}
 			links := w.page("health?" + secondDay).matches(`</span> <a href="(traces[^"]+)`)
+			links = slices.Compact(links) // cost and tokens share their causes
 			if len(links) != strings.Count(c.want, ",") {
 				t.Errorf("the page links to the causes %q", links)
 			}
@@ -103,6 +104,36 @@ func TestChangesNameWhatAccountsForARise(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHealthColoursOnlyTheChartsWithFindings(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordTwoDays(40, func(i int, call, score obj) {
+		call["release"] = "r2"
+		score["value"] = 0.6
+		if i == 7 {
+			call["trace_id"] = strings.Repeat("7", 32)
+			call["usage"] = obj{"prompt_tokens": 100_000}
+			call["error"] = "down"
+		}
+	})
+	var scores []obj
+	for i := -40; i < 40; i++ {
+		id := fmt.Sprint("c", i)
+		scores = append(scores, obj{"session_key": id, "name": "solved", "value": i < 0}, obj{"call_id": id, "name": "tone", "value": "calm"})
+	}
+	w.call("POST /v1/scores/batch", message.JSONText(obj{"scores": scores})).want(200)
+	page := w.page("health?user=ada&"+secondDay, "Worse mean score: good", "traces/"+strings.Repeat("7", 32), "40 of 40 sessions",
+		"<bdi>release r2</bdi>", "higher is better", "tone: needs its good labels")
+	if got, want := page.matches(`found" data-chart="([^"]+)`), []string{"cost", "score:good"}; !slices.Equal(got, want) {
+		t.Errorf("the red charts are %q, want %q", got, want)
+	}
+	if got := w.changesAfter(changeTime); got != "" {
+		t.Errorf("a released client reads the new kinds of findings as %q", got)
+	}
+	w.call("POST /v1/prompts", `{"name": "p", "text": "Hello", "labels": ["production"]}`).want(200)
+	w.page("health?after=2025-03-01", "production of p to version 1")
 }
 
 func TestEachPointOfHealthCountsTheTracesThatItLists(t *testing.T) {

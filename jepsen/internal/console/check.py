@@ -105,7 +105,7 @@ def watch_another_tenant(tour: Tour) -> str:
     page.goto("/ui/search")  # a live page could poll during the sign-out, and reload itself
     tour.press("Sign out")
     tour.sign_in(key)
-    tour.inspect("sparse-health", "No clear rise")
+    tour.inspect("sparse-health", "Too little data")
     tour.click("Sessions")
     expect(page.locator("tbody tr")).to_have_count(1)
     expect(page.get_by_role("link", name="Cluster")).to_have_count(0)

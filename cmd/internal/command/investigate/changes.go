@@ -3,8 +3,7 @@ package investigate
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"strings"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -17,15 +16,21 @@ import (
 func newChangesCommand(p *cli.Program) *cobra.Command {
 	req := &pb.PeriodRequest{}
 	var selection *cli.Selection
+	var check changesCheck
 	return p.Client(cli.Verb{
-		Use: "changes", Short: "Explain a rise in failures, cost or low scores", Args: cobra.NoArgs,
+		Use: "changes", Short: "Explain what got worse: failures, latency, cost or scores", Args: cobra.NoArgs,
 		Long: `Compare the traces of a period, by default the last 7 days, with those of the equally long period before it.
+Each new release, prompt version, model or source is also compared with the rest.
 The environment experiment is left out unless --environment names it.`,
 		Example: `  memory-graph changes
-  memory-graph changes --after 24h --low-score 'toxicity>0.8'`,
+  memory-graph changes --after 24h --low-score 'toxicity>0.8'
+  memory-graph changes --check -o markdown`,
+		Formats: []render.Format{render.FormatMarkdown},
 		Flags: func(cmd *cobra.Command) {
 			selection = p.AddSelectionFlags(cmd.Flags(), req)
 			cmd.Flags().StringArrayVar(&req.LowScore, "low-score", nil, "what counts as a low score, such as tone=rude; may be repeated")
+			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if something got worse")
+			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false, "like --check, and also exit with 1 if there is too little data")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c); err != nil {
@@ -34,33 +39,32 @@ The environment experiment is left out unless --environment names it.`,
 			if req.Environment == nil {
 				req.ExcludeEnvironment = "experiment"
 			}
-			return cli.ShowReply(ctx, c, graphgrpc.NewUsageServiceClient(c.Conn).ListChanges, req, changesTable)
+			reply, err := graphgrpc.NewUsageServiceClient(c.Conn).ListChanges(ctx, req)
+			if err != nil {
+				return err
+			}
+			return check.show(c, reply)
 		},
 	})
 }
 
-func changesTable(reply *pb.ListChangesResponse) string {
-	var rows [][]string
-	for _, rise := range reply.Changes {
-		text := func(m *pb.TraceMeasure) string {
-			if rise.Measure == "cost" {
-				return fmt.Sprintf("%.4f %s for %d", m.Value, reply.Currency, m.Traces)
-			}
-			return fmt.Sprintf("%.0f of %d", m.Value, m.Traces)
-		}
-		name := cmp.Or(rise.Condition, rise.Measure)
-		rows = append(rows, []string{name, "all", text(rise.Previous), text(rise.Current), ""})
-		for _, cause := range rise.Causes {
-			share := fmt.Sprintf("%.0f%%", 100*cause.Share)
-			if cause.Estimated {
-				share += " (estimated)"
-			}
-			traces := strings.TrimSpace(cause.Kind + " " + cause.Name + " " + cause.Version)
-			rows = append(rows, []string{name, traces, text(cause.Previous), text(cause.Current), share})
-		}
+// A changesCheck has the flags that turn a verdict into an exit code.
+type changesCheck struct{ requested, requireEvidence bool }
+
+func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
+	isOn := k.requested || k.requireEvidence
+	isMarkdown := c.Out.Format == render.FormatMarkdown
+	if reply.Verdict == "" && (isOn || isMarkdown) {
+		return errors.New("the server is too old to give a verdict; upgrade it")
 	}
-	if len(rows) == 0 {
-		return "no clear rise in failures, cost or low scores"
+	var failure error
+	lacksEvidence := k.requireEvidence && reply.Verdict == "too_little_data"
+	if lacksEvidence || isOn && reply.Verdict == "worse" {
+		failure = errors.New("check failed: " + render.ChangesVerdict(reply))
 	}
-	return render.Table([]string{"rise", "traces", "before", "now", "share of the rise"}, rows)
+	if isMarkdown {
+		return cmp.Or(c.Out.Text(render.ChangesMarkdown(reply)), failure)
+	}
+	c.PrintWarnings(reply.Warnings)
+	return cmp.Or(c.Out.Show(reply, func() string { return render.Changes(reply) }), failure)
 }

@@ -1,122 +1,95 @@
 package usage
 
-// This file collects what the traces of two periods used and how they ended. rises.go has the statistics.
+// This file collects what the traces of two periods used and how they ended. Package changes compares them.
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
 )
 
+// maxComparedTraces bounds the memory of a comparison, and maxFactors that of one trace.
 const (
-	// maxComparedTraces bounds the memory of a comparison, and maxFactors that of one trace.
 	maxComparedTraces = 500_000
 	maxFactors        = 100
-	// maxSourceReads is how many of a period's bad traces have their documents read, and how many of its others.
-	maxSourceReads = 300
 )
-
-// A factor is something that traces can have in common: a RiseCause without its figures.
-type factor struct{ kind, name, version string }
 
 // A comparedTrace is a trace of one of the two periods.
 type comparedTrace struct {
-	key                        traceKey
-	root, lastCall             graph.Position
-	isCurrent, failed, hasCost bool
-	cost                       float64
-	factors                    []*factor
-	// origin is the step where its failure began, which has the lowest rank.
-	origin     *factor
+	changes.Trace
+	root graph.Position
+	// originRank is the lowest rank of its failed steps.
 	originRank []byte
-}
-
-// A scoreScale holds the lowest value that each trace has of a score. Under a condition of the request, a score that meets it is
-// 0 and any other 1.
-type scoreScale struct {
-	name, condition string
-	lowest, highest float64
-	values          map[*comparedTrace]float64
 }
 
 // A changeSearch is a running ListChanges.
 type changeSearch struct {
 	*comparison
-	compared []*comparedTrace
-	byKey    map[traceKey]*comparedTrace
-	factors  map[factor]*factor
-	// low is the request's low_score, parsed from conditions.
-	low        []scoreFilter
-	conditions []string
-	scales     map[[2]string]*scoreScale
-	sources    map[*comparedTrace][]string
+	periods changes.Periods
+	byKey   map[traceKey]*comparedTrace
+	// bySession is nil until a score of a session needs it.
+	bySession map[int64]*changes.Trace
+	ratings   map[ratedName][]comparedRating
 	// truncated is true if a score name or a factor was left out.
 	truncated bool
 }
 
-// ListChanges returns the rises since the period before, with their causes.
-func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (*pb.ListChangesResponse, error) {
+// ListChanges returns what got worse since the period before, with the causes.
+func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply *pb.ListChangesResponse, err error) {
 	low, err := parseScoreFilters("low_score", req.GetLowScore())
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ListChangesResponse{}
-	return reply, u.compare(ctx, req, func(c *comparison) error {
-		s := &changeSearch{
-			comparison: c, low: low, conditions: req.LowScore, byKey: map[traceKey]*comparedTrace{}, factors: map[factor]*factor{},
-			scales: map[[2]string]*scoreScale{}, sources: map[*comparedTrace][]string{},
-		}
+	err = u.compare(ctx, req, func(c *comparison) error {
+		s := &changeSearch{comparison: c, byKey: map[traceKey]*comparedTrace{}, ratings: map[ratedName][]comparedRating{}}
+		s.periods = changes.Periods{PreviousStart: c.previous.from, Start: c.current.from, Currency: c.prices().currency, ID: s.idOf}
 		if err := s.collect(); err != nil {
 			return err
 		}
-		for _, m := range s.measures() {
-			rise, err := s.explain(m)
-			if err != nil {
-				return err
-			}
-			if rise != nil {
-				reply.Changes = append(reply.Changes, rise)
-			}
+		assumptions, untested, err := s.judgeScores(low, req.LowScore)
+		if err != nil {
+			return err
 		}
-		reply.Currency = c.prices().currency
-		reply.Warnings, err = c.traceWarnings()
+		reply, err = s.periods.Compare(ctx)
+		if err != nil {
+			return err
+		}
+		warnings, err := c.traceWarnings()
+		reply.Untested = append(reply.Untested, untested...)
+		reply.Warnings = slices.Concat(warnings, assumptions)
 		if s.truncated {
 			reply.Warnings = append(reply.Warnings, fmt.Sprintf(
 				"only %d score names, and %d models, prompts and tools of each trace, were compared", maxScoreNames, maxFactors))
 		}
 		return err
 	})
+	return reply, err
 }
 
 func (s *changeSearch) collect() error {
-	err := s.eachTrace(span{s.previous.from, s.current.to}, func(row *traceRow) error {
-		if len(s.compared) == maxComparedTraces {
-			return graph.Invalidf("after", "selects more than %d traces in the two periods; shorten the period, or filter", maxComparedTraces)
-		}
-		t := &comparedTrace{key: row.trace, root: row.Position, lastCall: row.lastCall, failed: row.failure != 0}
-		t.isCurrent = s.current.contains(row.Time)
-		s.addFactor(t, factor{kind: "release", name: row.release})
-		s.compared = append(s.compared, t)
-		s.byKey[t.key] = t
-		return nil
-	})
-	if err != nil || len(s.compared) < 2*minTraces {
+	documents, err := s.View.CountNodes(0, stored.DocumentType)
+	if err != nil {
 		return err
 	}
-	// A key is a digest, so the first traces in this order are a random sample, and the same one on every node.
-	slices.SortFunc(s.compared, func(a, b *comparedTrace) int { return bytes.Compare(a.key[:], b.key[:]) })
+	if documents > 0 {
+		s.periods.Sources = s.readSources
+	}
+	if err := s.eachTrace(span{s.previous.from, s.current.to}, s.addTrace); err != nil || len(s.byKey) == 0 {
+		return err
+	}
 	return s.eachOfTraces(allClasses, func(e *entry) error {
 		switch t := s.byKey[e.trace]; {
+		case e.isOfWholeSession():
+			s.addRating(s.wholeSession(e.session), e)
 		case t == nil:
 		case e.class() == scoreClass:
-			s.addScore(t, &e.fact)
+			s.addRating(&t.Trace, e)
 		default:
 			return s.addStep(t, e)
 		}
@@ -124,25 +97,35 @@ func (s *changeSearch) collect() error {
 	})
 }
 
-// intern returns the one copy of a factor.
-func (s *changeSearch) intern(f factor) *factor {
-	known := s.factors[f]
-	if known == nil {
-		known = new(f)
-		s.factors[f] = known
+func (s *changeSearch) addTrace(row *traceRow) error {
+	if len(s.byKey) == maxComparedTraces {
+		return graph.Invalidf("after", "selects more than %d traces in the two periods; shorten the period, or filter", maxComparedTraces)
 	}
-	return known
+	t := &comparedTrace{root: row.Position, Trace: changes.Trace{
+		Digest: row.trace, Session: int64(row.session), Start: row.Time, IsCurrent: s.current.contains(row.Time),
+		Failed: row.failure != 0, Milliseconds: float64(amount(row.durationMs())), Factors: make([]*changes.Factor, 0, 6),
+	}}
+	s.addFactor(t, changes.Key{Kind: "release", Name: row.release})
+	s.addFactor(t, changes.Key{Kind: "environment", Name: row.environment})
+	if row.isSpan { // otherwise the name is that of a model or a tool
+		s.addFactor(t, changes.Key{Kind: "name", Name: row.name})
+	}
+	for _, tag := range (cell{tags: row.tags}).tagList() {
+		s.addFactor(t, changes.Key{Kind: "tag", Name: tag})
+	}
+	s.periods.Traces = append(s.periods.Traces, &t.Trace)
+	s.byKey[row.trace] = t
+	return nil
 }
 
-func (s *changeSearch) addFactor(t *comparedTrace, f factor) {
-	if f.name == "" || slices.Contains(t.factors, s.factors[f]) {
-		return
-	}
-	if len(t.factors) == maxFactors {
+func (s *changeSearch) addFactor(t *comparedTrace, key changes.Key) {
+	switch {
+	case key.Name == "":
+	case len(t.Factors) >= maxFactors:
 		s.truncated = true
-		return
+	default:
+		t.Add(s.periods.Factor(key))
 	}
-	t.factors = append(t.factors, s.intern(f))
 }
 
 func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
@@ -150,8 +133,8 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 		// An error also fails the spans around its origin. Those are neither calls nor tools, end later and start earlier.
 		rank := appendFlag(appendFlag(nil, e.kind == otherFailure), e.kind == otherFailure && e.node == t.root)
 		rank = appendOrdered(appendOrdered(rank, e.end()), ^e.start)
-		if t.origin == nil || bytes.Compare(rank, t.originRank) < 0 {
-			t.origin = s.intern(e.step())
+		if t.Origin == nil || bytes.Compare(rank, t.originRank) < 0 {
+			t.Origin = s.periods.Factor(e.step())
 			t.originRank = rank
 		}
 	}
@@ -159,122 +142,27 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 		return nil
 	}
 	cost, priced := s.prices().lineOf(&e.fact).cost(&e.totals)
-	t.cost += cost
-	t.hasCost = t.hasCost || priced > 0
-	_, prompt, err := s.namesOf(&e.cell)
+	t.Cost += cost
+	t.HasCost = t.HasCost || priced > 0
+	t.Tokens += float64(max(e.counters[totalTokens], e.counters[promptTokens]+e.counters[completionTokens]))
+	agent, prompt, err := s.namesOf(&e.cell)
 	s.addFactor(t, e.step())
-	s.addFactor(t, factor{"prompt", prompt.name, prompt.version})
+	s.addFactor(t, changes.Key{Kind: "agent", Name: agent})
+	s.addFactor(t, changes.Key{Kind: "prompt", Name: prompt.name, Version: prompt.version})
 	return err
 }
 
-func (s *changeSearch) addScore(t *comparedTrace, score *fact) {
-	add := func(condition string, value float64) {
-		key := [2]string{score.score, condition}
-		if s.scales[key] == nil && len(s.scales) < maxScoreNames {
-			s.scales[key] = &scoreScale{score.score, condition, value, value, map[*comparedTrace]float64{}}
-		}
-		scale := s.scales[key]
-		if scale == nil {
-			s.truncated = true
-			return
-		}
-		scale.lowest = min(scale.lowest, value)
-		scale.highest = max(scale.highest, value)
-		if earlier, ok := scale.values[t]; !ok || value < earlier {
-			scale.values[t] = value
-		}
-	}
-	hasCondition := false
-	for i, filter := range s.low {
-		if filter.name == score.score {
-			hasCondition = true
-			add(s.conditions[i], indicator(!filter.matches(score)))
-		}
-	}
-	if !hasCondition && score.counters[numericScores] > 0 {
-		add("", score.scoreSum())
-	}
+func (s *changeSearch) idOf(t *changes.Trace) (string, error) {
+	d, at := newDeriver(s.View), s.byKey[t.Digest].root
+	root, _ := d.node(at)
+	id := d.traceID(at, root)
+	return id, d.err
 }
 
-func indicator(holds bool) float64 {
-	if holds {
-		return 1
+func (s *changeSearch) readSources(t *changes.Trace) ([]string, error) {
+	row, err := s.traceRow(t.Digest)
+	if err != nil {
+		return nil, err
 	}
-	return 0
-}
-
-func (s *changeSearch) measures() []*measure {
-	all := []*measure{
-		{name: failuresMeasure, of: func(t *comparedTrace) (float64, bool) { return indicator(t.failed), true }},
-		{name: costMeasure, of: func(t *comparedTrace) (float64, bool) { return t.cost, t.hasCost }},
-	}
-	for _, key := range slices.SortedFunc(maps.Keys(s.scales), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
-		all = append(all, s.scales[key].measure())
-	}
-	return all
-}
-
-func (s *scoreScale) measure() *measure {
-	threshold := 0.5
-	if s.lowest < 0 || s.highest > 1 {
-		threshold = *rounded((s.lowest+s.highest)/2, true)
-	}
-	quoted := s.name
-	if strings.ContainsAny(quoted, `<>=!"`) || strings.TrimSpace(quoted) != quoted {
-		quoted = `"` + quoted + `"`
-	}
-	return &measure{
-		name: "low_scores", score: s.name, condition: cmp.Or(s.condition, fmt.Sprintf("%s<%v", quoted, threshold)),
-		of: func(t *comparedTrace) (float64, bool) {
-			value, scored := s.values[t]
-			return indicator(value < threshold), scored
-		},
-	}
-}
-
-// explain returns the rise of a measure with its causes, or nil.
-func (s *changeSearch) explain(m *measure) (*pb.Rise, error) {
-	for _, t := range s.compared {
-		if value, ok := m.of(t); ok {
-			m.all.add(t, value, 1)
-		}
-	}
-	if !m.meanRose() && !m.totalCostRose() {
-		return nil, nil
-	}
-	m.groups = map[*factor]*periodSums{}
-	var strata [2][2][]*comparedTrace
-	for _, t := range s.compared {
-		if value, ok := m.of(t); ok {
-			m.addToGroups(t, value)
-			stratum := &strata[int(indicator(t.isCurrent))][int(indicator(value > m.all.previous.mean()))]
-			*stratum = append(*stratum, t)
-		}
-	}
-	for _, stratum := range slices.Concat(strata[0][:], strata[1][:]) {
-		if err := s.sampleSources(m, stratum); err != nil {
-			return nil, err
-		}
-	}
-	return m.rise(), nil
-}
-
-// sampleSources adds some traces to the groups of their sources. No index has those, so it reads a sample and weights it.
-func (s *changeSearch) sampleSources(m *measure, traces []*comparedTrace) (err error) {
-	sample := traces[:min(len(traces), maxSourceReads)]
-	weight := float64(len(traces)) / float64(max(1, len(sample)))
-	m.isSampled = m.isSampled || weight > 1
-	for _, t := range sample {
-		if _, known := s.sources[t]; !known {
-			s.sources[t], err = s.sourcesOf(t.lastCall)
-		}
-		if err := cmp.Or(err, s.ctx.Err()); err != nil {
-			return err
-		}
-		value, _ := m.of(t)
-		for _, source := range s.sources[t] {
-			m.group(s.intern(factor{kind: "source", name: source})).add(t, value, weight)
-		}
-	}
-	return nil
+	return s.sourcesOf(row.lastCall)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
 )
 
 // maxStepNameRunes bounds the name of a span in a cell.
@@ -29,12 +30,12 @@ func (f *fact) setOtherFailure(s *pb.StoredSpan) {
 }
 
 // step returns what identifies a call, a tool invocation or another failed span.
-func (c *cell) step() factor {
+func (c *cell) step() changes.Key {
 	switch c.class() {
 	case toolClass:
-		return factor{kind: "tool", name: c.tool}
+		return changes.Key{Kind: "tool", Name: c.tool}
 	case otherFailureClass:
-		return factor{kind: "step", name: c.label}
+		return changes.Key{Kind: "step", Name: c.label}
 	}
-	return factor{kind: "model", name: c.model}
+	return changes.Key{Kind: "model", Name: c.model}
 }

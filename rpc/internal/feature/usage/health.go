@@ -5,6 +5,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sort"
 	"time"
@@ -18,8 +19,9 @@ import (
 )
 
 const (
-	defaultPeriod = 7 * day
-	maxPeriod     = 3660 * day
+	defaultPeriod  = 7 * day
+	maxPeriod      = 3660 * day
+	maxNewReleases = 10
 )
 
 // A comparison reads the selected traces of two adjacent periods.
@@ -28,6 +30,8 @@ type comparison struct {
 	// query is the selection, grouped by the interval of the points.
 	query             *Query
 	previous, current span
+	// releases has the start of the first point of each release that report has seen.
+	releases map[string]int64
 }
 
 // compare validates a request, and calls fn within one snapshot.
@@ -90,6 +94,7 @@ func intervalFor(length int64) string {
 func (u *Service) GetHealth(ctx context.Context, req *pb.PeriodRequest) (*pb.HealthReport, error) {
 	reply := &pb.HealthReport{}
 	return reply, u.compare(ctx, req, func(c *comparison) error {
+		c.releases = map[string]int64{}
 		current, err := c.report(c.current)
 		if err != nil {
 			return err
@@ -98,6 +103,7 @@ func (u *Service) GetHealth(ctx context.Context, req *pb.PeriodRequest) (*pb.Hea
 		if err != nil {
 			return err
 		}
+		c.markReleases(current.Points)
 		reply.Interval = c.query.period
 		reply.Total = current.Total
 		reply.Points = current.Points
@@ -107,6 +113,18 @@ func (u *Service) GetHealth(ctx context.Context, req *pb.PeriodRequest) (*pb.Hea
 		reply.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(warnings, current.Warnings, previous.Warnings))))
 		return err
 	})
+}
+
+func (c *comparison) markReleases(points []*pb.HealthPoint) {
+	byStart := map[int64][]string{}
+	for _, release := range slices.Sorted(maps.Keys(c.releases)) {
+		if start := c.releases[release]; release != "" && len(byStart[start]) < maxNewReleases {
+			byStart[start] = append(byStart[start], release)
+		}
+	}
+	for _, p := range points {
+		p.NewReleases = byStart[p.After.AsTime().UnixNano()]
+	}
 }
 
 // report returns the total, the points and the warnings of one period.
@@ -123,7 +141,12 @@ func (c *comparison) report(period span) (*pb.HealthReport, error) {
 	}
 	bounds := query.bounds()
 	sums := make([]totals, len(bounds)-1)
-	err = c.sumTraces(bounds, func(i int, t *totals) { sums[i].add(t, 1) })
+	err = c.sumTraces(bounds, func(i int, release string, t *totals) {
+		sums[i].add(t, 1)
+		if first, known := c.releases[release]; !known || bounds[i] < first {
+			c.releases[release] = bounds[i]
+		}
+	})
 	report := &pb.HealthReport{Warnings: usage.Warnings}
 	var total totals
 	for i := range sums {

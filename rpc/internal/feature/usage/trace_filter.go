@@ -52,7 +52,7 @@ func (s *traceSearch) eachOfTraces(classes []class, visit func(*entry) error) er
 			within.to = math.MaxInt64
 		}
 		err := s.eachByTime(s.ctx, []class{c}, within, func(e *entry) (bool, error) {
-			if s.traces != nil && !s.traces[e.trace] {
+			if s.traces != nil && !s.traces[e.trace] && !e.isOfWholeSession() {
 				return true, nil
 			}
 			return true, visit(e)
@@ -96,7 +96,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	}
 	if req.FailedStep != "" {
 		filters = append(filters, stepFilter{stepClasses, func(e *entry) (bool, error) {
-			return e.failure != "" && e.step().name == req.FailedStep, nil
+			return e.failure != "" && e.step().Name == req.FailedStep, nil
 		}})
 	}
 	return filters, nil

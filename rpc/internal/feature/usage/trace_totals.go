@@ -60,13 +60,13 @@ func (s *traceSearch) eachTrace(within span, visit func(*traceRow) error) error 
 
 // sumTraces passes on the totals of the selected traces, each with the index of the last bound that is not after their start.
 // It reads single traces only for the hours that a bound divides.
-func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, t *totals)) error {
+func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release string, t *totals)) error {
 	intervalOf := func(instant int64) int {
 		next, _ := slices.BinarySearch(bounds, instant+1)
 		return next - 1
 	}
 	addRow := func(row *traceRow) error {
-		add(intervalOf(row.Time), row.totals())
+		add(intervalOf(row.Time), row.release, row.totals())
 		return nil
 	}
 	all := span{bounds[0], bounds[len(bounds)-1]}
@@ -87,7 +87,7 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, t *totals
 		if intervalOf(from) != intervalOf(to-1) {
 			divided = append(divided, span{max(from, all.from), min(to, all.to)})
 		} else if s.Labels.Match(labels.environment, labels.release, labels.tagList()) {
-			add(intervalOf(from), &t)
+			add(intervalOf(from), labels.release, &t)
 		}
 		return true, err
 	})

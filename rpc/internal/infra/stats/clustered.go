@@ -43,20 +43,21 @@ type Sample struct {
 
 // Add adds a cluster, unless it is empty.
 func (s *Sample) Add(c Cluster) {
-	s.Total = s.Total.Plus(c)
-	s.count(c, 1)
+	if c.N > 0 {
+		s.Total = s.Total.Plus(c)
+		s.count(c, 1)
+	}
 }
 
 // Remove reverts the Add of a cluster.
 func (s *Sample) Remove(c Cluster) {
-	s.Total = s.Total.Minus(c)
-	s.count(c, -1)
+	if c.N > 0 {
+		s.Total = s.Total.Minus(c)
+		s.count(c, -1)
+	}
 }
 
 func (s *Sample) count(c Cluster, sign float64) {
-	if c.N == 0 {
-		return
-	}
 	s.Clusters += int(sign)
 	s.sizeSquares += sign * c.N * c.N
 	s.products += sign * c.N * c.Sum

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -28,6 +29,7 @@ type healthView struct {
 	// IsPast says that the period ends with the latest trace, because the last days have none.
 	IsPast bool
 	Charts []*trend
+	Marks  []trendMark
 	Latest []*pb.TraceSummary
 	// Changes is nil if they are loaded separately, or if there is a Problem.
 	Changes *pb.ListChangesResponse
@@ -90,7 +92,6 @@ func (c *console) healthPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	view.Charts = view.trends()
 	req := withFilters(&pb.ListTracesRequest{Limit: latestTraces}, view.Period)
 	latest, err := c.traces.ListTraces(v.ctx, req)
 	if err != nil {
@@ -101,6 +102,8 @@ func (c *console) healthPage(v *visit) error {
 		view.Changes, err = c.usage.ListChanges(v.ctx, view.Period)
 		view.Problem = problem(err)
 	}
+	view.Marks = view.marks(c)
+	view.Charts = view.trends()
 	return v.show("health", "Health", view)
 }
 
@@ -144,39 +147,65 @@ func (h *healthView) ChangesLink() string {
 	return f.To("changes")
 }
 
-// Affected returns the filters for the traces of a rise, or with a cause for those that have it.
-func (h *healthView) Affected(rise *pb.Rise, cause *pb.RiseCause) figures {
+// Affected returns the list of the traces or sessions of a finding, or with a cause of those that have it.
+func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) string {
 	f := h.Whole()
-	switch rise.Measure {
-	case "failures":
-		f = f.of(nil, "failed", "1")
-	case "low_scores":
-		f = f.of(nil, "score", rise.Condition)
+	isCanary := finding.Kind == "canary"
+	if isCanary {
+		cause = finding.Causes[0]
 	}
+	condition := cmp.Or(finding.Condition, scoreCondition(finding.Score))
+	switch {
+	case finding.Kind == "runaway":
+		f.filters["trace_id"] = finding.TraceIds
+	case finding.OfSessions && cause == nil:
+		return f.To("sessions", "score", condition)
+	case finding.Measure == "failures":
+		f = f.of(nil, "failed", "1")
+	case finding.Score != "" && !finding.OfSessions:
+		f = f.of(nil, "score", condition)
+	}
+	countsOrigins := finding.Measure == "failures" && !isCanary
 	switch {
 	case cause == nil:
-		return f
+		return f.To("traces")
+	case cause.Version != "":
+		return f.To("traces", "template", cause.Name, "template_version", cause.Version)
 	case cause.Kind == "prompt":
-		return f.of(nil, "template", cause.Name, "template_version", cause.Version)
-	case rise.Measure == "failures" && cause.Kind != "release" && cause.Kind != "source":
-		return f.of(nil, "failed_step", cause.Name)
+		return f.To("traces", "template", cause.Name)
+	case countsOrigins && slices.Contains([]string{"model", "tool", "step"}, cause.Kind):
+		return f.To("traces", "failed_step", cause.Name)
 	}
-	return f.of(nil, cause.Kind, cause.Name)
+	return f.To("traces", cause.Kind, cause.Name)
 }
 
-// Rate returns the share of the traces that are bad, or the cost of one.
-func (h *healthView) Rate(rise *pb.Rise, m *pb.TraceMeasure) string {
+// ChartOf returns the key of the chart that a finding colours, or "".
+func (h *healthView) ChartOf(finding *pb.ChangeFinding) string {
+	switch {
+	case finding.Kind == "traffic":
+		return ""
+	case finding.Score != "":
+		return scoreChart + finding.Score
+	}
+	return finding.Measure
+}
+
+// Figure returns the value of some traces in the measure of a finding, and what it is taken from.
+func (h *healthView) Figure(finding *pb.ChangeFinding, m *pb.TraceMeasure) (figure struct{ Value, Basis string }) {
 	mean := ratio(m.Value, float64(m.Traces))
-	if rise.Measure == "cost" {
-		return amount(mean) + " each"
+	figure.Basis = "mean of " + count(m.Traces)
+	switch finding.Measure {
+	case "failures", "low_scores":
+		figure.Value = rate(mean)
+		figure.Basis = count(int64(m.Value)) + " of " + count(m.Traces)
+	case "cost":
+		figure.Value = amount(mean) + " " + h.Changes.Currency
+	case "latency":
+		figure.Value = millis(mean)
+	case "tokens":
+		figure.Value = count(int64(mean))
+	default:
+		figure.Value = fmt.Sprintf("%.3g", mean)
 	}
-	return rate(mean)
-}
-
-// Counts returns the numbers behind [healthView.Rate].
-func (h *healthView) Counts(rise *pb.Rise, m *pb.TraceMeasure) string {
-	if rise.Measure == "cost" {
-		return amount(m.Value) + " " + h.Changes.Currency + " for " + count(m.Traces)
-	}
-	return count(int64(m.Value)) + " of " + count(m.Traces)
+	return figure
 }

@@ -13,22 +13,29 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-const maxScoreTrends = 7
+const (
+	maxScoreTrends = 7
+	// scoreChart precedes the name of a score in the key of its chart.
+	scoreChart = "score:"
+)
 
 // A trend is the chart of one figure. Its coordinates are shares of its size, from the top left.
 type trend struct {
 	Name, Class string
+	// Key is that of [healthView.ChartOf].
+	Key        string
+	HasFinding bool
+	Marks      []trendMark
 	// IsSum draws columns instead of a line.
 	IsSum bool
 	// value returns false for a point without one.
 	value  func(*pb.HealthPoint) (float64, bool)
 	format func(float64) string
-	// filter narrows the traces that a point opens. riseIsBad colours the change.
-	filter    []string
-	riseIsBad bool
+	// filter narrows the traces that a point opens.
+	filter []string
 
-	Total, Detail, Link           string
-	Previous, Change, ChangeClass string
+	Total, Detail, Link string
+	Previous, Change    string
 	// Ticks is empty if no point has a value.
 	Ticks              []string
 	Points             []trendPoint
@@ -47,21 +54,21 @@ func (h *healthView) trends() []*trend {
 	whole := metricNamed("calls").format
 	total, usage := h.Total, h.Total.Usage
 	all := []*trend{{
-		Name: "Traces", IsSum: true, format: whole, Detail: plural(usage.Calls, "model call"),
+		Name: "Traces", Key: "traces", IsSum: true, format: whole, Detail: plural(usage.Calls, "model call"),
 		value: func(p *pb.HealthPoint) (float64, bool) { return float64(p.Traces), p.Traces > 0 },
 	}, {
-		Name: "Failures", Class: "failed", format: rate, riseIsBad: true, filter: []string{"failed", "1"},
+		Name: "Failures", Key: "failures", Class: "series-5", format: rate, filter: []string{"failed", "1"},
 		Detail: count(total.FailedTraces) + " of " + plural(total.Traces, "trace"),
 		value:  func(p *pb.HealthPoint) (float64, bool) { return ratio(p.FailedTraces, p.Traces), p.Traces > 0 },
 	}, {
-		Name: "Latency, p95", Class: "series-2", format: millis, riseIsBad: true, Detail: "median " + millis(total.Latency.GetP50Ms()),
+		Name: "Latency, p95", Key: "latency", Class: "series-2", format: millis, Detail: "median " + millis(total.Latency.GetP50Ms()),
 		value: func(p *pb.HealthPoint) (float64, bool) { return p.Latency.GetP95Ms(), p.Latency != nil },
 	}, {
-		Name: "Cost", Class: "series-4", IsSum: true, format: amount, riseIsBad: true, Total: cost(usage),
+		Name: "Cost", Key: "cost", Class: "series-4", IsSum: true, format: amount, Total: cost(usage),
 		Detail: amount(ratio(usage.GetCost(), float64(total.Traces))) + " a trace",
 		value:  func(p *pb.HealthPoint) (float64, bool) { return p.Usage.GetCost(), p.Usage.Cost != nil },
 	}, {
-		Name: "Tokens", Class: "series-3", IsSum: true, format: whole,
+		Name: "Tokens", Key: "tokens", Class: "series-3", IsSum: true, format: whole,
 		Detail: compact(usage.PromptTokens) + " in · " + compact(usage.CompletionTokens) + " out",
 		value:  func(p *pb.HealthPoint) (float64, bool) { return float64(p.Usage.TotalTokens), p.Usage.TotalTokens > 0 },
 	}}
@@ -73,9 +80,11 @@ func (h *healthView) trends() []*trend {
 		all = append(all, scoreTrend(name, usage.Scores[name]))
 	}
 	if len(names) == 0 {
-		all = append(all, &trend{Name: "Scores", value: func(*pb.HealthPoint) (float64, bool) { return 0, false }})
+		all = append(all, &trend{Name: "Scores", Key: scoreChart, value: func(*pb.HealthPoint) (float64, bool) { return 0, false }})
 	}
 	for _, t := range all {
+		t.HasFinding = slices.ContainsFunc(h.Changes.GetFindings(), func(f *pb.ChangeFinding) bool { return h.ChartOf(f) == t.Key })
+		t.Marks = h.Marks
 		h.summarize(t)
 		h.plot(t)
 	}
@@ -87,7 +96,7 @@ func isTextScore(s *pb.ScoreSummary) bool { return s.Mean == nil && len(s.Labels
 // scoreTrend charts the mean of a score, or else the share of its most frequent label.
 func scoreTrend(name string, total *pb.ScoreSummary) *trend {
 	t := &trend{
-		Name: "Score: " + name, Class: "series-1", filter: []string{"score", scoreCondition(name)},
+		Name: "Score: " + name, Key: scoreChart + name, Class: "series-1", filter: []string{"score", scoreCondition(name)},
 		Detail: "mean of " + plural(total.Count, "score"), format: func(mean float64) string { return fmt.Sprintf("%.3g", mean) },
 		value: func(p *pb.HealthPoint) (float64, bool) {
 			s := p.Usage.Scores[name]
@@ -123,16 +132,12 @@ func (h *healthView) summarize(t *trend) {
 	if !wasKnown || t.format(now) == t.Previous {
 		return
 	}
-	arrow, class := "↓", "good"
+	t.Change = "↓"
 	if now > before {
-		arrow, class = "↑", "bad"
+		t.Change = "↑"
 	}
-	t.Change = arrow
 	if before > 0 {
 		t.Change += " " + share(math.Abs(now-before)/before)
-	}
-	if t.riseIsBad && math.Abs(now-before) >= before/10 {
-		t.ChangeClass = class
 	}
 }
 
@@ -155,6 +160,11 @@ func (t *trend) axis(points []*pb.HealthPoint) (bottom, top float64) {
 		top = roundUp(top)
 	}
 	return bottom, top
+}
+
+func (h *healthView) when(p *pb.HealthPoint) string {
+	layout := cmp.Or(map[string]string{"minute": "15:04", "hour": "Mon 15:04", "month": "Jan 2006"}[h.Interval], "Jan 2")
+	return h.v.moment(p.After, layout).Short
 }
 
 func (h *healthView) plot(t *trend) {
@@ -183,10 +193,9 @@ func (h *healthView) plot(t *trend) {
 	if t.Previous != "" {
 		t.PreviousLine = line(previous)
 	}
-	layout := cmp.Or(map[string]string{"minute": "15:04", "hour": "Mon 15:04", "month": "Jan 2006"}[h.Interval], "Jan 2")
 	every := (n + 2) / 3
 	for i, p := range h.Points {
-		when := h.v.moment(p.After, layout).Short
+		when := h.when(p)
 		value, known := t.value(p)
 		point := trendPoint{column{X: x(i) - 0.4/float64(n), Width: 0.8 / float64(n), Middle: x(i)}, y(value), 1 - y(value)}
 		if i%every == every/2 {

@@ -200,6 +200,10 @@ async function loadSection() {
   const loaded = new DOMParser().parseFromString(text, "text/html").getElementById(section.id);
   link.textContent = label;
   if (loaded) section.replaceWith(loaded);
+  const found = Array.from(document.querySelectorAll(".finding"), (finding) => finding.getAttribute("data-chart"));
+  for (const chart of document.querySelectorAll(".trend")) {
+    chart.classList.toggle("found", found.includes(chart.getAttribute("data-chart")));
+  }
 }
 
 /** @type {Record<string, () => void>} */

@@ -1,0 +1,118 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// ChangesVerdict returns the verdict of a comparison of two periods in words.
+func ChangesVerdict(reply *pb.ListChangesResponse) string {
+	switch reply.Verdict {
+	case "worse":
+		return "something got worse"
+	case "too_little_data":
+		return "too little data: a comparison needs 20 sessions in each period"
+	case "steady":
+		return "no clear rise in failures, cost or low scores, nor in latency or tokens"
+	}
+	return "no clear rise in failures, cost or low scores" // all that an older server tests
+}
+
+// Changes returns the table of rises, then the findings that it does not express, and the measures without a verdict.
+func Changes(reply *pb.ListChangesResponse) string {
+	var parts []string
+	if len(reply.Changes) > 0 {
+		parts = append(parts, risesTable(reply))
+	} else if reply.Verdict != "worse" {
+		parts = append(parts, ChangesVerdict(reply))
+	}
+	for _, f := range reply.Findings {
+		isInTable := slices.ContainsFunc(reply.Changes, func(r *pb.Rise) bool {
+			return r.Measure == f.Measure && r.Condition == f.Condition && len(r.Causes) == len(f.Causes)
+		})
+		if !isInTable || f.Kind != "rise" || f.OfSessions {
+			parts = append(parts, listUnder(Sanitize(f.Title), findingLines(f), "  ", Sanitize)...)
+		}
+	}
+	return paragraphs(append(parts, listUnder("Not tested", untestedLines(reply), "  ", Sanitize)...)...)
+}
+
+// ChangesMarkdown returns a report for a chat or a ticket. Every text that can hold a recorded name is a code span.
+func ChangesMarkdown(reply *pb.ListChangesResponse) string {
+	parts := []string{"### What changed", "**Verdict:** " + ChangesVerdict(reply) + "."}
+	add := func(heading string, lines []string) {
+		parts = append(parts, listUnder("#### "+heading+"\n", lines, "- ", codeSpan)...)
+	}
+	for _, f := range reply.Findings {
+		add(codeSpan(f.Title), findingLines(f))
+	}
+	add("Not tested", untestedLines(reply))
+	add("Warnings", reply.Warnings)
+	return paragraphs(parts...)
+}
+
+// listUnder returns one paragraph of a heading and its lines, or none without lines.
+func listUnder(heading string, lines []string, prefix string, quote func(string) string) []string {
+	if len(lines) == 0 {
+		return nil
+	}
+	all := []string{heading}
+	for _, line := range lines {
+		all = append(all, prefix+quote(line))
+	}
+	return []string{strings.Join(all, "\n")}
+}
+
+func findingLines(f *pb.ChangeFinding) []string {
+	lines := []string{f.Detail}
+	for _, cause := range f.Causes {
+		if cause.Share > 0 {
+			lines = append(lines, causeName(cause)+" accounts for "+causeShare(cause))
+		}
+	}
+	for _, id := range f.TraceIds {
+		lines = append(lines, "trace "+id)
+	}
+	return lines
+}
+
+func untestedLines(reply *pb.ListChangesResponse) (lines []string) {
+	for _, m := range reply.Untested {
+		lines = append(lines, m.Detail)
+	}
+	return lines
+}
+
+func causeName(c *pb.RiseCause) string {
+	return strings.TrimSpace(c.Kind + " " + c.Name + " " + c.Version)
+}
+
+func causeShare(c *pb.RiseCause) string {
+	share := fmt.Sprintf("%.0f%%", 100*c.Share)
+	if c.Estimated {
+		share += " (estimated)"
+	}
+	return share
+}
+
+func risesTable(reply *pb.ListChangesResponse) string {
+	var rows [][]string
+	for _, rise := range reply.Changes {
+		text := func(m *pb.TraceMeasure) string {
+			if rise.Measure == "cost" {
+				return fmt.Sprintf("%.4f %s for %d", m.Value, reply.Currency, m.Traces)
+			}
+			return fmt.Sprintf("%.0f of %d", m.Value, m.Traces)
+		}
+		name := cmp.Or(rise.Condition, rise.Measure)
+		rows = append(rows, []string{name, "all", text(rise.Previous), text(rise.Current), ""})
+		for _, cause := range rise.Causes {
+			rows = append(rows, []string{name, causeName(cause), text(cause.Previous), text(cause.Current), causeShare(cause)})
+		}
+	}
+	return Table([]string{"rise", "traces", "before", "now", "share of the rise"}, rows)
+}

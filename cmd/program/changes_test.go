@@ -1,0 +1,41 @@
+package program
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestChangesCheckFailsOnAFinding(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	var calls []string
+	for i := range 75 {
+		day := 1 + i/25
+		calls = append(calls, fmt.Sprintf(`{"session_key": "s%d", "input": "q", "output": "a", "release": %q,
+			"start_time": "2025-03-0%[3]dT12:00:00Z", "end_time": "2025-03-0%[3]dT12:00:%d1Z"}`, i, []string{"v1", "`<img> @all"}[day/3], day, day/3))
+	}
+	reply, err := http.Post("http://"+s.api+"/v1/calls:batch", "application/json", strings.NewReader(`{"calls": [`+strings.Join(calls, ",")+`]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	reply.Body.Close()
+	for _, c := range []struct {
+		day   int
+		flags string
+		code  int
+		text  string
+	}{
+		{1, "--check", exitOK, "has 0 before and 25 now"},
+		{1, "--require-evidence", exitFailed, "too little data"},
+		{2, "--require-evidence", exitOK, "no clear rise"},
+		{3, "", exitOK, "Higher latency\n  11s on average in 25 traces"},
+		{3, "--check -o json", exitFailed, `"changes": []`},
+		{3, "--check -o markdown", exitFailed, "\n- `release '<img> @all accounts for 100%`\n"},
+	} {
+		args := fmt.Sprintf("changes --after 2025-03-0%dT00:00:00Z --before 2025-03-0%dT00:00:00Z %s --address %s", c.day, c.day+1, c.flags, s.api)
+		if r := execute(t, "", strings.Fields(args)...); r.code != c.code || !strings.Contains(r.out, c.text) {
+			t.Errorf("%v: got %d:\n%s%s", c, r.code, r.out, r.err)
+		}
+	}
+}

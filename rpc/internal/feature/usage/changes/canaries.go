@@ -1,0 +1,122 @@
+package changes
+
+// This file tests each new version or source against the rest.
+
+import (
+	"math"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
+)
+
+const (
+	// A factor is new if its share of the traces has grown by newGrowth. One of several versions needs only rolloutGrowth.
+	newGrowth, rolloutGrowth = 20, 3
+	// screeningZScore is below that of any canary.
+	screeningZScore = 1.5
+)
+
+// canaries returns the new factors that are worse than their peers, unless one of the named causes explains that.
+func (m *measure) canaries(level float64, named []candidate) (findings []*pb.ChangeFinding) {
+	// Sources and versions each get half of the level, so that many new sources do not hide a version.
+	tests := map[bool]float64{}
+	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
+		if !m.isNew(f, g) {
+			return 0
+		}
+		peers, _ := m.peers(f)
+		if peers.N < minAffected {
+			return 0
+		}
+		tests[f.Kind == "source"]++
+		return indicator(m.isLarge(g.current, peers)) * zScore(g.current, peers)
+	})
+	for _, f := range ranked {
+		_, sideOf := m.peers(f.Factor)
+		rows := m.rowsFor(f.Factor)
+		c := m.compare(rows, sideOf)
+		if !c.isWorse(level/2/tests[f.Kind == "source"]) || m.isIncumbent(f.Factor, sideOf) {
+			continue
+		}
+		if m.isExplained(f.Factor, named) || adjust(rows, sideOf, strataOf(m.features())).vanishes() {
+			continue
+		}
+		named = append(named, f)
+		findings = append(findings, m.describeCanary(f.Factor, sideOf, c.p))
+	}
+	return findings
+}
+
+func (m *measure) isFirstPeriod() bool { return m.all.previous.N < minTraces }
+
+func (m *measure) isNew(f *Factor, g *periodSums) bool {
+	switch {
+	case !f.canBeCause() || min(g.current.N, m.all.current.N-g.current.N) < minAffected:
+		return false
+	case !isOneOf(f.Kind, "release", "prompt", "model", "source"):
+		return false
+	case m.isAmount() && f.Kind == "source":
+		return false
+	case m.isFirstPeriod(): // models differ in price and speed by design
+		return !m.isAmount() || f.Kind != "model"
+	}
+	growth := newGrowth * m.volumeRatio()
+	hasOtherVersions := f.Version != "" && len(f.Family.members) > 1
+	if hasOtherVersions || f.Kind == "release" {
+		growth = rolloutGrowth * m.volumeRatio()
+	}
+	return g.current.N > growth*g.previous.N && g.current.Sum > growth*g.previous.Sum
+}
+
+// peers returns what a factor is compared with: the rest of its family in this period, or else in both periods. Without a family
+// it is the rest of this period, but a prompt for another task has no peers in speed or cost, nor in the first period.
+func (m *measure) peers(f *Factor) (stats.Cluster, func(*Trace) side) {
+	own := &m.groups[f.index]
+	among := func(isPeer func(*Trace) bool) func(*Trace) side {
+		return func(t *Trace) side {
+			if t.has(f) {
+				return sideIf(t.IsCurrent, false)
+			}
+			return sideIf(false, isPeer(t))
+		}
+	}
+	if f.Family != nil {
+		others := m.groups[f.Family.index].minus(own)
+		if others.current.N >= minTraces {
+			return others.current, among(func(t *Trace) bool { return t.IsCurrent && t.has(f.Family) })
+		}
+		if both := others.current.Plus(others.previous); both.N >= minAffected {
+			return both, among(func(t *Trace) bool { return t.has(f.Family) })
+		}
+	}
+	if f.Kind == "prompt" && (m.isAmount() || m.isFirstPeriod()) {
+		return stats.Cluster{}, nil
+	}
+	return m.all.current.Minus(own.current), among(func(t *Trace) bool { return t.IsCurrent })
+}
+
+// isIncumbent reports whether, in the first period, a version is the one that its peers set out to replace: many of its sessions
+// precede theirs.
+func (m *measure) isIncumbent(f *Factor, sideOf func(*Trace) side) bool {
+	if !m.isFirstPeriod() || f.Kind == "source" {
+		return false
+	}
+	firstPeer := int64(math.MaxInt64)
+	for _, r := range m.rows {
+		if sideOf(r.Trace) == inRest {
+			firstPeer = min(firstPeer, r.Start)
+		}
+	}
+	earlier, _ := samples(m.rows, func(t *Trace) side { return sideIf(t.Start < firstPeer && t.has(f), false) }, plain)
+	return earlier.Clusters >= 2*minAffected
+}
+
+// features returns the kinds of request that differ most from the others in this period.
+func (m *measure) features() []candidate {
+	return m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
+		if g.current.N < minTraces || !m.isFeature(f, g.current) {
+			return 0
+		}
+		return math.Abs(zScore(g.current, m.all.current.Minus(g.current)))
+	})
+}

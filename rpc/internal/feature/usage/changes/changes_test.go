@@ -1,0 +1,219 @@
+package changes
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const fortnights = 300
+
+// A session has the rates and typical amounts of its traces.
+type session struct {
+	week, index                              int
+	release, prompt, version, source, tag    string
+	failure, low, quality, slowness, verbose float64
+}
+
+// A simulation draws two weeks of traces with failures, latency, cost, tokens, two scores and a score of sessions.
+type simulation struct {
+	sessions [2]int
+	// With longTails, a session has up to 200 traces, which share its mood and whose context grows.
+	longTails bool
+	edit      func(*session)
+}
+
+func (s simulation) run(t testing.TB, seed int) *pb.ListChangesResponse {
+	reply, err := s.draw(rand.New(rand.NewPCG(uint64(seed), 1))).Compare(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reply
+}
+
+func (s simulation) draw(r *rand.Rand) *Periods {
+	const week = 1 << 30
+	sources := map[int64][]string{}
+	p := &Periods{
+		Start:   week,
+		Scores:  []*Score{{Name: "helpful", Best: 1}, {Name: "quality", Best: 1}, {Name: "solved", Best: 1, OfSessions: true}},
+		Sources: func(t *Trace) ([]string, error) { return sources[t.Session], nil },
+		ID:      func(t *Trace) (string, error) { return fmt.Sprint(t.Session), nil },
+	}
+	rate := func(score int, t *Trace, value float64) {
+		p.Scores[score].Values = append(p.Scores[score].Values, ScoreValue{Trace: t, IsBad: value < 0.5, BadShare: indicator(value < 0.5), Mean: value})
+	}
+	spread := func(sigma float64) float64 { return math.Exp(sigma * r.NormFloat64()) }
+	for w, sessions := range s.sessions {
+		for i := range sessions {
+			c := session{
+				week: w, index: i, release: []string{"v1", "v2"}[w], prompt: "support", version: "1", source: strconv.Itoa(r.IntN(20) + 5*w),
+				failure: 0.03, low: 0.1, quality: 0.8, slowness: spread(0.6), verbose: spread(0.6),
+			}
+			if w == 1 && i%20 == 0 {
+				c.version = "2"
+			}
+			turns := 1
+			if s.longTails {
+				turns = int(min(200, math.Pow(1-r.Float64(), -1/1.1)))
+				c.low = 0.02 + 0.8*indicator(r.IntN(10) == 0)
+				c.failure = 0.01 + 0.7*indicator(r.IntN(30) == 0)
+				c.quality -= 0.1 * r.ExpFloat64()
+			}
+			if s.edit != nil {
+				s.edit(&c)
+			}
+			id := int64(w*week + i)
+			sources[id] = []string{c.source}
+			for turn := range turns {
+				t := &Trace{Session: id, Start: id, IsCurrent: w == 1, Failed: r.Float64() < c.failure, HasCost: true}
+				binary.BigEndian.PutUint64(t.Digest[:], r.Uint64())
+				t.Milliseconds = 1000 * c.slowness * spread(0.6)
+				t.Tokens = float64(1000+200*turn) * c.verbose * spread(0.4)
+				t.Cost = t.Tokens / 1e6 * spread(0.2)
+				t.Add(p.Factor(Key{Kind: "release", Name: c.release}))
+				t.Add(p.Factor(Key{Kind: "prompt", Name: c.prompt, Version: c.version}))
+				t.Add(p.Factor(Key{Kind: "tag", Name: c.tag}))
+				p.Traces = append(p.Traces, t)
+				rate(0, t, indicator(r.Float64() >= c.low))
+				rate(1, t, max(0, min(1, c.quality+0.1*r.NormFloat64())))
+			}
+			rate(2, p.Traces[len(p.Traces)-1], indicator(r.IntN(4) > 0))
+		}
+	}
+	return p
+}
+
+func summary(reply *pb.ListChangesResponse) string {
+	parts := []string{reply.Verdict}
+	for _, f := range reply.Findings {
+		parts = append(parts, strings.Join(strings.Fields(fmt.Sprintln(f.Kind, f.Measure, f.Score, causeNames(f.Causes))), " "))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func badCanary(c *session) {
+	if c.version == "2" {
+		c.low = 0.4
+	}
+}
+
+// In an unchanged week, a release, a prompt version and five sources are new, and harmless.
+//
+//test:norace
+func TestUnchangedWeeksRarelyRaiseAnAlarm(t *testing.T) {
+	for name, s := range map[string]simulation{
+		"independent":    {sessions: [2]int{1000, 1000}},
+		"long tails":     {sessions: [2]int{250, 250}, longTails: true},
+		"few long tails": {sessions: [2]int{40, 40}, longTails: true},
+		"the first week": {sessions: [2]int{0, 250}, longTails: true},
+	} {
+		var alarms []string
+		for seed := range fortnights {
+			if reply := s.run(t, seed); len(reply.Findings) > 0 {
+				alarms = append(alarms, fmt.Sprintf("seed %d: %s", seed, summary(reply)))
+			}
+		}
+		t.Logf("%s: %d alarms in %d weeks", name, len(alarms), fortnights)
+		if len(alarms) >= fortnights*5/100 {
+			t.Errorf("%s: want alarms in under 5%% of the weeks, got %q", name, alarms)
+		}
+	}
+}
+
+//test:norace
+func TestABadCanaryIsFound(t *testing.T) {
+	for _, earlier := range []int{1000, 0} {
+		var missed []int
+		for seed := range fortnights {
+			reply := simulation{sessions: [2]int{earlier, 1000}, edit: badCanary}.run(t, seed)
+			if !strings.Contains(summary(reply), "helpful prompt support 2") {
+				missed = append(missed, seed)
+			}
+		}
+		t.Logf("after %d sessions: missed in %d of %d weeks", earlier, len(missed), fortnights)
+		if len(missed) > fortnights/10 {
+			t.Errorf("after %d sessions: want the canary found in 90%% of the weeks, missed it for the seeds %v", earlier, missed)
+		}
+	}
+}
+
+// change edits the sessions from first to before end, in one week.
+func change(week, first, end int, edit func(*session)) func(*session) {
+	return func(c *session) {
+		if c.week == week && c.index >= first && c.index < end {
+			edit(c)
+		}
+	}
+}
+
+//test:norace
+func TestFindingsNameTheirKindAndCause(t *testing.T) {
+	usual := [2]int{400, 400}
+	// legal makes some sessions of each week those of a harder feature, whose prompt may have a new version.
+	legal := func(before, now int, newVersion string) func(*session) {
+		return func(c *session) {
+			if c.index < []int{before, now}[c.week] {
+				c.prompt = "legal"
+				c.version = []string{"1", newVersion}[c.week]
+				c.low = 0.6
+			}
+		}
+	}
+	outdated := func(c *session) {
+		c.source = "outdated"
+		c.low = 0.9
+	}
+	disliked := func(c *session) {
+		c.low = indicator(c.index < 40+120*c.week)
+		c.tag = fmt.Sprint(c.low)
+	}
+	replaced := func(c *session) {
+		c.release = "v0"
+		c.low = 0.6
+	}
+	for name, c := range map[string]struct {
+		sessions [2]int
+		edit     func(*session)
+		want     string
+	}{
+		"slower":         {usual, change(1, 0, 400, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
+		"a slow tail":    {usual, change(1, 0, 50, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
+		"a lower mean":   {usual, change(0, 0, 400, func(c *session) { c.quality = 0.95 }), "worse, rise mean_score quality release v2"},
+		"runaways":       {usual, change(1, 1, 3, func(c *session) { c.verbose = 500 }), "worse, runaway cost"},
+		"a bad source":   {usual, change(1, 0, 100, outdated), "worse, rise low_scores helpful source outdated"},
+		"a rare source":  {[2]int{3000, 3000}, change(1, 0, 30, outdated), "worse, canary low_scores helpful source outdated"},
+		"a shift":        {usual, legal(60, 240, "1"), "worse, shift low_scores helpful prompt legal 1"},
+		"a hard feature": {usual, legal(80, 80, "2"), "steady"},
+		"a tag of blame": {usual, disliked, "worse, rise low_scores helpful release v2"},
+		"an early fix":   {[2]int{0, 400}, change(1, 0, 100, replaced), "too_little_data"},
+		"few sessions":   {[2]int{15, 15}, nil, "too_little_data"},
+		"less traffic":   {[2]int{400, 40}, nil, "steady, traffic traces"},
+	} {
+		const seeds = 10
+		wrong := map[int]string{}
+		for seed := range seeds {
+			if got := summary(simulation{sessions: c.sessions, edit: c.edit}.run(t, seed)); got != c.want {
+				wrong[seed] = got
+			}
+		}
+		if len(wrong) > seeds/5 {
+			t.Errorf("%s: got, by seed, %#v, want %q", name, wrong, c.want)
+		}
+	}
+}
+
+func BenchmarkCompare(b *testing.B) {
+	p := simulation{sessions: [2]int{50_000, 50_000}, edit: badCanary}.draw(rand.New(rand.NewPCG(1, 1)))
+	for b.Loop() {
+		if _, err := p.Compare(b.Context()); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

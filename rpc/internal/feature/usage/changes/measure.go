@@ -1,0 +1,190 @@
+package changes
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/stats"
+)
+
+// The names of the measures.
+const (
+	failures  = "failures"
+	latency   = "latency"
+	cost      = "cost"
+	tokens    = "tokens"
+	lowScores = "low_scores"
+	meanScore = "mean_score"
+)
+
+// Sources are read for about this many of a period's bad traces, and as many others; or for all traces of a small period.
+const (
+	maxSourceReads = 300
+	smallPeriod    = 1000
+)
+
+// A row is a trace with its value, of which more is worse. The figures of a finding sum shown.
+type row struct {
+	*Trace
+	value, shown, weight float64
+}
+
+// periodSums are the values of some traces in each period.
+type periodSums struct{ previous, current stats.Cluster }
+
+func (p *periodSums) add(r row, value float64) {
+	if r.IsCurrent {
+		p.current.Add(value, r.weight)
+	} else {
+		p.previous.Add(value, r.weight)
+	}
+}
+
+func (p *periodSums) minus(part *periodSums) *periodSums {
+	return &periodSums{previous: p.previous.Minus(part.previous), current: p.current.Minus(part.current)}
+}
+
+// A measure is one figure of the traces. Its rows are sorted by session.
+type measure struct {
+	periods *Periods
+	name    string
+	score   *Score
+	// sample has the rows whose sources were read.
+	rows, sample []row
+	// total compares the periods. groups has the sums of each factor, by its index.
+	total  contrast
+	all    periodSums
+	groups []periodSums
+}
+
+func (m *measure) isRate() bool { return m.name == failures || m.name == lowScores }
+
+func (m *measure) isAmount() bool { return isOneOf(m.name, latency, cost, tokens) }
+
+// findings tests the measure with its part of the accepted probabilities of error.
+func (m *measure) findings(part float64) (findings []*pb.ChangeFinding, err error) {
+	m.total = m.compare(m.rows, byPeriod)
+	m.all = periodSums{previous: m.total.rest.Total, current: m.total.group.Total}
+	hasBaseline := min(m.all.previous.N, m.all.current.N) >= minTraces
+	meanRose := hasBaseline && m.total.isWorse(part*riseLevel)
+	billRose := hasBaseline && m.billRose(part*riseLevel)
+	if meanRose || billRose || !m.isAmount() {
+		if err := m.sampleSources(); err != nil {
+			return nil, err
+		}
+	}
+	m.sumGroups()
+	var causes []candidate
+	if meanRose {
+		findings, causes = m.rise()
+	} else if billRose {
+		findings = m.higherBill()
+	}
+	runaways, err := m.runaways()
+	return slices.Concat(findings, m.canaries(part*canaryLevel, causes), runaways), err
+}
+
+// sampleSources reads the sources of a weighted sample of the rows, because no index has them.
+func (m *measure) sampleSources() error {
+	if m.periods.Sources == nil || m.score.OfSessions || m.all.current.Sum == 0 {
+		return nil
+	}
+	pooled := m.all.previous.Plus(m.all.current)
+	mean := pooled.Mean()
+	for i, size := range []float64{m.all.previous.N, m.all.current.N} {
+		limit := maxSourceReads
+		if size <= smallPeriod {
+			limit = smallPeriod
+		}
+		isCurrent := i == 1
+		bad := sampleOf(m.rows, limit, func(r row) bool { return r.IsCurrent == isCurrent && r.value > mean })
+		others := sampleOf(m.rows, limit, func(r row) bool { return r.IsCurrent == isCurrent && r.value <= mean })
+		m.sample = slices.Concat(m.sample, bad, others)
+	}
+	if len(m.sample) == len(m.rows) {
+		m.sample = m.rows
+	} else {
+		slices.SortFunc(m.sample, func(a, b row) int { return BySession(a.Trace, b.Trace) })
+	}
+	for _, r := range m.sample {
+		if r.hasSources {
+			continue
+		}
+		sources, err := m.periods.Sources(r.Trace)
+		if err != nil {
+			return err
+		}
+		r.hasSources = true
+		for _, source := range sources {
+			r.Add(m.periods.Factor(Key{Kind: "source", Name: source}))
+		}
+	}
+	return nil
+}
+
+// sampleOf returns about limit of the rows that match, by their digests, weighted to stand for all.
+func sampleOf(rows []row, limit int, matches func(row) bool) []row {
+	size := 0
+	for _, r := range rows {
+		if matches(r) {
+			size++
+		}
+	}
+	bound := float64(limit) / float64(size) * (1 << 32)
+	sample := make([]row, 0, min(size, limit))
+	for _, r := range rows {
+		if float64(binary.BigEndian.Uint32(r.Digest[:])) < bound && matches(r) {
+			sample = append(sample, r)
+		}
+	}
+	for i := range sample {
+		sample[i].weight = float64(size) / float64(len(sample))
+	}
+	return sample
+}
+
+// rowsFor returns the rows of which it is known whether they have the factors.
+func (m *measure) rowsFor(factors ...*Factor) []row {
+	if slices.ContainsFunc(factors, func(f *Factor) bool { return f.Kind == "source" }) {
+		return m.sample
+	}
+	return m.rows
+}
+
+func (m *measure) sumGroups() {
+	m.groups = make([]periodSums, len(m.periods.factors))
+	sum := func(rows []row, ofSources bool) {
+		for _, r := range rows {
+			for _, f := range r.Factors {
+				if (f.Kind == "source") == ofSources {
+					m.groups[f.index].add(r, r.value)
+				}
+			}
+		}
+	}
+	sum(m.rows, false)
+	sum(m.sample, true)
+}
+
+// A candidate is a factor with its share of a rise, or with another number that ranks it.
+type candidate struct {
+	*Factor
+	share float64
+}
+
+// rank returns the factors with the highest shares of at least a minimum. Of equal ones, the rarer comes first.
+func (m *measure) rank(minimum float64, shareOf func(*Factor, *periodSums) float64) (ranked []candidate) {
+	for i := range m.groups {
+		f := m.periods.factors[i]
+		if share := shareOf(f, &m.groups[i]); share >= minimum {
+			ranked = append(ranked, candidate{Factor: f, share: roundTo(share, 1e3)})
+		}
+	}
+	slices.SortFunc(ranked, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(b.share, a.share), cmp.Compare(m.groups[a.index].current.N, m.groups[b.index].current.N),
+			cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version))
+	})
+	return ranked[:min(len(ranked), maxCandidates)]
+}
