@@ -35,7 +35,7 @@ func Changes(reply *pb.ListChangesResponse) string {
 			return r.Measure == f.Measure && r.Condition == f.Condition && len(r.Causes) == len(f.Causes)
 		})
 		if !isInTable || f.Kind != "rise" || f.OfSessions {
-			parts = append(parts, listUnder(Sanitize(f.Title), findingLines(f), "  ", Sanitize)...)
+			parts = append(parts, listUnder(Sanitize(f.Title), changeLines(f), "  ", Sanitize)...)
 		}
 	}
 	return paragraphs(append(parts, listUnder("Not tested", untestedLines(reply), "  ", Sanitize)...)...)
@@ -48,7 +48,7 @@ func ChangesMarkdown(reply *pb.ListChangesResponse) string {
 		parts = append(parts, listUnder("#### "+heading+"\n", lines, "- ", codeSpan)...)
 	}
 	for _, f := range reply.Findings {
-		add(codeSpan(f.Title), findingLines(f))
+		add(codeSpan(f.Title), changeLines(f))
 	}
 	add("Not tested", untestedLines(reply))
 	add("Warnings", reply.Warnings)
@@ -67,7 +67,7 @@ func listUnder(heading string, lines []string, prefix string, quote func(string)
 	return []string{strings.Join(all, "\n")}
 }
 
-func findingLines(f *pb.ChangeFinding) []string {
+func changeLines(f *pb.ChangeFinding) []string {
 	lines := []string{f.Detail}
 	for _, cause := range f.Causes {
 		if cause.Share > 0 {
