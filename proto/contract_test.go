@@ -106,6 +106,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".DatasetRun":                      "an experiment",
 	apiPackage + ".DatasetRunSummary":               "the scores and cost of a run",
 	apiPackage + ".DatasetRunItem":                  "the result of a test case",
+	apiPackage + ".EvidenceGap":                     "why a comparison of runs cannot decide",
 	apiPackage + ".DatasetRunPair":                  "two results of a test case",
 	apiPackage + ".Origin":                          "what a record is erased with",
 	apiPackage + ".Ownership":                       "whose a record is",

@@ -65,7 +65,8 @@ func TestDatasetsPassPluginsAndSurviveAnExport(t *testing.T) {
 	post("dataset-items", `{"dataset": "d", "id": "a", "expected_output": ["X"]}`).want(200)
 	post("dataset-items", `{"dataset": "d", "input": "forbidden"}`).want(400, "not allowed")
 	post("dataset-runs", `{"run": {"dataset": "d", "name": "r", "description": "X", "metadata": "X"},
-		"items": [{"item_id": "a", "output": "X", "error": "X", "scores": {"who": "X"}}]}`).want(200)
+		"items": [{"item_id": "a", "output": "X", "error": "X", "scores": {"who": "X"}},
+			{"item_id": "a", "repetition": 2, "output": "X"}]}`).want(200)
 	if rows := f.remains(dave); len(rows) > 0 {
 		t.Errorf("the address is in %v", rows)
 	}

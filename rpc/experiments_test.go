@@ -61,6 +61,33 @@ func TestTheTombstoneOfAnItemHasNoTextAndDoesNotOwnItsSuccessor(t *testing.T) {
 	}
 }
 
+func TestAnErasureFindsTheTracesOfAllRepetitionsAndOfReplacedOnes(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.putItemOf(erasedUser)
+	for i, repetition := range []int32{1, 2, 2} {
+		trace := traceID(byte(1 + i))
+		if err := f.tryResult(&pb.DatasetRunItem{ItemId: erasedUser, Repetition: repetition, TraceId: trace}); err != nil {
+			t.Fatal(err)
+		}
+		f.record(obj{"trace_id": trace, "input": numbered(i), "output": "a"})
+	}
+	f.record(obj{"input": numbered(3), "output": "a"})
+	f.wantErasure(3)
+}
+
+func TestARepetitionNeedsFeatureLevel5(t *testing.T) {
+	t.Parallel()
+	const run = `{"run": {"name": "r"}, "items": [{"item_id": "a", "repetition": 1}]}`
+	current, old := start(t), startOtherCluster(t, 4)
+	old.web(nil).call("POST /v1/dataset-runs", run).want(400, "feature level 5")
+	current.web(nil).call("POST /v1/dataset-runs", run).want(200)
+	chunks, _ := current.exportAs(&pb.ExportRequest{})
+	if _, err := old.importChunks(chunks...); !strings.Contains(fmt.Sprint(err), "feature level 5") {
+		t.Errorf("the import at level 4: got %v, want a refusal", err)
+	}
+}
+
 // copyPromptCall records a call of a chat prompt, and returns the item that is made from it.
 func (r *rig) copyPromptCall(stated obj) *pb.DatasetItem {
 	w := r.web(nil)

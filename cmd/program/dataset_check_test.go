@@ -34,6 +34,12 @@ func TestDatasetCompareChecksThresholds(t *testing.T) {
 		"v1 broken --max-worse 1 --max-crashed 1": {exitFailed, "failed: 12 missing"},
 		lenient:                    {exitFailed, "failed: 1 worse"},
 		lenient + " --significant": {exitOK, "0 (1 of 2 scored)"},
+
+		"v1 v1 --significant --require-evidence":      {exitOK, "+0 (-0.188 to +0.188)"},
+		"v1 v2 --max-drop 1":                          {exitOK, "warning: too little evidence"},
+		"v1 v2 --max-worse 14 --require-evidence":     {exitFailed, "could have exceeded"},
+		lenient + " --significant -o markdown":        {exitOK, "check passed, with too little evidence"},
+		lenient + " --significant --require-evidence": {exitFailed, "at least 6 items"},
 	} {
 		r := execute(t, "", strings.Fields("dataset compare support-basics "+args+" --address "+s.api)...)
 		if r.code != want.code || !strings.Contains(r.out+r.err, want.text) {

@@ -85,6 +85,18 @@ func StoredItem(item *pb.DatasetItem) string {
 	return text
 }
 
+// CollectedItems reports what a selection of calls added to a dataset.
+func CollectedItems(r *pb.AddDatasetItemsResponse, skipsDuplicates bool) string {
+	text := fmt.Sprintf("%d added, %d already in the dataset, %d skipped", r.Added, r.Existing, r.Skipped)
+	switch {
+	case r.Duplicates == 0:
+		return text
+	case skipsDuplicates:
+		return fmt.Sprintf("%s\nduplicates left out: %d", text, r.Duplicates)
+	}
+	return fmt.Sprintf("%s\nnew distinct cases: %d, duplicates: %d (--skip-duplicates leaves them out)", text, r.Added-r.Duplicates, r.Duplicates)
+}
+
 // DatasetItems lists items.
 func DatasetItems(reply *pb.ListDatasetItemsResponse) Sheet {
 	s := Sheet{heading: []string{"id", "input", "expected_output", "metadata", "source"}}
@@ -199,6 +211,12 @@ func resultsSheet(items [][]*pb.DatasetRunItem, runs ...*pb.DatasetRun) Sheet {
 // RunResults lists the results of a run.
 func RunResults(reply *pb.DatasetRunResponse) Sheet {
 	s := resultsSheet(slices.Collect(slices.Chunk(reply.Items, 1)), reply.Run)
+	if slices.ContainsFunc(reply.Items, func(result *pb.DatasetRunItem) bool { return result.Repetition > 0 }) {
+		s.heading = append(s.heading, "repetition")
+		for i, result := range reply.Items {
+			s.rows[i] = append(s.rows[i], fmt.Sprint(result.Repetition))
+		}
+	}
 	s.text = paragraphs(runsWithCoverage(reply.Run).String(), s.String())
 	return s
 }

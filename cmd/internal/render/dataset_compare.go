@@ -51,7 +51,10 @@ func verdictCounts(v *pb.DatasetVerdict) string {
 }
 
 func scoreComparisons(v *pb.DatasetVerdict, quote func(string) string) Sheet {
-	s := Sheet{heading: []string{"score", "paired items", "baseline", "candidate", "better", "worse", "p", "exceeds chance"}}
+	s := Sheet{heading: []string{
+		"score", "paired items", "baseline", "candidate", "better", "worse", "p", "exceeds chance",
+		"improvement (95% interval)", "detectable drop",
+	}}
 	for _, c := range v.Scores {
 		p, exceeds := fmt.Sprintf("%.3f", c.PValue), "no"
 		if c.PValue < 0.001 {
@@ -60,9 +63,17 @@ func scoreComparisons(v *pb.DatasetVerdict, quote func(string) string) Sheet {
 		if c.Significant {
 			exceeds = "yes"
 		}
+		improvement := fmt.Sprintf("%+.3g", c.Improvement)
+		if c.IntervalLow != nil {
+			improvement += fmt.Sprintf(" (%+.3g to %+.3g)", c.GetIntervalLow(), c.GetIntervalHigh())
+		}
+		detectable := "-"
+		if c.DetectableDrop != nil {
+			detectable = fmt.Sprintf("%.3g", *c.DetectableDrop)
+		}
 		s.rows = append(s.rows, []string{
 			quote(c.Name), fmt.Sprint(c.Items), fmt.Sprintf("%.4g", c.BaselineMean), fmt.Sprintf("%.4g", c.CandidateMean),
-			fmt.Sprint(c.Better), fmt.Sprint(c.Worse), p, exceeds,
+			fmt.Sprint(c.Better), fmt.Sprint(c.Worse), p, exceeds, improvement, detectable,
 		})
 	}
 	return s
@@ -74,6 +85,9 @@ func RunComparison(reply *pb.CompareDatasetRunsResponse) Sheet {
 	if len(reply.Verdict.GetScores()) > 0 {
 		parts = append(parts, scoreComparisons(reply.Verdict, Sanitize).String())
 	}
+	if assumption := reply.Verdict.GetAssumption(); assumption != "" {
+		parts = append(parts, Sanitize(assumption))
+	}
 	if v := reply.Verdict; v != nil {
 		parts = append(parts, verdictCounts(v)+"\n"+Sanitize(v.Summary))
 	}
@@ -82,15 +96,17 @@ func RunComparison(reply *pb.CompareDatasetRunsResponse) Sheet {
 	return s
 }
 
-// RunComparisonMarkdown reports a verdict and the items that need attention. check is the result of a check, or "".
-func RunComparisonMarkdown(reply *pb.CompareDatasetRunsResponse, check string) string {
+// RunComparisonMarkdown reports a verdict and the items that need attention. Empty notes are left out.
+func RunComparisonMarkdown(reply *pb.CompareDatasetRunsResponse, notes []string) string {
 	v := reply.Verdict
 	parts := []string{
 		fmt.Sprintf("### %s against %s: %s", codeSpan(reply.Candidate.Name), codeSpan(reply.Baseline.Name), v.Outcome),
 		verdictCounts(v) + ".",
 	}
-	if check != "" {
-		parts = append(parts, codeSpan(check))
+	for _, note := range append(slices.Clip(notes), v.Assumption) {
+		if note != "" {
+			parts = append(parts, codeSpan(note))
+		}
 	}
 	if len(v.Scores) > 0 {
 		parts = append(parts, scoreComparisons(v, markdownCell).markdown())

@@ -166,6 +166,7 @@ correction, if it has one.`,
 			filter.AddFlags(p, f, "only calls that invoked this tool")
 			f.Int32Var(&req.Calls.Limit, "limit", 0, "only this many of the newest calls, up to 1000; 0 means all")
 			f.BoolVar(&req.ExpectAnswers, "expect-answers", false, "without a correction, expect the call's own answer")
+			f.BoolVar(&req.SkipDuplicates, "skip-duplicates", false, "leave out calls with the same messages, tools and variables as another item")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if err := filter.Fill(ctx, c, req.Calls); err != nil {
@@ -184,7 +185,7 @@ correction, if it has one.`,
 			}
 			return cli.ShowReply(ctx, c, datasets(c).AddItems, req, func(r *pb.AddDatasetItemsResponse) string {
 				c.PrintWarnings(r.Warnings)
-				return fmt.Sprintf("%d added, %d already in the dataset, %d skipped", r.Added, r.Existing, r.Skipped)
+				return render.CollectedItems(r, req.SkipDuplicates)
 			})
 		},
 	})

@@ -29,9 +29,12 @@ func newDatasetCompareCommand(p *cli.Program) *cobra.Command {
 		Use: "compare DATASET BASELINE CANDIDATE", Short: "Compare two runs, and fail on a regression", Args: cobra.ExactArgs(3),
 		Long: `Count the items that got better or worse, crashed or are missing, and test whether the difference exceeds chance.
 With --check or a threshold, the exit code is 1 if any item got worse, crashed or is missing. --max-drop and
---significant check the means in place of single worse items.`,
+--significant check the means in place of single worse items. A check that could not have found a regression warns, and
+fails with --require-evidence. Repetitions are averaged per item. Directions and good labels come from "score define",
+unless a flag gives them.`,
 		Example: `  memory-graph dataset compare support v1 v2
-  memory-graph dataset compare support main pr-12 --check --max-drop 0.02 -o markdown`,
+  memory-graph dataset compare support main pr-12 --check --max-drop 0.02 -o markdown
+  memory-graph dataset compare support main pr-12 --significant --require-evidence`,
 		Formats: []render.Format{render.FormatCSV, render.FormatMarkdown},
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -49,32 +52,35 @@ With --check or a threshold, the exit code is 1 if any item got worse, crashed o
 			if err != nil {
 				return err
 			}
-			c.PrintWarnings(reply.Warnings)
-			isMarkdown := c.Out.Format == render.FormatMarkdown
-			if reply.Verdict == nil && (check.isOn() || isMarkdown) {
-				return errors.New("the server is too old to give a verdict; upgrade it")
-			}
-			var result string
-			var failure error
-			if check.isOn() {
-				result = "check passed"
-				if failures := check.failures(reply); len(failures) > 0 {
-					result = "check failed: " + strings.Join(failures, "; ")
-					failure = errors.New(result)
-				}
-			}
-			if isMarkdown {
-				return cmp.Or(c.Out.Text(render.RunComparisonMarkdown(reply, result)), failure)
-			}
-			return cmp.Or(c.Out.ShowSheet(reply, render.RunComparison(reply)), failure)
+			return showComparison(c, reply, check)
 		},
 	})
+}
+
+// showComparison prints a comparison, and returns an error if it fails the check.
+func showComparison(c *cli.Call, reply *pb.CompareDatasetRunsResponse, check *runCheck) error {
+	c.PrintWarnings(reply.Warnings)
+	isMarkdown := c.Out.Format == render.FormatMarkdown
+	if reply.Verdict == nil && (check.isOn() || isMarkdown) {
+		return errors.New("the server is too old to give a verdict; upgrade it")
+	}
+	gaps := check.missingEvidence(reply.Verdict)
+	c.PrintWarnings(gaps)
+	result, failure := check.result(reply, len(gaps) == 0)
+	if isMarkdown {
+		return cmp.Or(c.Out.Text(render.RunComparisonMarkdown(reply, append([]string{result}, gaps...))), failure)
+	}
+	if assumption := reply.Verdict.GetAssumption(); assumption != "" && c.Out.Format == render.FormatCSV {
+		c.PrintWarnings([]string{assumption})
+	}
+	return cmp.Or(c.Out.ShowSheet(reply, render.RunComparison(reply)), failure)
 }
 
 // A runCheck has the thresholds of --check.
 type runCheck struct {
 	given                            func(flag string) bool
 	requested, significant           bool
+	requiresEvidence                 bool
 	maxWorse, maxCrashed, maxMissing uint
 	// maxDrop is by the name of a score, or "" for all others.
 	maxDrop map[string]float64
@@ -83,6 +89,7 @@ type runCheck struct {
 func (k *runCheck) addFlags(f *pflag.FlagSet) {
 	k.given = f.Changed
 	f.BoolVar(&k.requested, "check", false, "exit with 1 on a regression, a crash or a missing item")
+	f.BoolVar(&k.requiresEvidence, "require-evidence", false, "also exit with 1 if the check could not have found a regression")
 	f.UintVar(&k.maxWorse, "max-worse", 0, "allow this many worse items")
 	f.UintVar(&k.maxCrashed, "max-crashed", 0, "allow this many crashed items")
 	f.UintVar(&k.maxMissing, "max-missing", 0, "allow this many missing items")
@@ -101,7 +108,68 @@ func (k *runCheck) addFlags(f *pflag.FlagSet) {
 func (k *runCheck) checksMeans() bool { return k.significant || len(k.maxDrop) > 0 }
 
 func (k *runCheck) isOn() bool {
-	return k.requested || k.checksMeans() || slices.ContainsFunc([]string{"max-worse", "max-crashed", "max-missing"}, k.given)
+	hasThreshold := k.checksMeans() || slices.ContainsFunc([]string{"max-worse", "max-crashed", "max-missing"}, k.given)
+	return k.requested || k.requiresEvidence || hasThreshold
+}
+
+func (k *runCheck) checksItems() bool { return !k.checksMeans() || k.given("max-worse") }
+
+func (k *runCheck) allowedDrop(name string) float64 {
+	if allowed, isNamed := k.maxDrop[name]; isNamed {
+		return allowed
+	}
+	return k.maxDrop[""]
+}
+
+// result returns the line of a report, or "" without a check, and an error if the check fails.
+func (k *runCheck) result(reply *pb.CompareDatasetRunsResponse, hasEvidence bool) (string, error) {
+	if !k.isOn() {
+		return "", nil
+	}
+	failures := k.failures(reply)
+	if k.requiresEvidence && !hasEvidence {
+		failures = append(failures, "too little evidence")
+	}
+	switch {
+	case len(failures) > 0:
+		err := errors.New("check failed: " + strings.Join(failures, "; "))
+		return err.Error(), err
+	case !hasEvidence:
+		return "check passed, with too little evidence; --require-evidence would fail it", nil
+	}
+	return "check passed", nil
+}
+
+// missingEvidence describes why the check, or without one the verdict, could not have found a regression.
+func (k *runCheck) missingEvidence(v *pb.DatasetVerdict) (all []string) {
+	const prefix = "too little evidence: "
+	needsSignificance := k.significant || !k.isOn()
+	for _, gap := range v.GetMissingEvidence() {
+		if gap.Kind != "few_items" || needsSignificance {
+			all = append(all, prefix+gap.Message)
+		}
+	}
+	if k.requiresEvidence && len(v.MissingEvidence) == 0 && !slices.ContainsFunc(v.Scores, hasInterval) {
+		all = append(all, prefix+"no score has an interval, which needs numbers or good labels, and a server of release 0.5.0 or later")
+	}
+	if len(all) == 0 && k.isOn() && !k.canFail(v) {
+		all = append(all, prefix+"no scores of the candidate could have exceeded these thresholds")
+	}
+	return all
+}
+
+func hasInterval(s *pb.ScoreComparison) bool { return s.IntervalLow != nil }
+
+// canFail reports whether the worst possible scores would exceed a threshold. A significant improvement is evidence in itself.
+func (k *runCheck) canFail(v *pb.DatasetVerdict) bool {
+	compared := uint(v.Worse + v.Changed + v.Better + v.Same) // #nosec G115 -- counts
+	if k.checksItems() && compared > k.maxWorse {
+		return true
+	}
+	return k.checksMeans() && slices.ContainsFunc(v.Scores, func(s *pb.ScoreComparison) bool {
+		isBetter := s.Significant && s.Improvement > 0
+		return isBetter || s.PossibleDrop == nil || *s.PossibleDrop > k.allowedDrop(s.Name)
+	})
 }
 
 // failures describes each threshold that a comparison exceeds.
@@ -119,7 +187,7 @@ func (k *runCheck) failures(reply *pb.CompareDatasetRunsResponse) (all []string)
 			all = append(all, fmt.Sprintf("%d %s, at most %d allowed (%s)", len(ids), what, allowed, named))
 		}
 	}
-	if !k.checksMeans() || k.given("max-worse") {
+	if k.checksItems() {
 		limit("worse", items["worse"], k.maxWorse)
 	}
 	limit("crashed", items["crashed"], k.maxCrashed)
@@ -136,10 +204,7 @@ func (k *runCheck) failures(reply *pb.CompareDatasetRunsResponse) (all []string)
 
 func (k *runCheck) failedMeans(scores []*pb.ScoreComparison) (all []string) {
 	for _, s := range scores {
-		allowed, isNamed := k.maxDrop[s.Name]
-		if !isNamed {
-			allowed = k.maxDrop[""]
-		}
+		allowed := k.allowedDrop(s.Name)
 		if -s.Improvement > allowed && (s.Significant || !k.significant) {
 			all = append(all, fmt.Sprintf("the mean of %s is worse by %.4g, at most %g allowed", s.Name, -s.Improvement, allowed))
 		}

@@ -161,6 +161,25 @@ def test_an_experiment_keeps_every_result(graph: Client, url: str, model: str, k
         graph.run_experiment("absent", "v1", task)
 
 
+@pytest.mark.parametrize("blocking", [True, False])
+def test_repetitions_are_numbered_and_averaged(graph: Client, url: str, key: str, blocking: bool) -> None:
+    graph.put_dataset(key)
+    graph.put_dataset_item(key, ["question"])
+    scores = [1, 0, 0, 0]
+    arguments: Any = (key, "a", lambda item: item["input"].pop(), {"ok": lambda *_: scores.pop()})
+
+    async def main() -> RunPage:
+        async with AsyncClient(url) as client:
+            return await client.run_experiment(*arguments, repetitions=4)
+
+    with pytest.raises(ValueError, match="repetitions"):
+        graph.run_experiment(*arguments, repetitions=0)
+    page = graph.run_experiment(*arguments, repetitions=4) if blocking else asyncio.run(main())
+    assert {r["repetition"]: r["output"] for r in page["items"]} == dict.fromkeys([1, 2, 3, 4], "question")
+    (pair,) = graph.compare_runs(key, "a", "a")["pairs"]
+    assert pair["candidate"]["scores"] == {"ok": 0.25}
+
+
 def test_an_item_can_be_compiled_again_in_an_experiment(graph: Client, model: str, key: str) -> None:
     llm = memory_graph.wrap(openai.OpenAI(base_url=model + "/v1", api_key="mock"), graph, environment="production")
     graph.create_prompt(key, [*CHAT, {"role": "user", "content": "{{context}} {{question}}"}], labels="production")

@@ -20,34 +20,47 @@ export interface Experiment<Output> {
   evaluators?: Record<string, (output: Output, item: Item) => Score | Promise<Score>>;
   /** The default is 4. */
   concurrency?: number;
+  /** How often each item runs, 1 (the default) to 1,000. A comparison averages its scores. */
+  repetitions?: number;
   description?: string;
   metadata?: unknown;
 }
 
 const maxErrorChars = 1000;
 const maxScore = 1e12;
+const maxRepetitions = 1000;
 
 /** Stores a new run, and returns it with its summary and the first page of results. An exception becomes the error of its item. */
 export async function runExperiment<Output>(client: Client, experiment: Experiment<Output>): Promise<Schemas["DatasetRunResponse"]> {
-  const { dataset, name, description, metadata, concurrency = 4 } = experiment;
+  const { dataset, name, description, metadata, concurrency = 4, repetitions = 1 } = experiment;
   if (!dataset || !(concurrency >= 1)) throw new TypeError("an experiment needs a dataset, and a concurrency of at least 1");
+  if (!Number.isInteger(repetitions) || repetitions < 1 || repetitions > maxRepetitions) {
+    throw new TypeError(`repetitions must be a whole number from 1 to ${String(maxRepetitions)}`);
+  }
   const items = await readItems(client, dataset);
   const read = () => client.get("/v1/dataset-runs/{run}", { path: { run: name }, query: { dataset } });
   if (await read().catch((error: unknown) => expect(error, "NOT_FOUND"))) {
     throw new MemoryGraphError("ALREADY_EXISTS", `the dataset ${dataset} has a run ${name}: choose another name`);
   }
   await client.post("/v1/dataset-runs", { body: { run: { dataset, name, description, metadata } } });
-  items.reverse();
+  const remaining = executions(items, repetitions);
   const work = async () => {
-    for (let item = items.pop(); item; item = items.pop()) await store(client, { dataset, name }, await runItem(experiment, item));
+    // A failure closes the generator, so the other workers start no further item.
+    for (const { item, repetition } of remaining) {
+      const result = await runItem(experiment, item);
+      await store(client, { dataset, name }, { ...result, repetition });
+    }
   };
-  try {
-    await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, work));
-  } finally {
-    items.length = 0; // after a failure, the other workers start no further item
-  }
+  await Promise.all(Array.from({ length: Math.min(concurrency, items.length * repetitions) }, work));
   if (!(await flush())) console.warn("llm-memory-graph: the summary of the experiment lacks the cost of calls that are still queued");
   return read();
+}
+
+/** Yields a copy of each item for each repetition. A single execution has no number, which older servers would refuse. */
+function* executions(items: Item[], repetitions: number): Generator<{ item: Item; repetition?: number }> {
+  for (let repetition = 1; repetition <= repetitions; repetition++) {
+    for (const item of items) yield repetitions > 1 ? { item: structuredClone(item), repetition } : { item };
+  }
 }
 
 /** Throws an error again unless it has one of the statuses. */

@@ -91,6 +91,15 @@ test("an experiment keeps every result", async (t) => {
   await assert.rejects(runExperiment(graph, experiment), { status: "ALREADY_EXISTS" });
 });
 
+test("each repetition has a number and its own copy of the item", async () => {
+  await graph.post("/v1/datasets", { body: { name: "noisy" } });
+  await graph.post("/v1/dataset-items", { body: { dataset: "noisy", input: ["q"] } });
+  const experiment = { dataset: "noisy", name: "a", task: (item) => item.input.pop() };
+  await assert.rejects(runExperiment(graph, { ...experiment, repetitions: 1.5 }), /repetitions/);
+  const { items } = await runExperiment(graph, { ...experiment, repetitions: 3 });
+  assert.deepEqual(items.map((result) => result.output + result.repetition).sort(), ["q1", "q2", "q3"]);
+});
+
 test("an item can be compiled again in an experiment", async () => {
   await graph.createPrompt({ name: "rag", messages: [{ role: "user", content: "{{context}} {{question}}" }], labels });
   const prompt = await graph.getPrompt("rag");

@@ -47,6 +47,9 @@ const MemoryHistoryLevel = 4
 // ItemLevel is the feature level of a dataset item's variables, and of its mark as inferred.
 const ItemLevel = 4
 
+// RepetitionLevel is the feature level of the repetition of a result.
+const RepetitionLevel = 5
+
 // RolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
 const RolloverLevel = 4
 
@@ -93,7 +96,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	switch level {
 	case FoldedLevel:
 		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
-			"or a record that the daily totals count already,")
+			"the repetition of a result, or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
 			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
@@ -118,6 +121,8 @@ func levelOf(n *pb.Node) uint32 {
 		return ArrivalLevel
 	case r.GetSpan().GetStatedUsage() != nil:
 		return BalanceLevel
+	case r.GetDatasetRunItem().GetRepetition() != 0:
+		return RepetitionLevel
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
 	case r.GetOwnership() != nil:

@@ -40,14 +40,18 @@ func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) 
 	total := &pb.AddDatasetItemsResponse{Warnings: warnings}
 	var planned *pb.AddDatasetItemsResponse
 	var next int
+	var cases caseSet
 	return write(ctx, s, nil, change[*pb.AddDatasetItemsResponse]{
 		lock: req.Dataset,
 		plan: func(p *planner) {
 			planned = proto.CloneOf(total)
 			planned.DatasetId = p.dataset(req.Dataset).GetId()
+			if cases == nil {
+				cases = p.cases(req, len(ids))
+			}
 			seen := map[string]bool{}
 			for next = 0; next < min(len(ids), planSteps) && p.err == nil && !p.full(); next++ {
-				p.addCall(req, ids[next], seen, planned)
+				p.addCall(req, ids[next], seen, cases, planned)
 			}
 			p.plan.Final = next == len(ids)
 			p.plan.Atomic = len(p.plan.Steps) > 0
@@ -103,14 +107,16 @@ func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsReques
 
 // addCall plans the item of one call, and counts it in the reply. seen has the items of this plan. A call that cannot be
 // copied leaves the plan as it was.
-func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[string]bool, reply *pb.AddDatasetItemsResponse) {
+func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[string]bool, cases caseSet, reply *pb.AddDatasetItemsResponse) {
 	before := *p.plan
 	response := p.selectedCall(req, id)
 	itemID := copiedItemID(reply.DatasetId, response.GetId())
 	old := p.node(stored.ItemNodeID(itemID), stored.ItemType).Node
+	isDuplicate := false
 	if p.err == nil && !seen[itemID] && itemOf(old).ExpectedOutput == "" {
 		expected := p.expectedOutput(response, req.ExpectAnswers)
-		p.putItem(&pb.DatasetItem{Dataset: req.Dataset, Id: itemID, SourceResponseId: response.Id, ExpectedOutput: expected})
+		item := p.putItem(&pb.DatasetItem{Dataset: req.Dataset, Id: itemID, SourceResponseId: response.Id, ExpectedOutput: expected})
+		isDuplicate = p.err == nil && !item.Archived && cases.add(item)
 	}
 	var refusal *graph.Error
 	switch {
@@ -127,7 +133,13 @@ func (p *planner) addCall(req *pb.AddDatasetItemsRequest, id string, seen map[st
 	case old != nil || seen[itemID]:
 		reply.Existing++
 		seen[itemID] = true
+	case isDuplicate && req.SkipDuplicates:
+		reply.Duplicates++
+		*p.plan = before
 	default:
+		if isDuplicate {
+			reply.Duplicates++
+		}
 		reply.Added++
 		seen[itemID] = true
 	}

@@ -8,12 +8,24 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// A pair has the positions of two results of one item. Either may be 0.
+// A comparedItem has the results of one item in both runs, newest first.
+type comparedItem struct {
+	id                  string
+	baseline, candidate []*outcome
+	// numbered is set if any result has the number of its repetition.
+	numbered bool
+	// before and after are the means of the two runs. One may be nil, and both are until the item is loaded.
+	before, after *outcome
+}
+
+// A pair has all results of an item with numbered repetitions, or else one from each run. Either side may be empty.
 type pair struct {
-	baseline, candidate graph.Position
+	item                *comparedItem
+	baseline, candidate []*outcome
 	change              pairChange
 	reason              string
 }
@@ -30,7 +42,8 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 	}
 	return read(ctx, s, func(r *reader) *pb.CompareDatasetRunsResponse {
 		isFirst := req.PageToken == ""
-		r.outcomes = map[string]*pb.DatasetRunItem{}
+		r.outcomes = map[string]*outcome{}
+		c.definition = r.scoreDefinition
 		reply := &pb.CompareDatasetRunsResponse{
 			Baseline:  r.showRun(r.run(req.Dataset, req.Baseline), !isFirst),
 			Candidate: r.showRun(r.run(req.Dataset, req.Candidate), !isFirst),
@@ -38,7 +51,7 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		classifiesAll := isFirst || req.WorseFirst
 		byKey := map[graph.Position]*pair{}
 		for _, p := range r.pairs(reply.Baseline.Id, reply.Candidate.Id) {
-			key := cmp.Or(p.baseline, p.candidate)
+			key := p.position()
 			if classifiesAll {
 				r.classify(c, p)
 			}
@@ -58,66 +71,105 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 			if !classifiesAll {
 				r.classify(c, p)
 			}
-			return &pb.DatasetRunPair{
-				Baseline: r.resultAt(p.baseline, r.showResult), Candidate: r.resultAt(p.candidate, r.showResult),
-				Change: p.change.String(), Reason: p.reason,
-			}
+			return r.showPair(c, p)
 		})
 		reply.Warnings = r.warnings
 		return reply
 	})
 }
 
-// pairs matches the results of two runs. Several results of one item are paired from the newest on.
+// scoreDefinition returns an empty definition if a score has none.
+func (r *reader) scoreDefinition(name string) *pb.ScoreDefinition {
+	definition, err := recorded.ScoreDefinition(r.Graph, name)
+	r.ok(err)
+	return cmp.Or(definition, &pb.ScoreDefinition{})
+}
+
+// pairs matches the results of two runs, in the order of their items' ids. The outcomes have only their positions.
 func (r *reader) pairs(baselineID, candidateID string) (all []*pair) {
-	waiting := map[string][]*pair{}
+	items := map[string]*comparedItem{}
+	itemAt := func(at graph.Position) *comparedItem {
+		result := resultOf(r.at(at))
+		it := cmp.Or(items[result.ItemId], &comparedItem{id: result.ItemId})
+		it.numbered = it.numbered || result.Repetition > 0
+		items[it.id] = it
+		return it
+	}
 	for _, at := range r.positions(results.of(baselineID)) {
-		item := resultOf(r.at(at)).ItemId
-		p := &pair{baseline: at}
-		waiting[item] = append(waiting[item], p)
-		all = append(all, p)
+		it := itemAt(at)
+		it.baseline = append(it.baseline, &outcome{at: at})
 	}
 	for _, at := range r.positions(results.of(candidateID)) {
-		item := resultOf(r.at(at)).ItemId
-		if len(waiting[item]) == 0 {
-			all = append(all, &pair{candidate: at})
-			continue
-		}
-		waiting[item][0].candidate = at
-		waiting[item] = waiting[item][1:]
+		it := itemAt(at)
+		it.candidate = append(it.candidate, &outcome{at: at})
+	}
+	for _, id := range slices.Sorted(maps.Keys(items)) {
+		all = append(all, items[id].pairs()...)
 	}
 	return all
 }
 
-func (r *reader) resultAt(at graph.Position, show func(*pb.Node) *pb.DatasetRunItem) *pb.DatasetRunItem {
-	if at == 0 {
-		return nil
+func (it *comparedItem) pairs() (all []*pair) {
+	if it.numbered {
+		return []*pair{{item: it, baseline: it.baseline, candidate: it.candidate}}
 	}
-	return show(r.at(at))
+	nth := func(side []*outcome, i int) []*outcome { return side[min(i, len(side)):min(i+1, len(side))] }
+	for i := range max(len(it.baseline), len(it.candidate)) {
+		all = append(all, &pair{item: it, baseline: nth(it.baseline, i), candidate: nth(it.candidate, i)})
+	}
+	return all
 }
 
-// classify sets and counts the change of a pair.
-func (r *reader) classify(c *comparison, p *pair) {
-	outcome := func(n *pb.Node) *pb.DatasetRunItem {
-		if known := r.outcomes[n.GetId()]; known != nil {
-			return known
-		}
-		return r.task(n).outcome()
+// position returns that of the oldest result in the baseline, or else in the candidate.
+func (p *pair) position() graph.Position {
+	all := slices.Concat(p.candidate, p.baseline)
+	return all[len(all)-1].at
+}
+
+// load reads the outcomes of an item once, and adds its means to a comparison.
+func (r *reader) load(c *comparison, it *comparedItem) {
+	if it.before != nil || it.after != nil {
+		return
 	}
-	baseline := r.resultAt(p.baseline, outcome)
-	p.change, p.reason = c.classify(baseline, r.resultAt(p.candidate, outcome))
-	if p.candidate == 0 && itemOf(r.node(stored.ItemNodeID(baseline.ItemId), stored.ItemType).Node).Archived {
+	for _, o := range slices.Concat(it.baseline, it.candidate) {
+		n := r.at(o.at)
+		found := r.outcomes[n.GetId()]
+		if found == nil {
+			found = r.task(n).outcome()
+		}
+		o.crashed = found.crashed
+		o.scores = c.ratings(found)
+	}
+	it.before = c.average(it.baseline)
+	it.after = c.average(it.candidate)
+	c.add(cmp.Or(it.before, &outcome{}), it.after)
+}
+
+// classify sets and counts the change of a pair. Its own results decide what crashed or is missing, and the item's means the rest.
+func (r *reader) classify(c *comparison, p *pair) {
+	r.load(c, p.item)
+	p.change, p.reason = c.classify(c.average(p.baseline), c.average(p.candidate))
+	switch {
+	case slices.ContainsFunc(p.candidate, (*outcome).hasCrashed):
+		p.change = crashed
+		p.reason = ""
+	case len(p.candidate) == 0 && itemOf(r.node(stored.ItemNodeID(p.item.id), stored.ItemType).Node).Archived:
 		p.change = unpaired
 		p.reason = "archived item"
+	case p.change != missing && p.change != unpaired:
+		p.change, p.reason = c.classify(p.item.before, p.item.after)
 	}
 	c.counts[p.change]++
 }
 
-// outcome returns what a comparison needs of a task. Texts and corrections are no ratings, and are left out.
-func (t *task) outcome() *pb.DatasetRunItem {
-	scores := maps.Clone(t.Scores)
-	for _, name := range t.textScores {
-		delete(scores, name)
+func (r *reader) showPair(c *comparison, p *pair) *pb.DatasetRunPair {
+	showsChange := func(baseline, candidate *outcome) bool {
+		change, _ := c.classify(baseline, candidate)
+		return change == p.change
 	}
-	return &pb.DatasetRunItem{ItemId: t.ItemId, Error: t.Error, Scores: scores}
+	return &pb.DatasetRunPair{
+		Baseline:  r.showExample(c, p.baseline, func(o *outcome) bool { return showsChange(o, p.item.after) }),
+		Candidate: r.showExample(c, p.candidate, func(o *outcome) bool { return showsChange(p.item.before, o) }),
+		Change:    p.change.String(), Reason: p.reason,
+	}
 }

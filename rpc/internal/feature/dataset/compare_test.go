@@ -2,35 +2,14 @@ package dataset
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
-
-func TestPValues(t *testing.T) {
-	signs := func(up, down int) []float64 {
-		return append(slices.Repeat([]float64{1}, up), slices.Repeat([]float64{-1}, down)...)
-	}
-	for _, c := range []struct {
-		differences  []float64
-		want, within float64
-	}{
-		{[]float64{0, 0}, 1, 0},
-		{signs(3, 3), 1, 0},
-		{signs(5, 0), 2.0 / 32, 0},
-		{append(signs(1, 9), 0), 22.0 / 1024, 0},
-		{[]float64{0.1, 0.2, -0.3, 1.7}, 10.0 / 16, 0}, // a tie that binary fractions miss
-		{signs(530, 470), 0.0620, 1e-3},                // the binomial tail, beyond maxExactSteps
-	} {
-		if got := pValue(c.differences); math.Abs(got-c.want) > c.within {
-			t.Errorf("%.1v: got %v, want %v", c.differences, got, c.want)
-		}
-	}
-}
 
 // putResults stores a run with the fields of a result for each of the items 0, 1 and so on. "-" leaves one out.
 func (f *fixture) putResults(run string, fields ...string) {
@@ -88,6 +67,104 @@ func TestOnlyEnoughItemsExceedChance(t *testing.T) {
 	f.putResults("a", `"scores": {"other": 0}`)
 	f.putResults("b", `"scores": {"other": 1}`)
 	f.want("inconclusive", verdict(6, "").Outcome)
+}
+
+// putRepetitions stores numbered results of the item 0, one at a time.
+func (f *fixture) putRepetitions(run string, fields ...string) {
+	for i, result := range fields {
+		f.putResults(run, fmt.Sprintf(`"repetition": %d, %s`, i+1, result))
+	}
+}
+
+func TestRepetitionsAreAveragedPerItem(t *testing.T) {
+	f := start(t)
+	f.putRepetitions("a", scored(0), scored(1), scored(1), scored(0))
+	for want, candidate := range map[string][]string{
+		"same 0.5":   {scored(1), scored(0)},
+		"worse 0.25": {scored(0), scored(0.5)},
+		"crashed 1":  {`"error": "e"`, scored(1)},
+	} {
+		f.putRepetitions(want, candidate...)
+		reply := do(f, f.CompareRuns, `{"dataset": "d", "baseline": "a", "candidate": %q}`, want)
+		p := reply.Pairs[0]
+		f.want(want, p.Change, p.Candidate.Scores["s"].AsInterface())
+		f.want("1 0.5 4 2", len(reply.Pairs), reply.Verdict.Scores[0].BaselineMean, p.Baseline.AveragedRepetitions, p.Candidate.AveragedRepetitions)
+		if p.Change != "same" {
+			f.want("1", p.Candidate.Repetition)
+		}
+	}
+}
+
+func TestResultsWithoutNumbersAreComparedByTheirMeans(t *testing.T) {
+	f := start(t)
+	for i := range 2 {
+		f.putResults("a", fmt.Sprintf(`"trace_id": "a%d", %s`, i, scored(i)))
+		f.putResults("b", fmt.Sprintf(`"trace_id": "b%d", %s`, i, scored(1-i)))
+	}
+	reply := do(f, f.CompareRuns, `{%s}`, bothRuns)
+	f.want("2 2 same", len(reply.Pairs), reply.Verdict.Same, reply.Verdict.Outcome)
+}
+
+func TestARepetitionIsListedAndReplacedByItsNumber(t *testing.T) {
+	f := start(t)
+	f.putRepetitions("a", `"trace_id": "old", "span_id": "s", "error": "e"`, `"trace_id": "kept"`)
+	f.putRepetitions("a", `"trace_id": "new"`, scored(1))
+	var listed []any
+	for _, result := range do(f, f.GetRun, `{"dataset": "d", "run": "a", "brief": true}`).Items {
+		listed = append(listed, result.Repetition, result.TraceId+result.SpanId+result.Error)
+	}
+	f.want("1 new 2 kept", listed...)
+	for _, number := range []int{-1, maxRepetition + 1} {
+		_, err := try(f, f.PutRun, `{"run": {"name": "r"}, "items": [{"item_id": "0", "repetition": %d}]}`, number)
+		f.g.WantRefusal(err, graph.Invalid, "")
+	}
+}
+
+func TestAVerdictNamesMissingEvidence(t *testing.T) {
+	f := start(t)
+	results := func(right int, others string) []string {
+		return append(slices.Repeat([]string{scored(1)}, right), slices.Repeat([]string{others}, 8-right)...)
+	}
+	f.putResults("b", results(0, scored(0))...)
+	for i, c := range []struct {
+		baseline []string
+		want     string
+	}{
+		{results(0, `"error": "e"`), "[unpaired]"},
+		{results(3, `"output": 1`), "[unpaired]"},
+		{results(0, scored(0)), "[worst_baseline]"},
+		{results(5, scored(0)), "[few_items]"},
+		{results(6, scored(0)), "[]"},
+	} {
+		f.putResults(fmt.Sprint(i), c.baseline...)
+		var kinds []string
+		for _, gap := range do(f, f.CompareRuns, `{"dataset": "d", "baseline": "%d", "candidate": "b"}`, i).Verdict.MissingEvidence {
+			kinds = append(kinds, gap.Kind)
+		}
+		f.want(c.want, kinds)
+	}
+}
+
+func TestAComparisonReadsDefinitions(t *testing.T) {
+	const labels = `"labels": [{"label": "x", "good": true}, {"label": "y"}]`
+	for _, c := range []struct {
+		was, is                   any
+		definition, options, want string
+	}{
+		{0, 1, `"min": 0`, "", "better true"},
+		{0, 1, `"direction": "lower"`, "", "worse false"},
+		{0, 1, `"direction": "higher"`, `, "lower_is_better": ["s"]`, "worse false"},
+		{"x", "y", labels, "", "worse false"},
+		{"x", "y", labels + `, "direction": "lower"`, "", "worse false"},
+		{"x", "y", labels, `, "good_labels": ["s=y"]`, "better false"},
+	} {
+		f := start(t)
+		do(f, (&score.Service{Graph: f.g}).SetDefinition, `{"name": "s", %s}`, c.definition)
+		f.putResults("a", scored(c.was))
+		f.putResults("b", scored(c.is))
+		reply := do(f, f.CompareRuns, `{%s %s}`, bothRuns, c.options)
+		f.want(c.want, reply.Pairs[0].Change, reply.Verdict.Assumption != "")
+	}
 }
 
 func TestATextGivesOnlyTheVariablesThatItDetermines(t *testing.T) {

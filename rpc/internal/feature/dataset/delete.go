@@ -70,10 +70,12 @@ func hasSubjects(item *pb.Node) bool {
 	return o.GetTraceId() != "" || len(o.GetSessionIds())+len(o.GetMetadata())+len(item.GetRecording().GetSubjectDigests()) > 0
 }
 
-// keepReplacedCalls leaves a tombstone of a stored result if the sent one removes any of its call ids.
+// keepReplacedCalls leaves a tombstone of a stored result if the sent one removes its trace or any of its call ids.
 func (d *deletion) keepReplacedCalls(id string, sent *pb.DatasetRunItem) {
 	isRemoved := func(call string) bool { return !slices.Contains(sent.CallIds, call) }
-	if replacesResult(sent) && slices.ContainsFunc(graph.OriginOf(d.node(id, stored.RunItemType).Node).GetCallIds(), isRemoved) {
+	old := graph.OriginOf(d.node(id, stored.RunItemType).Node)
+	removesCalls := removesTrace(sent, old) || slices.ContainsFunc(old.GetCallIds(), isRemoved)
+	if replacesResult(sent, old) && removesCalls {
 		d.saveResultTombstone(id)
 	}
 }

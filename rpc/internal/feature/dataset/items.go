@@ -86,7 +86,8 @@ func (s *Service) PutItem(ctx context.Context, req *pb.DatasetItem) (*pb.Dataset
 	})
 }
 
-func (p *planner) putItem(req *pb.DatasetItem) {
+// putItem returns the item as it will be stored.
+func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	values := cmp.Or(proto.CloneOf(req.Json), &pb.DatasetItemJson{
 		Input: p.textOf(req.Input), ExpectedOutput: p.textOf(req.ExpectedOutput), Metadata: p.textOf(req.Metadata),
 		Variables: p.textOf(req.Variables),
@@ -131,6 +132,7 @@ func (p *planner) putItem(req *pb.DatasetItem) {
 		p.add(txn.Create(version), version)
 	}
 	p.plan.ResultID = n.Id
+	return it
 }
 
 // source returns the call that a put names. It is nil if the item has that source already, which may be gone by now.

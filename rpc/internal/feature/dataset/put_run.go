@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"math"
+	"strconv"
 
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -19,13 +20,17 @@ import (
 
 // Limits of a put, and of one result.
 const (
-	maxResults = 1000
-	maxCalls   = 64
-	maxScores  = 64
-	maxNumber  = 1e12
+	maxResults    = 1000
+	maxCalls      = 64
+	maxScores     = 64
+	maxNumber     = 1e12
+	maxRepetition = 1000
 )
 
 func resultID(runID string, sent *pb.DatasetRunItem) string {
+	if sent.Repetition > 0 {
+		return stored.DerivedID("dataset repetition", runID, sent.ItemId, strconv.Itoa(int(sent.Repetition)))
+	}
 	return stored.DerivedID("dataset result", runID, sent.ItemId, sent.TraceId)
 }
 
@@ -46,6 +51,8 @@ func checkResult(path string, sent *pb.DatasetRunItem) error {
 		return graph.Invalidf(path+"call_ids", "has %d entries, at most %d", len(sent.CallIds), maxCalls)
 	case len(sent.Scores) > maxScores:
 		return graph.Invalidf(path+"scores", "has %d entries, at most %d", len(sent.Scores), maxScores)
+	case sent.Repetition < 0 || sent.Repetition > maxRepetition:
+		return graph.Invalidf(path+"repetition", "must be 1 to %d, or 0 for none", maxRepetition)
 	case !(sent.GetLatencyMs() >= 0 && sent.GetLatencyMs() <= maxNumber):
 		return graph.Invalidf(path+"latency_ms", "must be 0 to %g", maxNumber)
 	}
@@ -147,7 +154,15 @@ func (p *planner) saveRun(sent *pb.DatasetRun, dataset string) *pb.StoredDataset
 }
 
 // replacesResult reports whether a result is that of a new execution of its task.
-func replacesResult(sent *pb.DatasetRunItem) bool { return sent.Output != nil || sent.Error != "" }
+func replacesResult(sent *pb.DatasetRunItem, old *pb.Origin) bool {
+	hasOtherTrace := sent.TraceId != "" && removesTrace(sent, old)
+	return sent.Output != nil || sent.Error != "" || hasOtherTrace
+}
+
+// removesTrace reports whether a result lacks the stored trace. Only a numbered repetition can.
+func removesTrace(sent *pb.DatasetRunItem, old *pb.Origin) bool {
+	return old.GetTraceId() != "" && old.GetTraceId() != sent.TraceId
+}
 
 func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, fromSpans bool) {
 	old, n := p.edit(resultID(run.Id, sent), stored.RunItemType)
@@ -155,6 +170,10 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	n.Recording.Kind = &pb.Recording_DatasetRunItem{DatasetRunItem: result}
 	result.RunId, result.ItemId, result.SpanId = run.Id, sent.ItemId, cmp.Or(sent.SpanId, result.SpanId)
 	result.LatencyMs, result.ItemAsOf = cmp.Or(sent.LatencyMs, result.LatencyMs), cmp.Or(sent.ItemAsOf, result.ItemAsOf)
+	if sent.Repetition > 0 {
+		p.ok(p.txn.RequireLevel(txn.RepetitionLevel, "storing the repetition of a result"))
+		result.Repetition = sent.Repetition
+	}
 	addOnce(&originOf(n).SourceIds, stored.RunNodeID(run.Id))
 	switch item := p.node(stored.ItemNodeID(sent.ItemId), stored.ItemType); {
 	case run.DatasetId == "":
@@ -163,7 +182,11 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 	case !fromSpans:
 		p.ok(stored.NotFound("dataset item", "Item of dataset "+p.datasetName(run.DatasetId), sent.ItemId))
 	}
-	if replacesResult(sent) {
+	if replacesResult(sent, originOf(n)) {
+		if removesTrace(sent, originOf(n)) {
+			originOf(n).TraceId = ""
+			result.SpanId = sent.SpanId
+		}
 		result.Output, result.Error, result.Scores, originOf(n).CallIds = "", "", "", nil
 		result.LatencyMs, result.ItemAsOf = sent.LatencyMs, sent.ItemAsOf
 		if old != nil && sent.ItemAsOf == nil {

@@ -47,7 +47,7 @@ type reader struct {
 	pricer *usage.Pricer
 	budget *txn.PageBudget
 	// outcomes, if not nil, collects the outcomes of the summarized results by node id.
-	outcomes map[string]*pb.DatasetRunItem
+	outcomes map[string]*outcome
 	// warnings are about the results that were shown.
 	warnings []string
 }

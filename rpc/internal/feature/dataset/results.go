@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -25,7 +26,7 @@ func storedResult(n *pb.Node) *pb.DatasetRunItem {
 	shown := &pb.DatasetRunItem{
 		Id: n.GetId(), ItemId: result.ItemId, Output: valueOf(result.Output), Error: result.Error, CreatedAt: n.GetCreatedAt(),
 		TraceId: origin.GetTraceId(), SpanId: result.SpanId, CallIds: origin.GetCallIds(), LatencyMs: result.LatencyMs,
-		ItemAsOf: result.ItemAsOf, Scores: map[string]*structpb.Value{},
+		ItemAsOf: result.ItemAsOf, Repetition: result.Repetition, Scores: map[string]*structpb.Value{},
 	}
 	maps.Copy(shown.Scores, valueOf(result.Scores).GetStructValue().GetFields())
 	return shown
@@ -53,13 +54,15 @@ type task struct {
 	unpriced int32
 	// textScores names the scores whose values are free text.
 	textScores []string
+	// labels has the labels of the categorical scores, whose values may be numbers.
+	labels map[string]string
 }
 
 func (t *task) covers(spanID string) bool { return t.SpanId == "" || t.spans[spanID] }
 
 // task completes a result with its cost, latency and scores.
 func (r *reader) task(n *pb.Node) *task {
-	t := &task{DatasetRunItem: storedResult(n), spans: map[string]bool{}, calls: map[string]*pb.Node{}}
+	t := &task{DatasetRunItem: storedResult(n), spans: map[string]bool{}, calls: map[string]*pb.Node{}, labels: map[string]string{}}
 	if t.TraceId != "" {
 		r.addTrace(t)
 	}
@@ -141,6 +144,9 @@ func (r *reader) prices() *usage.Pricer {
 	}
 	return r.pricer
 }
+
+// rounded keeps twelve decimals, which hides the error of binary fractions.
+func rounded(x float64) float64 { return math.Round(x*1e12) / 1e12 }
 
 // sum adds two numbers that may be unknown.
 func sum(a, b *float64) *float64 {

@@ -30,10 +30,14 @@ func (r *reader) addScores(t *task) {
 	}
 	slices.SortStableFunc(all, func(a, b *pb.StoredScore) int { return b.Timestamp.AsTime().Compare(a.Timestamp.AsTime()) })
 	for _, s := range all {
-		if t.Scores[s.Name] == nil && (s.DataType == score.Text || s.DataType == score.Correction) {
+		if t.Scores[s.Name] != nil {
+			continue
+		}
+		if s.DataType == score.Text || s.DataType == score.Correction {
 			t.textScores = append(t.textScores, s.Name)
 		}
-		t.Scores[s.Name] = cmp.Or(t.Scores[s.Name], score.Value(s))
+		t.Scores[s.Name] = score.Value(s)
+		t.labels[s.Name] = s.Label
 	}
 }
 

@@ -13,7 +13,11 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
+
+// significanceLevel is the accepted probability of taking chance for a difference, over all scores of a comparison.
+const significanceLevel = 0.05
 
 // A pairChange is the value of DatasetRunPair.change. Lower ones need attention first.
 type pairChange int
@@ -38,15 +42,12 @@ type comparison struct {
 	// goodLabels is by the name of a score.
 	goodLabels map[string][]string
 	counts     [unpaired + 1]int32
-	// totals is by the name of a score, and then by item.
-	totals map[string]map[string]pairTotal
+	definition func(name string) *pb.ScoreDefinition
+	scores     map[string]*comparedScore
 }
 
-// A pairTotal sums the values of a score over the pairs of one item.
-type pairTotal struct{ baseline, candidate, pairs float64 }
-
 func newComparison(req *pb.CompareDatasetRunsRequest) (*comparison, error) {
-	c := &comparison{req: req, goodLabels: map[string][]string{}, totals: map[string]map[string]pairTotal{}}
+	c := &comparison{req: req, goodLabels: map[string][]string{}, scores: map[string]*comparedScore{}}
 	if max(len(req.Scores), len(req.LowerIsBetter), len(req.GoodLabels)) > maxScores {
 		return nil, graph.Invalidf("scores", "and lower_is_better and good_labels have at most %d entries each", maxScores)
 	}
@@ -73,28 +74,70 @@ func (c *comparison) checkNames(baseline, candidate *pb.DatasetRunSummary) error
 	return nil
 }
 
-// classify returns the change of a pair and its reason, and adds its scores to the totals. One result may be nil.
-func (c *comparison) classify(baseline, candidate *pb.DatasetRunItem) (pairChange, string) {
+func (c *comparison) score(name string) *comparedScore {
+	if known := c.scores[name]; known != nil {
+		return known
+	}
+	overrides := scoring.Overrides{LowerIsBetter: slices.Contains(c.req.LowerIsBetter, name), GoodLabels: c.goodLabels[name]}
+	s := &comparedScore{definition: c.definition(name)}
+	s.Scale = scoring.New(name, s.definition, overrides)
+	reversesLabels := overrides.LowerIsBetter && overrides.GoodLabels != nil
+	s.goodIsZero = s.LowerIsBetter() && !reversesLabels
+	c.scores[name] = s
+	return s
+}
+
+func (c *comparison) selects(name string) bool {
+	return len(c.req.Scores) == 0 || slices.Contains(c.req.Scores, name)
+}
+
+// ratings returns the scores of a result. One with a number and a label counts by its label, if only that has a stated meaning.
+func (c *comparison) ratings(o *outcome) map[string]*structpb.Value {
+	for name, value := range o.scores {
+		s := c.score(name)
+		if label := o.labels[name]; label != "" && s.JudgesLabels() && !s.HasDirection() {
+			o.scores[name] = structpb.NewStringValue(label)
+		} else if _, isNumber := numberOf(value); isNumber {
+			s.hasNumbers = true
+		}
+	}
+	return o.scores
+}
+
+// add counts the means of one item.
+func (c *comparison) add(baseline, candidate *outcome) {
+	if candidate == nil || candidate.crashed {
+		return
+	}
+	for name, value := range candidate.scores {
+		if c.selects(name) {
+			c.score(name).add(baseline.scores[name], value)
+		}
+	}
+}
+
+// classify returns the change between two outcomes, and its reason. Either may be nil.
+func (c *comparison) classify(baseline, candidate *outcome) (pairChange, string) {
 	switch {
 	case candidate == nil:
 		return missing, "no result"
-	case candidate.Error != "":
+	case candidate.crashed:
 		return crashed, ""
 	case baseline == nil:
 		return unpaired, "new item"
 	}
 	reasons := map[pairChange][]string{}
 	overall := same
-	if baseline.Error != "" {
+	if baseline.crashed {
 		overall = better
 		reasons[better] = []string{"no longer crashes"}
 	}
-	for _, name := range slices.Sorted(maps.Keys(baseline.Scores)) {
-		if len(c.req.Scores) > 0 && !slices.Contains(c.req.Scores, name) {
+	for _, name := range slices.Sorted(maps.Keys(baseline.scores)) {
+		if !c.selects(name) {
 			continue
 		}
-		was, is := baseline.Scores[name], candidate.Scores[name]
-		if change := c.addScore(name, baseline.ItemId, was, is); change != same {
+		was, is := baseline.scores[name], candidate.scores[name]
+		if change := c.classifyScore(c.score(name), was, is); change != same {
 			overall = min(overall, change)
 			reasons[change] = append(reasons[change], fmt.Sprintf("%s: %s → %s", name, scoreText(was), scoreText(is)))
 		}
@@ -112,70 +155,39 @@ func scoreText(v *structpb.Value) string {
 	return fmt.Sprintf("%.40v", cmp.Or(v.AsInterface(), "none"))
 }
 
-func (c *comparison) addScore(name, item string, was, is *structpb.Value) pairChange {
-	before, wasNumber := c.number(name, was)
-	after, isNumber := c.number(name, is)
+func (c *comparison) classifyScore(s *comparedScore, was, is *structpb.Value) pairChange {
+	before, wasNumber := s.number(was)
+	after, isNumber := s.number(is)
 	switch {
 	case is == nil:
 		return missing
 	case wasNumber && isNumber:
+		return changeOf(s.improvement(before, after), c.req.Tolerance)
 	case proto.Equal(was, is):
 		return same
-	default:
-		return changed
 	}
-	if c.totals[name] == nil {
-		c.totals[name] = map[string]pairTotal{}
-	}
-	t := c.totals[name][item]
-	c.totals[name][item] = pairTotal{t.baseline + before, t.candidate + after, t.pairs + 1}
-	return c.changeOf(c.improvement(name, before, after))
+	return changed
 }
 
-func (c *comparison) number(name string, v *structpb.Value) (float64, bool) {
-	if label := v.GetStringValue(); label != "" && c.goodLabels[name] != nil {
-		v = structpb.NewBoolValue(slices.Contains(c.goodLabels[name], label))
-	}
-	return numberOf(v)
-}
-
-func (c *comparison) improvement(name string, before, after float64) float64 {
-	if slices.Contains(c.req.LowerIsBetter, name) {
-		return rounded(before - after)
-	}
-	return rounded(after - before)
-}
-
-func (c *comparison) changeOf(improvement float64) pairChange {
+func changeOf(improvement, tolerance float64) pairChange {
 	switch {
-	case improvement > c.req.Tolerance:
+	case improvement > tolerance:
 		return better
-	case improvement < -c.req.Tolerance:
+	case improvement < -tolerance:
 		return worse
 	}
 	return same
 }
 
-// compareScore also reports whether any item differs.
-func (c *comparison) compareScore(name string) (s *pb.ScoreComparison, differs bool) {
-	var differences []float64
-	var baseline, candidate float64
-	counts := map[pairChange]int32{}
-	for _, item := range slices.Sorted(maps.Keys(c.totals[name])) {
-		t := c.totals[name][item]
-		baseline += t.baseline / t.pairs
-		candidate += t.candidate / t.pairs
-		d := c.improvement(name, t.baseline/t.pairs, t.candidate/t.pairs)
-		differences = append(differences, d)
-		differs = differs || d != 0
-		counts[c.changeOf(d)]++
+// level returns the significance level of one score, with Bonferroni's correction for those that differ.
+func (c *comparison) level() float64 {
+	var tests float64
+	for _, s := range c.scores {
+		if len(s.baseline) > 0 && s.sample().Differs() {
+			tests++
+		}
 	}
-	n := float64(len(differences))
-	return &pb.ScoreComparison{
-		Name: name, Items: length(differences), BaselineMean: rounded(baseline / n), CandidateMean: rounded(candidate / n),
-		Better: counts[better], Worse: counts[worse],
-		Improvement: c.improvement(name, baseline/n, candidate/n), PValue: pValue(differences),
-	}, differs
+	return significanceLevel / max(1, tests)
 }
 
 func (c *comparison) verdict() *pb.DatasetVerdict {
@@ -183,19 +195,39 @@ func (c *comparison) verdict() *pb.DatasetVerdict {
 		Worse: c.counts[worse], Crashed: c.counts[crashed], Missing: c.counts[missing], Changed: c.counts[changed],
 		Better: c.counts[better], Same: c.counts[same], Unpaired: c.counts[unpaired],
 	}
-	var tests float64
-	for _, name := range slices.Sorted(maps.Keys(c.totals)) {
-		s, differs := c.compareScore(name)
-		v.Scores = append(v.Scores, s)
-		if differs {
-			tests++
+	level := c.level()
+	paired := 0
+	for _, name := range slices.Sorted(maps.Keys(c.scores)) {
+		s := c.scores[name]
+		paired += s.paired
+		var result *pb.ScoreComparison
+		if len(s.baseline) > 0 {
+			result = s.compare(level, c.req.Tolerance)
+			v.Scores = append(v.Scores, result)
+		}
+		if gap := s.gap(result, level); gap != nil {
+			v.MissingEvidence = append(v.MissingEvidence, gap)
 		}
 	}
-	for _, s := range v.Scores {
-		s.Significant = s.PValue < significanceLevel/max(1, tests) // Bonferroni's correction
+	if paired == 0 {
+		v.MissingEvidence = []*pb.EvidenceGap{{Kind: "unpaired", Message: "no item has a score in both runs"}}
 	}
+	v.Assumption = assumptionOf(v.Scores)
 	v.Outcome, v.Summary = outcomeOf(v)
 	return v
+}
+
+func assumptionOf(scores []*pb.ScoreComparison) string {
+	var names []string
+	for _, s := range scores {
+		if s.DirectionAssumed {
+			names = append(names, strconv.Quote(s.Name))
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "Assuming that higher is better for " + strings.Join(names, ", ") + ". To set a direction, run: memory-graph score define"
 }
 
 func outcomeOf(v *pb.DatasetVerdict) (outcome, summary string) {

@@ -152,7 +152,7 @@ func (runsView) Tone(change string) string {
 	}[change]
 }
 
-// PrefersLower reports whether the comparison takes a lower value of a score to be better.
+// PrefersLower reports whether the request, as opposed to a definition, takes a lower value of a score to be better.
 func (view runsView) PrefersLower(name string) bool { return slices.Contains(view.lowerIsBetter, name) }
 
 // Item returns the result of a row that stands for its item.

@@ -131,13 +131,19 @@ func (c *console) addTraces(v *visit, ids []string) error {
 	if err != nil {
 		return err
 	}
-	reply, err := c.datasets().AddItems(v.ctx, &pb.AddDatasetItemsRequest{Dataset: d.Name, Traces: traces})
+	skips := v.field("skip_duplicates") != ""
+	reply, err := c.datasets().AddItems(v.ctx, &pb.AddDatasetItemsRequest{Dataset: d.Name, Traces: traces, SkipDuplicates: skips})
 	if err != nil {
 		return err
 	}
 	text := "Added " + plural(reply.Added, "item") + ". Only a correction becomes an expected output."
 	if reply.Existing > 0 {
 		text += fmt.Sprintf(" Already there: %s.", count(reply.Existing))
+	}
+	if reply.Duplicates > 0 && skips {
+		text += fmt.Sprintf(" Duplicates left out: %s.", count(reply.Duplicates))
+	} else if reply.Duplicates > 0 {
+		text += fmt.Sprintf(" Duplicates among the new items: %s.", count(reply.Duplicates))
 	}
 	if reply.Skipped > 0 {
 		text += fmt.Sprintf(" Skipped: %s (%s).", count(reply.Skipped), excerpt(strings.Join(reply.Warnings, "; "), 300))

@@ -177,13 +177,15 @@ class Client(_Base, BlockingCalls):
         evaluators: Evaluators | None = None,
         *,
         concurrency: int = 4,
+        repetitions: int = 1,
         **fields: Any,
     ) -> RunPage:
         """Run `task(item)` and each `evaluator(output, item)` on a dataset in threads, and store a new run.
 
         An exception becomes the error of its item. `fields` are the `description` and `metadata` of the run.
+        Each item runs `repetitions` times, and a comparison averages its scores.
         """
-        return Experiment(dataset, name, task, evaluators or {}, concurrency, fields).run(self)
+        return Experiment(dataset, name, task, evaluators or {}, concurrency, fields, repetitions).run(self)
 
     def close(self) -> None:
         """Close the connections."""
@@ -285,10 +287,11 @@ class AsyncClient(_Base, AwaitingCalls):
         evaluators: Evaluators | None = None,
         *,
         concurrency: int = 4,
+        repetitions: int = 1,
         **fields: Any,
     ) -> RunPage:
         """As Client.run_experiment, in tasks of the running event loop."""
-        return await Experiment(dataset, name, task, evaluators or {}, concurrency, fields).arun(self)
+        return await Experiment(dataset, name, task, evaluators or {}, concurrency, fields, repetitions).arun(self)
 
     async def close(self) -> None:
         """Close the connections of the running event loop."""

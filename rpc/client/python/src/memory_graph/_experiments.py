@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import copy
 import inspect
 import logging
 import time
@@ -23,6 +24,7 @@ Evaluators = Mapping[str, Callable[[Any, types.DatasetItem], Any]]
 _RUNS = "/v1/dataset-runs"
 _MAX_ERROR_CHARS = 1000
 _MAX_SCORE = 1e12
+_MAX_REPETITIONS = 1000
 _ENVIRONMENT = "experiment"
 _EVALUATORS = "-evaluators"  # the server erases this trace with the item, but does not add it to the task's cost
 _log = logging.getLogger("memory_graph")
@@ -31,9 +33,11 @@ _log = logging.getLogger("memory_graph")
 class _Result:
     """The result of one item. Its trace id ties the task's model calls to it, and not those of the evaluators."""
 
-    def __init__(self, item: types.DatasetItem) -> None:
+    def __init__(self, item: types.DatasetItem, repetition: int) -> None:
         self.fields: types.Json = {"item_id": item["id"], "item_as_of": item["updated_at"], "scores": {}}
         self.fields["trace_id"] = uuid.uuid4().hex
+        if repetition:
+            self.fields["repetition"] = repetition
 
     def fail(self, step: str, error: Exception) -> None:
         _log.warning("experiment item %s: %s failed: %r", self.fields["item_id"], step, error)
@@ -108,10 +112,18 @@ class Experiment:
     evaluators: Evaluators
     concurrency: int
     fields: types.Json
+    repetitions: int = 1
 
     def __post_init__(self) -> None:
         if self.concurrency < 1:
             raise ValueError("concurrency must be at least 1")
+        if not isinstance(self.repetitions, int) or not 1 <= self.repetitions <= _MAX_REPETITIONS:
+            raise ValueError(f"repetitions must be a whole number from 1 to {_MAX_REPETITIONS}")
+
+    def _executions(self, items: list[types.DatasetItem]) -> Iterator[tuple[types.DatasetItem, int]]:
+        """Yield each item with each repetition. A single execution has no number, which older servers would refuse."""
+        numbers = range(1, self.repetitions + 1) if self.repetitions > 1 else [0]
+        return ((item, number) for number in numbers for item in items)
 
     def _put(self, *results: _Result) -> types.Json:
         run = {"dataset": self.dataset, "name": self.name, **({} if results else self.fields)}
@@ -132,12 +144,13 @@ class Experiment:
         client.request("POST", _RUNS, self._put())
         context = contextvars.copy_context()
         with ThreadPoolExecutor(self.concurrency) as pool:
-            list(pool.map(lambda item: context.copy().run(self._run_item, client, item), items))
+            list(pool.map(lambda each: context.copy().run(self._run_item, client, *each), self._executions(items)))
         _flush()
         return client.get_run(self.dataset, self.name)
 
-    def _run_item(self, client: BlockingCalls, item: types.DatasetItem) -> None:
-        result = _Result(item)
+    def _run_item(self, client: BlockingCalls, original: types.DatasetItem, repetition: int) -> None:
+        item = copy.deepcopy(original)  # a task may change its item
+        result = _Result(item, repetition)
         with result.step("task"), result.block():
             result.set_output(output := _blocking(self.task(item)))
         for name, evaluate in self.evaluators.items() if "output" in result.fields else ():
@@ -152,7 +165,7 @@ class Experiment:
         with self._expecting_no_run():
             await client.get_run(self.dataset, self.name, brief=True, limit=1)
         await client.request("POST", _RUNS, self._put())
-        remaining = iter(items)
+        remaining = self._executions(items)
         workers = [asyncio.create_task(self._arun_items(client, remaining)) for _ in range(self.concurrency)]
         try:
             await asyncio.gather(*workers)
@@ -162,9 +175,10 @@ class Experiment:
         await asyncio.to_thread(_flush)
         return await client.get_run(self.dataset, self.name)
 
-    async def _arun_items(self, client: AwaitingCalls, items: Iterator[types.DatasetItem]) -> None:
-        for item in items:
-            result = _Result(item)
+    async def _arun_items(self, client: AwaitingCalls, executions: Iterator[tuple[types.DatasetItem, int]]) -> None:
+        for original, repetition in executions:
+            item = copy.deepcopy(original)
+            result = _Result(item, repetition)
             with result.step("task"), result.block():
                 result.set_output(output := await _awaited(self.task(item)))
             for name, evaluate in self.evaluators.items() if "output" in result.fields else ():

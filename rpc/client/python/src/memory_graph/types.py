@@ -347,6 +347,7 @@ class Run(TypedDict):
 
 class RunItem(TypedDict):
     item_id: str
+    repetition: NotRequired[int]
     output: Any
     error: str
     scores: dict[str, ScoreValue]

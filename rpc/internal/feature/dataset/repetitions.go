@@ -1,0 +1,85 @@
+package dataset
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// An outcome is what a comparison needs of a result, or of the mean of several.
+type outcome struct {
+	at      graph.Position
+	crashed bool
+	scores  map[string]*structpb.Value
+	// labels has the labels of the categorical scores whose values are numbers.
+	labels map[string]string
+}
+
+// outcome leaves out texts and corrections, which are not ratings.
+func (t *task) outcome() *outcome {
+	scores := maps.Clone(t.Scores)
+	for _, name := range t.textScores {
+		delete(scores, name)
+	}
+	return &outcome{crashed: t.Error != "", scores: scores, labels: t.labels}
+}
+
+func (o *outcome) hasCrashed() bool { return o.crashed }
+
+// average combines the results of one item. Those that crashed count only if all did. It returns nil for none.
+func (c *comparison) average(all []*outcome) *outcome {
+	completed := slices.DeleteFunc(slices.Clone(all), (*outcome).hasCrashed)
+	if len(completed) == 0 {
+		return cmp.Or(all...)
+	}
+	values := tally{}
+	for _, o := range completed {
+		for name, value := range o.scores {
+			values[name] = append(values[name], value)
+		}
+	}
+	mean := &outcome{scores: map[string]*structpb.Value{}}
+	for name := range values {
+		mean.scores[name] = c.score(name).mean(values[name])
+	}
+	return mean
+}
+
+// mean returns the mean of the numbers and ranked labels or, without any, the most frequent label.
+func (s *comparedScore) mean(values []*structpb.Value) *structpb.Value {
+	if len(values) == 1 {
+		return values[0]
+	}
+	var total, numbers float64
+	counts := map[string]int{}
+	for _, v := range values {
+		counts[v.GetStringValue()]++
+		if number, ok := s.number(v); ok {
+			total += number
+			numbers++
+		}
+	}
+	if numbers > 0 {
+		return structpb.NewNumberValue(total / numbers)
+	}
+	labels := slices.Sorted(maps.Keys(counts))
+	return structpb.NewStringValue(slices.MaxFunc(labels, func(a, b string) int { return counts[a] - counts[b] }))
+}
+
+// showExample returns the first result on a side of a pair that shows its change, with the mean scores of that side.
+func (r *reader) showExample(c *comparison, side []*outcome, shows func(*outcome) bool) *pb.DatasetRunItem {
+	if len(side) == 0 {
+		return nil
+	}
+	shown := r.showResult(r.at(side[max(0, slices.IndexFunc(side, shows))].at))
+	if len(side) > 1 {
+		shown.AveragedRepetitions = length(side)
+		maps.Copy(shown.Scores, c.average(side).scores)
+	}
+	return shown
+}
