@@ -27,6 +27,7 @@ func TestScoreFiltersCombineRatersAndReadDefinitions(t *testing.T) {
 			}
 		}
 	}
+	w.call("GET /v1/usage/changes?low_score=tone=", "").want(400, "needs a value")
 	w.call("GET /v1/session-summaries?score=tone=", "").want(200, "chat of bob").without("chat of ada")
 	for want, condition := range map[string]obj{
 		"0":   {"type": "string", "column": "level", "operator": "=", "value": "WARNING"},
@@ -72,5 +73,6 @@ func TestConsoleReviewFollowsDefinitionsAndResumes(t *testing.T) {
 	w.saveReview(resumed, "score.risk", "0.8").want(200, `action="traces?score=risk"`)
 	w.page("scores?name=risk", "(above 0.5)", `class="tag bad">bad`, "may be chance").without("assumes")
 	w.page("scores?name=good", "assumes that higher is better").without(`class="tag bad"`)
+	w.page("traces", `class="tag bad" title="bad"`)
 	w.page("calls", "1 score, bad")
 }

@@ -136,7 +136,9 @@ func applyScale(scale *scoring.Scale, answers []*answer, reply *pb.ScoreSourcesR
 		return
 	}
 	for _, a := range answers {
-		scale.Observe(a.ratings.Mean())
+		for _, r := range a.ratings {
+			scale.Observe(r.Number)
+		}
 	}
 	reply.Condition = scale.Condition()
 	reply.Assumption = scale.Assumption()

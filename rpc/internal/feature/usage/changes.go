@@ -46,6 +46,9 @@ func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply
 	if err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(low, scoreFilter.selectsUnscored) {
+		return nil, graph.Invalidf("low_score", "needs a value after =, as in tone=rude")
+	}
 	err = u.compare(ctx, req, func(c *comparison) error {
 		s := &changeSearch{comparison: c, byKey: map[traceKey]*comparedTrace{}, ratings: map[ratedName][]comparedRating{}}
 		s.periods = changes.Periods{PreviousStart: c.previous.from, Start: c.current.from, Currency: c.prices().currency, ID: s.idOf}

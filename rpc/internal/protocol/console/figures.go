@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/url"
 	"slices"
-	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
@@ -70,7 +69,7 @@ const maxScoreFigures = 12
 // ScoreFigures returns the scores by name.
 func (f figures) ScoreFigures() (all []scoreFigure) {
 	for _, name := range slices.Sorted(maps.Keys(f.GetScores())) {
-		s, condition := f.Scores[name], scoreCondition(name)
+		s, condition := f.Scores[name], scoring.Quote(name)
 		title := plural(s.Count, "score")
 		if s.Mean != nil {
 			verdict := f.definitions.verdict(name, scoring.Rating{Number: *s.Mean})
@@ -86,14 +85,6 @@ func (f figures) ScoreFigures() (all []scoreFigure) {
 		return append(all[:maxScoreFigures], scoreFigure{count(len(all) - maxScoreFigures), "more", "All scores", f.To("scores"), ""})
 	}
 	return all
-}
-
-// scoreCondition returns the filter for any score of a name.
-func scoreCondition(name string) string {
-	if strings.ContainsAny(name, `<>=!"`) || strings.TrimSpace(name) != name {
-		return `"` + name + `"`
-	}
-	return name
 }
 
 // byFrequency returns the names of scores, the most frequent first.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
 const (
@@ -154,7 +155,7 @@ func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) st
 	if isCanary {
 		cause = finding.Causes[0]
 	}
-	condition := cmp.Or(finding.Condition, scoreCondition(finding.Score))
+	condition := cmp.Or(finding.Condition, scoring.Quote(finding.Score))
 	switch {
 	case finding.Kind == "runaway":
 		f.filters["trace_id"] = finding.TraceIds

@@ -45,6 +45,11 @@ func (read definitionReader) verdict(name string, r scoring.Rating) string {
 	return "good"
 }
 
+// ScoreVerdict returns the verdict on a number.
+func (v *visit) ScoreVerdict(name string, number float64) string {
+	return v.definitions.verdict(name, scoring.Rating{Number: number})
+}
+
 func newScoreRow(v *visit, s *pb.Score) scoreRow {
 	r := scoring.Rating{Number: math.NaN(), Label: s.Label}
 	switch s.DataType {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
 const (
@@ -96,7 +97,7 @@ func isTextScore(s *pb.ScoreSummary) bool { return s.Mean == nil && len(s.Labels
 // scoreTrend charts the mean of a score, or else the share of its most frequent label.
 func scoreTrend(name string, total *pb.ScoreSummary) *trend {
 	t := &trend{
-		Name: "Score: " + name, Key: scoreChart + name, Class: "series-1", filter: []string{"score", scoreCondition(name)},
+		Name: "Score: " + name, Key: scoreChart + name, Class: "series-1", filter: []string{"score", scoring.Quote(name)},
 		Detail: "mean of " + plural(total.Count, "score"), format: func(mean float64) string { return fmt.Sprintf("%.3g", mean) },
 		value: func(p *pb.HealthPoint) (float64, bool) {
 			s := p.Usage.Scores[name]
