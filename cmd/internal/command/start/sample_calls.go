@@ -56,9 +56,11 @@ type sampleStep struct {
 // recordSample records model calls of the two weeks before now, and prices for their models.
 func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.Time) error {
 	var sample struct {
-		Prices  map[string][3]float64
-		Stories []sampleStory
-		Support supportSample
+		Prices      map[string][3]float64
+		Stories     []sampleStory
+		Support     supportSample
+		Chats       chatSample
+		Definitions []*pb.ScoreDefinition
 	}
 	if err := yaml.Unmarshal(sampleCalls, &sample); err != nil {
 		return err
@@ -72,22 +74,33 @@ func recordSample(ctx context.Context, conn grpc.ClientConnInterface, now time.T
 		return err
 	}
 	for _, story := range sample.Stories { // those that need feature level 3 come last
-		r := &storyRecorder{conn: conn, story: story, now: now.Add(-time.Duration(story.HoursAgo * float64(time.Hour)))}
-		r.inputs = map[string][]any{}
+		r := &storyRecorder{conn: conn, story: story, inputs: map[string][]any{}}
+		r.now = now.Add(-time.Duration(story.HoursAgo * float64(time.Hour)))
 		for _, step := range story.Steps {
 			if err := r.play(ctx, step); err != nil {
 				return err
 			}
 		}
 	}
-	return sample.Support.record(ctx, conn, now)
+	if err := sample.Support.record(ctx, conn, now); err != nil {
+		return err
+	}
+	if err := sample.Chats.record(ctx, conn, now); err != nil {
+		return err
+	}
+	for _, definition := range sample.Definitions { // last, because they need the highest feature level
+		if _, err := graphgrpc.NewScoreServiceClient(conn).SetDefinition(ctx, definition); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // A storyRecorder behaves like an application: it sends the whole history with each call.
 type storyRecorder struct {
+	sampleClock
 	conn                               grpc.ClientConnInterface
 	story                              sampleStory
-	now                                time.Time
 	history                            []any
 	agent, model, system, lastResponse string
 	calls                              int
@@ -99,9 +112,12 @@ type storyRecorder struct {
 	inputs map[string][]any
 }
 
-func (r *storyRecorder) after(ms int) *timestamppb.Timestamp {
-	r.now = r.now.Add(time.Duration(ms) * time.Millisecond)
-	return timestamppb.New(r.now)
+// A sampleClock is the time in a conversation.
+type sampleClock struct{ now time.Time }
+
+func (c *sampleClock) after(ms int) *timestamppb.Timestamp {
+	c.now = c.now.Add(time.Duration(ms) * time.Millisecond)
+	return timestamppb.New(c.now)
 }
 
 func (r *storyRecorder) play(ctx context.Context, step sampleStep) error {
@@ -180,23 +196,21 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 	var toolCalls, results []any
 	for i, tool := range step.Tools {
 		id := fmt.Sprint(req.CallId, "-", i)
-		toolCalls = append(toolCalls, map[string]any{"id": id, "type": "function", "function": map[string]any{"name": tool.Name, "arguments": tool.Arguments}})
+		toolCalls = append(toolCalls, toolCall(id, tool.Name, tool.Arguments))
 		results = append(results, map[string]any{"role": "tool", "tool_call_id": id, "content": cmp.Or(tool.Error, tool.Result)})
 		req.ToolExecutions = append(req.ToolExecutions, &pb.ToolExecution{
 			ToolCallId: id, Name: tool.Name, Error: tool.Error, StartTime: r.after(5), EndTime: r.after(tool.Ms),
 		})
 	}
 	output := map[string]any{"role": "assistant", "content": step.Say, "reasoning_content": step.Reasoning, "tool_calls": toolCalls}
-	values, err := structpb.NewList([]any{input, output, map[string]any{"temperature": 0.2, "max_tokens": 1024}, map[string]any{
-		"prompt_tokens": inputTokens, "prompt_tokens_details": map[string]any{"cached_tokens": cachedTokens},
-		"completion_tokens": 12 + (len(step.Say)+len(step.Reasoning))/4 + 24*len(toolCalls),
-	}})
+	values, err := structpb.NewList([]any{input, output, map[string]any{"temperature": 0.2, "max_tokens": 1024}})
 	if err != nil {
 		return err
 	}
 	req.Input, req.Parameters = values.Values[0], values.Values[2].GetStructValue()
 	if step.Error == "" {
-		req.Output, req.Usage = values.Values[1], values.Values[3].GetStructValue()
+		req.Output = values.Values[1]
+		req.Usage = tokenUsage(inputTokens, cachedTokens, 12+(len(step.Say)+len(step.Reasoning))/4+24*len(toolCalls))
 		r.history = slices.Concat(r.history, []any{output}, results)
 	}
 	reply, err := graphgrpc.NewCallServiceClient(r.conn).RecordCall(ctx, req)
@@ -216,6 +230,17 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 		err = r.addCase(ctx, step.Case)
 	}
 	return err
+}
+
+func toolCall(id, name, arguments string) map[string]any {
+	return map[string]any{"id": id, "type": "function", "function": map[string]any{"name": name, "arguments": arguments}}
+}
+
+func tokenUsage(input, cached, output int) *structpb.Struct {
+	usage, _ := structpb.NewStruct(map[string]any{ // numbers always convert
+		"prompt_tokens": input, "prompt_tokens_details": map[string]any{"cached_tokens": cached}, "completion_tokens": output,
+	})
+	return usage
 }
 
 // handOff links the response before to the agent of this one.

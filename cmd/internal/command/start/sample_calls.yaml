@@ -161,3 +161,59 @@ support:
     - ["Do I pay postage on a small order?", help/shipping.md, *shipping]
     - ["Can I change my address?", help/address.md, You can change the address of an order. It must stay in the same country.]
     - ["Do you match other shops' prices?", help/prices.md, We match the prices of other shops. Auctions do not count.]
+# Long conversations of an agent with tools. Each session has the first of these turns. Both weeks have the same ones, more than
+# a day from their bounds, so that they cause no finding.
+chats:
+  system: You manage orders for Harbor Supply. Look up each fact with a tool, and ask before you change an order.
+  sessions:
+    - {order: "7301", user: customer-3, hours_ago: 298, turns: 12}
+    - {order: "7302", user: customer-17, hours_ago: 203, turns: 8}
+    - {order: "7303", user: customer-28, hours_ago: 130, turns: 8}
+    - {order: "7304", user: customer-41, hours_ago: 35, turns: 12}
+  turns:
+    - user: Where is my order ORDER?
+      tools:
+        - {name: find_order, arguments: '{"order_id":ORDER}', ms: 110, result: '{"status":"waiting for stock","items":[{"sku":"ROPE-12","price":48},{"sku":"FENDER-W","price":32}]}'}
+      say: It has not left our warehouse, because one of its two items is out of stock.
+    - user: Which one?
+      tools:
+        - {name: check_stock, arguments: '{"skus":["ROPE-12","FENDER-W"]}', ms: 90, result: '{"ROPE-12":{"stock":31},"FENDER-W":{"stock":0,"expected_in_days":12}}'}
+      say: The white fender. We expect it in 12 days. The mooring rope is in stock.
+    - user: I sail next week. Do you have something similar?
+      tools:
+        - {name: search_catalog, arguments: '{"query":"fender 60 cm"}', ms: 260, result: '[{"sku":"FENDER-N","color":"navy","price":35,"max_boat_m":10},{"sku":"FENDER-G","color":"gray","price":27,"max_boat_m":7}]'}
+      say: There is a navy fender for 35.00, and a lighter gray one for 27.00.
+    - user: My boat is nine meters long.
+      say: Then take the navy one, which suits boats of up to ten meters. Shall I swap it in, for 3.00 more?
+    - user: Yes, please swap it.
+      tools:
+        - {name: check_stock, arguments: '{"skus":["FENDER-N"]}', ms: 85, result: '{"FENDER-N":{"stock":6}}'}
+        - {name: update_order, arguments: '{"order_id":ORDER,"remove":"FENDER-W","add":"FENDER-N"}', ms: 340, result: '{"status":"ready to pack","total":83}'}
+      say: Done. The new total is **83.00**, and the order is ready to pack.
+    - user: When will it arrive?
+      tools:
+        - {name: estimate_delivery, arguments: '{"order_id":ORDER}', ms: 420, result: '{"working_days":3}'}
+      say: In three working days.
+    - user: Could it go to the harbor office at North Marina instead?
+      say: Yes. Shall I change the address to Harbor Office, North Marina?
+    - user: Go ahead.
+      tools:
+        - {name: update_order, arguments: '{"order_id":ORDER,"address":"Harbor Office, North Marina"}', ms: 310, result: '{"status":"ready to pack","total":83}'}
+      say: The order now goes to the harbor office.
+    - user: Does that take longer?
+      tools:
+        - {name: estimate_delivery, arguments: '{"order_id":ORDER}', ms: 2000, error: the carrier did not answer within 2 s}
+        - {name: estimate_delivery, arguments: '{"order_id":ORDER,"retry":true}', ms: 450, result: '{"working_days":4}'}
+      say: One day longer, so four working days.
+    - user: Remind me what the rope costs.
+      say: The rope costs 48.00, and the navy fender 35.00.
+    - user: Please send me a new confirmation.
+      tools:
+        - {name: send_confirmation, arguments: '{"order_id":ORDER}', ms: 190, result: '{"sent":true}'}
+      say: I have sent it to the email address of your account.
+    - user: That is all, thank you.
+      say: You are welcome. Have a good trip.
+definitions:
+  - {name: hallucination, direction: lower, min: 0, max: 1, threshold: 0.5, description: "Generated: how much of an answer its context does not support, by a noisy judge"}
+  - {name: helpful, datatype: boolean, direction: higher, description: "Generated: the customer's vote"}
+  - {name: correct, datatype: boolean, direction: higher, description: "Generated: the answer is the expected one"}

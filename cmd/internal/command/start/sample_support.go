@@ -56,7 +56,11 @@ func (s *supportSample) record(ctx context.Context, conn grpc.ClientConnInterfac
 	for i := range supportTickets {
 		call := s.ticket(i, now)
 		calls = append(calls, call)
+		if call.Error != "" {
+			continue
+		}
 		scores.Scores = append(scores.Scores, s.feedback(i, call)...)
+		scores.Scores = append(scores.Scores, hallucination(call))
 	}
 	if err := recordCalls(ctx, conn, calls); err != nil {
 		return err
@@ -102,10 +106,7 @@ func (s *supportSample) answer(version int, question string, policy *pb.Document
 		Template: &pb.CallTemplate{Name: supportPrompt, Version: fmt.Sprint(version)}, Documents: []*pb.Document{policy},
 		StartTime: timestamppb.New(end.Add(-latency)), EndTime: timestamppb.New(end),
 		Tags: []string{sampleLabel}, SessionMetadata: map[string]string{"sample": sampleLabel},
-		Usage: &structpb.Struct{Fields: map[string]*structpb.Value{
-			"prompt_tokens":     structpb.NewNumberValue(float64(900 + len(input)/4)),
-			"completion_tokens": structpb.NewNumberValue(float64(len(output) / 4)),
-		}},
+		Usage: tokenUsage(900+len(input)/4, 0, len(output)/4),
 	}
 }
 
@@ -140,10 +141,7 @@ func (s *supportSample) feedback(i int, call *pb.RecordCallRequest) []*pb.Score 
 	score := func(name string, value *structpb.Value) *pb.Score {
 		return &pb.Score{CallId: call.CallId, Name: name, Value: value, Source: sampleLabel, Timestamp: call.EndTime}
 	}
-	switch call.Output.GetStringValue() {
-	case "":
-		return nil
-	case policy.Text:
+	if call.Output.GetStringValue() == policy.Text {
 		return []*pb.Score{score("helpful", structpb.NewBoolValue(i%25 != 19 || i > supportTickets/2))}
 	}
 	vote := score("helpful", structpb.NewBoolValue(false))
