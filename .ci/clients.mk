@@ -22,9 +22,10 @@ test-clients: test-langfuse-short test-mcp-short test-console-short ## run short
 test-langfuse-short: build client-tools ## run Langfuse's newest Python SDK and its JavaScript SDKs against a server
 	python3 $(LANGFUSE_TESTS)/run.py $(BIN)/memory-graph $(CLIENTS) python js
 
-test-mcp-short: build client-tools ## compare 100 calls of the official MCP client with the reference memory server, on both transports
+test-mcp-short: build client-tools ## compare 100 calls of the official MCP client with the reference memory server, and find the sample's faults, on both transports
 	$(CLIENTS_PYTHON) jepsen/internal/mcp/check.py --binary $(BIN)/memory-graph --modules $(CLIENTS)/js/node_modules \
 		--node node --no-conformance --steps 100
+	$(CLIENTS_PYTHON) -B jepsen/internal/mcp/investigate.py --binary $(BIN)/memory-graph
 
 test-console-short: build client-tools ## sign in to the console in a browser, visit its pages, and use its forms and live updates
 	$(CLIENTS_PYTHON) -B jepsen/internal/console/check.py --binary $(BIN)/memory-graph --short

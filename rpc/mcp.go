@@ -32,6 +32,8 @@ type MCPBridge struct {
 	Namespace []string
 	// Metadata is added to the memories that the agent writes, and selects the sessions that it recalls.
 	Metadata map[string]string
+	// Tools names the sets of tools that the agent gets: memory, investigate or both. Empty means memory.
+	Tools []string
 }
 
 // Serve speaks the stdio transport of the Model Context Protocol until in ends or ctx is done.

@@ -10,6 +10,7 @@ test-mcp: build $(MCP_TOOLS)/installed ## run the MCP conformance suite, the off
 	$(MCP_TOOLS)/bin/mypy --strict --cache-dir $(MCP_TOOLS)/mypy jepsen/internal/mcp
 	$(MCP_TOOLS)/bin/python jepsen/internal/mcp/check.py --binary $(BIN)/memory-graph --modules $(MCP_TOOLS)/node_modules \
 		--node $(MCP_TOOLS)/node_modules/$(MCP_NODE)/bin/node $(ARGS)
+	$(MCP_TOOLS)/bin/python -B jepsen/internal/mcp/investigate.py --binary $(BIN)/memory-graph
 
 $(MCP_TOOLS)/installed: jepsen/internal/mcp/requirements.txt jepsen/internal/mcp/mcp.mk
 	python3 -m venv $(MCP_TOOLS)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,22 +32,34 @@ const (
 )
 
 func newMCPCommand(p *cli.Program) *cobra.Command {
+	var tools []string
 	cmd := mcpClient(p, &cobra.Command{
-		Use: "mcp", Short: "Serve memory to an agent over the Model Context Protocol", Args: cobra.NoArgs,
+		Use: "mcp", Short: "Serve memory or recorded calls to an agent over the Model Context Protocol", Args: cobra.NoArgs,
 		Long: `mcp speaks the Model Context Protocol on standard input and output. Its tools are remember, recall, get_session,
-why and forget, and the nine of @modelcontextprotocol/server-memory.
+why and forget, and the nine of @modelcontextprotocol/server-memory. With --tools investigate it has read-only tools
+for recorded calls instead: changes, traces, trace, context, search, usage, runs and compare.
 
 Unless --address or ` + cli.AddressVariable + ` names a server, it uses a local one that is private to this user. The first
 mcp command starts that server in the background, and it stops after the last one has exited.`,
 		Example: `  claude mcp add memory -- memory-graph mcp
   memory-graph mcp --namespace projects/shop
+  memory-graph mcp --tools investigate --address 127.0.0.1:50051
   memory-graph mcp --address graph.example.com:50051 --tls --api-key-file ~/.config/graph.key`,
 	}, func(ctx context.Context, b *rpc.MCPBridge, _ []string) error {
 		if p.Getenv("MEMORY_FILE_PATH") != "" {
 			fmt.Fprintln(p.Stderr, "warning: MEMORY_FILE_PATH is ignored; load that file once with memory-graph mcp import")
 		}
+		b.Tools = tools
 		return b.Serve(ctx, p.Version, p.Stdin, p.Stdout)
 	})
+	cmd.Flags().StringSliceVar(&tools, "tools", []string{"memory"}, "sets of tools to offer: memory, investigate, or both with a comma")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		isUnknown := func(name string) bool { return name != "memory" && name != "investigate" }
+		if len(tools) == 0 || slices.ContainsFunc(tools, isUnknown) {
+			return cli.Usagef("--tools must be memory, investigate or both, not %.80q", strings.Join(tools, ","))
+		}
+		return nil
+	}
 	cmd.AddCommand(newMCPImportCommand(p), newMCPHookCommand(p), newMCPOpenCommand(p), newMCPLocalServerCommand(p))
 	return cmd
 }

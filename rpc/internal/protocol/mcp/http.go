@@ -21,14 +21,21 @@ const Path = "/mcp"
 // clientKey is the context key of a request's client. The SDK passes nothing else from HTTP to a tool.
 type clientKey struct{}
 
+func requestClient(ctx context.Context) *Client { return ctx.Value(clientKey{}).(*Client) }
+
 // NewHandler returns the streamable HTTP transport, without sessions. The caller checks Host and Origin, authenticates,
 // bounds the body, and puts the caller's credential into the outgoing metadata of the request's context.
 func NewHandler(conn grpc.ClientConnInterface, version string) http.Handler {
 	// Resolving the tools' schemas is most of a server's start-up, so it waits for the first request.
-	tools := sync.OnceValue(func() *sdk.Server {
-		return newServer(version, false, func(ctx context.Context) *Client { return ctx.Value(clientKey{}).(*Client) }).Server
-	})
-	transport := sdk.NewStreamableHTTPHandler(func(*http.Request) *sdk.Server { return tools() }, &sdk.StreamableHTTPOptions{
+	servers := map[toolSets]func() *sdk.Server{}
+	for _, sets := range []toolSets{{memory: true}, {investigate: true}, {memory: true, investigate: true}} {
+		servers[sets] = sync.OnceValue(func() *sdk.Server { return newServer(version, sets, false, requestClient).Server })
+	}
+	serverOf := func(r *http.Request) *sdk.Server {
+		sets, _ := requestClient(r.Context()).toolSets() // readQuery has checked them
+		return servers[sets]()
+	}
+	transport := sdk.NewStreamableHTTPHandler(serverOf, &sdk.StreamableHTTPOptions{
 		Stateless: true, JSONResponse: true, PropagateRequestCancellation: true,
 		// The SDK's check would refuse a proxy on the same host, whatever host names the server allows.
 		DisableLocalhostProtection: true,
@@ -63,7 +70,7 @@ func errorResponse(id json.RawMessage, code int, message string) []byte {
 	return body
 }
 
-// readQuery sets the namespace and the metadata. It refuses other parameters: a typo would mix two agents' memories.
+// readQuery sets the namespace, metadata and tools. It refuses other parameters: a typo would mix two agents' memories.
 func (c *Client) readQuery(raw string) error {
 	query, err := url.ParseQuery(raw)
 	if err != nil {
@@ -76,12 +83,15 @@ func (c *Client) readQuery(raw string) error {
 			if !slices.Contains([]string{"linearizable", "bounded", "local"}, values[0]) {
 				return fmt.Errorf("consistency %.80q is unknown; use linearizable, bounded or local", values[0])
 			}
+		} else if name == "tools" {
+			c.Tools = strings.Split(strings.Join(values, ","), ",")
 		} else if name != "namespace" {
-			return fmt.Errorf("the parameter %.80q is unknown or repeated; use consistency=LEVEL, namespace=PATH and metadata.KEY=VALUE", name)
+			return fmt.Errorf("the parameter %.80q is unknown or repeated; use tools=SET, consistency=LEVEL, namespace=PATH and metadata.KEY=VALUE", name)
 		}
 	}
 	for element := range strings.FieldsFuncSeq(strings.Join(query["namespace"], "/"), func(r rune) bool { return r == '/' }) {
 		c.Namespace = append(c.Namespace, element)
 	}
-	return nil
+	_, err = c.toolSets()
+	return err
 }

@@ -134,7 +134,7 @@ func TestCredentialsRolesAndTenantsApply(t *testing.T) {
 		return wantCommand(t, 0, part, "", append(args, "--address", address, "--api-key-file", keys, "-o", "json")...)
 	}
 	as := func(key, tenant string) agent {
-		return connectHTTP(t, address+"/mcp", func(r *http.Request) {
+		return connectHTTP(t, address+"/mcp?tools=memory,investigate", func(r *http.Request) {
 			r.Header.Set("Authorization", "Bearer "+key)
 			r.Header.Set("Idempotency-Key", "the same for every call")
 			if tenant != "" {
@@ -154,6 +154,8 @@ func TestCredentialsRolesAndTenantsApply(t *testing.T) {
 	writer.call("add_observations", observe("Ada", "confidential"))
 	reader := as(readerKey, "")
 	reader.call("recall", obj{"query": "confidential"}, "confidential")
+	reader.call("search", obj{"q": "confidential"}, "confidential")
+	as(operator, "").call("search", obj{"q": "confidential"}, "\n{}\n")
 	reader.refused("delete_entities", obj{"entityNames": []string{"Ada"}}, "PermissionDenied")
 	wantStatus(t, 403, address+"/mcp", listTools, "Authorization", "Bearer "+readerKey, "Memory-Graph-Tenant", "default")
 	as(operator, "").call("read_graph", obj{}, `"entities":[]`)

@@ -18,7 +18,11 @@ import (
 
 // Serve answers one agent over newline-delimited JSON until in ends or ctx is done.
 func (c *Client) Serve(ctx context.Context, version string, in io.Reader, out io.Writer) error {
-	s := newServer(version, true, func(context.Context) *Client { return c })
+	sets, err := c.toolSets()
+	if err != nil {
+		return err
+	}
+	s := newServer(version, sets, true, func(context.Context) *Client { return c })
 	conn := &stdio{in: bufio.NewReader(in), out: out, answered: make(chan struct{}, 1), pending: map[jsonrpc.ID]bool{}}
 	conn.open, conn.close = context.WithCancel(ctx)
 	defer conn.close()
