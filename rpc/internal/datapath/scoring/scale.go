@@ -194,10 +194,16 @@ func (s *Scale) Judge(all Ratings) (bad, known bool) {
 
 // BadShare returns the share of an answer's raters who found it bad. Unlike the verdict of Judge, its expected value does not
 // depend on the number of raters, so a test between periods uses it.
-func (s *Scale) BadShare(all Ratings) float64 {
+func (s *Scale) BadShare(all Ratings) float64 { return Judge(s.Judge).BadShare(all) }
+
+// A Judge decides as [Scale.Judge] does, by any rule.
+type Judge func(Ratings) (bad, known bool)
+
+// BadShare is [Scale.BadShare] for that rule.
+func (judge Judge) BadShare(all Ratings) float64 {
 	var bad, judged float64
 	for i := range all {
-		isBad, known := s.Judge(all[i : i+1])
+		isBad, known := judge(all[i : i+1])
 		if known {
 			judged++
 		}

@@ -131,11 +131,8 @@ func setRange(score *changes.Score, scale *scoring.Scale, lowerIsBetter bool) {
 	}
 }
 
-// A judge reports whether the ratings of an answer are bad, as [scoring.Scale.Judge] does.
-type judge func(scoring.Ratings) (bad, known bool)
-
 // newScore combines the ratings of each answer. A trace is as bad as its worst answer, and has the mean of their means.
-func (s *changeSearch) newScore(key ratedName, condition string, isBad judge) *changes.Score {
+func (s *changeSearch) newScore(key ratedName, condition string, judge scoring.Judge) *changes.Score {
 	score := &changes.Score{Name: key.name, OfSessions: key.ofSessions, Condition: condition}
 	all := s.ratings[key]
 	slices.SortFunc(all, func(a, b comparedRating) int {
@@ -149,9 +146,9 @@ func (s *changeSearch) newScore(key ratedName, condition string, isBad judge) *c
 		if !endsTrace && all[i+1].call == r.call {
 			continue
 		}
-		if bad, known := isBad(answer); known {
+		if bad, known := judge(answer); known {
 			value.IsBad = value.IsBad || bad
-			value.BadShare = max(value.BadShare, isBad.share(answer))
+			value.BadShare = max(value.BadShare, judge.BadShare(answer))
 			means = append(means, scoring.Rating{Number: answer.Mean()})
 		}
 		answer = answer[:0]
@@ -164,19 +161,4 @@ func (s *changeSearch) newScore(key ratedName, condition string, isBad judge) *c
 		}
 	}
 	return score
-}
-
-// share returns the share of the raters who found an answer bad. Its expected value does not depend on their number.
-func (isBad judge) share(all scoring.Ratings) float64 {
-	var bad, judged float64
-	for i := range all {
-		found, known := isBad(all[i : i+1])
-		if known {
-			judged++
-		}
-		if found {
-			bad++
-		}
-	}
-	return bad / max(judged, 1)
 }

@@ -132,10 +132,6 @@ func (f scoreFilter) selectsUnscored() bool { return f.operator == "=" && f.labe
 func (f scoreFilter) selectsBad() bool      { return f.operator == "=" && f.label == scoring.BadValue }
 func (f scoreFilter) comparesMean() bool    { return strings.ContainsAny(f.operator, "<>") }
 
-func (f scoreFilter) matches(score *fact) bool {
-	return score.score == f.name && f.matchesRating(scoring.Rating{Number: score.number, Label: score.label})
-}
-
 // matchesRatings applies the filter to one answer: < and > to its mean, and = and != to each rating.
 func (f scoreFilter) matchesRatings(all scoring.Ratings) bool {
 	if f.comparesMean() {
