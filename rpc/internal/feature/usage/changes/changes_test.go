@@ -39,12 +39,15 @@ func (s simulation) run(t testing.TB, seed int) *pb.ListChangesResponse {
 
 func (s simulation) draw(r *rand.Rand) *Periods {
 	const week = 1 << 30
-	sources := map[int64][]string{}
+	var sources []string
 	p := &Periods{
 		Start:   week,
 		Scores:  []*Score{{Name: "helpful", Best: 1}, {Name: "quality", Best: 1}, {Name: "solved", Best: 1, OfSessions: true}},
-		Sources: func(t *Trace) ([]string, error) { return sources[t.Session], nil },
+		Sources: func(t *Trace) ([]string, error) { return sources[t.Session:][:1], nil },
 		ID:      func(t *Trace) (string, error) { return fmt.Sprint(t.Session), nil },
+	}
+	for _, score := range p.Scores {
+		score.Values = make([]ScoreValue, 0, s.sessions[0]+s.sessions[1])
 	}
 	rate := func(score int, t *Trace, value float64) {
 		p.Scores[score].Values = append(p.Scores[score].Values, ScoreValue{Trace: t, IsBad: value < 0.5, BadShare: indicator(value < 0.5), Mean: value})
@@ -69,10 +72,11 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 			if s.edit != nil {
 				s.edit(&c)
 			}
-			id := int64(w*week + i)
-			sources[id] = []string{c.source}
+			id := int64(len(sources))
+			sources = append(sources, c.source)
 			for turn := range turns {
-				t := &Trace{Session: id, Start: id, IsCurrent: w == 1, Failed: r.Float64() < c.failure, HasCost: true}
+				t := &Trace{Session: id, Start: int64(w*week + i), IsCurrent: w == 1, Failed: r.Float64() < c.failure, HasCost: true}
+				t.Factors = make([]*Factor, 0, 6)
 				binary.BigEndian.PutUint64(t.Digest[:], r.Uint64())
 				t.Milliseconds = 1000 * c.slowness * spread(0.6)
 				t.Tokens = float64(1000+200*turn) * c.verbose * spread(0.4)

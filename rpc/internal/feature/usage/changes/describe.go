@@ -52,8 +52,8 @@ func (m *measure) describeRise(kind string, causes []candidate) *pb.ChangeFindin
 		f.Causes = append(f.Causes, m.cause(c, m.countsOrigins(c.Factor)))
 	}
 	if m.name == latency {
-		now := percentiles(m.rows, func(r row) bool { return r.IsCurrent })
-		before := percentiles(m.rows, func(r row) bool { return !r.IsCurrent })
+		now := percentiles(m.rows, m.all.current.N, func(r row) bool { return r.IsCurrent })
+		before := percentiles(m.rows, m.all.previous.N, func(r row) bool { return !r.IsCurrent })
 		f.Detail += fmt.Sprintf(" The median went from about %s to %s.", m.amount(before(0.5)), m.amount(now(0.5)))
 	}
 	if kind == "shift" {

@@ -19,10 +19,10 @@ const (
 	meanScore = "mean_score"
 )
 
-// Sources are read for about this many of a period's bad traces, and as many others; or for all traces of a small period.
+// Sources are read for about this many of a period's bad traces, and as many others; or for all traces if they are few.
 const (
 	maxSourceReads = 300
-	smallPeriod    = 1000
+	maxUnsampled   = 2000
 )
 
 // A row is a trace with its value, of which more is worse. The figures of a finding sum shown.
@@ -91,22 +91,10 @@ func (m *measure) sampleSources() error {
 	if m.periods.Sources == nil || m.score.OfSessions || m.all.current.Sum == 0 {
 		return nil
 	}
-	pooled := m.all.previous.Plus(m.all.current)
-	mean := pooled.Mean()
-	for i, size := range []float64{m.all.previous.N, m.all.current.N} {
-		limit := maxSourceReads
-		if size <= smallPeriod {
-			limit = smallPeriod
-		}
-		isCurrent := i == 1
-		bad := sampleOf(m.rows, limit, func(r row) bool { return r.IsCurrent == isCurrent && r.value > mean })
-		others := sampleOf(m.rows, limit, func(r row) bool { return r.IsCurrent == isCurrent && r.value <= mean })
-		m.sample = slices.Concat(m.sample, bad, others)
-	}
-	if len(m.sample) == len(m.rows) {
-		m.sample = m.rows
-	} else {
-		slices.SortFunc(m.sample, func(a, b row) int { return BySession(a.Trace, b.Trace) })
+	m.sample = m.rows
+	if len(m.rows) > maxUnsampled {
+		pooled := m.all.previous.Plus(m.all.current)
+		m.sample = sampleOf(m.rows, pooled.Mean())
 	}
 	for _, r := range m.sample {
 		if r.hasSources {
@@ -124,25 +112,28 @@ func (m *measure) sampleSources() error {
 	return nil
 }
 
-// sampleOf returns about limit of the rows that match, by their digests, weighted to stand for all.
-func sampleOf(rows []row, limit int, matches func(row) bool) []row {
-	size := 0
+// sampleOf picks rows by their digests, apart for each period and each side of the mean, and weights them to stand for all.
+func sampleOf(rows []row, mean float64) (sample []row) {
+	stratumOf := func(r row) int { return int(2*indicator(r.IsCurrent) + indicator(r.value > mean)) }
+	var sizes, picked [4]float64
 	for _, r := range rows {
-		if matches(r) {
-			size++
-		}
+		sizes[stratumOf(r)]++
 	}
-	bound := float64(limit) / float64(size) * (1 << 32)
-	sample := make([]row, 0, min(size, limit))
 	for _, r := range rows {
-		if float64(binary.BigEndian.Uint32(r.Digest[:])) < bound && matches(r) {
+		if at := stratumOf(r); r.isAmong(maxSourceReads, sizes[at]) {
 			sample = append(sample, r)
+			picked[at]++
 		}
 	}
-	for i := range sample {
-		sample[i].weight = float64(size) / float64(len(sample))
+	for i, r := range sample {
+		sample[i].weight = sizes[stratumOf(r)] / picked[stratumOf(r)]
 	}
 	return sample
+}
+
+// isAmong reports whether a trace is in a random sample that has about some of all traces.
+func (t *Trace) isAmong(some, all float64) bool {
+	return float64(binary.BigEndian.Uint32(t.Digest[:]))*all < some*(1<<32)
 }
 
 // rowsFor returns the rows of which it is known whether they have the factors.

@@ -22,7 +22,7 @@ const (
 	minRunawayShare = 0.1
 	maxRunawayIDs   = 5
 	// maxSorted bounds the values that a percentile is taken from.
-	maxSorted = 1000
+	maxSorted = 500
 )
 
 // coversPrevious reports whether recording had begun by the first quarter of the period before.
@@ -82,12 +82,13 @@ func (m *measure) higherBill() []*pb.ChangeFinding {
 	return []*pb.ChangeFinding{f}
 }
 
-// percentiles returns the quantile function of the rows that match.
-func percentiles(rows []row, matches func(row) bool) func(share float64) float64 {
-	sample := sampleOf(rows, maxSorted, matches)
-	values := make([]float64, max(1, len(sample)))
-	for i, r := range sample {
-		values[i] = r.value
+// percentiles returns the quantile function of the rows that match, whose number is size, at least 1.
+func percentiles(rows []row, size float64, matches func(row) bool) func(share float64) float64 {
+	var values []float64
+	for _, r := range rows {
+		if (values == nil || r.isAmong(maxSorted, size)) && matches(r) {
+			values = append(values, r.value)
+		}
 	}
 	slices.Sort(values)
 	return func(share float64) float64 { return values[int(share*float64(len(values)))] }
@@ -98,7 +99,7 @@ func (m *measure) runaways() ([]*pb.ChangeFinding, error) {
 	if !m.isAmount() || len(m.rows) < minTraces {
 		return nil, nil
 	}
-	at := percentiles(m.rows, func(row) bool { return true })
+	at := percentiles(m.rows, float64(len(m.rows)), func(row) bool { return true })
 	limit := at(0.9) * max(minRunawayRatio, min(math.Pow(at(0.9)/at(0.5), 3), maxRunawayRatio))
 	var sums periodSums
 	var runaways []row
