@@ -121,7 +121,7 @@ func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
 		t.Fatalf("export: %q, %v", message, err)
 	}
 	w, seen := r.browser(), r.contextOf(traceID(1))
-	page := w.page("traces/"+traceID(1), "input &lt;script&gt;", "broke &lt;script&gt;", "cut_by_server", "Shortened here",
+	page := w.page("traces/"+traceID(1), "input &lt;script&gt;", "broke &lt;script&gt;",
 		`href="context/`+seen.ResponseId, `href="sessions/`+seen.SessionId+"?at="+seen.ResponseId, `href="nodes/`+seen.Documents[0].NodeId).without(markup, "style=")
 	if got := strings.Join(page.matches(`id="s-(\d\d)`), " "); got != "01 02 04 03 05 06 07" {
 		t.Errorf("the spans are in the order %s", got)
@@ -130,7 +130,10 @@ func TestConsoleShowsATraceAndItsDocuments(t *testing.T) {
 		t.Errorf("the spans with problems are %s", got)
 	}
 	toSpan := "traces/" + traceID(1) + "?span=" + seen.SpanId
-	w.page(toSpan, `id="s-`+seen.SpanId+`" open`).without("Shortened here")
+	w.page(toSpan, `id="s-`+seen.SpanId+`" aria-current`, "cut_by_server", "<code>read the manual").without("Shortened here")
+	w.page("traces/"+traceID(1)+"?only=step&span=0202020202020202", "Retrieved 1 document", "the manual").without(`id="s-`)
+	r.ingest(spans(chainSpan(3, 1, 0, strings.Repeat("word ", 4000))))
+	w.page("traces/"+traceID(3), "Shortened here", "Show all of it")
 	w.page("sessions/"+seen.SessionId, toSpan, "1 warning<")
 	w.page("context/"+traceID(1), toSpan, "cut_by_server", ">in context<", ">not in context<").without(markup)
 	w.page("why/"+traceID(1), "retrieved", ">in context<", ">not in context<").without(markup)
@@ -152,7 +155,7 @@ func TestConsolePagesALongTrace(t *testing.T) {
 	t.Parallel()
 	r, count := start(t), 20_000
 	if testing.Short() {
-		count = 450
+		count = 2050
 	}
 	var list []*tracepb.Span
 	for i := range count {
@@ -167,7 +170,9 @@ func TestConsolePagesALongTrace(t *testing.T) {
 	if page := w.page("traces/"+traceID(1), "input-0.").without(last); len(page.matches(`id="s-(\w+)`)) != 200 || len(page.text) > 400<<10 {
 		t.Errorf("the first page has %d spans in %d bytes", len(page.matches(`id="s-(\w+)`)), len(page.text))
 	}
-	page := w.page(fmt.Sprintf("traces/%s?span=%x", traceID(1), list[count-1].SpanId), last, "Show its input")
+	page := w.page(fmt.Sprintf("traces/%s?span=%x", traceID(1), list[count-1].SpanId), last)
+	w.page("traces/"+traceID(1), "The first 2,000 spans", "?all=1")
+	w.page("traces/"+traceID(1)+"?all=1", fmt.Sprint("Page 1 of ", (count+199)/200)).without("The first")
 	if earlier := page.matches(`rel="prev" href="([^"]+)`); len(earlier) == 0 || strings.Contains(earlier[0], "span=") {
 		t.Errorf("the link to the page before is %q", earlier)
 	}

@@ -36,6 +36,8 @@ type SessionTree struct {
 	edges map[string][]*pb.Edge
 	// related are the target nodes of those edges, by id.
 	related map[string]*pb.Node
+	// follows has the id of the prompt that each prompt follows.
+	follows map[string]string
 }
 
 // FetchSessionTree reads a consistent snapshot of a session's nodes and edges.
@@ -65,7 +67,7 @@ func FetchSessionTree(ctx context.Context, conn grpc.ClientConnInterface, id str
 }
 
 func readSessionTree(session *pb.Session, stream grpc.ServerStreamingClient[pb.ExportResponse]) (*SessionTree, error) {
-	s := &SessionTree{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node)}
+	s := &SessionTree{session: session, edges: make(map[string][]*pb.Edge), related: make(map[string]*pb.Node), follows: make(map[string]string)}
 	for {
 		part, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -85,8 +87,8 @@ func readSessionTree(session *pb.Session, stream grpc.ServerStreamingClient[pb.E
 	return s, nil
 }
 
-// add keeps what the tree shows. Each record names its parent, so edges are needed only for agents, templates and
-// references.
+// add keeps what the tree shows. Each record names its parent, so edges are needed only for agents, templates,
+// references and the order of prompts.
 func (s *SessionTree) add(part *pb.ExportResponse) {
 	s.archived = s.archived || part.GetSessionsArchived() > 0
 	for _, n := range part.GetNodes() {
@@ -97,6 +99,8 @@ func (s *SessionTree) add(part *pb.ExportResponse) {
 	}
 	for _, e := range part.GetEdges() {
 		switch e.GetType() {
+		case pb.EdgeType_EDGE_TYPE_FOLLOWS:
+			s.follows[e.GetFromNodeId()] = e.GetToNodeId()
 		case pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_INSTANTIATES,
 			pb.EdgeType_EDGE_TYPE_TRANSFERS_TO, pb.EdgeType_EDGE_TYPE_REFERENCES:
 			s.edges[e.GetFromNodeId()] = append(s.edges[e.GetFromNodeId()], e)
@@ -156,10 +160,10 @@ type Totals struct {
 	DurationMs int64 `json:"duration_ms"`
 }
 
-func (s *SessionTree) totals() Totals {
+func totalsOf(nodes []*pb.Node) Totals {
 	var t Totals
 	var first, last time.Time
-	for _, n := range s.nodes {
+	for _, n := range nodes {
 		at := nodeTime(n).AsTime()
 		end := at.Add(time.Duration(n.GetToolInvocation().GetDurationMs()) * time.Millisecond)
 		if nodeTime(n) != nil {
@@ -206,7 +210,7 @@ type SessionDocument struct {
 
 // NewSessionDocument returns the JSON form of a session tree.
 func NewSessionDocument(s *SessionTree) (SessionDocument, error) {
-	d := SessionDocument{Totals: s.totals(), Archived: s.archived}
+	d := SessionDocument{Totals: totalsOf(s.nodes), Archived: s.archived}
 	var err error
 	if d.Session, err = Marshal(s.session); err != nil {
 		return d, err

@@ -3,9 +3,11 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/transcript"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -46,14 +48,19 @@ func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 		return strings.Join(append(d.lines, "└─ the content is in the vault; restore it with: memory-graph archive restore "+
 			Sanitize(s.session.GetId())), "\n")
 	}
-	roots := buildTree(s.nodes)
+	originals := transcript.Originals(s.nodes, func(id string) string { return s.follows[id] })
+	nodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n *pb.Node) bool { return originals[n.Id] != "" })
+	roots := buildTree(nodes, originals)
 	for i, r := range roots {
 		d.draw(r, "", i == len(roots)-1)
 	}
 	if len(roots) == 0 {
 		d.lines = append(d.lines, "└─ nothing yet")
 	}
-	d.lines = append(d.lines, s.totals().String())
+	if len(originals) > 0 {
+		d.lines = append(d.lines, "not shown: "+plural(len(originals), "resent message")+"; see -o json")
+	}
+	d.lines = append(d.lines, totalsOf(nodes).String())
 	return strings.Join(d.lines, "\n")
 }
 
@@ -95,7 +102,7 @@ func plural(n int, what string) string {
 }
 
 // buildTree attaches each node to the parent that its record names. A node whose parent was deleted becomes a root.
-func buildTree(nodes []*pb.Node) []*treeNode {
+func buildTree(nodes []*pb.Node, originals map[string]string) []*treeNode {
 	leaves := make(map[string]*treeNode, len(nodes))
 	for _, n := range nodes {
 		leaves[n.GetId()] = &treeNode{node: n}
@@ -103,7 +110,8 @@ func buildTree(nodes []*pb.Node) []*treeNode {
 	var roots []*treeNode
 	for _, n := range nodes {
 		l := leaves[n.GetId()]
-		parent := leaves[n.GetResponse().GetPromptId()+n.GetToolInvocation().GetResponseId()]
+		parentID := n.GetResponse().GetPromptId() + n.GetToolInvocation().GetResponseId()
+		parent := leaves[cmp.Or(originals[parentID], parentID)]
 		if parent == nil || parent == l {
 			roots = append(roots, l)
 			continue

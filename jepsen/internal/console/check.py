@@ -137,7 +137,7 @@ def read_hostile_text(tour: Tour, key: str) -> None:
         expect(tour.page.get_by_label("Content").first).to_have_value(text)
         tour.page.goto("/ui/review")
         tour.inspect(f"hostile-{n}-review", text)
-        for path in (f"sessions/{ids['session_id']}", f"context/{response}", f"why/{response}", f"nodes/{response}"):
+        for path in (f"sessions/{ids['session_id']}", *(f"{p}/{response}" for p in ("traces", "context", "why", "nodes"))):
             tour.page.goto(f"/ui/{path}")
             tour.inspect(f"hostile-{n}-{path.split('/')[0]}", text)
     earlier = {"output": "a", "end_time": (datetime.now(UTC) - timedelta(days=8)).isoformat()}
@@ -146,7 +146,7 @@ def read_hostile_text(tour: Tour, key: str) -> None:
     tour.site.post("/v1/calls:batch", {"calls": calls}, key)
     tour.page.goto("/ui/")
     expect(tour.page.get_by_label("What changed")).to_contain_text(PAYLOADS[1])
-    for path in ("sessions", "search?q=marker", "memories", "usage", "health", "traces"):
+    for path in ("sessions", "search?q=marker", "memories", "usage", "health", "traces", "known-values"):
         tour.page.goto(f"/ui/{path}")
         tour.inspect(f"hostile-{path.split('?')[0]}", PAYLOADS[0])
 

@@ -13,6 +13,7 @@ CORRECTION = "Shipping is free above 50 euros, says the review."
 def work_through_the_week(tour: Tour) -> None:
     check_health(tour)
     open_a_ticket(tour)
+    read_the_costliest_trace(tour)
     quarantine_the_source(tour)
     review_and_collect(tour)
     change_the_prompt(tour)
@@ -53,11 +54,38 @@ def open_a_ticket(tour: Tour) -> None:
         page.goto(f"/ui/traces/{name}")
         expect(page.locator("main")).to_contain_text(question)
     tour.open("Traces")
-    page.get_by_text("Filters", exact=True).click()
+    page.get_by_text("More filters").click()
+    expect(page.locator("#known-template option[value=support]")).to_be_attached()
     page.get_by_label("Session", exact=True).fill("ticket-4100")
     tour.inspect("traces-filters", "With experiments")
     tour.press("Filter")
     expect(page.locator("tbody .row")).to_have_text(question)
+    page.get_by_text("More filters").click()
+    tour.click("Known values")
+    tour.inspect("known-values", "helpful")
+
+
+def read_the_costliest_trace(tour: Tour) -> None:
+    page = tour.page
+    tour.open("Traces")
+    tour.click("Cost")
+    page.get_by_label("Lacks score").fill("reviewed")
+    tour.press("Filter")
+    expect(page.locator("[aria-sort]")).to_contain_text("Cost")
+    with page.expect_navigation():
+        page.locator("tbody .row").first.click()
+    tour.inspect("trace", "USD")
+
+    page.goto("/ui/traces?tool=issue_refund")
+    with page.expect_navigation():
+        page.locator("tbody .row").first.click()
+    page.locator("#work > summary").click()
+    page.get_by_label("Spans", exact=True).get_by_text("issue_refund").first.click()
+    expect(page.locator("#step h2")).to_have_text("issue_refund")
+    expect(page.locator("#work")).to_have_attribute("open", "")  # only the step was replaced
+    tour.inspect("trace-step", "Input")
+    page.reload()
+    expect(page.locator(".spans [aria-current]")).to_contain_text("issue_refund")
 
 
 def quarantine_the_source(tour: Tour) -> None:

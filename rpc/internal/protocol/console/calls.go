@@ -102,7 +102,7 @@ func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
 	req := withFilters(&pb.UsageRequest{
 		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
 		TemplateVersion: v.filter("template_version"), FinishReason: v.filter("finish_reason"), Error: v.filter("error"),
-		CacheCause: v.filter("cache_cause"), TraceId: v.Param("trace_id"), Score: v.filterList("score"),
+		CacheCause: v.filter("cache_cause"), TraceId: v.Param("trace_id"), Score: v.scoreFilters(),
 	}, selected)
 	if failed := v.Param("failed"); failed != "" {
 		req.Failed = new(failed != "0" && failed != "false")

@@ -137,6 +137,7 @@ func (c *console) routes() *http.ServeMux {
 		"GET changes":                c.changesPage,
 		"GET traces":                 c.tracesPage,
 		"POST traces":                submit(c.actOnTraces, c.tracesPage),
+		"GET known-values":           c.knownValuesPage,
 		"GET review":                 c.reviewPage,
 		"POST review":                submit(c.saveReview, c.reviewPage),
 		"GET sessions":               c.sessionsPage,

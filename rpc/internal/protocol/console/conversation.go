@@ -2,11 +2,13 @@ package console
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph/transcript"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
@@ -16,6 +18,19 @@ const maxEdges = 200
 
 // importedInstruction matches the name of the template in which the importer keeps a system prompt.
 var importedInstruction = regexp.MustCompile(`^system-[0-9a-f]{8}$`)
+
+// messages returns the nodes at the positions [start, end) of a session that has total nodes, without resent copies.
+func (b *builder) messages(sessionID string, total, start, end int) ([]*pb.Node, error) {
+	first := max(0, start-2*transcript.Reach)
+	last := min(total, end+transcript.Reach)
+	nodes, err := b.readPage(b.v, sessionID, total-last, last-first)
+	maps.Copy(b.originals, transcript.Originals(nodes, func(id string) string { return b.relate(&entry{ID: id}) }))
+	nodes = nodes[min(start-first, len(nodes)):min(end-first, len(nodes))]
+	return slices.DeleteFunc(nodes, func(n *pb.Node) bool { return b.originals[n.Id] != "" }), err
+}
+
+// original returns the id of the message that is shown for a message.
+func (b *builder) original(id string) string { return cmp.Or(b.originals[id], id) }
 
 // conversation converts a page of a session. Tool invocations go under their response if that is on the page.
 func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*entry) {
@@ -29,6 +44,11 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 	for _, n := range nodes {
 		byID[n.GetId()] = b.entry(n)
 	}
+	for resent, original := range b.originals {
+		if e := byID[original]; e != nil {
+			e.Resent = max(e.Resent, resent)
+		}
+	}
 	var lastPrompt string
 	// answered has the context entries that already have an output.
 	answered := map[string]bool{}
@@ -41,7 +61,7 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 				continue
 			}
 		case *pb.Node_Prompt:
-			if follows := b.relate(e); lastPrompt != "" && follows != lastPrompt {
+			if follows := b.original(b.relate(e)); lastPrompt != "" && follows != lastPrompt {
 				e.Branch = b.branch("Branch: continues after", follows)
 			}
 			lastPrompt = n.GetId()
@@ -49,7 +69,7 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 			b.relate(e)
 			b.addSpan(e, n)
 			parent := stored.Call(n).GetParentEntryId()
-			if prompt := d.Response.GetPromptId(); lastPrompt != "" && prompt != "" && prompt != lastPrompt {
+			if prompt := b.original(d.Response.GetPromptId()); lastPrompt != "" && prompt != "" && prompt != lastPrompt {
 				e.Branch, lastPrompt = b.branch("Branch: another answer to", prompt), prompt
 			} else if answered[parent] {
 				e.Branch = &reference{Label: "Branch: another attempt with the same input"}
@@ -63,6 +83,7 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 		}
 		entries = append(entries, e)
 	}
+	b.markQuarantined(nodes, entries)
 	return entries
 }
 
@@ -105,7 +126,7 @@ func (b *builder) relate(e *entry) (follows string) {
 // node returns a node that an entry refers to, or nil.
 func (b *builder) node(id string) *pb.Node {
 	n, known := b.nodes[id]
-	if !known {
+	if !known && id != "" {
 		var err error
 		if n, err = b.graph.GetNode(b.v.ctx, &pb.GetNodeRequest{NodeId: id}); !hasStatus(err, http.StatusNotFound) {
 			b.note(err)

@@ -71,6 +71,8 @@ type entry struct {
 	Day string
 	// Branch says where the entry continues from, if that is not the entry above it.
 	Branch *reference
+	// Resent is the id of the copy that later calls have in their history, if that is another node.
+	Resent string
 }
 
 // A reference is a link to another node.
@@ -136,11 +138,13 @@ type builder struct {
 	limits
 	v     *visit
 	nodes map[string]*pb.Node
-	err   error
+	// originals has the messages that are left out, with the ids of those that they repeat.
+	originals map[string]string
+	err       error
 }
 
 func (c *console) newBuilder(v *visit, l limits) *builder {
-	return &builder{console: c, formatter: newFormatter(), limits: l, v: v, nodes: map[string]*pb.Node{}}
+	return &builder{console: c, formatter: newFormatter(), limits: l, v: v, nodes: map[string]*pb.Node{}, originals: map[string]string{}}
 }
 
 func (b *builder) note(err error) { b.err = cmp.Or(b.err, err) }

@@ -29,10 +29,9 @@ type reviewView struct {
 	// Position counts from 1. Total is 0 if it is unknown.
 	Position, Total int
 	// Next is the query string of the next trace's page.
-	Next             string
-	Question, Answer *entry
-	Documents        []documentPart
-	Problem          string
+	Next    string
+	Turn    *turn
+	Problem string
 
 	CriteriaText string
 	Criteria     []criterion
@@ -85,7 +84,9 @@ func (c *console) reviewPage(v *visit) error {
 	if condition := view.resumeCondition(v); condition != "" {
 		return v.redirect(v.withParams("score", condition))
 	}
-	view.Problem = problem(c.readExchange(v, view))
+	b := c.newBuilder(v, previewLimits)
+	view.Turn = b.turn(view.Trace.TraceId)
+	view.Problem = problem(b.err)
 	return v.show("review", "Review", view)
 }
 
@@ -148,42 +149,6 @@ func (r *reviewView) findOwnScores(v *visit) {
 
 // Progress returns the share of the traces that precede this one.
 func (r *reviewView) Progress() float64 { return min(1, ratio(r.Position-1, r.Total)) }
-
-// readExchange reads the whole question and answer, of which a summary has the beginnings, and the answer's documents.
-func (c *console) readExchange(v *visit, view *reviewView) error {
-	t, b := view.Trace, c.newBuilder(v, previewLimits)
-	root := &pb.Span{}
-	if t.RootSpanId != "" {
-		trace, err := c.traces.GetTrace(v.ctx, &pb.GetTraceRequest{TraceId: t.TraceId, SpanId: t.RootSpanId})
-		b.note(err)
-		root = cmp.Or(append(trace.GetSpans(), root)...)
-	}
-	whole := func(id, ofRoot string, prefersRoot bool) *entry {
-		if id != "" && !prefersRoot {
-			n, err := c.graph.GetNode(v.ctx, &pb.GetNodeRequest{NodeId: id})
-			b.note(err)
-			if err == nil && (textOf(n) != "" || ofRoot == "") {
-				return b.entry(n)
-			}
-		}
-		text, clipped := clip(ofRoot, previewBytes)
-		if clipped {
-			v.noteCut("A text is shortened here. The trace has all of it.")
-		}
-		return &entry{Body: b.prose(text)}
-	}
-	view.Question = whole(t.PromptId, root.Input, t.Question != "" && strings.HasPrefix(root.Input, t.Question))
-	view.Answer = whole(t.ResponseId, root.Output, false)
-	if t.ResponseId != "" {
-		context, err := c.calls.GetContext(v.ctx, &pb.GetContextRequest{ResponseId: t.ResponseId, PageSize: 1})
-		b.note(err)
-		view.Documents = documentParts(context.GetDocuments())
-		if len(view.Documents) < len(context.GetDocuments()) {
-			v.noteCut("Only the first %d documents are shown.", len(view.Documents))
-		}
-	}
-	return b.err
-}
 
 // reviewScores returns a score for each field of the form. That of an empty field has no value.
 func reviewScores(v *visit) (scores []*pb.Score, err error) {

@@ -79,6 +79,15 @@ func (v *visit) filter(name string) *string {
 // filterList returns the values of a parameter that are not empty.
 func (v *visit) filterList(name string) []string { return nonEmpty(v.query[name]) }
 
+// scoreFilters returns the conditions on scores.
+func (v *visit) scoreFilters() []string {
+	conditions := v.filterList("score")
+	for _, name := range v.filterList("lacks_score") {
+		conditions = append(conditions, scoreCondition(name)+"=")
+	}
+	return conditions
+}
+
 func nonEmpty(values []string) []string {
 	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return value == "" })
 }
@@ -163,48 +172,16 @@ func (v *visit) To(page string, pairs ...string) string {
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
 }
 
-// A keptFilter is a filter from a link for which the form has no field. The form shows it as a checkbox.
-type keptFilter struct{ Name, Value string }
-
-// Kept returns the filters with these names, those that no form has a field for, and the further values of repeated ones.
-func (v *visit) Kept(names ...string) (kept []keptFilter) {
-	names = append(names, "without", "session_id", "session_key", "time_zone")
-	for _, name := range slices.Sorted(maps.Keys(v.query)) {
-		for i, value := range v.query[name] {
-			if value != "" && (slices.Contains(names, name) || i > 0 && slices.Contains(repeatedFilters, name)) {
-				kept = append(kept, keptFilter{name, value})
-			}
-		}
-	}
-	return kept
-}
-
-// ActiveFilters returns the name and value of each filter, and as its ID the URL of this page without it.
-func (v *visit) ActiveFilters() (all []reference) {
-	for _, name := range slices.Sorted(maps.Keys(v.query)) {
-		if name == "page" || name == "days" {
-			continue
-		}
-		for _, value := range v.filterList(name) {
-			rest := maps.Clone(v.query)
-			rest.Del("page")
-			rest[name] = slices.DeleteFunc(v.filterList(name), func(other string) bool { return other == value })
-			if t, err := time.Parse(time.RFC3339, value); err == nil && slices.Contains(timeParameters, name) {
-				value = v.When(timestamppb.New(t)).Short
-			}
-			all = append(all, reference{figures{filters: rest}.To(v.Section), name, value})
-		}
-	}
-	return all
-}
-
 // AsTraces returns the URL of the list of traces, or of their review, with this page's filters.
 func (v *visit) AsTraces(page string) string { return figures{filters: traceQuery(v)}.To(page) }
 
 // traceQuery returns the parameters of a page that select traces.
 func traceQuery(v *visit) url.Values {
 	query := maps.Clone(v.query)
-	for _, name := range []string{"page", "order_by", "group_by", "kind", "criteria", "seen", "of", "done"} {
+	if v.Section == "calls" { // calls have other orders
+		query.Del("order_by")
+	}
+	for _, name := range []string{"page", "group_by", "kind", "criteria", "seen", "of", "done"} {
 		query.Del(name)
 	}
 	return query

@@ -82,14 +82,13 @@ func (c *console) sessionPage(v *visit) error {
 		return err
 	}
 	view.Pager = pagerAt(start, nodesPerPage, total)
-	nodes, err := c.readPage(v, summary.Id, all-view.Pager.End(), view.Pager.End()-view.Pager.Start)
+	b := c.newBuilder(v, previewLimits)
+	nodes, err := b.messages(summary.Id, all, view.Pager.Start, view.Pager.End())
 	if err != nil {
 		return err
 	}
-	b := c.newBuilder(v, previewLimits)
 	view.Entries = b.conversation(nodes, summary.GetStartedAt().AsTime())
 	b.addScores(summary.Id, nodes, view.Entries)
-	b.markQuarantined(nodes, view.Entries)
 	view.Timeline = timeline(view.Entries)
 	if view.Pager.Start == 0 {
 		view.Instructions = b.instructions(summary.Id)
@@ -234,6 +233,16 @@ func timeline(entries []*entry) (steps []step) {
 		steps[i].Offset, steps[i].Width = ratio(steps[i].Offset, end), ratio(steps[i].Width, end)
 	}
 	return steps
+}
+
+// Questions counts the prompts on the page. Unlike the summary's turns, it leaves out resent copies.
+func (s *sessionView) Questions() (n int) {
+	for _, e := range s.Entries {
+		if e.Kind == kindUser {
+			n++
+		}
+	}
+	return n
 }
 
 // Timed reports whether any step has a stated duration.

@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"html/template"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,17 +11,16 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 const (
 	spansPerPage = 200
-	// maxTraceSpans bounds the spans that a page reads to build the tree.
-	maxTraceSpans = 50_000
+	// A page builds its tree from the first defaultTraceSpans spans, or on request from maxTraceSpans.
+	defaultTraceSpans = 2000
+	maxTraceSpans     = 50_000
 	// maxIndent is the depth from which a span is indented no further, and indentPixels the width of one level.
 	maxIndent, indentPixels = 12, 12
-	maxDocumentLinks        = 20
 	maxSessionSpans         = 50
 )
 
@@ -32,14 +30,22 @@ type spanRow struct {
 	Indent int
 	// Offset and Width are shares of the trace's duration. After is the time from the start of the trace.
 	Offset, Width, After, Millis float64
-	// Loaded says that the span was read with its content, and Clipped that the row shows only a part of that.
-	Loaded, Clipped, Selected bool
-	Content                   []spanContent
 }
 
-type spanContent struct {
-	Label string
-	Body  template.HTML
+func newSpanRow(s *pb.Span) *spanRow {
+	row := &spanRow{Span: s}
+	if s.StartTime != nil {
+		row.Millis = millisBetween(s.StartTime, s.EndTime)
+	}
+	return row
+}
+
+// Label returns the span's name, or a substitute.
+func (s *spanRow) Label() string {
+	if s.Name == "" && s.Kind == "llm" {
+		return "model call"
+	}
+	return cmp.Or(excerpt(s.Name, 160), "unnamed")
 }
 
 // Class returns the CSS class of the span's color.
@@ -59,69 +65,51 @@ func (s *spanRow) Turn() string {
 	return s.GetResponseId()
 }
 
-// Documents returns links to the first documents of a retrieval.
-func (s *spanRow) Documents() (links []reference) {
-	if s.GetKind() == "retriever" {
-		for i, id := range s.NodeIds[:min(len(s.NodeIds), maxDocumentLinks)] {
-			links = append(links, reference{ID: id, Label: count(i + 1)})
-		}
-	}
-	return links
-}
-
-// format fills in the content. Only the selected span is shown whole.
-func (s *spanRow) format(f *formatter) {
-	attributes := ""
-	if len(s.GetAttributes().GetFields()) > 0 {
-		attributes = message.JSONText(s.GetAttributes().AsMap())
-	}
-	for _, part := range [][2]string{{"Input", s.GetInput()}, {"Output", s.GetOutput()}, {"Attributes", attributes}} {
-		text := part[1]
-		if !s.Selected && len(text) > previewBytes {
-			text, s.Clipped = clip(text, previewBytes)
-		}
-		if text != "" {
-			s.Content = append(s.Content, spanContent{part[0], f.data(text)})
-		}
-	}
-}
-
-// linkToSpan returns the relative URL of the page of a trace that has a span, opened.
+// linkToSpan returns the relative URL of the page of a trace that has a span, selected.
 func linkToSpan(traceID, spanID string) string {
-	return link("traces", traceID) + "?span=" + url.QueryEscape(spanID) + "#" + url.PathEscape("s-"+spanID)
+	return link("traces", traceID) + "?span=" + url.QueryEscape(spanID) + "#step"
 }
 
 type traceView struct {
 	*pb.Trace
-	Crumb crumb
+	// Turn is nil if the trace is not listed, and Step if there are no rows.
+	Turn  *turn
+	Step  *stepView
 	Rows  []*spanRow
 	Pager pager
 	// Count is the number of spans that were read, and Truncated says that the trace has more.
-	Count, Calls, Failed, Warned int
-	Truncated                    bool
-	Start                        *timestamppb.Timestamp
-	Millis                       float64
+	Count, Failed, Warned int
+	Truncated, ReadsAll   bool
+	Start                 *timestamppb.Timestamp
+	Millis                float64
+	Problem               string
 }
 
-// readTrace reads the spans of a trace by start time, those of the first reply with their content.
-func (c *console) readTrace(v *visit, id string) (*traceView, error) {
-	view := &traceView{}
-	req := &pb.GetTraceRequest{TraceId: id, PageSize: spansPerPage}
+// Timed reports whether the spans have places on a time axis.
+func (t *traceView) Timed() bool { return t.Millis > 0 && (t.Turn == nil || !t.Turn.DurationUnknown) }
+
+// IsAnswer reports whether a span is the call that gave the trace's answer.
+func (t *traceView) IsAnswer(s *spanRow) bool {
+	return t.Turn != nil && s.ResponseId != "" && s.ResponseId == t.Turn.ResponseId
+}
+
+// readTrace reads the spans of a trace by start time, without their content.
+func (c *console) readTrace(v *visit, id string, all bool) (*traceView, error) {
+	view := &traceView{ReadsAll: all}
+	req := &pb.GetTraceRequest{TraceId: id, PageSize: defaultTraceSpans, WithoutContent: true}
 	for page, err := range paging.Pages(v.ctx, c.traces.GetTrace, req) {
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range page.GetSpans() {
-			view.Rows = append(view.Rows, &spanRow{Span: s, Loaded: !req.WithoutContent})
+			view.Rows = append(view.Rows, newSpanRow(s))
 		}
 		view.Trace = cmp.Or(view.Trace, page)
 		view.Count = len(view.Rows)
 		view.Truncated = page.GetNextPageToken() != ""
-		if view.Count >= maxTraceSpans {
+		if !all || view.Count >= maxTraceSpans {
 			break
 		}
-		req.PageSize = int32(min(10_000, maxTraceSpans-view.Count)) // #nosec G115 -- at most 10,000
-		req.WithoutContent = true
 	}
 	v.readLocally()
 	return view, nil
@@ -130,9 +118,6 @@ func (c *console) readTrace(v *visit, id string) (*traceView, error) {
 // measure counts the spans and places them on the time axis. A span without a start has no place.
 func (t *traceView) measure() {
 	for _, s := range t.Rows {
-		if s.GetKind() == "llm" {
-			t.Calls++
-		}
 		if s.GetError() != "" {
 			t.Failed++
 		}
@@ -141,7 +126,7 @@ func (t *traceView) measure() {
 		}
 		if s.StartTime != nil {
 			t.Start = cmp.Or(t.Start, s.StartTime)
-			s.After, s.Millis = millisBetween(t.Start, s.StartTime), millisBetween(s.StartTime, s.EndTime)
+			s.After = millisBetween(t.Start, s.StartTime)
 			t.Millis = max(t.Millis, s.After+s.Millis)
 		}
 	}
@@ -182,19 +167,35 @@ func inTreeOrder(rows []*spanRow) (ordered []*spanRow) {
 	return ordered
 }
 
-// selectSpan reads a span whole and returns its position. One that is not among the rows is added at their end.
-func (c *console) selectSpan(v *visit, view *traceView, id string) (int, error) {
-	reply, err := c.traces.GetTrace(v.ctx, &pb.GetTraceRequest{TraceId: view.GetTraceId(), SpanId: id})
-	if err != nil {
-		return 0, err
+// selectSpan reads the span that the address names, and keeps the page of rows that has it. Without one, it keeps the page
+// at start and selects from that. A span that is not among the rows is added at their end.
+func (t *traceView) selectSpan(b *builder, start int) (err error) {
+	if id := b.v.Param("span"); id != "" {
+		if t.Step, err = b.step(t.TraceId, id); err != nil {
+			return err
+		}
+		start = slices.IndexFunc(t.Rows, func(s *spanRow) bool { return s.SpanId == t.Step.SpanId })
+		if start < 0 {
+			start = len(t.Rows)
+			t.Rows = append(t.Rows, t.Step.spanRow)
+		}
 	}
-	whole := reply.GetSpans()[0]
-	at := slices.IndexFunc(view.Rows, func(s *spanRow) bool { return s.SpanId == whole.SpanId })
-	if at < 0 {
-		at, view.Rows = len(view.Rows), append(view.Rows, &spanRow{Millis: millisBetween(whole.StartTime, whole.EndTime)})
+	t.Pager = pagerAt(start, spansPerPage, len(t.Rows))
+	t.Rows = t.Rows[t.Pager.Start:t.Pager.End()]
+	if t.Step == nil && len(t.Rows) > 0 {
+		t.Step, err = b.step(t.TraceId, t.defaultSpan().SpanId)
 	}
-	view.Rows[at].Span, view.Rows[at].Loaded, view.Rows[at].Selected = whole, true, true
-	return at, nil
+	return err
+}
+
+// defaultSpan returns the last row that failed, which follows the parents that failed with it, or else the answer.
+func (t *traceView) defaultSpan() *spanRow {
+	for _, s := range slices.Backward(t.Rows) {
+		if s.Error != "" {
+			return s
+		}
+	}
+	return t.Rows[max(0, slices.IndexFunc(t.Rows, t.IsAnswer))]
 }
 
 func (c *console) tracePage(v *visit) error {
@@ -203,32 +204,38 @@ func (c *console) tracePage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	view, err := c.readTrace(v, v.r.PathValue("id"))
+	b := c.newBuilder(v, previewLimits)
+	if v.Param("only") == "step" { // console.js replaces only the selected step
+		if v.Param("span") == "" {
+			return badRequest("only=step needs the parameter span.")
+		}
+		step, err := b.step(v.r.PathValue("id"), v.Param("span"))
+		return cmp.Or(err, v.show("trace", "Step", &traceView{Step: step, Problem: problem(b.err)}))
+	}
+	onlyProblems := v.Param("only") == "problems"
+	view, err := c.readTrace(v, v.r.PathValue("id"), onlyProblems || v.Param("all") != "" || start >= defaultTraceSpans)
 	if err != nil {
 		return err
 	}
 	view.measure()
 	view.Rows = inTreeOrder(view.Rows)
-	if v.Param("only") == "problems" {
+	if onlyProblems {
 		view.Rows = slices.DeleteFunc(view.Rows, func(s *spanRow) bool { return s.GetError() == "" && len(s.GetWarnings()) == 0 })
 	}
-	if id := v.Param("span"); id != "" {
-		if start, err = c.selectSpan(v, view, id); err != nil {
-			return err
-		}
-		// The links to other pages must not select it again.
-		v.r = v.r.Clone(v.r.Context())
-		v.query.Del("span")
-		v.r.URL.RawQuery = v.query.Encode()
+	view.Turn = b.turn(view.TraceId)
+	if err := view.selectSpan(b, start); err != nil {
+		return err
 	}
-	view.Pager = pagerAt(start, spansPerPage, len(view.Rows))
-	view.Rows = view.Rows[view.Pager.Start:view.Pager.End()]
-	f := newFormatter()
-	for _, s := range view.Rows {
-		s.format(f)
+	view.Problem = problem(b.err)
+	// The links to other pages must not select the span again.
+	v.r = v.r.Clone(v.r.Context())
+	v.query.Del("span")
+	v.r.URL.RawQuery = v.query.Encode()
+	title := "Trace"
+	if view.Turn != nil && view.Turn.RootSpanId != "" {
+		title = cmp.Or(excerpt(view.Turn.Name, 140), title)
 	}
-	view.Crumb = c.crumb(v, view.GetSessionId(), "")
-	return v.show("trace", "Trace", view)
+	return v.show("trace", title, view)
 }
 
 // addSpan links the entry of a response or a span to its trace, and adds the span's warnings.

@@ -59,6 +59,7 @@ func (c *console) listTraces(v *visit, limit int32) (*pb.ListTracesResponse, err
 		return nil, err
 	}
 	req.Limit = limit
+	req.OrderBy = v.Param("order_by")
 	req.PageToken = v.Param("page")
 	req.WithTotal = req.Source == "" || req.GetFailed() || len(req.Score) > 0
 	list, err := c.traces.ListTraces(v.ctx, req)

@@ -1,5 +1,5 @@
 // @ts-check
-// Live updates, keys, row selection, the message editor, the theme and the time zone. Every page also works without this script.
+// Live updates, keys, row and span selection, suggestions, the message editor, the theme and the time zone. Every page also works without this script.
 "use strict";
 
 const pollMs = 2000;
@@ -189,6 +189,44 @@ function offerMessageButtons() {
   document.querySelector(".messages")?.addEventListener("click", editMessages);
 }
 
+/** Returns an empty page if the request fails. @param {string | URL} url */
+async function fetchPage(url) {
+  const text = await fetch(url).then((reply) => reply.text()).catch(() => "");
+  return new DOMParser().parseFromString(text, "text/html");
+}
+
+function offerKnownValues() {
+  const form = document.getElementById("filters");
+  const load = async () => form?.append(...(await fetchPage("known-values")).querySelectorAll("datalist"));
+  form?.addEventListener("focusin", load, { once: true });
+}
+
+/** Shows the step of a span without loading the trace again. @param {MouseEvent} event */
+async function selectSpan(event) {
+  const row = event.target instanceof Element ? event.target.closest("a") : null;
+  const opensElsewhere = event.ctrlKey || event.metaKey || event.shiftKey;
+  if (!row || opensElsewhere) return;
+  event.preventDefault();
+  document.querySelector(".spans [aria-current]")?.removeAttribute("aria-current");
+  row.ariaCurrent = "true";
+  const url = new URL(row.href);
+  url.searchParams.set("only", "step");
+  const step = (await fetchPage(url)).getElementById("step");
+  if (!row.ariaCurrent) return; // another span was selected meanwhile
+  if (!step) return location.assign(row.href);
+  document.getElementById("step")?.replaceWith(step);
+  history.replaceState(null, "", row.href);
+  step.querySelector("header")?.scrollIntoView({ block: "nearest" });
+}
+
+function offerSpans() {
+  const tree = document.querySelector(".spans");
+  const selected = tree?.querySelector("[aria-current]");
+  if (!(tree instanceof HTMLElement) || !(selected instanceof HTMLElement)) return;
+  tree.scrollTop = selected.offsetTop - tree.clientHeight / 2;
+  tree.addEventListener("click", selectSpan);
+}
+
 /** Loads the section that a page has left out because it is slow. If that fails, the link to it stays. */
 async function loadSection() {
   const link = document.querySelector("a[data-load]");
@@ -196,8 +234,7 @@ async function loadSection() {
   if (!(link instanceof HTMLAnchorElement) || !section) return;
   const label = link.textContent;
   link.textContent = "Loading…";
-  const text = await fetch(link.href).then((reply) => reply.text()).catch(() => "");
-  const loaded = new DOMParser().parseFromString(text, "text/html").getElementById(section.id);
+  const loaded = (await fetchPage(link.href)).getElementById(section.id);
   link.textContent = label;
   if (loaded) section.replaceWith(loaded);
   const found = Array.from(document.querySelectorAll(".finding"), (finding) => finding.getAttribute("data-chart"));
@@ -240,4 +277,6 @@ offerThemes();
 followUpdates();
 offerSelection();
 offerMessageButtons();
+offerKnownValues();
+offerSpans();
 loadSection();

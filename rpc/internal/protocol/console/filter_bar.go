@@ -1,0 +1,199 @@
+package console
+
+import (
+	"cmp"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// A filterField is a control of the filter bar. Type is that of its input, by default text.
+type filterField struct {
+	Name, Value, Label, Type, Hint string
+	// Choices make it a select. Their IDs are the values.
+	Choices []reference
+}
+
+// filterFields are the fields that need more than a label made from their name. PAGE.NAME applies to one page.
+var filterFields = map[string]filterField{
+	"from":             {Type: "date"},
+	"to":               {Type: "date"},
+	"after":            {Hint: "yesterday, 2h"},
+	"before":           {Hint: "today"},
+	"session":          {Hint: "Id or key"},
+	"metadata":         {Label: "Session metadata", Hint: "team=red"},
+	"call_metadata":    {Hint: "route=chat"},
+	"score":            {Hint: "helpful<0.5"},
+	"lacks_score":      {Hint: "Name"},
+	"low_score":        {Hint: "toxicity>0.8"},
+	"low":              {Label: "Low means", Hint: "<3, >0.8, label"},
+	"template":         {Label: "Prompt"},
+	"template_version": {Label: "Prompt version"},
+	"min_duration_ms":  {Label: "At least, in ms", Hint: "0"},
+	"group_by":         {Hint: "Nothing"},
+	"contains":         {Type: "search", Hint: "Arguments, result or error"},
+	"q":                {Label: "Words", Type: "search"},
+	"experiments":      {Label: "With experiments", Type: "checkbox"},
+	"superseded":       {Label: "With superseded", Type: "checkbox"},
+	"pinned":           {Label: "Only pinned", Type: "checkbox"},
+	"failed":           {Choices: options("=Any", "1=Yes", "0=No")},
+	"status":           {Choices: options("=Any", "failed", "success", "pending", "running")},
+	"order":            {Choices: options("=Best first", "time=Newest first", "time_asc=Oldest first")},
+	"type":             {Choices: options("=Any", "prompt", "response", "tool_invocation", "memory", "session", "template", "message", "document")},
+
+	"sessions.failed":   {Label: "With failures", Type: "checkbox"},
+	"scores.source":     {Label: "Given by"},
+	"memories.metadata": {Hint: "team=red"},
+}
+
+// options returns the choices of a select, each given as VALUE or VALUE=LABEL.
+func options(choices ...string) (all []reference) {
+	for _, choice := range choices {
+		value, label, _ := strings.Cut(choice, "=")
+		all = append(all, reference{ID: value, Label: cmp.Or(label, value)})
+	}
+	return all
+}
+
+const (
+	selectionFields = " session metadata release tag after before"
+	callFields      = " agent tool template template_version finish_reason call_metadata environment" + selectionFields + " experiments"
+)
+
+// pageFilters has the fields of each page: those that are always visible, and those that are folded.
+var pageFilters = map[string][2]string{
+	"traces":     {"from to user model score lacks_score", "name source min_duration_ms" + callFields},
+	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
+	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
+	"sessions":   {"from to user model score failed", "lacks_score agent tool template environment" + selectionFields + " experiments"},
+	"scores":     {"from to user name source low", "environment" + selectionFields + " experiments"},
+	"search":     {"from to user type status order", "model agent environment" + selectionFields},
+	"health":     {"from to user environment", "low_score" + selectionFields + " experiments"},
+	"usage":      {"from to user environment", selectionFields + " experiments"},
+	"cache":      {"from to user model environment", selectionFields + " experiments"},
+	"memories":   {"q user metadata superseded pinned"},
+}
+
+// viewParameters are kept by the filter bar, but are not shown as filters.
+var viewParameters = []string{"days", "order_by", "order", "metric", "namespace", "q"}
+
+// A filterBar is the data of the template "filter-bar".
+type filterBar struct {
+	Page            string
+	Visible, Folded []filterField
+	// Kept are the parameters that no field holds.
+	Kept url.Values
+	// Active has the name and value of each filter, and as its ID the URL of the page without it.
+	Active []reference
+}
+
+// FilterBar returns the filter bar of a page. One that pageFilters lacks takes the filters of traces.
+func (v *visit) FilterBar(page string) *filterBar {
+	bar := &filterBar{Page: page, Kept: figures{filters: v.query}.of(nil).filters}
+	bar.Kept.Del("page")
+	bar.addActive(v)
+	names := cmp.Or(pageFilters[page], pageFilters["traces"])
+	bar.Visible = bar.fields(v, names[0])
+	bar.Folded = bar.fields(v, names[1])
+	bar.Kept.Del("q") // the page Search has its own field
+	return bar
+}
+
+// Between shows the dates that a report covers, in place of its number of days.
+func (b *filterBar) Between(from, to string) *filterBar {
+	b.Visible[0].Value = from
+	b.Visible[1].Value = to
+	b.Kept.Del("days")
+	return b
+}
+
+// fields moves the first value of each parameter from Kept to its field.
+func (b *filterBar) fields(v *visit, names string) (fields []filterField) {
+	for name := range strings.FieldsSeq(names) {
+		f, ok := filterFields[b.Page+"."+name]
+		if !ok {
+			f = filterFields[name]
+		}
+		f.Name = name
+		f.Label = cmp.Or(f.Label, strings.ToUpper(name[:1])+strings.ReplaceAll(name[1:], "_", " "))
+		if values := b.Kept[name]; len(values) > 0 {
+			f.Value = values[0]
+			b.Kept[name] = values[1:]
+		}
+		if f.Type == "date" {
+			f.Value = v.Date(name)
+		}
+		if f.Choices != nil && !slices.ContainsFunc(f.Choices, func(c reference) bool { return c.ID == f.Value }) {
+			f.Choices = append(slices.Clip(f.Choices), reference{ID: f.Value, Label: f.Value})
+		}
+		fields = append(fields, f)
+	}
+	return fields
+}
+
+// maxActiveFilters bounds the filters that are listed, because the link of each repeats all others.
+const maxActiveFilters = 24
+
+func (b *filterBar) addActive(v *visit) {
+	for _, name := range slices.Sorted(maps.Keys(b.Kept)) {
+		if slices.Contains(viewParameters, name) {
+			continue
+		}
+		for i, value := range b.Kept[name] {
+			if len(b.Active) == maxActiveFilters {
+				v.noteCut("Only %d of the active filters are listed.", maxActiveFilters)
+				return
+			}
+			rest := maps.Clone(b.Kept)
+			rest[name] = slices.Concat(rest[name][:i], rest[name][i+1:])
+			if t, err := time.Parse(time.RFC3339, value); err == nil && slices.Contains(timeParameters, name) {
+				value = v.When(timestamppb.New(t)).Short
+			}
+			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: name, Detail: value})
+		}
+	}
+}
+
+// maxKnownValues bounds the values that a field suggests.
+const maxKnownValues = 100
+
+// knownValuesPage lists the values of each filter. The filter bar loads it when it is first used, so no list waits for it.
+func (c *console) knownValuesPage(v *visit) error {
+	latest, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{Limit: maxKnownValues, WithoutContent: true})
+	if err != nil {
+		return err
+	}
+	v.readLocally()
+	known := url.Values{}
+	for _, t := range latest.Traces {
+		known.Add("name", t.Name)
+		known.Add("user", t.User)
+		known.Add("session", t.SessionKey)
+	}
+	for _, name := range []string{"model", "agent", "tool", "template", "template_version", "finish_reason", "environment", "release", "tag"} {
+		order := groupOrder(v, name, name == "tool")
+		usage, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{name}, OrderBy: order, Limit: maxKnownValues})
+		if err != nil {
+			v.noteCut("The values of %s are missing: %s", name, problem(err))
+		}
+		for _, row := range usage.GetRows() {
+			known.Add(name, row.Group[name])
+		}
+		for score := range usage.GetTotal().GetScores() {
+			known.Add("lacks_score", score)
+			known.Add("score", scoreCondition(score))
+			known.Add("score", scoreCondition(score)+"=@bad")
+		}
+	}
+	for name, values := range known {
+		slices.Sort(values)
+		known[name] = nonEmpty(slices.Compact(values))
+	}
+	return v.show("known_values", "Known values", known)
+}
