@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 )
 
 // A filterField is a control of the filter bar. Type is that of its input, by default text.
@@ -187,8 +188,8 @@ func (c *console) knownValuesPage(v *visit) error {
 		}
 		for score := range usage.GetTotal().GetScores() {
 			known.Add("lacks_score", score)
-			known.Add("score", scoreCondition(score))
-			known.Add("score", scoreCondition(score)+"=@bad")
+			known.Add("score", scoring.Quote(score))
+			known.Add("score", scoring.Quote(score)+"=@bad")
 		}
 	}
 	for name, values := range known {

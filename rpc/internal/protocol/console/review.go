@@ -131,7 +131,7 @@ func (r *reviewView) Queues(v *visit) (all []reference) {
 func (r *reviewView) Reviewed(v *visit) string {
 	query := traceQuery(v)
 	query.Del("score")
-	for _, condition := range v.filterList("score") {
+	for _, condition := range v.scoreFilters() {
 		query.Add("score", strings.TrimSuffix(condition, "="))
 	}
 	return figures{filters: query}.To("traces")

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/timetext"
 )
@@ -83,7 +84,7 @@ func (v *visit) filterList(name string) []string { return nonEmpty(v.query[name]
 func (v *visit) scoreFilters() []string {
 	conditions := v.filterList("score")
 	for _, name := range v.filterList("lacks_score") {
-		conditions = append(conditions, scoreCondition(name)+"=")
+		conditions = append(conditions, scoring.Quote(name)+"=")
 	}
 	return conditions
 }
@@ -178,6 +179,8 @@ func (v *visit) AsTraces(page string) string { return figures{filters: traceQuer
 // traceQuery returns the parameters of a page that select traces.
 func traceQuery(v *visit) url.Values {
 	query := maps.Clone(v.query)
+	query["score"] = v.scoreFilters()
+	query.Del("lacks_score")
 	if v.Section == "calls" { // calls have other orders
 		query.Del("order_by")
 	}

@@ -9,7 +9,7 @@ import (
 
 // The limits of a step.
 const (
-	maxStepMessages  = 12
+	maxStepMessages  = 6
 	maxStepDocuments = 20
 )
 

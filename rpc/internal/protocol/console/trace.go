@@ -30,6 +30,8 @@ type spanRow struct {
 	Indent int
 	// Offset and Width are shares of the trace's duration. After is the time from the start of the trace.
 	Offset, Width, After, Millis float64
+	// Detail is the start of the text or the arguments of a derived span.
+	Detail string
 }
 
 func newSpanRow(s *pb.Span) *spanRow {
@@ -139,6 +141,29 @@ func millisBetween(from, to *timestamppb.Timestamp) float64 {
 	return max(0, float64(to.AsTime().Sub(from.AsTime()))/float64(time.Millisecond))
 }
 
+// describeDerived completes the spans that stand for nodes of the turn: a call gets its speaker, and a tool its parent.
+func (t *traceView) describeDerived() {
+	if t.Turn == nil {
+		return
+	}
+	rows := map[string]*spanRow{}
+	for _, s := range t.Rows {
+		rows[s.SpanId] = s
+	}
+	for _, e := range append(slices.Clip(t.Turn.Work), t.Turn.Answered) {
+		if s := rows[e.ID]; s != nil {
+			s.Name = cmp.Or(s.Name, e.Name)
+			s.Detail = e.Summary
+		}
+		for _, tool := range e.Tools {
+			if s := rows[tool.ID]; s != nil {
+				s.ParentSpanId = e.ID
+				s.Detail = tool.Summary
+			}
+		}
+	}
+}
+
 // inTreeOrder returns each span before its children. A span whose parent is missing is a root, as is the earliest that
 // remains of a cycle.
 func inTreeOrder(rows []*spanRow) (ordered []*spanRow) {
@@ -218,11 +243,12 @@ func (c *console) tracePage(v *visit) error {
 		return err
 	}
 	view.measure()
+	view.Turn = b.turn(view.TraceId)
+	view.describeDerived()
 	view.Rows = inTreeOrder(view.Rows)
 	if onlyProblems {
 		view.Rows = slices.DeleteFunc(view.Rows, func(s *spanRow) bool { return s.GetError() == "" && len(s.GetWarnings()) == 0 })
 	}
-	view.Turn = b.turn(view.TraceId)
 	if err := view.selectSpan(b, start); err != nil {
 		return err
 	}
