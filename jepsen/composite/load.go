@@ -119,7 +119,7 @@ const (
 	defaultClients = 2
 	// maxFailures bounds what is kept of failures.
 	maxFailures = 10
-	// verifyWithin bounds the last reads of all nodes.
+	// verifyWithin bounds the resending of indeterminate writes, and each workload's final reads from one node.
 	verifyWithin = 5 * time.Minute
 )
 
@@ -214,8 +214,6 @@ func (l *Load) Start(ctx context.Context) (stop func() error) {
 
 // Verify records the final reads of every node, for the checkers. The load must be stopped and the cluster healed.
 func (l *Load) Verify(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, verifyWithin)
-	defer cancel()
 	err := l.decide(ctx)
 	if err != nil {
 		return err
@@ -228,7 +226,10 @@ func (l *Load) Verify(ctx context.Context) error {
 		}
 		before = c.kind
 		for _, address := range l.config.Addresses() {
-			if err := c.kind.last(ctx, c, address); err != nil {
+			reading, cancel := context.WithTimeout(ctx, verifyWithin)
+			err := c.kind.last(reading, c, address)
+			cancel()
+			if err != nil {
 				return fmt.Errorf("%s: last read of %s: %w", c.name, address, err)
 			}
 		}
@@ -238,6 +239,8 @@ func (l *Load) Verify(ctx context.Context) error {
 
 // decide resends all indeterminate writes. The clients do so concurrently, because long outages leave thousands of them.
 func (l *Load) decide(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, verifyWithin)
+	defer cancel()
 	errs := make([]error, len(l.workers))
 	var deciding sync.WaitGroup
 	for i, c := range l.workers {
