@@ -56,7 +56,9 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		labels = append(labels, tagTerm(tag))
 	}
 	for _, score := range scores {
-		labels = append(labels, scoreTerm(score.name))
+		if !score.selectsUnscored() {
+			labels = append(labels, scoreTerm(score.name))
+		}
 	}
 	return &SessionFilter{
 		sessionID: selected.SessionID, metadata: selected.Metadata,
