@@ -1,6 +1,7 @@
 package program
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -53,5 +54,34 @@ func TestWhy(t *testing.T) {
 		if got := why(strings.Fields(c.args)...); !strings.Contains(got, c.want) {
 			t.Errorf("why %s prints\n%s\nwant %s", c.args, got, c.want)
 		}
+	}
+}
+
+func TestWhyLeadsWithSourcesAndFoldsALongHistory(t *testing.T) {
+	var history strings.Builder
+	for i := range 120 {
+		fmt.Fprintf(&history, `"q%d", {"role": "assistant", "content": "a%[1]d"}, `, i)
+	}
+	calls := `{"session_key": "k", "input": "q0", "output": "a0", "documents": [{"source": "old.md", "text": "wrong"}]}
+{"session_key": "k", "call_id": "c", "output": "No.", "input": [` + history.String() + `"Rain?",
+ {"role": "assistant", "content": [{"type": "tool_use", "id": "t", "name": "weather", "input": {}}]},
+ {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "t", "content": "timeout", "is_error": true}]}]}`
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	if r := execute(t, calls, "record", "--address", s.api); r.code != exitOK {
+		t.Fatalf("record: %+v", r)
+	}
+	want := `response  No.
+├─ saw tool weather (failed)  {} → timeout
+├─ saw response  a0
+│  └─ retrieved document old.md  wrong
+├─ answers prompt  Rain?
+├─ saw response
+└─ saw 239 more messages (--history shows them)
+`
+	if diff := cmp.Diff(want, execute(t, "", "why", "c", "--address", s.api).out); diff != "" {
+		t.Errorf("tree (-want +got):\n%s", diff)
+	}
+	if got := execute(t, "", "why", "c", "--history", "--address", s.api).out; strings.Count(got, "saw prompt") != 120 {
+		t.Errorf("--history prints\n%s", got)
 	}
 }

@@ -2,6 +2,7 @@ package render
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -87,6 +88,14 @@ type provenanceBranch struct {
 	repeated bool
 }
 
+// rank orders siblings: sources, the paths to sources, and the rest.
+func (b *provenanceBranch) rank() int {
+	return -slices.Index([]string{"path", "source"}, b.node.GetProminence())
+}
+
+// IsHistory reports whether a node is an earlier message, which a tree folds.
+func IsHistory(n *pb.ProvenanceNode) bool { return n.GetProminence() == "history" }
+
 type provenanceDrawer struct {
 	treeDrawer
 	downstream bool
@@ -94,7 +103,8 @@ type provenanceDrawer struct {
 	inferred   bool
 }
 
-// ProvenanceTree draws a provenance graph as a tree. Each node is expanded once, at its least depth.
+// ProvenanceTree draws a provenance graph as a tree. Each node is expanded once, at its least depth. Likely sources
+// come first, and history is folded unless o.Full is set.
 func ProvenanceTree(p *pb.ProvenanceResponse, o TreeOptions) string {
 	if len(p.GetNodes()) == 0 {
 		return ""
@@ -180,12 +190,24 @@ func (d *provenanceDrawer) drawBranch(b *provenanceBranch, branch, below, sessio
 	if b.repeated {
 		return
 	}
+	d.drawChildren(n, below)
+}
+
+func (d *provenanceDrawer) drawChildren(n *pb.ProvenanceNode, below string) {
 	children := d.branches[n.GetId()]
+	if !d.Full {
+		children = slices.DeleteFunc(slices.Clone(children), func(b *provenanceBranch) bool { return IsHistory(b.node) && !b.repeated })
+		slices.SortStableFunc(children, func(a, b *provenanceBranch) int { return a.rank() - b.rank() })
+	}
+	folded := len(d.branches[n.GetId()]) - len(children)
 	for i, child := range children {
-		if i < len(children)-1 {
+		if i < len(children)-1 || folded > 0 {
 			d.drawBranch(child, below+"├─ ", below+"│  ", n.GetSessionId())
 		} else {
 			d.drawBranch(child, below+"└─ ", below+"   ", n.GetSessionId())
 		}
+	}
+	if folded > 0 {
+		d.lines = append(d.lines, fmt.Sprintf("%s└─ saw %d more messages (--history shows them)", below, folded))
 	}
 }

@@ -2,6 +2,7 @@ package investigate
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +11,9 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
+
+// maxWhyNodes is the highest limit that the server accepts.
+const maxWhyNodes = 2000
 
 func newWhyCommand(p *cli.Program) *cobra.Command {
 	req, downstream := &pb.ProvenanceRequest{}, false
@@ -20,7 +24,8 @@ func newWhyCommand(p *cli.Program) *cobra.Command {
 agents, hand-offs and references, across sessions. With --downstream, show what later saw the node or was made from it.
 NODE is the id of a node, the call_id of a recorded response, a trace id for its last response, a session's id, prefix or
 key, or the name of an agent or a template. A relation that was not recorded, but inferred from the order of events, has
-a question mark in the tree and a dashed line in a diagram.`,
+a question mark in the tree and a dashed line in a diagram. The tree leads with documents, memories and failed tools, and
+folds earlier messages.`,
 		Example: `  memory-graph why chatcmpl-9
   memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
   memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,
@@ -31,6 +36,7 @@ a question mark in the tree and a dashed line in a diagram.`,
 			f.Int32Var(&req.Depth, "depth", 0, "maximum number of relations to follow from the node, at most 100 (default 10)")
 			f.Int32Var(&req.Limit, "limit", 0, "maximum number of nodes to show, at most 2000 (default 200)")
 			f.BoolVar(&req.RecordedOnly, "recorded-only", false, "leave out inferred relations")
+			f.BoolVar(&tree.Full, "history", false, "show every message in the tree, in the order of the conversation")
 			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
@@ -39,7 +45,7 @@ a question mark in the tree and a dashed line in a diagram.`,
 			}
 			reply, err := cli.ReadReference(ctx, c, args[0], cli.NodeTarget, func(id string) (*pb.ProvenanceResponse, error) {
 				req.NodeId = id
-				return graphgrpc.NewProvenanceServiceClient(c.Conn).Provenance(ctx, req)
+				return readProvenance(ctx, c, req)
 			})
 			if err != nil {
 				return err
@@ -55,4 +61,16 @@ a question mark in the tree and a dashed line in a diagram.`,
 			return c.Out.Show(reply, func() string { return render.ProvenanceTree(reply, tree) })
 		},
 	})
+}
+
+// readProvenance reads more than the default limit for a tree with history, which would otherwise displace the sources.
+func readProvenance(ctx context.Context, c *cli.Call, req *pb.ProvenanceRequest) (*pb.ProvenanceResponse, error) {
+	service := graphgrpc.NewProvenanceServiceClient(c.Conn)
+	reply, err := service.Provenance(ctx, req)
+	isDefaultTree := req.Limit == 0 && c.Out.Format == render.FormatTable
+	if !isDefaultTree || !reply.GetTruncated() || !slices.ContainsFunc(reply.Nodes, render.IsHistory) {
+		return reply, err
+	}
+	req.Limit = maxWhyNodes
+	return service.Provenance(ctx, req)
 }

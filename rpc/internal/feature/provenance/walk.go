@@ -121,6 +121,9 @@ func (q Query) Walk(v stored.View, start *pb.Node) (*pb.ProvenanceResponse, erro
 	if w.err != nil && !errors.Is(w.err, errBudget) {
 		return nil, w.err
 	}
+	if q.direction == Upstream {
+		setProminence(w.reply)
+	}
 	return w.reply, nil
 }
 

@@ -41,6 +41,12 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 		if err := l.filterBySteps(); err != nil {
 			return err
 		}
+		if l.edges, err = parseEdges(req.Edges); err != nil {
+			return err
+		}
+		if reply.Graph, err = l.agentGraph(); err != nil {
+			return err
+		}
 		if reply.Total, err = l.takeTotal(); err != nil {
 			return err
 		}
@@ -62,7 +68,8 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 
 type traceListing struct {
 	traceSearch
-	req *pb.ListTracesRequest
+	req   *pb.ListTracesRequest
+	edges []edgeKey
 	// required has, for each filter on steps or scores, the traces that meet it.
 	required []map[traceKey]bool
 	unscored unscoredFilter
@@ -71,7 +78,7 @@ type traceListing struct {
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
 func (l *traceListing) takeTotal() (*int64, error) {
 	filtersRows := l.req.Name+l.req.Source != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
-	canSum := l.hasRollups() && len(l.required)+len(l.req.Score) == 0 && !filtersRows
+	canSum := l.hasRollups() && len(l.required)+len(l.req.Score)+len(l.edges) == 0 && !filtersRows
 	if l.total == nil || !canSum {
 		return l.total, nil
 	}
@@ -155,8 +162,11 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 		return false, err
 	}
 	session, err := l.selectedSession(row)
-	if err != nil || session == 0 || l.req.Source == "" {
-		return session != 0, err
+	if err != nil || session == 0 {
+		return false, err
+	}
+	if ok, err := l.hasEdges(row); !ok || l.req.Source == "" {
+		return ok, err
 	}
 	sources, err := l.sourcesOf(row.lastCall)
 	return slices.Contains(sources, l.req.Source), err

@@ -138,6 +138,7 @@ func (c *console) routes() *http.ServeMux {
 		"GET traces":                 c.tracesPage,
 		"POST traces":                submit(c.actOnTraces, c.tracesPage),
 		"GET known-values":           c.knownValuesPage,
+		"GET graph":                  func(v *visit) error { return agentGraphPage(c, v) },
 		"GET review":                 c.reviewPage,
 		"POST review":                submit(c.saveReview, c.reviewPage),
 		"GET sessions":               c.sessionsPage,

@@ -48,7 +48,7 @@ func (f figures) of(row *pb.UsageRow, filters ...string) figures {
 }
 
 // repeatedFilters are the parameters that may have several values, which must all hold.
-var repeatedFilters = []string{"tag", "score", "metadata", "call_metadata"}
+var repeatedFilters = []string{"tag", "score", "metadata", "call_metadata", "edge"}
 
 // To returns the URL of a list for these totals, with further parameters.
 func (f figures) To(page string, parameters ...string) string {

@@ -48,7 +48,7 @@ func (c *console) traceFilter(v *visit) (*pb.ListTracesRequest, error) {
 	}
 	return withFilters(&pb.ListTracesRequest{
 		Name: v.Param("name"), TraceIds: v.filterList("trace_id"), FailedStep: v.Param("failed_step"), Source: v.Param("source"),
-		MinDurationMs: int64(least),
+		MinDurationMs: int64(least), Edges: v.filterList("edge"),
 	}, filters), nil
 }
 

@@ -25,6 +25,7 @@ type turn struct {
 	History, Work       []*entry
 	HistoryCut, WorkCut bool
 	Documents           []documentPart
+	Graph               *agentGraph
 }
 
 // Previous returns the start of the last text of the history.
@@ -56,7 +57,7 @@ func (t *turn) Tools() (tools []*entry) {
 
 // turn reads the turn of a trace. It returns nil if the trace is not listed.
 func (b *builder) turn(traceID string) *turn {
-	list, err := b.traces.ListTraces(b.v.ctx, &pb.ListTracesRequest{TraceIds: []string{traceID}, WholeTexts: true})
+	list, err := b.traces.ListTraces(b.v.ctx, &pb.ListTracesRequest{TraceIds: []string{traceID}, WholeTexts: true, WithGraph: true})
 	b.note(err)
 	if len(list.GetTraces()) == 0 {
 		return nil
@@ -65,6 +66,7 @@ func (b *builder) turn(traceID string) *turn {
 	b.note(err)
 	t := &turn{
 		traceRow: row,
+		Graph:    traceGraph(list.Graph, row.TraceId),
 		Asked:    &entry{Kind: kindUser, Name: "Input", Anchor: "input"},
 		Answered: &entry{Kind: kindAssistant, Name: "Output", Anchor: "output"},
 	}

@@ -2,28 +2,50 @@ package console
 
 import (
 	"cmp"
-	"fmt"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// The geometry of the provenance picture, in pixels. The style sheet has the size of a card too.
 const (
-	cardWidth, cardHeight = 264, 62
-	columnGap, rowGap     = 112, 10
+	// The geometry of the provenance picture, in pixels. The relation of a card stands in the gap above it.
+	cardHeight, columnGap, rowGap = 52, 32, 22
+	// maxWhyColumns is how many columns fit a window. A deeper tree is shown as an outline.
+	maxWhyColumns = 4
 
 	defaultWhyDepth = 3
 	maxWhyNodes     = 150
+	// maxFoldedWhyNodes replaces maxWhyNodes if a long history has used that up.
+	maxFoldedWhyNodes = 1000
+	maxLikelySources  = 4
 )
 
-// A card is a node of the picture.
+// A card is a node of the picture, or stands for the Folded messages of a context.
 type card struct {
 	*pb.ProvenanceNode
-	X, Y int
+	box
 	// Via is the relation by which the walk reached it.
 	Via      *pb.ProvenanceEdge
 	Children []*card
+	Folded   int
 }
+
+// rank orders siblings: sources, the paths to sources, documents that the model did not see, and the rest.
+func (c *card) rank() int {
+	switch {
+	case c.Via.GetProperties()["in_context"] == "false":
+		return 2
+	case c.Prominence == "source":
+		return 0
+	case c.Prominence == "path":
+		return 1
+	}
+	return 3
+}
+
+func compareCards(a, b *card) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.Depth, b.Depth)) }
+
+func isHistory(n *pb.ProvenanceNode) bool { return n.Prominence == "history" }
 
 // Kind returns the CSS class of the card.
 func (c *card) Kind() string {
@@ -56,25 +78,24 @@ func (c *card) Label() string {
 	return cmp.Or(enumName(c.GetType()), "node")
 }
 
-type wire struct {
-	Path string
-	// Secondary is true unless the edge is the one by which the walk reached its node.
-	Secondary, Inferred bool
-}
-
-type picture struct {
-	Cards         []*card
-	Wires         []wire
-	Width, Height int
+type whyPicture struct {
+	picture
+	Cards []*card
+	// Sources are the nearest likely sources, and MoreSources counts the others among Cards.
+	Sources     []*card
+	MoreSources int
+	IsDeep      bool
+	folds       func(*card) bool
 }
 
 // layOut draws the tree of the walk from left to right, one column for each depth, and then the other edges.
-func layOut(reply *pb.ProvenanceResponse) (p picture) {
+func layOut(reply *pb.ProvenanceResponse, folds func(*card) bool) *whyPicture {
+	p := &whyPicture{folds: folds}
 	byID := map[string]*card{}
 	for _, n := range reply.GetNodes() {
-		byID[n.GetId()] = &card{ProvenanceNode: n, X: int(n.GetDepth()) * (cardWidth + columnGap)}
-		p.Cards = append(p.Cards, byID[n.GetId()])
+		byID[n.GetId()] = &card{ProvenanceNode: n}
 	}
+	var others []*pb.ProvenanceEdge
 	ends := func(e *pb.ProvenanceEdge) (near, far *card) {
 		if reply.GetDirection() == "downstream" {
 			return byID[e.GetToNodeId()], byID[e.GetFromNodeId()]
@@ -82,42 +103,52 @@ func layOut(reply *pb.ProvenanceResponse) (p picture) {
 		return byID[e.GetFromNodeId()], byID[e.GetToNodeId()]
 	}
 	for _, e := range reply.GetEdges() {
-		if near, far := ends(e); near != nil && far != nil && far.Via == nil && far.X > near.X {
-			far.Via, near.Children = e, append(near.Children, far)
+		switch near, far := ends(e); {
+		case near == nil || far == nil || far.Depth <= near.Depth:
+		case far.Via == nil:
+			far.Via = e
+			near.Children = append(near.Children, far)
+		case far.Via.Relation == "saw" && slices.Contains(near.Children, far):
+			far.Via = e
+		default:
+			others = append(others, e)
 		}
 	}
-	var place func(*card)
-	place = func(c *card) {
-		c.Y, p.Width = p.Height, max(p.Width, c.X+cardWidth)
-		if len(c.Children) == 0 {
-			p.Height += cardHeight + rowGap
-		}
-		for _, child := range c.Children {
-			place(child)
+	p.addTree(byID[reply.Nodes[0].Id], rowGap)
+	for _, e := range others {
+		if near, far := ends(e); near.Width > 0 && far.Width > 0 { // neither is folded
+			p.connect(near, far, wire{Class: "secondary", Inferred: e.Inferred})
 		}
 	}
-	for _, c := range p.Cards {
-		if c.Via == nil {
-			place(c)
-		}
-	}
-	for _, e := range reply.GetEdges() {
-		if near, far := ends(e); near != nil && far != nil && far.X > near.X {
-			p.Wires = append(p.Wires, wire{elbow(near, far), far.Via != e, e.GetInferred()})
-		}
-	}
+	slices.SortStableFunc(p.Sources, compareCards)
+	p.MoreSources = max(0, len(p.Sources)-maxLikelySources)
+	p.Sources = p.Sources[:len(p.Sources)-p.MoreSources]
 	return p
 }
 
-// elbow returns the path from the right side of one card to the left side of another.
-func elbow(from, to *card) string {
-	const trunk, radius = 14, 8
-	x, y, endY := from.X+cardWidth, from.Y+cardHeight/2, to.Y+cardHeight/2
-	if y == endY {
-		return fmt.Sprintf("M%d %dH%d", x, y, to.X)
+func (p *whyPicture) addTree(c *card, y int) {
+	c.box = p.place(point{int(c.Depth) * (cardWidth + columnGap), y}, cardWidth, cardHeight)
+	p.Cards = append(p.Cards, c)
+	p.IsDeep = p.IsDeep || c.Depth >= maxWhyColumns
+	if c.Prominence == "source" {
+		p.Sources = append(p.Sources, c)
 	}
-	turn := radius * cmp.Compare(endY, y)
-	return fmt.Sprintf("M%d %dh%dq%d 0 %d %dV%dq0 %d %d %dH%d", x, y, trunk-radius, radius, radius, turn, endY-turn, turn, radius, turn, to.X)
+	all := len(c.Children)
+	c.Children = slices.DeleteFunc(c.Children, p.folds)
+	slices.SortStableFunc(c.Children, compareCards)
+	if folded := all - len(c.Children); folded > 0 {
+		c.Children = append(c.Children, &card{ProvenanceNode: &pb.ProvenanceNode{Depth: c.Depth + 1}, Folded: folded})
+	}
+	for _, child := range c.Children {
+		p.addTree(child, y)
+		p.connect(c, child, wire{Inferred: child.Via.GetInferred()})
+		y = p.Height + rowGap
+	}
+}
+
+func (p *whyPicture) connect(from, to *card, w wire) {
+	w.Path = elbow(from.right(), to.left(), from.right().X+columnGap/2)
+	p.Wires = append(p.Wires, w)
 }
 
 func (c *console) whyPage(v *visit) error {
@@ -126,9 +157,14 @@ func (c *console) whyPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	reply, err := c.provenance.Provenance(v.ctx, &pb.ProvenanceRequest{
+	req := &pb.ProvenanceRequest{
 		NodeId: v.r.PathValue("id"), Direction: v.Param("direction"), Depth: int32(depth), Limit: maxWhyNodes, // #nosec G115 -- it has 30 bits
-	})
+	}
+	reply, err := c.provenance.Provenance(v.ctx, req)
+	if len(reply.GetNodes()) == maxWhyNodes && slices.ContainsFunc(reply.Nodes, isHistory) {
+		req.Limit = maxFoldedWhyNodes
+		reply, err = c.provenance.Provenance(v.ctx, req)
+	}
 	if err != nil {
 		return err
 	}
@@ -137,14 +173,15 @@ func (c *console) whyPage(v *visit) error {
 	if err != nil {
 		return err
 	}
+	drawn := layOut(reply, func(n *card) bool { return isHistory(n.ProvenanceNode) && v.Param("history") == "" })
 	start := reply.GetNodes()[0]
 	return v.show("why", "Why", struct {
 		*pb.ProvenanceResponse
-		picture
+		Picture    *whyPicture
 		Marks      map[string]*quarantineMark
 		Crumb      crumb
 		Depth      int
 		IsResponse bool
 		Source     string
-	}{reply, layOut(reply), marks, c.crumb(v, start.GetSessionId(), start.GetId()), depth, start.GetType() == pb.NodeType_NODE_TYPE_RESPONSE, c.sourceName(v, start)})
+	}{reply, drawn, marks, c.crumb(v, start.GetSessionId(), start.GetId()), depth, start.GetType() == pb.NodeType_NODE_TYPE_RESPONSE, c.sourceName(v, start)})
 }
