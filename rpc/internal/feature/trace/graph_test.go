@@ -62,6 +62,10 @@ var agentFlows = map[string]struct {
 		[]agentCall{{"a", 1, 2, "transfer_to_billing_agent", 0}, {"Billing Agent", 2, 3, "transfer_to_human", 0}},
 		[]string{`handoff "Billing Agent" "human" 1 0 0 0`, `handoff "a" "Billing Agent" 1 0 1 0`, `start "" "a" 1 0 1 0`},
 	},
+	"clock skew": {
+		[]agentCall{{"a", 1, 2, "", 0}, {"a", 2, 5, "transfer_to_b", 0}, {"b", 3, 4, "", 0}},
+		[]string{`handoff "a" "b" 1 0 1 0`, `start "" "a" 1 0 2 0`},
+	},
 	"parallel agents": {
 		[]agentCall{{"a", 1, 2, "", 0}, {"b", 2, 4, "", 0}, {"c", 3, 5, "", 0}, {"b", 6, 7, "", 0}, {"c", 8, 9, "", 0}},
 		[]string{`handoff "a" "b" 1 1 2 0`, `handoff "a" "c" 1 1 2 0`, `start "" "a" 1 0 1 0`},

@@ -63,7 +63,11 @@ func (r *Reader) flowOf(trace traceKey) (*flow, error) {
 	}
 	for _, unanswered := range f.pending {
 		for _, key := range unanswered {
-			f.edges.at(key).count++
+			if sum := f.edges.at(key); sum.inferred > 0 { // clock skew dates the target's call before the hand-off
+				sum.inferred--
+			} else {
+				sum.count++
+			}
 		}
 	}
 	return f, nil

@@ -14,7 +14,7 @@ import (
 const (
 	maxDrawnAgents, maxDrawnEdges = 12, 40
 	// The geometry of the agent graph, in pixels.
-	edgeRow, edgeLabelWidth, laneWidth, agentWidth = 44, 230, 12, 180
+	edgeRow, edgeLabelWidth, laneWidth, agentWidth, toolWidth = 44, 240, 8, 220, 240
 	// agentHues is the number of series in the style sheet.
 	agentHues = 6
 )
@@ -138,7 +138,7 @@ func (g *agentGraph) layOut() {
 		}
 		for i, e := range a.Tools {
 			e.Label = g.place(point{a.right().X, y + i*edgeRow}, edgeLabelWidth, edgeRow)
-			e.Tool = g.place(point{e.Label.right().X, e.Label.Y + inset/2}, cardWidth, edgeRow-inset)
+			e.Tool = g.place(point{e.Label.right().X, e.Label.Y + inset/2}, toolWidth, edgeRow-inset)
 		}
 		y += height + gap
 	}

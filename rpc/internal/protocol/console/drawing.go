@@ -7,8 +7,6 @@ import (
 	"fmt"
 )
 
-const cardWidth = 240
-
 type point struct{ X, Y int }
 
 // A box is the place of a card or a label.

@@ -9,7 +9,7 @@ import (
 
 const (
 	// The geometry of the provenance picture, in pixels. The relation of a card stands in the gap above it.
-	cardHeight, columnGap, rowGap = 52, 32, 22
+	whyWidth, cardHeight, columnGap, rowGap = 1080, 52, 32, 22
 	// maxWhyColumns is how many columns fit a window. A deeper tree is shown as an outline.
 	maxWhyColumns = 4
 
@@ -85,6 +85,7 @@ type whyPicture struct {
 	Sources     []*card
 	MoreSources int
 	IsDeep      bool
+	columnWidth int
 	folds       func(*card) bool
 }
 
@@ -114,7 +115,11 @@ func layOut(reply *pb.ProvenanceResponse, folds func(*card) bool) *whyPicture {
 			others = append(others, e)
 		}
 	}
-	p.addTree(byID[reply.Nodes[0].Id], rowGap)
+	start := byID[reply.Nodes[0].Id]
+	columns := p.columns(start)
+	p.IsDeep = columns > maxWhyColumns
+	p.columnWidth = whyWidth / min(columns, maxWhyColumns)
+	p.addTree(start, rowGap)
 	for _, e := range others {
 		if near, far := ends(e); near.Width > 0 && far.Width > 0 { // neither is folded
 			p.connect(near, far, wire{Class: "secondary", Inferred: e.Inferred})
@@ -126,10 +131,21 @@ func layOut(reply *pb.ProvenanceResponse, folds func(*card) bool) *whyPicture {
 	return p
 }
 
+// columns returns how many columns a card and its children need.
+func (p *whyPicture) columns(c *card) int {
+	if p.folds(c) {
+		return 1
+	}
+	n := 0
+	for _, child := range c.Children {
+		n = max(n, p.columns(child))
+	}
+	return n + 1
+}
+
 func (p *whyPicture) addTree(c *card, y int) {
-	c.box = p.place(point{int(c.Depth) * (cardWidth + columnGap), y}, cardWidth, cardHeight)
+	c.box = p.place(point{int(c.Depth) * p.columnWidth, y}, p.columnWidth-columnGap, cardHeight)
 	p.Cards = append(p.Cards, c)
-	p.IsDeep = p.IsDeep || c.Depth >= maxWhyColumns
 	if c.Prominence == "source" {
 		p.Sources = append(p.Sources, c)
 	}
