@@ -9,13 +9,14 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 )
 
 // maxLabels bounds the labels in the summary of a score, as in usage.
 const maxLabels = 50
 
-// addScores adds the scores of a task's calls and trace under the names that it lacks. Of several, the newest counts.
+// addScores adds the scores of a task's calls and trace under the names that it lacks.
 func (r *reader) addScores(t *task) {
 	var all []*pb.StoredScore
 	if t.TraceId != "" {
@@ -29,6 +30,10 @@ func (r *reader) addScores(t *task) {
 		all = append(all, found...)
 	}
 	slices.SortStableFunc(all, func(a, b *pb.StoredScore) int { return b.Timestamp.AsTime().Compare(a.Timestamp.AsTime()) })
+	byName := map[string][]*pb.StoredScore{}
+	for _, s := range all {
+		byName[s.Name] = append(byName[s.Name], s)
+	}
 	for _, s := range all {
 		if t.Scores[s.Name] != nil {
 			continue
@@ -36,9 +41,30 @@ func (r *reader) addScores(t *task) {
 		if s.DataType == score.Text || s.DataType == score.Correction {
 			t.textScores = append(t.textScores, s.Name)
 		}
-		t.Scores[s.Name] = score.Value(s)
+		t.Scores[s.Name] = combinedValue(byName[s.Name])
 		t.labels[s.Name] = s.Label
 	}
+}
+
+// combinedValue returns the value of the scores with one name, which are ordered newest first. Each rater's newest number
+// counts, and several raters give their mean. Of labels and texts, the newest counts.
+func combinedValue(all []*pb.StoredScore) *structpb.Value {
+	type rater struct{ source, credential string }
+	seen := map[rater]bool{}
+	var ratings scoring.Ratings
+	for _, s := range all {
+		by := rater{source: s.Source, credential: s.WrittenBy}
+		if s.Number != nil && !seen[by] {
+			seen[by] = true
+			ratings = append(ratings, scoring.Rating{Number: *s.Number})
+		}
+	}
+	newest := score.Value(all[0])
+	number, isNumeric := numberOf(newest)
+	if !isNumeric || len(ratings) < 2 || ratings.Mean() == number {
+		return newest
+	}
+	return structpb.NewNumberValue(ratings.Mean())
 }
 
 func (r *reader) runScores(runID string) map[string]*pb.ScoreSummary {
