@@ -11,7 +11,7 @@ import (
 var originalPrefixes = []string{
 	"llm.input_messages.", "llm.prompts", "llm.finish_reason", "gen_ai.system_instructions", "gen_ai.response.id",
 	"gen_ai.response.finish_reasons", "gen_ai.tool.name", "gen_ai.tool.call.", "tool.name", "ai.operationId", "ai.toolCall.",
-	"ai.response.", "gcp.vertex.agent.tool_",
+	"ai.response.", "gcp.vertex.agent.tool_", "gen_ai.agent.name",
 }
 
 // originalAttributes restores attributes of an observation that reached Langfuse as an OTLP span. An export has them in
