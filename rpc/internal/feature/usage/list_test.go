@@ -177,7 +177,14 @@ func (h *scoreHistory) request() (*pb.ListCallsRequest, []*listedCall) {
 	maybe(&filter{TemplateVersion: new("x")}, func(c *listedCall) bool { return c.route == "x" })
 	maybe(&filter{CallMetadata: map[string]string{"route": "x"}}, func(c *listedCall) bool { return c.route == "x" })
 	maybe(&filter{Metadata: map[string]string{"user_id": "1"}}, func(c *listedCall) bool { return c.session == h.sessions[1] })
-	maybe(&filter{Score: []string{"helpful<=0.25"}}, func(c *listedCall) bool { return slices.Min(append(h.votesOf(c), 1)) <= 0.25 })
+	maybe(&filter{Score: []string{"helpful<=0.25"}}, func(c *listedCall) bool {
+		votes := h.votesOf(c)
+		var sum float64
+		for _, value := range votes {
+			sum += value
+		}
+		return len(votes) > 0 && sum/float64(len(votes)) <= 0.25
+	})
 	return req, calls
 }
 
