@@ -3,7 +3,6 @@ package render
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -34,11 +33,13 @@ type treeDrawer struct {
 	TreeOptions
 	tree  *SessionTree
 	lines []string
+	// questions has, by the id of a prompt, its text as it was resent. That lacks the documents, so it suits one line.
+	questions map[string]string
 }
 
 // DrawSessionTree draws a session: a heading, the tree, and totals.
 func DrawSessionTree(s *SessionTree, o TreeOptions) string {
-	d := &treeDrawer{TreeOptions: o, tree: s}
+	d := &treeDrawer{TreeOptions: o, tree: s, questions: map[string]string{}}
 	d.lines = append(d.lines, fmt.Sprintf("session %s  %s  %s",
 		Sanitize(s.session.GetId()), SessionState(s.session), Timestamp(s.session.GetCreatedAt())))
 	if m := s.session.GetMetadata(); len(m) > 0 {
@@ -49,7 +50,14 @@ func DrawSessionTree(s *SessionTree, o TreeOptions) string {
 			Sanitize(s.session.GetId())), "\n")
 	}
 	originals := transcript.Originals(s.nodes, func(id string) string { return s.follows[id] })
-	nodes := slices.DeleteFunc(slices.Clone(s.nodes), func(n *pb.Node) bool { return originals[n.Id] != "" })
+	var nodes []*pb.Node
+	for _, n := range s.nodes {
+		if original := originals[n.Id]; original != "" {
+			d.questions[original] = n.GetPrompt().GetContent()
+		} else {
+			nodes = append(nodes, n)
+		}
+	}
 	roots := buildTree(nodes, originals)
 	for i, r := range roots {
 		d.draw(r, "", i == len(roots)-1)
@@ -153,7 +161,7 @@ func (d *treeDrawer) message(n *pb.Node, branch, trunk string) {
 	notes := d.notes(n)
 	head := branch + name + timeOfDay(n) + "  "
 	if !d.Full {
-		d.lines = append(d.lines, d.line(head, oneLine(text), notes))
+		d.lines = append(d.lines, d.line(head, oneLine(cmp.Or(d.questions[n.GetId()], text)), notes))
 		return
 	}
 	d.lines = append(d.lines, strings.TrimRight(head+notes, " "))

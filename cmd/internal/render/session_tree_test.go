@@ -19,7 +19,10 @@ func TestSessionTreeShowsAResentTurnOnce(t *testing.T) {
 			NodeData: &pb.Node_Response{Response: &pb.ResponseNode{PromptId: question, Content: "A year."}},
 		})
 	}
-	tree := DrawSessionTree(s, TreeOptions{Width: DefaultWidth})
+	if tree := DrawSessionTree(s, TreeOptions{Width: DefaultWidth}); !strings.Contains(tree, "prompt  how long?") {
+		t.Errorf("the line of the prompt is not the question:\n%s", tree)
+	}
+	tree := DrawSessionTree(s, TreeOptions{Full: true})
 	for _, text := range []string{"the policy", "how long?", "A year.", "2 resent messages", "1 prompt, 1 response"} {
 		if n := strings.Count(tree, text); n != 1 {
 			t.Errorf("%q appears %d times in\n%s", text, n, tree)

@@ -137,7 +137,8 @@ def read_hostile_text(tour: Tour, key: str) -> None:
         expect(tour.page.get_by_label("Content").first).to_have_value(text)
         tour.page.goto("/ui/review")
         tour.inspect(f"hostile-{n}-review", text)
-        for path in (f"sessions/{ids['session_id']}", *(f"{p}/{response}" for p in ("traces", "context", "why", "nodes"))):
+        of_response = [f"{name}/{response}" for name in ("traces", "context", "why", "nodes")]
+        for path in (f"sessions/{ids['session_id']}", *of_response):
             tour.page.goto(f"/ui/{path}")
             tour.inspect(f"hostile-{n}-{path.split('/')[0]}", text)
     earlier = {"output": "a", "end_time": (datetime.now(UTC) - timedelta(days=8)).isoformat()}

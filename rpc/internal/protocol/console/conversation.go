@@ -45,8 +45,9 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 		byID[n.GetId()] = b.entry(n)
 	}
 	for resent, original := range b.originals {
-		if e := byID[original]; e != nil {
-			e.Resent = max(e.Resent, resent)
+		if e := byID[original]; e != nil && resent > e.Resent {
+			e.Resent = resent
+			e.Summary = excerpt(textOf(b.node(resent)), 160)
 		}
 	}
 	var lastPrompt string
