@@ -46,7 +46,7 @@ func TestTheReadmeRuns(t *testing.T) {
 	}
 	for _, want := range []string{
 		`"Be brief."`, "session_key=first-call", "3 prompts, 6 responses, 4 tool calls (1 failed)", "Is it raining?", "atlas-mini",
-		"start_generator", "NODE_CREATED",
+		"start_generator", "NODE_CREATED", "source help/shipping-2019.md",
 	} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("the commands of the README do not print %q but\n%s", want, out)

@@ -1,14 +1,17 @@
 package program
 
 import (
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
 	for command, parts := range map[string][]string{
-		"cache --after 7d":        {"LOST COST\nsystem_changed  2 ", `system prompt changes at "It is `},
+		"cache --after 7d":        {"LOST COST\nsystem_changed    2 ", `system prompt changes at "It is `},
 		"cache --model none":      {"No calls match"},
 		"cache ticket-4713":       {"total           3 ", "0.0320 USD"},
 		"cache ticket-4713-2":     {"about 5890 tokens, 0.0159 USD", "system[0]"},
@@ -18,6 +21,9 @@ func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 		"prompt list":             {"production=2"},
 		"dataset list":            {"returns"},
 
+		"traces --session order-7304":                                {"Have a good trip", "hallucination="},
+		"calls --session ticket-4169":                                {"SAFE"},
+		"score sources hallucination":                                {"(above 0.5)"},
 		"calls --sort lost_tokens":                                   {"5890 (system_changed)"},
 		"usage --by release,cache_cause -o csv":                      {"v1.4.0,hit,", "v1.5.0,system_changed,"},
 		"context ticket-4713-2 --diff ticket-4713-3":                 {"\n-   You advise", "\n+   Do I need the box?"},
@@ -27,6 +33,33 @@ func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 		for _, part := range parts {
 			if !strings.Contains(got, part) {
 				t.Errorf("%s: %q is missing in\n%s", command, part, got)
+			}
+		}
+	}
+}
+
+func TestTheSampleHasOnlyItsTwoFaultsAtAnyTimeOfDay(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
+	const week = 7 * 24 * time.Hour
+	const want = "[{rise helpful [{support} {help/shipping-2019.md}]}]"
+	now := time.Now().UTC()
+	for hour := range 24 {
+		later := now.Add(time.Duration(hour) * time.Hour)
+		// The sample ends when it is loaded. A user may look later, or select a week that begins at midnight.
+		for _, end := range []time.Time{now, later} {
+			period := []string{"--after", later.Add(-week).Format(time.RFC3339), "--before", end.Format(time.RFC3339)}
+			var reply struct {
+				Findings []struct {
+					Kind, Score string
+					Causes      []struct{ Name string }
+				}
+			}
+			out := s.must(t, append([]string{"changes", "-o", "json"}, period...)...)
+			if err := json.Unmarshal([]byte(out), &reply); err != nil {
+				t.Fatal(err)
+			}
+			if got := fmt.Sprint(reply.Findings); got != want {
+				t.Errorf("%v: got %s, want %s", period, got, want)
 			}
 		}
 	}

@@ -55,7 +55,7 @@ async def investigate(name: str, server: str | StdioServerParameters) -> None:
     async with Client(server) as client:
         tools = (await client.list_tools()).tools
         require(all(t.annotations and t.annotations.read_only_hint for t in tools), f"{name}: a tool can write")
-        (finding,) = (await read(client, "changes"))["changes"]
+        (finding,) = (await read(client, "changes"))["findings"]
         causes = sorted(finding["causes"], key=lambda cause: cause["kind"])
         found = [(cause["kind"], cause["name"], cause.get("version")) for cause in causes]
         require(found == [("prompt", "support", "2"), ("source", "help/shipping-2019.md", None)], f"{name}: {found}")

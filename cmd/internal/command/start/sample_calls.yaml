@@ -10,7 +10,7 @@
 prices:
   atlas-large: [3, 15, 0.3]
   atlas-mini: [0.4, 1.6, 0.1]
-  beacon-1: [1, 4, 0.25]
+  beacon-1: [2.5, 10, 0.6]
 stories:
   - title: Refund for a damaged lamp
     key: ticket-4711

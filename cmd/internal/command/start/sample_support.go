@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,7 +52,7 @@ func (s *supportSample) record(ctx context.Context, conn grpc.ClientConnInterfac
 			return err
 		}
 	}
-	var calls []*pb.RecordCallRequest
+	var calls, checks []*pb.RecordCallRequest
 	scores := &pb.BatchScoresRequest{}
 	for i := range supportTickets {
 		call := s.ticket(i, now)
@@ -61,8 +62,12 @@ func (s *supportSample) record(ctx context.Context, conn grpc.ClientConnInterfac
 		}
 		scores.Scores = append(scores.Scores, s.feedback(i, call)...)
 		scores.Scores = append(scores.Scores, hallucination(call))
+		if i%3 == 0 { // checking every answer would slow the start
+			call.TraceId = sampleTraceID(call.CallId)
+			checks = append(checks, safetyCheck(call, call.Output.GetStringValue()))
+		}
 	}
-	if err := recordCalls(ctx, conn, calls); err != nil {
+	if err := recordCalls(ctx, conn, slices.Concat(calls, checks)); err != nil {
 		return err
 	}
 	if _, err := graphgrpc.NewScoreServiceClient(conn).Batch(ctx, scores); err != nil {
