@@ -174,6 +174,7 @@ http:
 
     - {selector: llm.memory.graph.v1.CallService.RecordCall, post: "/v1/calls", body: "*"}
     - {selector: llm.memory.graph.v1.CallService.RecordCalls, post: "/v1/calls:batch", body: "*"}
+    - {selector: llm.memory.graph.v1.CallService.RecordAside, post: "/v1/calls:aside", body: "*"}
     - {selector: llm.memory.graph.v1.TraceService.GetTrace, get: "/v1/traces/{trace_id}"}
     - {selector: llm.memory.graph.v1.TraceService.ListSpans, get: "/v1/spans"}
     - {selector: llm.memory.graph.v1.TraceService.ListTraces, get: "/v1/traces"}
