@@ -44,6 +44,13 @@ func (t *turn) Conversation() string {
 	return linkInSession(t.Answered.SessionID, t.Answered.ID)
 }
 
+// HasShortWork reports whether the work can be unfolded without moving the answer off the screen.
+func (t *turn) HasShortWork() bool {
+	const maxEntries, maxBodyBytes = 8, 300
+	isLong := func(e *entry) bool { return e.Kind != kindTool && len(e.Body) > maxBodyBytes }
+	return len(t.Work) <= maxEntries && !slices.ContainsFunc(t.Work, isLong)
+}
+
 // Tools returns the tool invocations of the work.
 func (t *turn) Tools() (tools []*entry) {
 	for _, e := range t.Work {
