@@ -189,7 +189,6 @@ func (c *console) knownValuesPage(v *visit) error {
 		for score := range usage.GetTotal().GetScores() {
 			known.Add("lacks_score", score)
 			known.Add("score", scoring.Quote(score))
-			known.Add("score", scoring.Quote(score)+"=@bad")
 		}
 	}
 	for name, values := range known {
