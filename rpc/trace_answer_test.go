@@ -29,6 +29,7 @@ func TestHelperCallsAreNeitherQuestionNorAnswer(t *testing.T) {
 		answer string
 	}{
 		"checks":          {steps{call(3, "Safe? "+q, "SAFE"), answer, check}, a},
+		"stop word":       {steps{answer, call(6, "Anything else?", "TERMINATE")}, a},
 		"title":           {steps{answer, call(6, "Name this chat: "+q, "Next ferry to Skarvik")}, a},
 		"short answer":    {steps{call(3, q, "Skarvik ferry timetable"), call(5, "Be brief. "+q, "14:35")}, "14:35"},
 		"pipeline":        {steps{call(3, q, "Look it up."), call(5, "Plan: Look it up.", a)}, a},

@@ -17,6 +17,8 @@ const (
 	maxCallDepth = 64
 	// maxHelpers bounds the calls at either end of a trace whose texts are compared with each other.
 	maxHelpers = 8
+	// stopWord is the reply with which an agent of AutoGen ends a run.
+	stopWord = "TERMINATE"
 )
 
 // An Exchange is what the user of a trace asked and got. Check Err after using it.
@@ -95,6 +97,7 @@ func (x *Exchange) findAnswer() stored.Node {
 	calls := withoutSteps(x.Calls)
 	calls = prefer(calls, func(n stored.Node) bool { return !x.isInCheck(n) })
 	calls = prefer(calls, x.isScored)
+	calls = prefer(calls, func(n stored.Node) bool { return strings.TrimSpace(contentOf(n)) != stopWord })
 	if len(calls) == 1 {
 		return calls[0]
 	}
