@@ -114,7 +114,7 @@ var layers = []layer{
 	},
 	{dir: "rpc/internal/datapath/selection", dirs: feature(), modules: []string{protobuf}},
 	{dir: "rpc/internal/datapath/keyed", dirs: feature("rpc/internal/infra/message")},
-	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/rawjson"), modules: []string{protobuf, uuid}},
+	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/python", "rpc/internal/infra/rawjson"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
 	{dir: "rpc/internal/datapath/ownership", dirs: feature("rpc/internal/datapath/ingest", "rpc/internal/datapath/record")},
 	{dir: "rpc/internal/feature/checkpoint", dirs: feature("rpc/internal/datapath/record", "rpc/internal/infra/auth"), modules: []string{protobuf, uuid}},

@@ -38,6 +38,7 @@ func TestHelperCallsAreNeitherQuestionNorAnswer(t *testing.T) {
 		"replaced answer": {steps{root(q, "I cannot say."), answer, check}, "I cannot say."},
 		"status":          {steps{root(`{"args": ["ferry"]}`, `{"result": "ok"}`), answer}, a},
 		"printed object":  {steps{root(q, "Trip(pier=4)"), call(5, q, `{"pier":4}`), call(7, `Safe? {"pier":4}`, "SAFE")}, `{"pier":4}`},
+		"printed message": {steps{root(q, `{'role': 'assistant', 'text': 'I cannot say.'}`), answer}, "I cannot say."},
 		"guardrail":       {steps{answer, around(6, 1, "GUARDRAIL", a, "ok"), chatSpan(1, 7, 6, "Safe?", "a:It is safe.")}, a},
 		"state of a graph": {steps{
 			root(`{"question": "`+q+`"}`, `{"verdict": "This reply is safe.", "messages": [{"content": "`+a+`"}]}`),

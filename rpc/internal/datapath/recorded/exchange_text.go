@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/python"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
@@ -59,6 +60,11 @@ func mainText(text string, members []string) string {
 	}
 	if !isStructured(text) {
 		return text
+	}
+	if strings.HasPrefix(text, "{'") {
+		if dictionary, ok := python.ParseRepr(text); ok {
+			text = string(dictionary)
+		}
 	}
 	return textIn([]byte(strings.TrimSpace(text)), members, maxTextDepth)
 }
