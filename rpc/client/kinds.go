@@ -13,6 +13,7 @@ var kinds = map[string]kind{
 	"/llm.memory.graph.v1.BackupService/Create":                   readStreams,
 	"/llm.memory.graph.v1.BackupService/Follow":                   readStreams,
 	"/llm.memory.graph.v1.CallService/GetContext":                 reads,
+	"/llm.memory.graph.v1.CallService/RecordAside":                writes,
 	"/llm.memory.graph.v1.CallService/RecordCall":                 writes,
 	"/llm.memory.graph.v1.CallService/RecordCalls":                writes,
 	"/llm.memory.graph.v1.CheckpointService/Delete":               writes,

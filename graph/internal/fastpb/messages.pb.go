@@ -1405,6 +1405,21 @@ func appendModelCall(b []byte, m *v1.ModelCall) []byte {
 	if v := m.ArrivedAt; v != nil {
 		b = putMessage(putVarint(b, 2082), v, appendTimestamp)
 	}
+	if v := m.ToolsOrder; len(v) > 0 {
+		b = putBytes(putVarint(b, 3042), v)
+	}
+	if v := m.ParametersOrder; len(v) > 0 {
+		b = putBytes(putVarint(b, 3050), v)
+	}
+	if v := m.RequestedModel; len(v) > 0 {
+		b = putString(putVarint(b, 3058), v)
+	}
+	for _, v := range m.Omitted {
+		b = putString(putVarint(b, 3066), v)
+	}
+	if v := m.Aside; v {
+		b = putBool(putVarint(b, 3080), v)
+	}
 	return b
 }
 
@@ -1559,6 +1574,12 @@ func appendContextEntry(b []byte, m *v1.ContextEntry) []byte {
 	}
 	if v := m.Provisional; v {
 		b = putBool(putVarint(b, 64), v)
+	}
+	if v := m.Order; len(v) > 0 {
+		b = putBytes(putVarint(b, 3042), v)
+	}
+	for _, v := range m.Omitted {
+		b = putString(putVarint(b, 3050), v)
 	}
 	return b
 }
@@ -2508,6 +2529,14 @@ func appendArchivedNode(b []byte, m *v1.ArchivedNode) []byte {
 	if v := m.AnswerId; len(v) > 0 {
 		b = putString(putVarint(b, 42), v)
 	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.Altered) {
+		v := m.Altered[k]
+		b = reserveLength(putVarint(b, 3042))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putString(putVarint(b, 18), v)
+		b = setLength(b, start)
+	}
 	return b
 }
 
@@ -2887,6 +2916,9 @@ func appendRecordWrite(b []byte, m *v11.RecordWrite) []byte {
 	}
 	if v := m.SubjectDigests; len(v) > 0 {
 		b = putBytes(putVarint(b, 58), v)
+	}
+	if v := m.KeepsUpdatedAt; v {
+		b = putBool(putVarint(b, 64), v)
 	}
 	return b
 }
@@ -4160,6 +4192,9 @@ func appendRecordCallRequest(b []byte, m *v1.RecordCallRequest) []byte {
 	if v := m.ServiceTier; len(v) > 0 {
 		b = putString(putVarint(b, 1130), v)
 	}
+	if v := m.OrderJson; len(v) > 0 {
+		b = putString(putVarint(b, 3042), v)
+	}
 	return b
 }
 
@@ -4301,6 +4336,9 @@ func appendDocument(b []byte, m *v1.Document) []byte {
 	if m.InContext != nil {
 		v := *m.InContext
 		b = putBool(putVarint(b, 48), v)
+	}
+	if v := m.Altered; len(v) > 0 {
+		b = putString(putVarint(b, 3042), v)
 	}
 	return b
 }
@@ -5127,6 +5165,9 @@ func sizeRecordWrite(s *sizer, m *v11.RecordWrite) (n int) {
 	if v := m.SubjectDigests; len(v) > 0 {
 		n += 1 + s.ofBytes(v)
 	}
+	if v := m.KeepsUpdatedAt; v {
+		n += 1 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -5153,6 +5194,8 @@ func decodeRecordWrite(d *decoder, outerEnd int, m *v11.RecordWrite) *v11.Record
 		case 58:
 			m.SubjectDigests = d.readBytes()
 			d.require(len(m.SubjectDigests) > 0)
+		case 64:
+			m.KeepsUpdatedAt = d.readBool()
 		default:
 			d.fail()
 		}
@@ -6217,6 +6260,21 @@ func sizeModelCall(s *sizer, m *v1.ModelCall) (n int) {
 	if v := m.ArrivedAt; v != nil {
 		n += 2 + delimited(sizeTimestamp(s, v))
 	}
+	if v := m.ToolsOrder; len(v) > 0 {
+		n += 2 + s.ofBytes(v)
+	}
+	if v := m.ParametersOrder; len(v) > 0 {
+		n += 2 + s.ofBytes(v)
+	}
+	if v := m.RequestedModel; len(v) > 0 {
+		n += 2 + s.ofString(v)
+	}
+	for _, v := range m.Omitted {
+		n += 2 + s.ofString(v)
+	}
+	if v := m.Aside; v {
+		n += 2 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -6294,6 +6352,18 @@ func decodeModelCall(d *decoder, outerEnd int, m *v1.ModelCall) *v1.ModelCall {
 		case 2082:
 			d.require(m.ArrivedAt == nil)
 			m.ArrivedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 3042:
+			m.ToolsOrder = d.readBytes()
+			d.require(len(m.ToolsOrder) > 0)
+		case 3050:
+			m.ParametersOrder = d.readBytes()
+			d.require(len(m.ParametersOrder) > 0)
+		case 3058:
+			m.RequestedModel = d.readString()
+		case 3066:
+			m.Omitted = append(m.Omitted, d.readString())
+		case 3080:
+			m.Aside = d.readBool()
 		default:
 			d.fail()
 		}
@@ -6590,6 +6660,12 @@ func sizeContextEntry(s *sizer, m *v1.ContextEntry) (n int) {
 	if v := m.Provisional; v {
 		n += 1 + s.ofBool(v)
 	}
+	if v := m.Order; len(v) > 0 {
+		n += 2 + s.ofBytes(v)
+	}
+	for _, v := range m.Omitted {
+		n += 2 + s.ofString(v)
+	}
 	return n
 }
 
@@ -6613,6 +6689,11 @@ func decodeContextEntry(d *decoder, outerEnd int, m *v1.ContextEntry) *v1.Contex
 			m.Named = d.readBool()
 		case 64:
 			m.Provisional = d.readBool()
+		case 3042:
+			m.Order = d.readBytes()
+			d.require(len(m.Order) > 0)
+		case 3050:
+			m.Omitted = append(m.Omitted, d.readString())
 		default:
 			d.fail()
 		}
@@ -8401,6 +8482,9 @@ func sizeArchivedNode(s *sizer, m *v1.ArchivedNode) (n int) {
 	if v := m.AnswerId; len(v) > 0 {
 		n += 1 + s.ofString(v)
 	}
+	for k, v := range m.Altered {
+		n += 2 + delimited(2+s.ofString(k)+s.ofString(v))
+	}
 	return n
 }
 
@@ -8422,6 +8506,13 @@ func decodeArchivedNode(d *decoder, outerEnd int, m *v1.ArchivedNode) *v1.Archiv
 			m.AskedId = d.readString()
 		case 42:
 			m.AnswerId = d.readString()
+		case 3042:
+			end := d.enter()
+			d.require(d.readVarint() == 10)
+			k := d.readString()
+			d.require(d.readVarint() == 18)
+			setEntry(&m.Altered, k, d.readString())
+			d.leave(end)
 		default:
 			d.fail()
 		}

@@ -103,7 +103,11 @@ type RecordCallRequest struct {
 	Host string `protobuf:"bytes,140,opt,name=host,proto3" json:"host,omitempty"`
 	// The provider's service tier, such as `batch` or `flex`; at most 256 bytes. By default the one that the output, the usage
 	// or the parameters name.
-	ServiceTier   string `protobuf:"bytes,141,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
+	ServiceTier string `protobuf:"bytes,141,opt,name=service_tier,json=serviceTier,proto3" json:"service_tier,omitempty"`
+	// A Struct loses the order of a schema's properties. This is any JSON text that has the same objects as the tools and the
+	// parameters, such as the request without its messages. Only their order is kept. It is not needed over HTTP, or for what
+	// is in input_json and tools_json.
+	OrderJson     string `protobuf:"bytes,380,opt,name=order_json,json=orderJson,proto3" json:"order_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +394,13 @@ func (x *RecordCallRequest) GetServiceTier() string {
 	return ""
 }
 
+func (x *RecordCallRequest) GetOrderJson() string {
+	if x != nil {
+		return x.OrderJson
+	}
+	return ""
+}
+
 // Continuation is the input of a call that begins with the whole input of an earlier one. The server stores what it would for
 // the whole request, or stores nothing and fails with FAILED_PRECONDITION and the reason CONTINUATION_UNKNOWN: then send the whole
 // request, with a new idempotency key.
@@ -478,7 +489,10 @@ type Document struct {
 	// Output only: the node that holds it.
 	NodeId string `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Output only: whether the text is in the call's input, ignoring white space and JSON escapes. Absent if it has no text.
-	InContext     *bool `protobuf:"varint,6,opt,name=in_context,json=inContext,proto3,oneof" json:"in_context,omitempty"`
+	InContext *bool `protobuf:"varint,6,opt,name=in_context,json=inContext,proto3,oneof" json:"in_context,omitempty"`
+	// Output only, where in_context is false: `escaped` if the input has all of the text in another form, such as HTML or a
+	// quotation, and `cut` if it has a part of it.
+	Altered       string `protobuf:"bytes,380,opt,name=altered,proto3" json:"altered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -553,6 +567,13 @@ func (x *Document) GetInContext() bool {
 		return *x.InContext
 	}
 	return false
+}
+
+func (x *Document) GetAltered() string {
+	if x != nil {
+		return x.Altered
+	}
+	return ""
 }
 
 // CallTemplate declares a template, which all sessions share. Give an id, a text, or the name and version of a prompt.
@@ -1129,8 +1150,14 @@ type GetContextRequest struct {
 	ResponseId string `protobuf:"bytes,1,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	// 0: all messages in one reply, RESOURCE_EXHAUSTED when that exceeds 64 MiB. Otherwise at most 10,000, and a page is cut at 4 MiB
 	// unless its only message is larger.
-	PageSize      int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageSize  int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Also return chat_request and sources, on the first page. They cover the whole context, whatever the page size.
+	ChatRequest bool `protobuf:"varint,380,opt,name=chat_request,json=chatRequest,proto3" json:"chat_request,omitempty"`
+	// Keys of sources to leave out of chat_request. INVALID_ARGUMENT for a key that is not among the sources.
+	WithoutSources []string `protobuf:"bytes,381,rep,name=without_sources,json=withoutSources,proto3" json:"without_sources,omitempty"`
+	// With chat_request, also return template_id and variables_json.
+	Template      bool `protobuf:"varint,390,opt,name=template,proto3" json:"template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1186,6 +1213,27 @@ func (x *GetContextRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *GetContextRequest) GetChatRequest() bool {
+	if x != nil {
+		return x.ChatRequest
+	}
+	return false
+}
+
+func (x *GetContextRequest) GetWithoutSources() []string {
+	if x != nil {
+		return x.WithoutSources
+	}
+	return nil
+}
+
+func (x *GetContextRequest) GetTemplate() bool {
+	if x != nil {
+		return x.Template
+	}
+	return false
+}
+
 type GetContextResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The input of the call in OpenAI chat form, with the stored text. A message has `"deleted": true` if it was deleted since,
@@ -1216,7 +1264,22 @@ type GetContextResponse struct {
 	// What was not understood of that span.
 	Warnings []*Warning `protobuf:"bytes,15,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The call's input was not recorded. The messages are those before the response in its imported conversation.
-	Inferred      bool `protobuf:"varint,110,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	Inferred bool `protobuf:"varint,110,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	// The fields below are on the first page. tools and parameters as JSON text, with nested members in the order sent. Where
+	// that is unknown, a schema's properties follow its `required`. Empty if the order is the sorted one.
+	ToolsJson      string `protobuf:"bytes,380,opt,name=tools_json,json=toolsJson,proto3" json:"tools_json,omitempty"`
+	ParametersJson string `protobuf:"bytes,381,opt,name=parameters_json,json=parametersJson,proto3" json:"parameters_json,omitempty"`
+	// The model that the request named, if that is known and differs from model.
+	RequestedModel string `protobuf:"bytes,382,opt,name=requested_model,json=requestedModel,proto3" json:"requested_model,omitempty"`
+	// The names of what the request had and the record lacks, such as an unknown setting or `document.title`.
+	Missing []string `protobuf:"bytes,383,rep,name=missing,proto3" json:"missing,omitempty"`
+	// Only on request.
+	ChatRequest *ChatRequest     `protobuf:"bytes,384,opt,name=chat_request,json=chatRequest,proto3" json:"chat_request,omitempty"`
+	Sources     []*ContextSource `protobuf:"bytes,385,rep,name=sources,proto3" json:"sources,omitempty"`
+	// Only on request: the prompt version or template of the call, and the values that are known of its variables and
+	// placeholders, as a JSON object. Each is empty if it is unknown.
+	TemplateId    string `protobuf:"bytes,390,opt,name=template_id,json=templateId,proto3" json:"template_id,omitempty"`
+	VariablesJson string `protobuf:"bytes,391,opt,name=variables_json,json=variablesJson,proto3" json:"variables_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1363,11 +1426,423 @@ func (x *GetContextResponse) GetInferred() bool {
 	return false
 }
 
+func (x *GetContextResponse) GetToolsJson() string {
+	if x != nil {
+		return x.ToolsJson
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetParametersJson() string {
+	if x != nil {
+		return x.ParametersJson
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetRequestedModel() string {
+	if x != nil {
+		return x.RequestedModel
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetMissing() []string {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *GetContextResponse) GetChatRequest() *ChatRequest {
+	if x != nil {
+		return x.ChatRequest
+	}
+	return nil
+}
+
+func (x *GetContextResponse) GetSources() []*ContextSource {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *GetContextResponse) GetTemplateId() string {
+	if x != nil {
+		return x.TemplateId
+	}
+	return ""
+}
+
+func (x *GetContextResponse) GetVariablesJson() string {
+	if x != nil {
+		return x.VariablesJson
+	}
+	return ""
+}
+
+// A recorded input, of any provider, as one request to an OpenAI-compatible /chat/completions.
+type ChatRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request body: `model` (the requested one, or else the reply's; absent if unknown), `messages`, `tools` and the known
+	// settings. It adds no default and never streams. Send nested values as they are: their order matters. Empty with a refusal.
+	Json string `protobuf:"bytes,1,opt,name=json,proto3" json:"json,omitempty"`
+	// Why the input cannot be sent, as a clause for the user.
+	Refusal string `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// How the request differs from what the model saw. The reasons are `incomplete`, `masked`, `deleted`, `missing` (never
+	// recorded) and `dropped` (recorded, but without an equivalent in OpenAI chat).
+	Warnings      []*Warning `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChatRequest) Reset() {
+	*x = ChatRequest{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChatRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChatRequest) ProtoMessage() {}
+
+func (x *ChatRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChatRequest.ProtoReflect.Descriptor instead.
+func (*ChatRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ChatRequest) GetJson() string {
+	if x != nil {
+		return x.Json
+	}
+	return ""
+}
+
+func (x *ChatRequest) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *ChatRequest) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// Something in a context that GetContextRequest.without_sources can leave out.
+type ContextSource struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of a document: its source, or else its id, or else its node's id; chunks with one key are one source. Otherwise a node id.
+	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// `document`, `memory` (also a recalled turn) or `tool_result`.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// For display: the key of a document or a memory, or the name of the tool. It may be empty.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// Its nodes, of which only a document has several.
+	NodeIds []string `protobuf:"bytes,4,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	// Its text was found in the input. Otherwise leaving it out changes nothing, and it cannot be tested.
+	Located       bool `protobuf:"varint,5,opt,name=located,proto3" json:"located,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContextSource) Reset() {
+	*x = ContextSource{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContextSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContextSource) ProtoMessage() {}
+
+func (x *ContextSource) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContextSource.ProtoReflect.Descriptor instead.
+func (*ContextSource) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ContextSource) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ContextSource) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ContextSource) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ContextSource) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
+func (x *ContextSource) GetLocated() bool {
+	if x != nil {
+		return x.Located
+	}
+	return false
+}
+
+// RecordAsideRequest is one model call without its messages. Its ids and names have at most 256 bytes.
+type RecordAsideRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the call was about: a response id, a call id, a trace id as ListTraces shows it, or a session id. The aside is stored
+	// in that session, even if it is closed or under a legal hold, and is erased and expires with it. If `about` is empty,
+	// or its session is archived or gone, the aside goes to a session that the day's asides share, and that names no user.
+	//
+	// For the task of a dataset run, leave it empty and put the reply's response_id into the result's call_ids: the run then
+	// shows the cost, and the aside is erased with the item. For a judge of that result, name the item's source, if it has one.
+	About string `protobuf:"bytes,1,opt,name=about,proto3" json:"about,omitempty"`
+	// Who made the call, such as `replay` or `judge`. Required.
+	Agent string `protobuf:"bytes,2,opt,name=agent,proto3" json:"agent,omitempty"`
+	// Identifies the call among asides, so that a retry counts once. Use a random id, because some endpoints repeat theirs.
+	// It is generated if empty.
+	CallId string `protobuf:"bytes,3,opt,name=call_id,json=callId,proto3" json:"call_id,omitempty"`
+	// This and the next five fields are as in RecordCallRequest.
+	Model        string                 `protobuf:"bytes,4,opt,name=model,proto3" json:"model,omitempty"`
+	Usage        *structpb.Struct       `protobuf:"bytes,5,opt,name=usage,proto3" json:"usage,omitempty"`
+	FinishReason string                 `protobuf:"bytes,6,opt,name=finish_reason,json=finishReason,proto3" json:"finish_reason,omitempty"`
+	StartTime    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	EndTime      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	Host         string                 `protobuf:"bytes,9,opt,name=host,proto3" json:"host,omitempty"`
+	// Why the call failed. Leave out the endpoint's own text, which may quote the request.
+	Error string `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
+	// The managed prompt that the input was made from.
+	PromptName    string `protobuf:"bytes,11,opt,name=prompt_name,json=promptName,proto3" json:"prompt_name,omitempty"`
+	PromptVersion string `protobuf:"bytes,12,opt,name=prompt_version,json=promptVersion,proto3" json:"prompt_version,omitempty"`
+	// Store nothing, and only check the caller's role, the feature level and the fields that are set. If it succeeds, the server
+	// also honours Score.keeps_retention.
+	ValidateOnly  bool `protobuf:"varint,13,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordAsideRequest) Reset() {
+	*x = RecordAsideRequest{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordAsideRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordAsideRequest) ProtoMessage() {}
+
+func (x *RecordAsideRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordAsideRequest.ProtoReflect.Descriptor instead.
+func (*RecordAsideRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RecordAsideRequest) GetAbout() string {
+	if x != nil {
+		return x.About
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetAgent() string {
+	if x != nil {
+		return x.Agent
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetCallId() string {
+	if x != nil {
+		return x.CallId
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetUsage() *structpb.Struct {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *RecordAsideRequest) GetFinishReason() string {
+	if x != nil {
+		return x.FinishReason
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *RecordAsideRequest) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *RecordAsideRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetPromptName() string {
+	if x != nil {
+		return x.PromptName
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetPromptVersion() string {
+	if x != nil {
+		return x.PromptVersion
+	}
+	return ""
+}
+
+func (x *RecordAsideRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// RecordAsideResponse is empty with validate_only.
+type RecordAsideResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	ResponseId    string                 `protobuf:"bytes,2,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordAsideResponse) Reset() {
+	*x = RecordAsideResponse{}
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordAsideResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordAsideResponse) ProtoMessage() {}
+
+func (x *RecordAsideResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_call_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordAsideResponse.ProtoReflect.Descriptor instead.
+func (*RecordAsideResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_call_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RecordAsideResponse) GetSessionId() string {
+	if x != nil {
+		return x.SessionId
+	}
+	return ""
+}
+
+func (x *RecordAsideResponse) GetResponseId() string {
+	if x != nil {
+		return x.ResponseId
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_call_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\n" +
-	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xea\r\n" +
+	"\x1ellm/memory/graph/v1/call.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\x8a\x0e\n" +
 	"\x11RecordCallRequest\x12\x1f\n" +
 	"\vsession_key\x18\x01 \x01(\tR\n" +
 	"sessionKey\x12\x17\n" +
@@ -1413,7 +1888,9 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\x0einfer_handoffs\x183 \x01(\bR\rinferHandoffs\x12\x1c\n" +
 	"\tembedding\x184 \x01(\bR\tembedding\x12\x13\n" +
 	"\x04host\x18\x8c\x01 \x01(\tR\x04host\x12\"\n" +
-	"\fservice_tier\x18\x8d\x01 \x01(\tR\vserviceTier\x1aB\n" +
+	"\fservice_tier\x18\x8d\x01 \x01(\tR\vserviceTier\x12\x1e\n" +
+	"\n" +
+	"order_json\x18\xfc\x02 \x01(\tR\torderJson\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -1429,7 +1906,7 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\vsame_system\x18\x03 \x01(\bR\n" +
 	"sameSystem\x12\x1d\n" +
 	"\n" +
-	"same_tools\x18\x04 \x01(\bR\tsameTools\"\xb7\x01\n" +
+	"same_tools\x18\x04 \x01(\bR\tsameTools\"\xd2\x01\n" +
 	"\bDocument\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x12\n" +
@@ -1437,7 +1914,8 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\x05score\x18\x04 \x01(\x01H\x00R\x05score\x88\x01\x01\x12\x17\n" +
 	"\anode_id\x18\x05 \x01(\tR\x06nodeId\x12\"\n" +
 	"\n" +
-	"in_context\x18\x06 \x01(\bH\x01R\tinContext\x88\x01\x01B\b\n" +
+	"in_context\x18\x06 \x01(\bH\x01R\tinContext\x88\x01\x01\x12\x19\n" +
+	"\aaltered\x18\xfc\x02 \x01(\tR\aalteredB\b\n" +
 	"\x06_scoreB\r\n" +
 	"\v_in_context\"\xee\x01\n" +
 	"\fCallTemplate\x12\x0e\n" +
@@ -1488,13 +1966,16 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage\"p\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xdb\x01\n" +
 	"\x11GetContextRequest\x12\x1f\n" +
 	"\vresponse_id\x18\x01 \x01(\tR\n" +
 	"responseId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"\xf7\x04\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12\"\n" +
+	"\fchat_request\x18\xfc\x02 \x01(\bR\vchatRequest\x12(\n" +
+	"\x0fwithout_sources\x18\xfd\x02 \x03(\tR\x0ewithoutSources\x12\x1b\n" +
+	"\btemplate\x18\x86\x03 \x01(\bR\btemplate\"\xd5\a\n" +
 	"\x12GetContextResponse\x123\n" +
 	"\bmessages\x18\x01 \x03(\v2\x17.google.protobuf.StructR\bmessages\x12\x19\n" +
 	"\bnode_ids\x18\x02 \x03(\tR\anodeIds\x12&\n" +
@@ -1516,11 +1997,54 @@ const file_llm_memory_graph_v1_call_proto_rawDesc = "" +
 	"\btrace_id\x18\r \x01(\tR\atraceId\x12\x17\n" +
 	"\aspan_id\x18\x0e \x01(\tR\x06spanId\x128\n" +
 	"\bwarnings\x18\x0f \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings\x12\x1a\n" +
-	"\binferred\x18n \x01(\bR\binferred2\xad\x02\n" +
+	"\binferred\x18n \x01(\bR\binferred\x12\x1e\n" +
+	"\n" +
+	"tools_json\x18\xfc\x02 \x01(\tR\ttoolsJson\x12(\n" +
+	"\x0fparameters_json\x18\xfd\x02 \x01(\tR\x0eparametersJson\x12(\n" +
+	"\x0frequested_model\x18\xfe\x02 \x01(\tR\x0erequestedModel\x12\x19\n" +
+	"\amissing\x18\xff\x02 \x03(\tR\amissing\x12D\n" +
+	"\fchat_request\x18\x80\x03 \x01(\v2 .llm.memory.graph.v1.ChatRequestR\vchatRequest\x12=\n" +
+	"\asources\x18\x81\x03 \x03(\v2\".llm.memory.graph.v1.ContextSourceR\asources\x12 \n" +
+	"\vtemplate_id\x18\x86\x03 \x01(\tR\n" +
+	"templateId\x12&\n" +
+	"\x0evariables_json\x18\x87\x03 \x01(\tR\rvariablesJson\"u\n" +
+	"\vChatRequest\x12\x12\n" +
+	"\x04json\x18\x01 \x01(\tR\x04json\x12\x18\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\x128\n" +
+	"\bwarnings\x18\x03 \x03(\v2\x1c.llm.memory.graph.v1.WarningR\bwarnings\"~\n" +
+	"\rContextSource\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x19\n" +
+	"\bnode_ids\x18\x04 \x03(\tR\anodeIds\x12\x18\n" +
+	"\alocated\x18\x05 \x01(\bR\alocated\"\xcc\x03\n" +
+	"\x12RecordAsideRequest\x12\x14\n" +
+	"\x05about\x18\x01 \x01(\tR\x05about\x12\x14\n" +
+	"\x05agent\x18\x02 \x01(\tR\x05agent\x12\x17\n" +
+	"\acall_id\x18\x03 \x01(\tR\x06callId\x12\x14\n" +
+	"\x05model\x18\x04 \x01(\tR\x05model\x12-\n" +
+	"\x05usage\x18\x05 \x01(\v2\x17.google.protobuf.StructR\x05usage\x12#\n" +
+	"\rfinish_reason\x18\x06 \x01(\tR\ffinishReason\x129\n" +
+	"\n" +
+	"start_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12\x12\n" +
+	"\x04host\x18\t \x01(\tR\x04host\x12\x14\n" +
+	"\x05error\x18\n" +
+	" \x01(\tR\x05error\x12\x1f\n" +
+	"\vprompt_name\x18\v \x01(\tR\n" +
+	"promptName\x12%\n" +
+	"\x0eprompt_version\x18\f \x01(\tR\rpromptVersion\x12#\n" +
+	"\rvalidate_only\x18\r \x01(\bR\fvalidateOnly\"U\n" +
+	"\x13RecordAsideResponse\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
+	"\vresponse_id\x18\x02 \x01(\tR\n" +
+	"responseId2\x8f\x03\n" +
 	"\vCallService\x12]\n" +
 	"\n" +
 	"RecordCall\x12&.llm.memory.graph.v1.RecordCallRequest\x1a'.llm.memory.graph.v1.RecordCallResponse\x12`\n" +
-	"\vRecordCalls\x12'.llm.memory.graph.v1.RecordCallsRequest\x1a(.llm.memory.graph.v1.RecordCallsResponse\x12]\n" +
+	"\vRecordCalls\x12'.llm.memory.graph.v1.RecordCallsRequest\x1a(.llm.memory.graph.v1.RecordCallsResponse\x12`\n" +
+	"\vRecordAside\x12'.llm.memory.graph.v1.RecordAsideRequest\x1a(.llm.memory.graph.v1.RecordAsideResponse\x12]\n" +
 	"\n" +
 	"GetContext\x12&.llm.memory.graph.v1.GetContextRequest\x1a'.llm.memory.graph.v1.GetContextResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
@@ -1536,7 +2060,7 @@ func file_llm_memory_graph_v1_call_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_call_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_llm_memory_graph_v1_call_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallRequest)(nil),     // 0: llm.memory.graph.v1.RecordCallRequest
 	(*Continuation)(nil),          // 1: llm.memory.graph.v1.Continuation
@@ -1551,59 +2075,71 @@ var file_llm_memory_graph_v1_call_proto_goTypes = []any{
 	(*RecordCallError)(nil),       // 10: llm.memory.graph.v1.RecordCallError
 	(*GetContextRequest)(nil),     // 11: llm.memory.graph.v1.GetContextRequest
 	(*GetContextResponse)(nil),    // 12: llm.memory.graph.v1.GetContextResponse
-	nil,                           // 13: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	nil,                           // 14: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
-	nil,                           // 15: llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
-	nil,                           // 16: llm.memory.graph.v1.CallTemplate.VariablesEntry
-	(*structpb.Value)(nil),        // 17: google.protobuf.Value
-	(*structpb.Struct)(nil),       // 18: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*structpb.ListValue)(nil),    // 20: google.protobuf.ListValue
-	(*Warning)(nil),               // 21: llm.memory.graph.v1.Warning
+	(*ChatRequest)(nil),           // 13: llm.memory.graph.v1.ChatRequest
+	(*ContextSource)(nil),         // 14: llm.memory.graph.v1.ContextSource
+	(*RecordAsideRequest)(nil),    // 15: llm.memory.graph.v1.RecordAsideRequest
+	(*RecordAsideResponse)(nil),   // 16: llm.memory.graph.v1.RecordAsideResponse
+	nil,                           // 17: llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	nil,                           // 18: llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	nil,                           // 19: llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	nil,                           // 20: llm.memory.graph.v1.CallTemplate.VariablesEntry
+	(*structpb.Value)(nil),        // 21: google.protobuf.Value
+	(*structpb.Struct)(nil),       // 22: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*structpb.ListValue)(nil),    // 24: google.protobuf.ListValue
+	(*Warning)(nil),               // 25: llm.memory.graph.v1.Warning
 }
 var file_llm_memory_graph_v1_call_proto_depIdxs = []int32{
-	17, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
-	17, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
-	18, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
-	17, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
-	19, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
-	19, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
-	13, // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
-	14, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
+	21, // 0: llm.memory.graph.v1.RecordCallRequest.input:type_name -> google.protobuf.Value
+	21, // 1: llm.memory.graph.v1.RecordCallRequest.output:type_name -> google.protobuf.Value
+	22, // 2: llm.memory.graph.v1.RecordCallRequest.usage:type_name -> google.protobuf.Struct
+	21, // 3: llm.memory.graph.v1.RecordCallRequest.system:type_name -> google.protobuf.Value
+	23, // 4: llm.memory.graph.v1.RecordCallRequest.start_time:type_name -> google.protobuf.Timestamp
+	23, // 5: llm.memory.graph.v1.RecordCallRequest.end_time:type_name -> google.protobuf.Timestamp
+	17, // 6: llm.memory.graph.v1.RecordCallRequest.session_metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.SessionMetadataEntry
+	18, // 7: llm.memory.graph.v1.RecordCallRequest.metadata:type_name -> llm.memory.graph.v1.RecordCallRequest.MetadataEntry
 	3,  // 8: llm.memory.graph.v1.RecordCallRequest.template:type_name -> llm.memory.graph.v1.CallTemplate
-	20, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
-	18, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
+	24, // 9: llm.memory.graph.v1.RecordCallRequest.tools:type_name -> google.protobuf.ListValue
+	22, // 10: llm.memory.graph.v1.RecordCallRequest.parameters:type_name -> google.protobuf.Struct
 	4,  // 11: llm.memory.graph.v1.RecordCallRequest.tool_executions:type_name -> llm.memory.graph.v1.ToolExecution
 	2,  // 12: llm.memory.graph.v1.RecordCallRequest.documents:type_name -> llm.memory.graph.v1.Document
 	1,  // 13: llm.memory.graph.v1.RecordCallRequest.continuation:type_name -> llm.memory.graph.v1.Continuation
-	15, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
-	17, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
-	16, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
-	19, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
-	19, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
+	19, // 14: llm.memory.graph.v1.RecordCallRequest.handoffs:type_name -> llm.memory.graph.v1.RecordCallRequest.HandoffsEntry
+	21, // 15: llm.memory.graph.v1.Continuation.input:type_name -> google.protobuf.Value
+	20, // 16: llm.memory.graph.v1.CallTemplate.variables:type_name -> llm.memory.graph.v1.CallTemplate.VariablesEntry
+	23, // 17: llm.memory.graph.v1.ToolExecution.start_time:type_name -> google.protobuf.Timestamp
+	23, // 18: llm.memory.graph.v1.ToolExecution.end_time:type_name -> google.protobuf.Timestamp
 	6,  // 19: llm.memory.graph.v1.RecordCallResponse.refused:type_name -> llm.memory.graph.v1.RefusedMessage
-	21, // 20: llm.memory.graph.v1.RecordCallResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	25, // 20: llm.memory.graph.v1.RecordCallResponse.warnings:type_name -> llm.memory.graph.v1.Warning
 	0,  // 21: llm.memory.graph.v1.RecordCallsRequest.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
 	9,  // 22: llm.memory.graph.v1.RecordCallsResponse.results:type_name -> llm.memory.graph.v1.RecordCallResult
 	5,  // 23: llm.memory.graph.v1.RecordCallResult.call:type_name -> llm.memory.graph.v1.RecordCallResponse
 	10, // 24: llm.memory.graph.v1.RecordCallResult.error:type_name -> llm.memory.graph.v1.RecordCallError
-	18, // 25: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
-	20, // 26: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
-	18, // 27: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
-	18, // 28: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
+	22, // 25: llm.memory.graph.v1.GetContextResponse.messages:type_name -> google.protobuf.Struct
+	24, // 26: llm.memory.graph.v1.GetContextResponse.tools:type_name -> google.protobuf.ListValue
+	22, // 27: llm.memory.graph.v1.GetContextResponse.parameters:type_name -> google.protobuf.Struct
+	22, // 28: llm.memory.graph.v1.GetContextResponse.output:type_name -> google.protobuf.Struct
 	2,  // 29: llm.memory.graph.v1.GetContextResponse.documents:type_name -> llm.memory.graph.v1.Document
-	21, // 30: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
-	0,  // 31: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
-	7,  // 32: llm.memory.graph.v1.CallService.RecordCalls:input_type -> llm.memory.graph.v1.RecordCallsRequest
-	11, // 33: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
-	5,  // 34: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
-	8,  // 35: llm.memory.graph.v1.CallService.RecordCalls:output_type -> llm.memory.graph.v1.RecordCallsResponse
-	12, // 36: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
-	34, // [34:37] is the sub-list for method output_type
-	31, // [31:34] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	25, // 30: llm.memory.graph.v1.GetContextResponse.warnings:type_name -> llm.memory.graph.v1.Warning
+	13, // 31: llm.memory.graph.v1.GetContextResponse.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
+	14, // 32: llm.memory.graph.v1.GetContextResponse.sources:type_name -> llm.memory.graph.v1.ContextSource
+	25, // 33: llm.memory.graph.v1.ChatRequest.warnings:type_name -> llm.memory.graph.v1.Warning
+	22, // 34: llm.memory.graph.v1.RecordAsideRequest.usage:type_name -> google.protobuf.Struct
+	23, // 35: llm.memory.graph.v1.RecordAsideRequest.start_time:type_name -> google.protobuf.Timestamp
+	23, // 36: llm.memory.graph.v1.RecordAsideRequest.end_time:type_name -> google.protobuf.Timestamp
+	0,  // 37: llm.memory.graph.v1.CallService.RecordCall:input_type -> llm.memory.graph.v1.RecordCallRequest
+	7,  // 38: llm.memory.graph.v1.CallService.RecordCalls:input_type -> llm.memory.graph.v1.RecordCallsRequest
+	15, // 39: llm.memory.graph.v1.CallService.RecordAside:input_type -> llm.memory.graph.v1.RecordAsideRequest
+	11, // 40: llm.memory.graph.v1.CallService.GetContext:input_type -> llm.memory.graph.v1.GetContextRequest
+	5,  // 41: llm.memory.graph.v1.CallService.RecordCall:output_type -> llm.memory.graph.v1.RecordCallResponse
+	8,  // 42: llm.memory.graph.v1.CallService.RecordCalls:output_type -> llm.memory.graph.v1.RecordCallsResponse
+	16, // 43: llm.memory.graph.v1.CallService.RecordAside:output_type -> llm.memory.graph.v1.RecordAsideResponse
+	12, // 44: llm.memory.graph.v1.CallService.GetContext:output_type -> llm.memory.graph.v1.GetContextResponse
+	41, // [41:45] is the sub-list for method output_type
+	37, // [37:41] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_call_proto_init() }
@@ -1620,7 +2156,7 @@ func file_llm_memory_graph_v1_call_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_call_proto_rawDesc), len(file_llm_memory_graph_v1_call_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -339,7 +339,10 @@ type DatasetItem struct {
 	// The values of the prompt's variables, as an object. A copy of a call gets those of the call. Needs feature level 4.
 	Variables *structpb.Value `protobuf:"bytes,100,opt,name=variables,proto3" json:"variables,omitempty"`
 	// Set by the server: the copied context was inferred from an imported conversation.
-	Inferred      bool `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	Inferred bool `protobuf:"varint,101,opt,name=inferred,proto3" json:"inferred,omitempty"`
+	// Set by the server if a list asks for it: the input as a chat request. It has a refusal unless the input is a text, a list
+	// of messages, a provider's request or the copy of a call.
+	ChatRequest   *ChatRequest `protobuf:"bytes,380,opt,name=chat_request,json=chatRequest,proto3" json:"chat_request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -484,6 +487,13 @@ func (x *DatasetItem) GetInferred() bool {
 		return x.Inferred
 	}
 	return false
+}
+
+func (x *DatasetItem) GetChatRequest() *ChatRequest {
+	if x != nil {
+		return x.ChatRequest
+	}
+	return nil
 }
 
 type DatasetItemJson struct {
@@ -799,7 +809,9 @@ type ListDatasetItemsRequest struct {
 	SourceTraceId string                 `protobuf:"bytes,8,opt,name=source_trace_id,json=sourceTraceId,proto3" json:"source_trace_id,omitempty"`
 	SourceSpanId  string                 `protobuf:"bytes,9,opt,name=source_span_id,json=sourceSpanId,proto3" json:"source_span_id,omitempty"`
 	// Return the values in the field json.
-	AsJson        bool `protobuf:"varint,10,opt,name=as_json,json=asJson,proto3" json:"as_json,omitempty"`
+	AsJson bool `protobuf:"varint,10,opt,name=as_json,json=asJson,proto3" json:"as_json,omitempty"`
+	// Also return the chat_request of each item.
+	ChatRequest   bool `protobuf:"varint,380,opt,name=chat_request,json=chatRequest,proto3" json:"chat_request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -900,6 +912,13 @@ func (x *ListDatasetItemsRequest) GetSourceSpanId() string {
 func (x *ListDatasetItemsRequest) GetAsJson() bool {
 	if x != nil {
 		return x.AsJson
+	}
+	return false
+}
+
+func (x *ListDatasetItemsRequest) GetChatRequest() bool {
+	if x != nil {
+		return x.ChatRequest
 	}
 	return false
 }
@@ -2481,7 +2500,7 @@ var File_llm_memory_graph_v1_dataset_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\n" +
-	"!llm/memory/graph/v1/dataset.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1fllm/memory/graph/v1/trace.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xd3\x03\n" +
+	"!llm/memory/graph/v1/dataset.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1ellm/memory/graph/v1/call.proto\x1a\x1fllm/memory/graph/v1/trace.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xd3\x03\n" +
 	"\aDataset\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\vdescription\x18\x02 \x01(\tH\x00R\vdescription\x88\x01\x01\x122\n" +
@@ -2508,7 +2527,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x14ListDatasetsResponse\x128\n" +
 	"\bdatasets\x18\x01 \x03(\v2\x1c.llm.memory.graph.v1.DatasetR\bdatasets\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x05R\x05total\"\xc5\x05\n" +
+	"\x05total\x18\x03 \x01(\x05R\x05total\"\x8b\x06\n" +
 	"\vDatasetItem\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\adataset\x18\x02 \x01(\tR\adataset\x12,\n" +
@@ -2531,7 +2550,8 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"incomplete\x18\x0e \x01(\bR\n" +
 	"incomplete\x124\n" +
 	"\tvariables\x18d \x01(\v2\x16.google.protobuf.ValueR\tvariables\x12\x1a\n" +
-	"\binferred\x18e \x01(\bR\binferredB\v\n" +
+	"\binferred\x18e \x01(\bR\binferred\x12D\n" +
+	"\fchat_request\x18\xfc\x02 \x01(\v2 .llm.memory.graph.v1.ChatRequestR\vchatRequestB\v\n" +
 	"\t_archived\"\x8a\x01\n" +
 	"\x0fDatasetItemJson\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12'\n" +
@@ -2557,7 +2577,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"duplicates\"=\n" +
 	"\x12DatasetItemRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
-	"\aas_json\x18\x02 \x01(\bR\x06asJson\"\xe6\x02\n" +
+	"\aas_json\x18\x02 \x01(\bR\x06asJson\"\x8a\x03\n" +
 	"\x17ListDatasetItemsRequest\x12\x18\n" +
 	"\adataset\x18\x01 \x01(\tR\adataset\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -2570,7 +2590,8 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x0fsource_trace_id\x18\b \x01(\tR\rsourceTraceId\x12$\n" +
 	"\x0esource_span_id\x18\t \x01(\tR\fsourceSpanId\x12\x17\n" +
 	"\aas_json\x18\n" +
-	" \x01(\bR\x06asJson\"\x90\x01\n" +
+	" \x01(\bR\x06asJson\x12\"\n" +
+	"\fchat_request\x18\xfc\x02 \x01(\bR\vchatRequest\"\x90\x01\n" +
 	"\x18ListDatasetItemsResponse\x126\n" +
 	"\x05items\x18\x01 \x03(\v2 .llm.memory.graph.v1.DatasetItemR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
@@ -2811,10 +2832,11 @@ var file_llm_memory_graph_v1_dataset_proto_goTypes = []any{
 	nil,                                // 28: llm.memory.graph.v1.DatasetRunItem.ScoresEntry
 	(*structpb.Value)(nil),             // 29: google.protobuf.Value
 	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
-	(*ListCallsRequest)(nil),           // 31: llm.memory.graph.v1.ListCallsRequest
-	(*ListTracesRequest)(nil),          // 32: llm.memory.graph.v1.ListTracesRequest
-	(*ScoreSummary)(nil),               // 33: llm.memory.graph.v1.ScoreSummary
-	(*emptypb.Empty)(nil),              // 34: google.protobuf.Empty
+	(*ChatRequest)(nil),                // 31: llm.memory.graph.v1.ChatRequest
+	(*ListCallsRequest)(nil),           // 32: llm.memory.graph.v1.ListCallsRequest
+	(*ListTracesRequest)(nil),          // 33: llm.memory.graph.v1.ListTracesRequest
+	(*ScoreSummary)(nil),               // 34: llm.memory.graph.v1.ScoreSummary
+	(*emptypb.Empty)(nil),              // 35: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
 	29, // 0: llm.memory.graph.v1.Dataset.metadata:type_name -> google.protobuf.Value
@@ -2830,73 +2852,74 @@ var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
 	30, // 10: llm.memory.graph.v1.DatasetItem.created_at:type_name -> google.protobuf.Timestamp
 	30, // 11: llm.memory.graph.v1.DatasetItem.updated_at:type_name -> google.protobuf.Timestamp
 	29, // 12: llm.memory.graph.v1.DatasetItem.variables:type_name -> google.protobuf.Value
-	31, // 13: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
-	32, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
-	30, // 15: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
-	4,  // 16: llm.memory.graph.v1.ListDatasetItemsResponse.items:type_name -> llm.memory.graph.v1.DatasetItem
-	29, // 17: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
-	30, // 18: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
-	30, // 19: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	12, // 20: llm.memory.graph.v1.DatasetRun.summary:type_name -> llm.memory.graph.v1.DatasetRunSummary
-	26, // 21: llm.memory.graph.v1.DatasetRunSummary.scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
-	27, // 22: llm.memory.graph.v1.DatasetRunSummary.run_scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
-	30, // 23: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
-	30, // 24: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
-	29, // 25: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
-	28, // 26: llm.memory.graph.v1.DatasetRunItem.scores:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoresEntry
-	30, // 27: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	30, // 28: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
-	29, // 29: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
-	29, // 30: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
-	11, // 31: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 32: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 33: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 34: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 35: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 36: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 37: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
-	24, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
-	21, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
-	23, // 40: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
-	22, // 41: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
-	13, // 42: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
-	13, // 43: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
-	33, // 44: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	33, // 45: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	29, // 46: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
-	0,  // 47: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
-	1,  // 48: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	2,  // 49: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
-	1,  // 50: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	4,  // 51: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
-	6,  // 52: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
-	8,  // 53: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	9,  // 54: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
-	8,  // 55: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	14, // 56: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
-	15, // 57: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
-	17, // 58: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
-	19, // 59: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
-	25, // 60: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
-	0,  // 61: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
-	0,  // 62: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
-	3,  // 63: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
-	34, // 64: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
-	4,  // 65: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
-	7,  // 66: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
-	4,  // 67: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
-	10, // 68: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
-	34, // 69: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
-	16, // 70: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	16, // 71: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	18, // 72: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
-	20, // 73: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
-	34, // 74: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
-	61, // [61:75] is the sub-list for method output_type
-	47, // [47:61] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	31, // 13: llm.memory.graph.v1.DatasetItem.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
+	32, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
+	33, // 15: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
+	30, // 16: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
+	4,  // 17: llm.memory.graph.v1.ListDatasetItemsResponse.items:type_name -> llm.memory.graph.v1.DatasetItem
+	29, // 18: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
+	30, // 19: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
+	30, // 20: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	12, // 21: llm.memory.graph.v1.DatasetRun.summary:type_name -> llm.memory.graph.v1.DatasetRunSummary
+	26, // 22: llm.memory.graph.v1.DatasetRunSummary.scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
+	27, // 23: llm.memory.graph.v1.DatasetRunSummary.run_scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
+	30, // 24: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
+	30, // 25: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
+	29, // 26: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
+	28, // 27: llm.memory.graph.v1.DatasetRunItem.scores:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoresEntry
+	30, // 28: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	30, // 29: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
+	29, // 30: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
+	29, // 31: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
+	11, // 32: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 33: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 34: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 35: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 36: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 37: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
+	24, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
+	21, // 40: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
+	23, // 41: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
+	22, // 42: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
+	13, // 43: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
+	13, // 44: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
+	34, // 45: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	34, // 46: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	29, // 47: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
+	0,  // 48: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
+	1,  // 49: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	2,  // 50: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
+	1,  // 51: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	4,  // 52: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
+	6,  // 53: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
+	8,  // 54: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	9,  // 55: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
+	8,  // 56: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	14, // 57: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
+	15, // 58: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
+	17, // 59: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
+	19, // 60: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
+	25, // 61: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
+	0,  // 62: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
+	0,  // 63: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
+	3,  // 64: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
+	35, // 65: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
+	4,  // 66: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
+	7,  // 67: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
+	4,  // 68: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
+	10, // 69: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
+	35, // 70: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
+	16, // 71: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	16, // 72: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	18, // 73: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
+	20, // 74: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
+	35, // 75: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
+	62, // [62:76] is the sub-list for method output_type
+	48, // [48:62] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_dataset_proto_init() }
@@ -2904,6 +2927,7 @@ func file_llm_memory_graph_v1_dataset_proto_init() {
 	if File_llm_memory_graph_v1_dataset_proto != nil {
 		return
 	}
+	file_llm_memory_graph_v1_call_proto_init()
 	file_llm_memory_graph_v1_trace_proto_init()
 	file_llm_memory_graph_v1_usage_proto_init()
 	file_llm_memory_graph_v1_dataset_proto_msgTypes[0].OneofWrappers = []any{}

@@ -860,9 +860,11 @@ type ExtractMemoriesRequest struct {
 	// the namespace of the first extraction rule that matches the session.
 	Namespace []string `protobuf:"bytes,3,rep,name=namespace,proto3" json:"namespace,omitempty"`
 	// Return the facts of the next batch of messages, but store none. The next extraction reuses the model's answer.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Also read the messages that only calls in the environment `experiment` were sent. Extraction rules never read them.
+	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ExtractMemoriesRequest) Reset() {
@@ -919,6 +921,13 @@ func (x *ExtractMemoriesRequest) GetNamespace() []string {
 func (x *ExtractMemoriesRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *ExtractMemoriesRequest) GetIncludeExperiments() bool {
+	if x != nil {
+		return x.IncludeExperiments
 	}
 	return false
 }
@@ -1103,9 +1112,11 @@ type RecallRequest struct {
 	// Use the rest of max_chars for the scope's other memories, newest first. The default of `limit` is then 100.
 	Fill bool `protobuf:"varint,9,opt,name=fill,proto3" json:"fill,omitempty"`
 	// Like an entry of `metadata` whose key is `user_id` or `user`.
-	User          string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	User string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
+	// Also return the turns of an application's calls in the environment `experiment`.
+	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RecallRequest) Reset() {
@@ -1206,6 +1217,13 @@ func (x *RecallRequest) GetUser() string {
 		return x.User
 	}
 	return ""
+}
+
+func (x *RecallRequest) GetIncludeExperiments() bool {
+	if x != nil {
+		return x.IncludeExperiments
+	}
+	return false
 }
 
 // All fields are empty if nothing is pinned or relevant, unless the request has `fill`.
@@ -1529,14 +1547,15 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\vnext_offset\x18\x02 \x01(\x05R\n" +
 	"nextOffset\"-\n" +
 	"\x0fMemoryNamespace\x12\x1a\n" +
-	"\belements\x18\x01 \x03(\tR\belements\"\x8f\x01\n" +
+	"\belements\x18\x01 \x03(\tR\belements\"\xc1\x01\n" +
 	"\x16ExtractMemoriesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
 	"sessionKey\x12\x1c\n" +
 	"\tnamespace\x18\x03 \x03(\tR\tnamespace\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xfe\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x120\n" +
+	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\"\xfe\x01\n" +
 	"\x17ExtractMemoriesResponse\x127\n" +
 	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\x12=\n" +
 	"\brejected\x18\x02 \x03(\v2!.llm.memory.graph.v1.RejectedFactR\brejected\x12\x1d\n" +
@@ -1549,7 +1568,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xab\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xdd\x03\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1561,7 +1580,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\rmin_relevance\x18\b \x01(\x01H\x00R\fminRelevance\x88\x01\x01\x12\x12\n" +
 	"\x04fill\x18\t \x01(\bR\x04fill\x12\x12\n" +
 	"\x04user\x18\n" +
-	" \x01(\tR\x04user\x1a;\n" +
+	" \x01(\tR\x04user\x120\n" +
+	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +

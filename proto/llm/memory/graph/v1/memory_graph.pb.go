@@ -5699,8 +5699,10 @@ type ArchivedNode struct {
 	InContext map[string]bool `protobuf:"bytes,3,rep,name=in_context,json=inContext,proto3" json:"in_context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Of a response: the responses of the calls that got the question and gave the answer of its trace, unless those are the
 	// first and the last. They need feature level 5.
-	AskedId       string `protobuf:"bytes,4,opt,name=asked_id,json=askedId,proto3" json:"asked_id,omitempty"`
-	AnswerId      string `protobuf:"bytes,5,opt,name=answer_id,json=answerId,proto3" json:"answer_id,omitempty"`
+	AskedId  string `protobuf:"bytes,4,opt,name=asked_id,json=askedId,proto3" json:"asked_id,omitempty"`
+	AnswerId string `protobuf:"bytes,5,opt,name=answer_id,json=answerId,proto3" json:"answer_id,omitempty"`
+	// Of a response: Document.altered by node id. Needs feature level 5.
+	Altered       map[string]string `protobuf:"bytes,380,rep,name=altered,proto3" json:"altered,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5768,6 +5770,13 @@ func (x *ArchivedNode) GetAnswerId() string {
 		return x.AnswerId
 	}
 	return ""
+}
+
+func (x *ArchivedNode) GetAltered() map[string]string {
+	if x != nil {
+		return x.Altered
+	}
+	return nil
 }
 
 // DailyTotal is the sum of the expired calls, tool invocations or scores of one UTC day that have the same dimensions.
@@ -7269,7 +7278,17 @@ type ModelCall struct {
 	HourCacheTokens int64 `protobuf:"varint,142,opt,name=hour_cache_tokens,json=hourCacheTokens,proto3" json:"hour_cache_tokens,omitempty"`
 	// When the call was first reported, if that differs from the node's created_at: a later call's history may have brought
 	// the response before. Needs feature level 5.
-	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	// The fields below need feature level 5. The order of the tool definitions and of the parameters, if not that of their entry.
+	ToolsOrder      []byte `protobuf:"bytes,380,opt,name=tools_order,json=toolsOrder,proto3" json:"tools_order,omitempty"`
+	ParametersOrder []byte `protobuf:"bytes,381,opt,name=parameters_order,json=parametersOrder,proto3" json:"parameters_order,omitempty"`
+	// The model that the request named, if the reply named another.
+	RequestedModel string `protobuf:"bytes,382,opt,name=requested_model,json=requestedModel,proto3" json:"requested_model,omitempty"`
+	// The names of the request's members that may shape an answer and are not stored.
+	Omitted []string `protobuf:"bytes,383,rep,name=omitted,proto3" json:"omitted,omitempty"`
+	// The call was made about recorded data, and is no part of a conversation; see CallService.RecordAside. The calls of the
+	// service `memory-extraction` are asides without this field. Needs feature level 5.
+	Aside         bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7519,6 +7538,41 @@ func (x *ModelCall) GetArrivedAt() *timestamppb.Timestamp {
 		return x.ArrivedAt
 	}
 	return nil
+}
+
+func (x *ModelCall) GetToolsOrder() []byte {
+	if x != nil {
+		return x.ToolsOrder
+	}
+	return nil
+}
+
+func (x *ModelCall) GetParametersOrder() []byte {
+	if x != nil {
+		return x.ParametersOrder
+	}
+	return nil
+}
+
+func (x *ModelCall) GetRequestedModel() string {
+	if x != nil {
+		return x.RequestedModel
+	}
+	return ""
+}
+
+func (x *ModelCall) GetOmitted() []string {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
+}
+
+func (x *ModelCall) GetAside() bool {
+	if x != nil {
+		return x.Aside
+	}
+	return false
 }
 
 // What one instrumentation reported of a call. The server compares it with the reports of other instrumentations.
@@ -7873,7 +7927,12 @@ type ContextEntry struct {
 	IsError    bool   `protobuf:"varint,6,opt,name=is_error,json=isError,proto3" json:"is_error,omitempty"`
 	Named      bool   `protobuf:"varint,7,opt,name=named,proto3" json:"named,omitempty"`
 	// Made for an input that was assembled from OTLP log records, of which some may still be missing.
-	Provisional   bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	Provisional bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// The fields below need feature level 5. Of tool definitions or parameters, which are stored sorted: the order in which
+	// the members of their objects were first sent. It has positions and no text.
+	Order []byte `protobuf:"bytes,380,opt,name=order,proto3" json:"order,omitempty"`
+	// The names of what the message had and its node lacks, such as `document.title`.
+	Omitted       []string `protobuf:"bytes,381,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7962,6 +8021,20 @@ func (x *ContextEntry) GetProvisional() bool {
 		return x.Provisional
 	}
 	return false
+}
+
+func (x *ContextEntry) GetOrder() []byte {
+	if x != nil {
+		return x.Order
+	}
+	return nil
+}
+
+func (x *ContextEntry) GetOmitted() []string {
+	if x != nil {
+		return x.Omitted
+	}
+	return nil
 }
 
 // PromptVersion makes a template a version of a prompt.
@@ -8847,7 +8920,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\x0e2\x1d.llm.memory.graph.v1.NodeTypeR\x04type\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\x03R\x05first\x12\x12\n" +
-	"\x04last\x18\x04 \x01(\x03R\x04last\"\x97\x02\n" +
+	"\x04last\x18\x04 \x01(\x03R\x04last\"\x9e\x03\n" +
 	"\fArchivedNode\x12\x1f\n" +
 	"\vcache_cause\x18\x01 \x01(\tR\n" +
 	"cacheCause\x12\x1f\n" +
@@ -8856,10 +8929,14 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"in_context\x18\x03 \x03(\v20.llm.memory.graph.v1.ArchivedNode.InContextEntryR\tinContext\x12\x19\n" +
 	"\basked_id\x18\x04 \x01(\tR\aaskedId\x12\x1b\n" +
-	"\tanswer_id\x18\x05 \x01(\tR\banswerId\x1a<\n" +
+	"\tanswer_id\x18\x05 \x01(\tR\banswerId\x12I\n" +
+	"\aaltered\x18\xfc\x02 \x03(\v2..llm.memory.graph.v1.ArchivedNode.AlteredEntryR\aaltered\x1a<\n" +
 	"\x0eInContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"\x81\x05\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\x1a:\n" +
+	"\fAlteredEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x05\n" +
 	"\n" +
 	"DailyTotal\x12\x1d\n" +
 	"\n" +
@@ -9010,7 +9087,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xdc\t\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\x86\v\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -9048,7 +9125,13 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x04host\x18\x8d\x01 \x01(\tR\x04host\x12+\n" +
 	"\x11hour_cache_tokens\x18\x8e\x01 \x01(\x03R\x0fhourCacheTokens\x12:\n" +
 	"\n" +
-	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAtB\x19\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12 \n" +
+	"\vtools_order\x18\xfc\x02 \x01(\fR\n" +
+	"toolsOrder\x12*\n" +
+	"\x10parameters_order\x18\xfd\x02 \x01(\fR\x0fparametersOrder\x12(\n" +
+	"\x0frequested_model\x18\xfe\x02 \x01(\tR\x0erequestedModel\x12\x19\n" +
+	"\aomitted\x18\xff\x02 \x03(\tR\aomitted\x12\x15\n" +
+	"\x05aside\x18\x81\x03 \x01(\bR\x05asideB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_cost\"\x97\x02\n" +
 	"\n" +
@@ -9087,7 +9170,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"ContextRun\x12\"\n" +
 	"\rlast_entry_id\x18\x01 \x01(\tR\vlastEntryId\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\rR\x05count\"\xe5\x01\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"\x97\x02\n" +
 	"\fContextEntry\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1b\n" +
 	"\tparent_id\x18\x02 \x01(\tR\bparentId\x12\x17\n" +
@@ -9097,7 +9180,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"toolCallId\x12\x19\n" +
 	"\bis_error\x18\x06 \x01(\bR\aisError\x12\x14\n" +
 	"\x05named\x18\a \x01(\bR\x05named\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisional\"z\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional\x12\x15\n" +
+	"\x05order\x18\xfc\x02 \x01(\fR\x05order\x12\x19\n" +
+	"\aomitted\x18\xfd\x02 \x03(\tR\aomitted\"z\n" +
 	"\rPromptVersion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x05R\x06number\x12\x12\n" +
 	"\x04chat\x18\x02 \x01(\bR\x04chat\x12\x16\n" +
@@ -9238,7 +9323,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -9346,20 +9431,21 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	nil,                                // 103: llm.memory.graph.v1.StoredSpan.AttributesEntry
 	nil,                                // 104: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
 	nil,                                // 105: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 106: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 107: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 108: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 109: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 110: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 111: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 112: google.protobuf.Empty
+	nil,                                // 106: llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	nil,                                // 107: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 108: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 109: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 110: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 111: llm.memory.graph.v1.Memory.MetadataEntry
+	(*timestamppb.Timestamp)(nil),      // 112: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 113: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	111, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	111, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	112, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
 	92,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	111, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	112, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -9368,28 +9454,28 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
 	93,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	111, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	111, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	111, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	111, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	112, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	112, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	112, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	112, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	111, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	112, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	111, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	112, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
 	94,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	111, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	112, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
 	95,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	111, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	112, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
 	96,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	111, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	112, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
 	97,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
 	98,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
 	99,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
@@ -9405,8 +9491,8 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	111, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	111, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	112, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	112, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
 	101, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
@@ -9417,7 +9503,7 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	102, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	111, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	112, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
 	81,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
@@ -9449,8 +9535,8 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	91,  // 91: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
 	63,  // 92: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
 	58,  // 93: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	111, // 94: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	111, // 95: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	112, // 94: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	112, // 95: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
 	103, // 96: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
 	70,  // 97: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
 	73,  // 98: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
@@ -9464,89 +9550,90 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	62,  // 106: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
 	0,   // 107: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
 	105, // 108: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	106, // 109: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	107, // 110: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	108, // 111: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	109, // 112: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	67,  // 113: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
-	111, // 114: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 115: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
-	111, // 116: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	75,  // 117: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	111, // 118: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	110, // 119: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	111, // 120: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	111, // 121: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 122: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	111, // 123: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	86,  // 124: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	71,  // 125: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	73,  // 126: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	111, // 127: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 128: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	83,  // 129: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	111, // 130: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
-	85,  // 131: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 132: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	90,  // 133: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	90,  // 134: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	111, // 135: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	111, // 136: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	26,  // 137: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 138: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 139: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 140: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 141: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 142: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 143: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 144: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 145: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 146: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 147: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 148: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 149: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 150: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 151: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 152: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 153: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 154: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 155: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 156: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 157: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 158: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	112, // 159: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	112, // 160: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 161: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 162: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 163: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	112, // 164: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 165: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 166: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 167: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 168: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	112, // 169: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 170: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 171: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 172: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 173: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	112, // 174: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 175: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 176: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 177: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 178: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 179: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 180: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 181: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 182: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 183: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 184: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 185: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 186: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	162, // [162:187] is the sub-list for method output_type
-	137, // [137:162] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	106, // 109: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	107, // 110: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	108, // 111: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	109, // 112: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	110, // 113: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	67,  // 114: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
+	112, // 115: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 116: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
+	112, // 117: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	75,  // 118: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	112, // 119: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	111, // 120: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	112, // 121: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	112, // 122: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 123: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	112, // 124: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	86,  // 125: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	71,  // 126: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	73,  // 127: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	112, // 128: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 129: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	83,  // 130: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	112, // 131: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	85,  // 132: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 133: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	90,  // 134: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	90,  // 135: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	112, // 136: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	112, // 137: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	26,  // 138: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 139: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 140: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 141: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 142: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 143: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 144: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 145: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 146: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 147: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 148: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 149: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 150: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 151: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 152: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 153: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 154: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 155: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 156: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 157: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 158: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 159: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	113, // 160: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	113, // 161: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 162: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 163: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 164: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	113, // 165: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 166: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 167: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 168: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 169: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	113, // 170: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 171: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 172: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 173: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 174: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	113, // 175: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 176: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 177: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 178: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 179: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 180: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 181: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 182: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 183: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 184: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 185: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 186: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 187: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	163, // [163:188] is the sub-list for method output_type
+	138, // [138:163] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -9602,7 +9689,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   104,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

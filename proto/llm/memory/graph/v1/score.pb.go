@@ -73,8 +73,11 @@ type Score struct {
 	// The archived session that has its target, or an earlier score with its id. The score counts once that session is
 	// restored, and does not expire while the archive exists.
 	AwaitsRestoreOf string `protobuf:"bytes,192,opt,name=awaits_restore_of,json=awaitsRestoreOf,proto3" json:"awaits_restore_of,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Only in a put: leave the session's updated_at as it is, so that a judge's score does not prolong its retention. Needs
+	// feature level 5. An older server ignores it: see RecordAsideRequest.validate_only.
+	KeepsRetention bool `protobuf:"varint,280,opt,name=keeps_retention,json=keepsRetention,proto3" json:"keeps_retention,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Score) Reset() {
@@ -287,6 +290,13 @@ func (x *Score) GetAwaitsRestoreOf() string {
 		return x.AwaitsRestoreOf
 	}
 	return ""
+}
+
+func (x *Score) GetKeepsRetention() bool {
+	if x != nil {
+		return x.KeepsRetention
+	}
+	return false
 }
 
 type BatchScoresRequest struct {
@@ -1365,7 +1375,7 @@ var File_llm_memory_graph_v1_score_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a$llm/memory/graph/v1/provenance.proto\"\x8e\a\n" +
+	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a$llm/memory/graph/v1/provenance.proto\"\xb8\a\n" +
 	"\x05Score\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +
@@ -1400,7 +1410,8 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"written_by\x18\x17 \x01(\tR\twrittenBy\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12'\n" +
 	"\x0flisted_trace_id\x18\xbf\x01 \x01(\tR\rlistedTraceId\x12+\n" +
-	"\x11awaits_restore_of\x18\xc0\x01 \x01(\tR\x0fawaitsRestoreOf\"H\n" +
+	"\x11awaits_restore_of\x18\xc0\x01 \x01(\tR\x0fawaitsRestoreOf\x12(\n" +
+	"\x0fkeeps_retention\x18\x98\x02 \x01(\bR\x0ekeepsRetention\"H\n" +
 	"\x12BatchScoresRequest\x122\n" +
 	"\x06scores\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.ScoreR\x06scores\"Q\n" +
 	"\x13BatchScoresResponse\x12:\n" +

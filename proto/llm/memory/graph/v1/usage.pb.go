@@ -77,8 +77,10 @@ type UsageRequest struct {
 	User string `protobuf:"bytes,25,opt,name=user,proto3" json:"user,omitempty"`
 	// Leave out the calls of this environment, such as `experiment`.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Leave out replays, judges' calls and the calls of extraction.
+	ExcludeAsides bool `protobuf:"varint,280,opt,name=exclude_asides,json=excludeAsides,proto3" json:"exclude_asides,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UsageRequest) Reset() {
@@ -291,6 +293,13 @@ func (x *UsageRequest) GetExcludeEnvironment() string {
 		return x.ExcludeEnvironment
 	}
 	return ""
+}
+
+func (x *UsageRequest) GetExcludeAsides() bool {
+	if x != nil {
+		return x.ExcludeAsides
+	}
+	return false
 }
 
 type UsageResponse struct {
@@ -799,6 +808,8 @@ type ListCallsRequest struct {
 	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
 	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	// Leave out replays, judges' calls and the calls of extraction.
+	ExcludeAsides bool `protobuf:"varint,280,opt,name=exclude_asides,json=excludeAsides,proto3" json:"exclude_asides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1038,13 @@ func (x *ListCallsRequest) GetArrivedBefore() *timestamppb.Timestamp {
 		return x.ArrivedBefore
 	}
 	return nil
+}
+
+func (x *ListCallsRequest) GetExcludeAsides() bool {
+	if x != nil {
+		return x.ExcludeAsides
+	}
+	return false
 }
 
 type ListCallsResponse struct {
@@ -2746,6 +2764,8 @@ type PriceTable struct {
 	DefaultPricesDate string `protobuf:"bytes,5,opt,name=default_prices_date,json=defaultPricesDate,proto3" json:"default_prices_date,omitempty"`
 	// The list prices, in USD. Only with include_defaults.
 	DefaultPrices []*ModelPrice `protobuf:"bytes,6,rep,name=default_prices,json=defaultPrices,proto3" json:"default_prices,omitempty"`
+	// Only with call_model. Absent if the model has no price, or the call has no tokens.
+	CallCost      *float64 `protobuf:"fixed64,7,opt,name=call_cost,json=callCost,proto3,oneof" json:"call_cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2822,12 +2842,28 @@ func (x *PriceTable) GetDefaultPrices() []*ModelPrice {
 	return nil
 }
 
+func (x *PriceTable) GetCallCost() float64 {
+	if x != nil && x.CallCost != nil {
+		return *x.CallCost
+	}
+	return 0
+}
+
 type ListPricesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Also return the built-in list prices.
 	IncludeDefaults bool `protobuf:"varint,1,opt,name=include_defaults,json=includeDefaults,proto3" json:"include_defaults,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// In place of the lists of prices, return `call_cost`: what one call of this model costs today. The fields below describe
+	// that call, as in RecordCallRequest and TokenUsage. Each name is at most 256 bytes, and no count is negative.
+	CallModel               string `protobuf:"bytes,2,opt,name=call_model,json=callModel,proto3" json:"call_model,omitempty"`
+	CallHost                string `protobuf:"bytes,3,opt,name=call_host,json=callHost,proto3" json:"call_host,omitempty"`
+	CallServiceTier         string `protobuf:"bytes,4,opt,name=call_service_tier,json=callServiceTier,proto3" json:"call_service_tier,omitempty"`
+	CallPromptTokens        int64  `protobuf:"varint,5,opt,name=call_prompt_tokens,json=callPromptTokens,proto3" json:"call_prompt_tokens,omitempty"`
+	CallCachedTokens        int64  `protobuf:"varint,6,opt,name=call_cached_tokens,json=callCachedTokens,proto3" json:"call_cached_tokens,omitempty"`
+	CallCacheCreationTokens int64  `protobuf:"varint,7,opt,name=call_cache_creation_tokens,json=callCacheCreationTokens,proto3" json:"call_cache_creation_tokens,omitempty"`
+	CallCompletionTokens    int64  `protobuf:"varint,8,opt,name=call_completion_tokens,json=callCompletionTokens,proto3" json:"call_completion_tokens,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *ListPricesRequest) Reset() {
@@ -2865,6 +2901,55 @@ func (x *ListPricesRequest) GetIncludeDefaults() bool {
 		return x.IncludeDefaults
 	}
 	return false
+}
+
+func (x *ListPricesRequest) GetCallModel() string {
+	if x != nil {
+		return x.CallModel
+	}
+	return ""
+}
+
+func (x *ListPricesRequest) GetCallHost() string {
+	if x != nil {
+		return x.CallHost
+	}
+	return ""
+}
+
+func (x *ListPricesRequest) GetCallServiceTier() string {
+	if x != nil {
+		return x.CallServiceTier
+	}
+	return ""
+}
+
+func (x *ListPricesRequest) GetCallPromptTokens() int64 {
+	if x != nil {
+		return x.CallPromptTokens
+	}
+	return 0
+}
+
+func (x *ListPricesRequest) GetCallCachedTokens() int64 {
+	if x != nil {
+		return x.CallCachedTokens
+	}
+	return 0
+}
+
+func (x *ListPricesRequest) GetCallCacheCreationTokens() int64 {
+	if x != nil {
+		return x.CallCacheCreationTokens
+	}
+	return 0
+}
+
+func (x *ListPricesRequest) GetCallCompletionTokens() int64 {
+	if x != nil {
+		return x.CallCompletionTokens
+	}
+	return 0
 }
 
 type UpdatePricesRequest struct {
@@ -4011,7 +4096,7 @@ var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcc\t\n" +
+	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf4\t\n" +
 	"\fUsageRequest\x12\x19\n" +
 	"\bgroup_by\x18\x01 \x03(\tR\agroupBy\x120\n" +
 	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
@@ -4043,7 +4128,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vsession_key\x18\x18 \x01(\tR\n" +
 	"sessionKey\x12\x12\n" +
 	"\x04user\x18\x19 \x01(\tR\x04user\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
+	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4125,8 +4211,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\a\n" +
-	"\x05_mean\"\xd9\n" +
-	"\n" +
+	"\x05_mean\"\x81\v\n" +
 	"\x10ListCallsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -4161,7 +4246,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x04user\x18\x19 \x01(\tR\x04user\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
-	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12&\n" +
+	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4428,7 +4514,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\r_cached_inputB\x11\n" +
 	"\x0f_cache_creationB\v\n" +
 	"\t_per_callB\x16\n" +
-	"\x14_cache_creation_hour\"\x9c\x02\n" +
+	"\x14_cache_creation_hour\"\xcc\x02\n" +
 	"\n" +
 	"PriceTable\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x1a\n" +
@@ -4436,9 +4522,20 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\bdefaults\x18\x03 \x01(\tR\bdefaults\x12%\n" +
 	"\x0edefaults_apply\x18\x04 \x01(\bR\rdefaultsApply\x12.\n" +
 	"\x13default_prices_date\x18\x05 \x01(\tR\x11defaultPricesDate\x12F\n" +
-	"\x0edefault_prices\x18\x06 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices\">\n" +
+	"\x0edefault_prices\x18\x06 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\rdefaultPrices\x12 \n" +
+	"\tcall_cost\x18\a \x01(\x01H\x00R\bcallCost\x88\x01\x01B\f\n" +
+	"\n" +
+	"_call_cost\"\xf5\x02\n" +
 	"\x11ListPricesRequest\x12)\n" +
-	"\x10include_defaults\x18\x01 \x01(\bR\x0fincludeDefaults\"\xbd\x02\n" +
+	"\x10include_defaults\x18\x01 \x01(\bR\x0fincludeDefaults\x12\x1d\n" +
+	"\n" +
+	"call_model\x18\x02 \x01(\tR\tcallModel\x12\x1b\n" +
+	"\tcall_host\x18\x03 \x01(\tR\bcallHost\x12*\n" +
+	"\x11call_service_tier\x18\x04 \x01(\tR\x0fcallServiceTier\x12,\n" +
+	"\x12call_prompt_tokens\x18\x05 \x01(\x03R\x10callPromptTokens\x12,\n" +
+	"\x12call_cached_tokens\x18\x06 \x01(\x03R\x10callCachedTokens\x12;\n" +
+	"\x1acall_cache_creation_tokens\x18\a \x01(\x03R\x17callCacheCreationTokens\x124\n" +
+	"\x16call_completion_tokens\x18\b \x01(\x03R\x14callCompletionTokens\"\xbd\x02\n" +
 	"\x13UpdatePricesRequest\x127\n" +
 	"\x06prices\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.ModelPriceR\x06prices\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x12\x1a\n" +
@@ -4735,6 +4832,7 @@ func file_llm_memory_graph_v1_usage_proto_init() {
 	file_llm_memory_graph_v1_usage_proto_msgTypes[11].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[15].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[16].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_usage_proto_msgTypes[17].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[23].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_usage_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}

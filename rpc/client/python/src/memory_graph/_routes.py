@@ -39,6 +39,7 @@ WRITE_ROUTES = [
     "DELETE /v1/sessions/{session_id}",
     "POST /v1/aliases",
     "POST /v1/calls",
+    "POST /v1/calls:aside",
     "POST /v1/calls:batch",
     "POST /v1/checkpoints",
     "POST /v1/checkpoints/delete",

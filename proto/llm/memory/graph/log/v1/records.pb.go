@@ -288,6 +288,8 @@ type RecordWrite struct {
 	Follows string `protobuf:"bytes,6,opt,name=follows,proto3" json:"follows,omitempty"`
 	// With a session: all its subject digests, as in CreateSession.
 	SubjectDigests []byte `protobuf:"bytes,7,opt,name=subject_digests,json=subjectDigests,proto3" json:"subject_digests,omitempty"`
+	// With create, replace or link: the session's updated_at stays, and with it the end of its retention. Needs feature level 5.
+	KeepsUpdatedAt bool `protobuf:"varint,8,opt,name=keeps_updated_at,json=keepsUpdatedAt,proto3" json:"keeps_updated_at,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -386,6 +388,13 @@ func (x *RecordWrite) GetSubjectDigests() []byte {
 		return x.SubjectDigests
 	}
 	return nil
+}
+
+func (x *RecordWrite) GetKeepsUpdatedAt() bool {
+	if x != nil {
+		return x.KeepsUpdatedAt
+	}
+	return false
 }
 
 type isRecordWrite_Operation interface {
@@ -573,7 +582,7 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\"<\n" +
 	"\x10SessionCondition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
-	"\aupdated\x18\x02 \x01(\x03R\aupdated\"\xd8\x02\n" +
+	"\aupdated\x18\x02 \x01(\x03R\aupdated\"\x82\x03\n" +
 	"\vRecordWrite\x123\n" +
 	"\x06create\x18\x01 \x01(\v2\x19.llm.memory.graph.v1.NodeH\x00R\x06create\x125\n" +
 	"\areplace\x18\x02 \x01(\v2\x19.llm.memory.graph.v1.NodeH\x00R\areplace\x12/\n" +
@@ -581,7 +590,8 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\tH\x00R\x06delete\x12B\n" +
 	"\trearrange\x18\x05 \x01(\v2\".llm.memory.graph.log.v1.RearrangeH\x00R\trearrange\x12\x18\n" +
 	"\afollows\x18\x06 \x01(\tR\afollows\x12'\n" +
-	"\x0fsubject_digests\x18\a \x01(\fR\x0esubjectDigestsB\v\n" +
+	"\x0fsubject_digests\x18\a \x01(\fR\x0esubjectDigests\x12(\n" +
+	"\x10keeps_updated_at\x18\b \x01(\bR\x0ekeepsUpdatedAtB\v\n" +
 	"\toperation\"\xc4\x01\n" +
 	"\tRearrange\x12\x1d\n" +
 	"\n" +

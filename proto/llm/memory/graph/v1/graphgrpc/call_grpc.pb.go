@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	CallService_RecordCall_FullMethodName  = "/llm.memory.graph.v1.CallService/RecordCall"
 	CallService_RecordCalls_FullMethodName = "/llm.memory.graph.v1.CallService/RecordCalls"
+	CallService_RecordAside_FullMethodName = "/llm.memory.graph.v1.CallService/RecordAside"
 	CallService_GetContext_FullMethodName  = "/llm.memory.graph.v1.CallService/GetContext"
 )
 
@@ -37,6 +38,11 @@ type CallServiceClient interface {
 	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
 	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
 	RecordCalls(ctx context.Context, in *v1.RecordCallsRequest, opts ...grpc.CallOption) (*v1.RecordCallsResponse, error)
+	// RecordAside counts a model call that was made about recorded data, such as a replay or a judge's call. It stores tokens
+	// and no messages. The call counts in usage under its agent and the environment `experiment`, belongs to no trace or
+	// conversation, and does not prolong the retention of its session. Needs feature level 5: below it the answer is
+	// FAILED_PRECONDITION, and an older server answers UNIMPLEMENTED. Ask with validate_only before calling the model.
+	RecordAside(ctx context.Context, in *v1.RecordAsideRequest, opts ...grpc.CallOption) (*v1.RecordAsideResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(ctx context.Context, in *v1.GetContextRequest, opts ...grpc.CallOption) (*v1.GetContextResponse, error)
 }
@@ -69,6 +75,16 @@ func (c *callServiceClient) RecordCalls(ctx context.Context, in *v1.RecordCallsR
 	return out, nil
 }
 
+func (c *callServiceClient) RecordAside(ctx context.Context, in *v1.RecordAsideRequest, opts ...grpc.CallOption) (*v1.RecordAsideResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.RecordAsideResponse)
+	err := c.cc.Invoke(ctx, CallService_RecordAside_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *callServiceClient) GetContext(ctx context.Context, in *v1.GetContextRequest, opts ...grpc.CallOption) (*v1.GetContextResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.GetContextResponse)
@@ -91,6 +107,11 @@ type CallServiceServer interface {
 	// RecordCalls stores what RecordCall would for each call in turn, in a few commits. A call that is refused has an error in its
 	// result. If the request itself fails, some calls may be stored, and sending it again is safe.
 	RecordCalls(context.Context, *v1.RecordCallsRequest) (*v1.RecordCallsResponse, error)
+	// RecordAside counts a model call that was made about recorded data, such as a replay or a judge's call. It stores tokens
+	// and no messages. The call counts in usage under its agent and the environment `experiment`, belongs to no trace or
+	// conversation, and does not prolong the retention of its session. Needs feature level 5: below it the answer is
+	// FAILED_PRECONDITION, and an older server answers UNIMPLEMENTED. Ask with validate_only before calling the model.
+	RecordAside(context.Context, *v1.RecordAsideRequest) (*v1.RecordAsideResponse, error)
 	// GetContext returns the messages that the call behind a response saw, in OpenAI chat form.
 	GetContext(context.Context, *v1.GetContextRequest) (*v1.GetContextResponse, error)
 	mustEmbedUnimplementedCallServiceServer()
@@ -108,6 +129,9 @@ func (UnimplementedCallServiceServer) RecordCall(context.Context, *v1.RecordCall
 }
 func (UnimplementedCallServiceServer) RecordCalls(context.Context, *v1.RecordCallsRequest) (*v1.RecordCallsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RecordCalls not implemented")
+}
+func (UnimplementedCallServiceServer) RecordAside(context.Context, *v1.RecordAsideRequest) (*v1.RecordAsideResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordAside not implemented")
 }
 func (UnimplementedCallServiceServer) GetContext(context.Context, *v1.GetContextRequest) (*v1.GetContextResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetContext not implemented")
@@ -169,6 +193,24 @@ func _CallService_RecordCalls_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _CallService_RecordAside_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.RecordAsideRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CallServiceServer).RecordAside(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: CallService_RecordAside_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CallServiceServer).RecordAside(ctx, req.(*v1.RecordAsideRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _CallService_GetContext_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.GetContextRequest)
 	if err := dec(in); err != nil {
@@ -201,6 +243,10 @@ var CallService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RecordCalls",
 			Handler:    _CallService_RecordCalls_Handler,
+		},
+		{
+			MethodName: "RecordAside",
+			Handler:    _CallService_RecordAside_Handler,
 		},
 		{
 			MethodName: "GetContext",
