@@ -201,6 +201,7 @@ var layers = []layer{
 	{dir: "rpc/integration/inbound", modules: []string{hclog, prometheus}},
 	// It writes events as log records of OpenTelemetry, and knows no graph.
 	{dir: "rpc/integration/observatory", dirs: []string{"rpc/integration", "proto"}, modules: []string{protobuf, hclog, otelProto}},
+	{dir: "rpc/integration/chat", dirs: []string{"rpc/integration/outbound", "rpc/internal/infra/message"}},
 	// Generic outbound HTTP: it depends on no particular service and not on the graph.
 	{dir: "rpc/integration/outbound", modules: []string{breaker}},
 	// The public client depends on the API definition, not on the server.

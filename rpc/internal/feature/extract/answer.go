@@ -26,24 +26,6 @@ func (a answer) tokens() int64 {
 	return int64(a.usage.Prompt) + int64(a.usage.Completion)
 }
 
-// content is the text of a message, which is a string or a list of parts.
-type content string
-
-func (c *content) UnmarshalJSON(data []byte) error {
-	var parts []struct{ Type, Text string }
-	if json.Unmarshal(data, &parts) != nil {
-		return json.Unmarshal(data, (*string)(c))
-	}
-	var text strings.Builder
-	for _, part := range parts {
-		if part.Type == "text" || part.Type == "output_text" {
-			text.WriteString(part.Text)
-		}
-	}
-	*c = content(text.String())
-	return nil
-}
-
 const reasoningTag = `(?:think|thinking|thought|reasoning)[>\]]`
 
 var (

@@ -1,7 +1,6 @@
 package extract
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -24,10 +23,6 @@ func TestOnlyTheFinalFactsOfAReplyAreRead(t *testing.T) {
 		if facts, err := parseFacts(kept); (err == nil) != valid || valid && (facts[0].Text != "final" || strings.Contains(kept, "draft")) {
 			t.Errorf("%q gives %q and %v", text, kept, err)
 		}
-	}
-	var c content
-	if err := json.Unmarshal([]byte(`[{"type": "thinking", "text": "a"}, {"type": "text", "text": "b"}]`), &c); err != nil || c != "b" {
-		t.Errorf("parts give %q and %v", c, err)
 	}
 }
 

@@ -2,17 +2,11 @@ package extract
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net"
-	"net/http"
-	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -61,23 +55,17 @@ func input(passages []passage, memories []shownMemory, withMemories bool) string
 
 // A model calls one chat endpoint. It does not retry, because every attempt is counted before it is made.
 type model struct {
-	client     *outbound.Client
-	name, path string
-	timeout    time.Duration
-	// reasoning is set once the endpoint has refused max_tokens or a temperature, as OpenAI does for reasoning models.
-	reasoning atomic.Bool
+	client  *chat.Client
+	name    string
+	timeout time.Duration
 }
 
 func newModel(c Config) (*model, error) {
-	host, path := outbound.Config{
-		Name: "extraction endpoint", URL: c.URL, Key: c.Key, PrivateNetworks: true, Timeout: c.Timeout, Retries: -1,
-		Retryable: func(status int) bool { return status != http.StatusInternalServerError },
-	}.ForModel("/chat/completions")
-	client, err := outbound.New(host)
+	client, err := chat.New(outbound.Config{Name: "extraction endpoint", URL: c.URL, Key: c.Key, Timeout: c.Timeout})
 	if err != nil {
 		return nil, fmt.Errorf("extraction URL: %w", err)
 	}
-	return &model{client: client, name: c.Model, path: path, timeout: c.Timeout}, nil
+	return &model{client: client, name: c.Model, timeout: c.Timeout}, nil
 }
 
 // complete makes one call. A retry has the endpoint's own temperature: at 0, a model that repeats itself without end would
@@ -86,38 +74,14 @@ func (m *model) complete(ctx context.Context, input string, maxTokens int, retry
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	request := map[string]any{
-		"model": m.name, "response_format": json.RawMessage(responseFormat),
+		"model": m.name, "max_tokens": maxTokens, "response_format": json.RawMessage(responseFormat),
 		"messages": []map[string]string{{"role": "system", "content": instructions}, {"role": "user", "content": input}},
 	}
-	reasoning := m.reasoning.Load()
-	if reasoning {
-		request["max_completion_tokens"] = maxTokens
-	} else { // Ollama knows only this name
-		request["max_tokens"] = maxTokens
-	}
-	if !reasoning && !retry {
+	if !retry {
 		request["temperature"] = 0
 	}
-	var reply struct {
-		Choices []struct {
-			Message      struct{ Content content }
-			FinishReason string `json:"finish_reason"`
-		}
-		Usage map[string]any
-	}
-	err := m.client.JSON(ctx, outbound.Request{Operation: "complete", Method: http.MethodPost, Path: m.path}, request, &reply)
-	if s, ok := errors.AsType[*outbound.StatusError](err); ok && s.Status == http.StatusBadRequest && !reasoning &&
-		(strings.Contains(s.Text, "'max_completion_tokens'") || strings.Contains(s.Text, "'temperature'")) {
-		m.reasoning.Store(true)
-		return m.complete(ctx, input, maxTokens, retry)
-	}
-	var a answer
-	a.usage, _ = message.ParseUsage(reply.Usage) // without counts, the estimate is charged
-	if len(reply.Choices) > 0 {
-		a.text = string(reply.Choices[0].Message.Content)
-		a.finishReason = reply.Choices[0].FinishReason
-	}
-	return a, err
+	reply, err := m.client.Complete(ctx, chat.Request{Body: request, Adapt: true})
+	return answer{text: reply.Text, finishReason: reply.FinishReason, usage: reply.Tokens}, err
 }
 
 // probe sends a request without messages, to find out whether a failure was caused by the batch or by the endpoint.
@@ -126,25 +90,5 @@ func (m *model) probe(ctx context.Context) (tokens int64, works bool) {
 	ctx, cancel := context.WithTimeout(ctx, commitTime*2/3)
 	defer cancel()
 	a, err := m.complete(ctx, input([]passage{}, nil, false), probeTokens, false)
-	return a.tokens(), err == nil || isBadRequest(err) // a reasoning model may refuse so few tokens
-}
-
-// isBadRequest reports whether a working endpoint refused a call for its content.
-func isBadRequest(err error) bool {
-	s, ok := errors.AsType[*outbound.StatusError](err)
-	return ok && s.Status/100 == 4 && s.Status != http.StatusRequestTimeout && !isOutage(err)
-}
-
-// isOutage reports whether a call failed before a model saw it, for a reason that has nothing to do with its text.
-func isOutage(err error) bool {
-	if s, ok := errors.AsType[*outbound.StatusError](err); ok {
-		return s.Status/100 == 3 || slices.Contains([]int{
-			http.StatusUnauthorized, http.StatusPaymentRequired, http.StatusForbidden, http.StatusNotFound,
-			http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable,
-		}, s.Status)
-	}
-	op, isNetwork := errors.AsType[*net.OpError](err)
-	_, isName := errors.AsType[*net.DNSError](err)
-	_, isCertificate := errors.AsType[*tls.CertificateVerificationError](err)
-	return isNetwork && (op.Op == "dial" || op.Op == "proxyconnect") || isName || isCertificate || errors.Is(err, outbound.ErrOpen) || errors.Is(err, outbound.ErrForbidden)
+	return a.tokens(), err == nil || chat.IsBadRequest(err) // a reasoning model may refuse so few tokens
 }

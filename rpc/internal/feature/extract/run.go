@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -198,7 +199,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	defer context.AfterFunc(a.stop, cancel)()
 	start := a.Clock()
 	answer, err := a.model.complete(ctx, text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
-	unprocessed := isOutage(err) || isBadRequest(err)
+	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	if err != nil && !unprocessed {
 		tokens, works := a.model.probe(ctx)
 		a.correction.tokens += tokens
@@ -296,7 +297,7 @@ func (a *attempt) record(ctx context.Context, input string, start time.Time, ans
 		call.Error = describe(failure, answer)
 	}
 	// The text of a refusal may quote the request, so only the session keeps it. That of an outage may describe the key.
-	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !isOutage(failure) {
+	if status, ok := errors.AsType[*outbound.StatusError](failure); ok && !chat.IsOutage(failure) {
 		call.Error += ": " + status.Text
 	}
 	results, err := ingest.Pipeline{}.Store(ctx, a.t, &ingest.Batch{Items: record.Batch{Calls: []*request.Call{call}}})
@@ -316,7 +317,7 @@ func describe(err error, answer answer) string {
 		return err.Error()
 	case isStatus:
 		return fmt.Sprintf("the extraction endpoint answered %d %s", status.Status, http.StatusText(status.Status))
-	case isOutage(err):
+	case chat.IsOutage(err):
 		return "the extraction endpoint cannot be reached"
 	}
 	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
@@ -329,7 +330,7 @@ func (a *attempt) modelError(err error, answer answer) error {
 	}
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
 		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
-	if isOutage(err) || a.probeFailed && a.byJob { // a request keeps the released reason
+	if chat.IsOutage(err) || a.probeFailed && a.byJob { // a request keeps the released reason
 		refusal.Reason = reasonUnavailable
 	}
 	return jobfailure.WithCodeOf(refusal, err)

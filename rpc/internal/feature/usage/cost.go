@@ -1,6 +1,8 @@
 package usage
 
 import (
+	"time"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -25,6 +27,27 @@ func (p *Pricer) Cost(n *pb.Node) *float64 {
 	f := billedFact(n)
 	sum, priced := p.lineOf(f).cost(&f.totals)
 	return rounded(sum, priced > 0)
+}
+
+// callCost prices the call that a request describes. It returns nil if that has no price.
+func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, error) {
+	if max(len(req.CallModel), len(req.CallHost), len(req.CallServiceTier)) > graph.MaxNameBytes {
+		return nil, graph.Invalidf("call_model", "the model, host and service tier have at most %d bytes each", graph.MaxNameBytes)
+	}
+	f := &fact{time: now.UnixNano()}
+	f.model = statedModel(req.CallModel)
+	f.totals = single(false, 0, false)
+	f.setTokens(&pb.TokenUsage{
+		PromptTokens: req.CallPromptTokens, CompletionTokens: req.CallCompletionTokens,
+		CachedTokens: req.CallCachedTokens, CacheCreationTokens: req.CallCacheCreationTokens,
+	})
+	lowest := min(req.CallPromptTokens, req.CallCompletionTokens, req.CallCachedTokens, req.CallCacheCreationTokens)
+	if lowest < 0 || f.counters[outOfRange] > 0 {
+		return nil, graph.Invalidf("call_prompt_tokens", "each count of tokens must be 0 to %d", int64(maxAmount))
+	}
+	f.setBilling(&pb.ModelCall{Host: req.CallHost, ServiceTier: req.CallServiceTier}, nil)
+	sum, priced := p.lineOf(f).cost(&f.totals)
+	return rounded(sum, priced > 0), nil
 }
 
 // LostCost estimates what a response cost in addition because some of its input tokens missed the prompt cache. It

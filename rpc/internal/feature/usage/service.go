@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -132,6 +133,11 @@ func (u *Service) ListPrices(ctx context.Context, req *pb.ListPricesRequest) (*p
 	table := &pb.PriceTable{
 		Prices: row.Prices, Currency: currencyOf(row), Defaults: cmp.Or(row.Defaults, defaultsAuto),
 		DefaultsApply: defaultsApply(row), DefaultPricesDate: listPrices().date,
+	}
+	if req.GetCallModel() != "" {
+		table.Prices = nil
+		table.CallCost, err = NewPricer(row).callCost(req, time.Now())
+		return table, err
 	}
 	if req.GetIncludeDefaults() {
 		table.DefaultPrices = proto.CloneOf(&pb.PriceTable{Prices: listPrices().prices}).Prices

@@ -1,0 +1,182 @@
+package spend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+)
+
+const (
+	// A busy endpoint is asked again maxRetries times. Without Retry-After, the pause doubles from firstPause.
+	maxRetries = 4
+	firstPause = 250 * time.Millisecond
+	// maxFailures calls in a row that fail, other than for their content, end the command.
+	maxFailures = 10
+	// progressInterval is the least time between two lines of progress.
+	progressInterval = 2 * time.Second
+	// statusOverloaded is Anthropic's status for a busy endpoint.
+	statusOverloaded = 529
+)
+
+var (
+	// ErrLimit means that --max-calls or --max-cost allows no further call.
+	ErrLimit = errors.New("spending limit reached")
+	// ErrEndpoint means that the endpoint is unreachable, refuses the key or the model, or keeps failing.
+	ErrEndpoint = errors.New("cannot use the model")
+)
+
+// A Call is one request to a model.
+type Call struct {
+	// Body is an OpenAI chat request, with "model" as a string. A json.RawMessage keeps the order of its members.
+	Body map[string]any
+	// Adapt allows changing max_tokens and the temperature for a reasoning model that refuses them.
+	Adapt bool
+	// OutputTokens is the expected length of the answer, for estimates; 0 if it is unknown.
+	OutputTokens int64
+	// Aside has the agent, what the call is about, and its prompt. The [Caller] sets the other fields in a copy.
+	Aside *pb.RecordAsideRequest
+}
+
+// A Result is the outcome of a call that was sent.
+type Result struct {
+	chat.Reply
+	// Failure is why this call has no answer. Later calls may still succeed.
+	Failure error
+	// Recorded is nil if the server did not record the call. RecordErr says why, and a warning has been printed.
+	Recorded  *pb.RecordAsideResponse
+	RecordErr error
+}
+
+// A Caller makes the model calls of one command, one at a time.
+type Caller struct {
+	server *cli.Call
+	flags  *Flags
+	client *chat.Client
+	host   string
+
+	totals       Totals
+	highestCost  float64
+	failures     int
+	lastProgress time.Time
+}
+
+// Close closes the connections to the endpoint.
+func (c *Caller) Close() {
+	if c.client != nil {
+		c.client.Close()
+	}
+}
+
+// Progress prints how far the command is and what it has spent, unless it has just done so.
+func (c *Caller) Progress(format string, args ...any) {
+	if time.Since(c.lastProgress) < progressInterval {
+		return
+	}
+	c.lastProgress = time.Now()
+	fmt.Fprintf(c.server.Stderr, "%s (%s)\n", render.Sanitize(fmt.Sprintf(format, args...)), c.totals)
+}
+
+// Complete makes a call and records it. An error means that the command must stop: it is [ErrLimit], [ErrEndpoint], that
+// of ctx, or one about prices. The failure of a single call is in the result.
+func (c *Caller) Complete(ctx context.Context, call Call) (Result, error) {
+	if c.flags.DryRun {
+		return Result{}, errors.New("a dry run calls no model")
+	}
+	expected, err := c.estimate(ctx, call)
+	if err != nil {
+		return Result{}, err
+	}
+	for retries := 0; ; retries++ {
+		if err := cmp.Or(ctx.Err(), c.checkLimits(expected)); err != nil {
+			return Result{}, err
+		}
+		result := c.attempt(ctx, call, expected)
+		pause, busy := retryPause(result.Failure, retries)
+		if !busy || retries == maxRetries {
+			return result, c.checkEndpoint(ctx, result.Failure)
+		}
+		if err := c.checkLimits(expected); err != nil {
+			return Result{}, fmt.Errorf("%w; the last call failed: %w", err, result.Failure)
+		}
+		fmt.Fprintf(c.server.Stderr, "retrying in %s: %s\n", pause, render.Sanitize(result.Failure.Error()))
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// attempt sends a call once. If a model may have seen it, it is charged and recorded, even after an interruption.
+func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result {
+	began := time.Now()
+	c.totals.Calls++
+	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: call.Adapt, SkipBreaker: true})
+	empty := reply.Text+reply.Refusal+reply.FinishReason == "" && len(reply.ToolCalls) == 0
+	if err == nil && empty {
+		err = errors.New("model endpoint: the reply has no answer")
+	}
+	result := Result{Reply: reply, Failure: err}
+	if err != nil {
+		c.totals.Failed++
+	}
+	if chat.IsOutage(err) {
+		return result
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
+	defer cancel()
+	result.Recorded, result.RecordErr = c.record(ctx, call, result, began)
+	if result.RecordErr != nil {
+		c.countUnrecorded(result.RecordErr)
+	}
+	if _, refused := errors.AsType[*outbound.StatusError](err); !refused {
+		c.charge(ctx, expected, reply)
+	}
+	return result
+}
+
+// retryPause reports whether the endpoint was too busy for a call, and how long to wait. A call that timed out may have
+// been paid for, and is not repeated.
+func retryPause(failure error, retries int) (pause time.Duration, busy bool) {
+	s, ok := errors.AsType[*outbound.StatusError](failure)
+	if !ok || s.Code == "insufficient_quota" {
+		return 0, false
+	}
+	switch s.Status {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, statusOverloaded:
+		return cmp.Or(s.RetryAfter, firstPause<<retries), true
+	}
+	return s.RetryAfter, s.RetryAfter > 0
+}
+
+// checkEndpoint returns an error if a failure makes further calls pointless.
+func (c *Caller) checkEndpoint(ctx context.Context, failure error) error {
+	if failure == nil || chat.IsBadRequest(failure) {
+		c.failures = 0
+		return nil
+	}
+	c.failures++
+	var status int
+	if s, ok := errors.AsType[*outbound.StatusError](failure); ok {
+		status = s.Status
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case status == http.StatusUnauthorized:
+		return fmt.Errorf("%w: %w; check the key in %s or --model-key-file", ErrEndpoint, failure, keyVariable)
+	case chat.IsOutage(failure) && status < http.StatusInternalServerError:
+		return fmt.Errorf("%w: %w", ErrEndpoint, failure)
+	case c.failures >= maxFailures:
+		return fmt.Errorf("%w: %d calls in a row failed: %w", ErrEndpoint, c.failures, failure)
+	}
+	return nil
+}
