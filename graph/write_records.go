@@ -33,6 +33,7 @@ func (c *Change) WriteRecords(w *logpb.WriteRecords) (*pb.Node, error) {
 	}
 	r := &recordWriter{Change: c}
 	for _, write := range w.Writes {
+		r.keepsUpdatedAt = write.GetKeepsUpdatedAt()
 		var err error
 		switch op := write.GetOperation().(type) {
 		case *logpb.RecordWrite_Create:
@@ -110,9 +111,11 @@ func (c *Change) checkConditions(w *logpb.WriteRecords) error {
 type recordWriter struct {
 	*Change
 	current nodeRef
+	// keepsUpdatedAt is that of the write that is being applied.
+	keepsUpdatedAt bool
 }
 
-// enter returns the session with an id, and sets its updated_at.
+// enter returns the session with an id, and sets its updated_at unless the write keeps that.
 func (r *recordWriter) enter(id string) (nodeRef, error) {
 	if r.current.id == id && id != "" {
 		return r.current, nil
@@ -120,6 +123,9 @@ func (r *recordWriter) enter(id string) (nodeRef, error) {
 	s, _, err := r.writableSession(id)
 	if err != nil {
 		return s, err
+	}
+	if r.keepsUpdatedAt { // like an import, it must outdate an archive that lacks it
+		return s, r.checkImportSession(s.rec.Position)
 	}
 	r.current = s
 	return s, r.touchSessions(s.rec.Position)

@@ -27,6 +27,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".RecordCallResponse":              "reply of CallService.RecordCall",
 	apiPackage + ".RecordCallsRequest":              "request of CallService.RecordCalls",
 	apiPackage + ".RecordCallsResponse":             "reply of CallService.RecordCalls",
+	apiPackage + ".RecordAsideRequest":              "request of CallService.RecordAside",
+	apiPackage + ".RecordAsideResponse":             "reply of CallService.RecordAside",
 	apiPackage + ".RecordCallResult":                "the outcome of one call of a batch",
 	apiPackage + ".RecordCallError":                 "why a call of a batch was refused",
 	apiPackage + ".Continuation":                    "what is new in the input of a call",

@@ -142,6 +142,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 		"CreateSession":        {&pb.CreateSessionRequest{}, sdk.BeforeCreateSession},
 		"RecordCall":           {&pb.RecordCallRequest{CallId: "c"}, sdk.BeforeCreateSession},
 		"RecordCalls":          {&pb.RecordCallsRequest{Calls: []*pb.RecordCallRequest{{CallId: "c"}}}, sdk.BeforeCreateSession},
+		"RecordAside":          {&pb.RecordAsideRequest{Agent: "replay"}, sdk.BeforeCreateSession},
 		"CheckpointPut":        {&pb.PutCheckpointsRequest{Thread: "t"}, sdk.BeforeCreateSession},
 		"ExportTraces":         {spans(chatSpan(1, 2, 0, "q", "a:r")), sdk.BeforeCreateSession},
 		"ExportLogs":           {messageLogs(1, 2, "a:r")[0], sdk.BeforeCreateSession},

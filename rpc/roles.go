@@ -62,6 +62,7 @@ var methodRoles = map[string]auth.Role{
 
 	graphgrpc.CallService_RecordCall_FullMethodName:  auth.Writer,
 	graphgrpc.CallService_RecordCalls_FullMethodName: auth.Writer,
+	graphgrpc.CallService_RecordAside_FullMethodName: auth.Writer,
 	graphgrpc.CallService_GetContext_FullMethodName:  auth.Reader,
 	graphgrpc.TraceService_GetTrace_FullMethodName:   auth.Reader,
 	graphgrpc.TraceService_ListSpans_FullMethodName:  auth.Reader,

@@ -95,7 +95,7 @@ func specifiedRole(method string) auth.Role {
 		{auth.Reader, `PromptCacheService/.*|QuarantineService/Check`},
 		{auth.Reader, `ProvenanceService/Provenance`},
 		{auth.Reader, `SearchService/.*`},
-		{auth.Writer, `MemoryGraphService/.*|CallService/RecordCalls?|(Trace|Logs|Metrics)Service/Export`},
+		{auth.Writer, `MemoryGraphService/.*|CallService/Record(Calls?|Aside)|(Trace|Logs|Metrics)Service/Export`},
 		{auth.Admin, `(GraphTransfer|Archive|Erasure|Key|Quarantine)Service/.*|TenantService/Usage|AuditService/List|UsageService/UpdatePrices`},
 		{auth.Reader, `TraceService/GetAliases|SenderService/ListSenders`},
 		{auth.Admin, `TraceService/SetAliases|ScoreService/(SetDefinition|DeleteDefinition|FoldLabel)`},

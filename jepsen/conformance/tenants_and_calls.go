@@ -57,6 +57,8 @@ func tenantAndCallCases() []Case {
 		{Name: "a_call_is_recorded_once_with_its_context", Section: "calls", Run: recordedCall, Calls: []string{recordCall, getContext}},
 		{Name: "a_batch_has_a_result_for_each_call", Section: "calls", Run: recordedBatch,
 			Calls: []string{graphgrpc.CallService_RecordCalls_FullMethodName}},
+		{Name: "an_aside_is_recorded_once_in_the_session_of_its_call", Section: "calls", Run: recordedAside,
+			Calls: []string{graphgrpc.CallService_RecordAside_FullMethodName}},
 		usageCase,
 		promptCacheCase,
 		scoreCase,
@@ -203,6 +205,15 @@ func recordedBatch(t *testing.T, e *Env) {
 	wantEqual(t, "error of the empty call", "INVALID_ARGUMENT", results[0].GetError().GetStatus())
 	e.wantContext(t, call.GetCallId(), "question", "answer")
 	wantEqual(t, "reply to the same call alone", results[1].GetCall(), must(calls.RecordCall(t.Context(), call))(t))
+}
+
+func recordedAside(t *testing.T, e *Env) {
+	calls := graphgrpc.NewCallServiceClient(e.Conn)
+	call := must(calls.RecordCall(t.Context(), &graphpb.RecordCallRequest{SessionKey: unique("chat"), CallId: unique("call")}))(t)
+	request := &graphpb.RecordAsideRequest{About: call.GetResponseId(), Agent: "replay", CallId: unique("aside")}
+	aside := must(calls.RecordAside(t.Context(), request))(t)
+	wantEqual(t, "session", call.GetSessionId(), aside.GetSessionId())
+	wantEqual(t, "reply to a retry", aside, must(calls.RecordAside(t.Context(), request))(t))
 }
 
 func recordedCall(t *testing.T, e *Env) {

@@ -94,7 +94,9 @@ func (s *SessionTree) add(part *pb.ExportResponse) {
 	for _, n := range part.GetNodes() {
 		switch n.GetType() {
 		case pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE, pb.NodeType_NODE_TYPE_TOOL_INVOCATION:
-			s.nodes = append(s.nodes, n)
+			if !n.GetRecording().GetCall().GetAside() {
+				s.nodes = append(s.nodes, n)
+			}
 		}
 	}
 	for _, e := range part.GetEdges() {

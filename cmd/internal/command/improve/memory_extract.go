@@ -25,6 +25,7 @@ message. Messages that were read before are skipped. SESSION is an id or a sessi
 		Flags: func(cmd *cobra.Command) {
 			cli.AddNamespaceFlag(cmd, &req.Namespace, "namespace, in which {KEY} is that metadata of the session (default: by the server's rules)")
 			cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the facts of the next batch of messages, and store none")
+			cmd.Flags().BoolVar(&req.IncludeExperiments, "include-experiments", false, "also read messages in the environment experiment")
 			cmd.Flags().BoolVar(&isKey, "key", false, "SESSION is a session key, although it looks like an id")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {

@@ -1,7 +1,6 @@
 package record
 
 import (
-	"cmp"
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -25,6 +24,9 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 	c, err := prepare(d, reported)
 	if err != nil {
 		return err
+	}
+	if c.Aside && c.SessionID == "" {
+		return planClientAside(d, c, result)
 	}
 	if c.Amendment && (dedup.FindCall(d, c, nil) == nil || routing.IsMisplaced(d, c)) {
 		result.warnIfInOtherSession(d, c, d.Newest(c.ChoiceKey(c.SpanID)))
@@ -115,15 +117,6 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 	route, err := routing.Call(d, &result.Notes, c, named, report.Known)
 	result.Merge = route.Merge
 	return route.Session, report, err
-}
-
-// locateAside is [planner.locate] for a call that the server makes about a session. A closed session gets no successor.
-func locateAside(d *txn.Draft, c *request.Prepared) (*txn.Session, *dedup.Report, error) {
-	session := d.Session(c.SessionID)
-	if session == nil || !session.Guarded {
-		return nil, nil, cmp.Or(d.Err, stored.NotFound("session", "Session", c.SessionID))
-	}
-	return session, &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}, nil
 }
 
 // describe sets what a call has become.

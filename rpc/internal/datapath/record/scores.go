@@ -24,6 +24,8 @@ import (
 // session cannot starve a batch.
 type ScorePlanner struct {
 	draft *txn.Draft
+	// KeepsRetention makes the following puts leave the updated_at of their sessions as it is.
+	KeepsRetention bool
 }
 
 // NewScorePlanner begins a plan.
@@ -107,6 +109,7 @@ func (p *ScorePlanner) replace(versions []*pb.Node, n *pb.Node) error {
 	if n.SessionId != "" {
 		p.draft.RequireNode(n.SessionId)
 	}
+	write.KeepsUpdatedAt = p.KeepsRetention
 	p.draft.Append(write)
 	p.draft.Bytes += txn.NodeOverhead + proto.Size(n)
 	return nil

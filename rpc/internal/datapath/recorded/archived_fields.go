@@ -111,7 +111,7 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		CallId: c.CallId, Service: c.Service, TraceId: c.TraceId, SpanId: c.SpanId, Choice: c.Choice, Failed: c.Failed,
 		Context: c.Context, Partial: c.Partial, ToolsEntryId: c.ToolsEntryId, AgentId: c.AgentId, MemoryIds: c.MemoryIds,
 		Documents: c.Documents, Labels: c.Labels, PromptName: c.PromptName, PromptVersion: c.PromptVersion,
-		StartTime: c.StartTime, TimeToFirstTokenMs: c.TimeToFirstTokenMs, ArrivedAt: c.ArrivedAt,
+		StartTime: c.StartTime, TimeToFirstTokenMs: c.TimeToFirstTokenMs, ArrivedAt: c.ArrivedAt, Aside: c.Aside,
 		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens,
 	}
 	if c.CallId != "" {

@@ -56,6 +56,9 @@ func (t Trace) readCalls(session graph.Position) *Exchange {
 	}
 	slices.Reverse(x.Calls) // imported calls may all have one time
 	slices.SortStableFunc(x.Calls, func(a, b stored.Node) int { return cmp.Compare(graph.Time(a.Node), graph.Time(b.Node)) })
+	if slices.ContainsFunc(x.Calls, func(n stored.Node) bool { return stored.InExperiment(n.Node) }) {
+		x.Calls = prefer(x.Calls, x.isProductionCall)
+	}
 	x.Calls = prefer(x.Calls, isApplicationCall)
 	return x
 }
@@ -75,6 +78,11 @@ func (t Trace) Documents() ([]*pb.DocumentUse, error) {
 
 // isApplicationCall decides which responses the rule considers, unless a trace has only others.
 func isApplicationCall(n stored.Node) bool { return stored.IsCall(n.Node) }
+
+// isProductionCall reports whether a response is a call, and neither it nor a span above it belongs to an experiment.
+func (x *Exchange) isProductionCall(n stored.Node) bool {
+	return isApplicationCall(n) && !stored.InExperiment(n.Node) && !slices.ContainsFunc(x.ancestors(n), stored.InExperiment)
+}
 
 func (x *Exchange) covers(n stored.Node) bool { return x.session == 0 || x.session == n.Record.Session }
 

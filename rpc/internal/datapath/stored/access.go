@@ -37,6 +37,17 @@ func InEnvironment(stated, wanted string) bool {
 // ExtractionService is the service and the agent of the model calls that extract memories.
 const ExtractionService = "memory-extraction"
 
+// IsExperiment reports whether an environment is that of experiments.
+func IsExperiment(environment string) bool { return InEnvironment(environment, ExperimentEnvironment) }
+
+// InExperiment reports whether a response or a span has the environment of experiments.
+func InExperiment(n *pb.Node) bool {
+	return IsExperiment(cmp.Or(Call(n).GetLabels(), Span(n).GetLabels()).GetEnvironment())
+}
+
+// IsAside reports whether a call, which may be nil, was made about recorded data: by a replay, a judge or extraction.
+func IsAside(c *pb.ModelCall) bool { return c.GetAside() || c.GetService() == ExtractionService }
+
 // The metadata that extraction gives a memory.
 const (
 	QuoteMetadata       = "quote"

@@ -110,7 +110,7 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 			return result, err
 		}
 		for _, s := range some {
-			if s.Session != nil {
+			if s.Session != nil && !s.KeepsUpdatedAt {
 				s.Session.Guarded, s.Session.Updated = true, result.Instant
 			}
 			if n := s.GetCreate(); n.GetType() == stored.ChunkType {
@@ -195,7 +195,9 @@ func withChunks(steps []*Step) []*Step {
 	for _, s := range steps {
 		if n := cmp.Or(s.GetCreate(), s.GetReplace()); n != nil {
 			for _, chunk := range stored.Attach(n, s.Parts, NewID) {
-				all = append(all, &Step{RecordWrite: Create(chunk), Session: s.Session, Continued: s.Continued})
+				write := Create(chunk)
+				write.KeepsUpdatedAt = s.KeepsUpdatedAt
+				all = append(all, &Step{RecordWrite: write, Session: s.Session, Continued: s.Continued})
 				s.Continued = true
 			}
 		}

@@ -56,6 +56,9 @@ const RolloverLevel = 4
 // FoldedLevel is the feature level of folded digests, of Recording.folded, and of the key of a shared label.
 const FoldedLevel = 5
 
+// AsideLevel is the feature level of ModelCall.aside, and of writes that keep the updated_at of their session.
+const AsideLevel = 5
+
 // DefinitionLevel is the feature level of score definitions.
 const DefinitionLevel = 5
 
@@ -96,7 +99,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	switch level {
 	case FoldedLevel:
 		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
-			"the repetition of a result, or a record that the daily totals count already,")
+			"an aside, the repetition of a result, or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
 			"a daily total, the variables of an item, or the said_at, source digests or tombstone of a memory,")
@@ -115,6 +118,8 @@ func levelOf(n *pb.Node) uint32 {
 	switch {
 	case r.GetFolded(), r.GetFoldedDigests() != nil:
 		return FoldedLevel
+	case c.Aside:
+		return AsideLevel
 	case r.GetScoreDefinition() != nil:
 		return DefinitionLevel
 	case c.ArrivedAt != nil, len(r.GetMemory().GetWarnings()) > 0: // only an edited import has the latter

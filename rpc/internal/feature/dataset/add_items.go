@@ -74,6 +74,7 @@ func (s *Service) selectCalls(ctx context.Context, req *pb.AddDatasetItemsReques
 	}
 	ids = req.Ids
 	for more := calls != nil; more && len(ids) <= maxSelected; {
+		calls.ExcludeAsides = calls.ExcludeAsides || calls.GetAgent() != stored.ExtractionService
 		calls.Limit = cmp.Or(calls.Limit, selectedPage)
 		list, err := s.Lists.ListCalls(ctx, calls)
 		if err != nil {

@@ -149,12 +149,16 @@ func (r *run) nextBatch(t *txn.Txn, st *txn.Snapshot, s *session) (*batch, error
 func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*batch, error) {
 	b := &batch{Extraction: n.Recording.GetExtraction(), id: n.Id, digest: graph.NodeDigest(n.Record)}
 	withheld := r.Memories.Quarantined(st)
+	experiments := &recorded.Experiments{View: st.Graph}
 	for _, m := range b.Messages {
 		prompt, err := stored.Decode(st.Graph.NodeByID(m.PromptId))
 		if err != nil {
 			return nil, err
 		}
 		if prompt.GetPrompt() == nil || prompt.SessionId != s.Id || !withheld.Allows(prompt.Id) {
+			continue
+		}
+		if r.skipsExperiment(experiments, prompt) {
 			continue
 		}
 		p, skipped, err := r.readMessage(t, st, s, prompt)
@@ -168,19 +172,21 @@ func (r *run) reopen(t *txn.Txn, st *txn.Snapshot, s *session, n stored.Node) (*
 		}
 		b.add(p, skipped, m.End == 0)
 	}
-	return b, withheld.Err()
+	return b, cmp.Or(withheld.Err(), experiments.Err)
 }
 
 // newBatch collects the oldest messages that are in no batch. It returns nil if there are none.
 func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) (*batch, error) {
 	b := &batch{Extraction: &pb.Extraction{}, id: txn.NewID(), siblings: done.count}
 	withheld := r.Memories.Quarantined(st)
+	experiments := &recorded.Experiments{View: st.Graph}
 	for prompt, err := range stored.Walk(st.Graph, graph.Walk{Session: s.Record.Position, Type: stored.PromptType, OldestFirst: true, From: r.promptsRead}) {
 		if err != nil {
 			return nil, err
 		}
 		start := done.covered[prompt.Id]
-		if start == whole || !withheld.Allows(prompt.Id) { // that stays in no batch, and is read once the quarantine is lifted
+		// A message that is left out stays in no batch, so it is read once its quarantine is lifted or a request includes it.
+		if start == whole || !withheld.Allows(prompt.Id) || r.skipsExperiment(experiments, prompt) {
 			if len(b.Messages) == 0 {
 				r.promptsRead = placeOf(prompt)
 			}
@@ -205,10 +211,19 @@ func (r *run) newBatch(t *txn.Txn, st *txn.Snapshot, s *session, done progress) 
 			break
 		}
 	}
-	if len(b.Messages) == 0 || withheld.Err() != nil {
-		return nil, withheld.Err()
+	if err := cmp.Or(withheld.Err(), experiments.Err); err != nil || len(b.Messages) == 0 {
+		return nil, err
 	}
 	return b, nil
+}
+
+// skipsExperiment reports whether a prompt is left out because only experiments were sent it, and warns a request of that.
+func (r *run) skipsExperiment(experiments *recorded.Experiments, prompt stored.Node) bool {
+	skips := !r.includesExperiments && experiments.Own(prompt.Node)
+	if skips && !r.byJob {
+		r.warn("messages in the environment experiment are read only with include_experiments")
+	}
+	return skips
 }
 
 func placeOf(n stored.Node) *graph.Place {

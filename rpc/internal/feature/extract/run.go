@@ -41,8 +41,8 @@ type run struct {
 
 	*Extractor
 	// stop interrupts a model call. The caller's deadline does not: the call would be paid for, and its answer lost.
-	stop          context.Context
-	dryRun, byJob bool
+	stop                               context.Context
+	dryRun, byJob, includesExperiments bool
 	// template is the namespace before its placeholders are filled.
 	template []string
 	reply    *pb.ExtractMemoriesResponse

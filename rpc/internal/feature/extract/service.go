@@ -140,6 +140,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	}
 	start, r := time.Now(), x.newRun(x.Stop, strings.ToLower(req.SessionId), req.Namespace)
 	r.dryRun = req.DryRun
+	r.includesExperiments = req.IncludeExperiments
 	t, err := x.Graph.Begin(ctx, action, req)
 	if err != nil {
 		return nil, err

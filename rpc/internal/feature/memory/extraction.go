@@ -13,4 +13,4 @@ func OwnText(v graph.View, prompt *pb.Node, at graph.Position) (string, error) {
 
 // isTurn reports whether a prompt or a response is part of a conversation. The output of extraction is not: it has the facts
 // that were rejected.
-func isTurn(n *pb.Node) bool { return stored.Call(n).GetService() != stored.ExtractionService }
+func isTurn(n *pb.Node) bool { return !stored.IsAside(stored.Call(n)) }

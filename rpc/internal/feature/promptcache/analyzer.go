@@ -31,6 +31,7 @@ type Analyzer struct {
 	removed map[graph.Position]bool
 	// calls has nil for a response that is no candidate.
 	calls   map[graph.Position]*call
+	asides  map[graph.Position]bool
 	entries map[string]*pb.ContextEntry
 	texts   map[string]string
 	// unrecorded has the responses that were not recorded as calls.
@@ -48,7 +49,7 @@ func NewAnalyzer(view graph.View, removed map[graph.Position]bool) *Analyzer {
 	return &Analyzer{
 		view: view, removed: removed, calls: map[graph.Position]*call{}, entries: map[string]*pb.ContextEntry{},
 		texts: map[string]string{}, returned: map[graph.Position]bool{}, returnedAfter: map[graph.Position]graph.Place{},
-		unrecorded: map[graph.Position]*call{}, importedSessions: map[graph.Position]bool{},
+		unrecorded: map[graph.Position]*call{}, importedSessions: map[graph.Position]bool{}, asides: map[graph.Position]bool{},
 	}
 }
 
@@ -88,7 +89,7 @@ func (a *Analyzer) Dependents(session, at graph.Position, n *pb.Node) (dependent
 	walk, limit := graph.Walk{Session: session, From: &place, OldestFirst: true}, maxCandidates
 	after, isKnown := a.returnedAfter[session]
 	switch {
-	case stored.IsArchived(n):
+	case stored.IsArchived(n), stored.Call(n).GetAside():
 		return nil
 	case message.Role(n.GetRecording().GetRole()).IsInstruction() && !a.returned[session]:
 		a.returned[session] = true
@@ -118,12 +119,18 @@ func (a *Analyzer) responses(w graph.Walk) iter.Seq[graph.Position] {
 			return
 		}
 		for e, err := range a.view.Walk(w) {
-			if !a.ok(err) || !a.removed[e.Position] && !yield(e.Position) {
+			if !a.ok(err) {
+				return
+			}
+			if !a.removed[e.Position] && !a.isAside(e.Position) && !yield(e.Position) {
 				return
 			}
 		}
 	}
 }
+
+// isAside reports whether a response is a replay or a judge's call, which must not displace the calls that are compared.
+func (a *Analyzer) isAside(at graph.Position) bool { return a.candidateAt(at) == nil && a.asides[at] }
 
 // candidateAt returns the call at a position, or nil if it cannot have filled a cache.
 func (a *Analyzer) candidateAt(at graph.Position) *call {

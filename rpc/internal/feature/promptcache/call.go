@@ -59,6 +59,10 @@ func (a *Analyzer) newCall(session, at graph.Position, n *pb.Node) *call {
 		a.unrecorded[at] = c
 	}
 	a.calls[at] = nil
+	if c.recorded.GetAside() {
+		a.asides[at] = true
+		return c
+	}
 	isRejected := c.recorded.GetFailed() && c.promptTokens == 0
 	if c.recorded != nil && c.recorded.Choice == 0 && !n.Recording.Inferred && !isRejected {
 		a.calls[at] = c

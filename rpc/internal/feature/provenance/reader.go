@@ -196,7 +196,7 @@ func (r *reader) adjacent(n *node, t pb.EdgeType, in bool) []*node {
 	return all
 }
 
-// nodes yields the nodes of a walk whose type is wanted.
+// nodes yields the nodes of a walk whose type is wanted, without replays and judges' calls, which hold no text.
 func (r *reader) nodes(w graph.Walk, wanted func(pb.NodeType) bool) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		if !r.spend(rowSteps, nil) {
@@ -209,7 +209,7 @@ func (r *reader) nodes(w graph.Walk, wanted func(pb.NodeType) bool) iter.Seq[*no
 			if !wanted(e.Type) {
 				continue
 			}
-			if n := r.byPosition(e.Position); n != nil && !yield(n) {
+			if n := r.byPosition(e.Position); n != nil && !n.call.GetAside() && !yield(n) {
 				return
 			}
 		}

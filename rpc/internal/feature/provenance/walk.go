@@ -152,6 +152,9 @@ func (w *walker) links(n *node) iter.Seq[link] {
 		}
 		for _, next := range all {
 			for l := range next(w.reader, n) {
+				if w.direction != Upstream && l.node != nil && stored.IsAside(l.node.call) {
+					continue
+				}
 				// After an error a node that could not be read looks deleted.
 				if w.err != nil || l.node != nil && l.node != n && (!l.inferred || !w.recordedOnly) && !yield(l) {
 					return

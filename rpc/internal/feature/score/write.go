@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -22,7 +23,8 @@ import (
 
 // A put is one score of a request.
 type put struct {
-	id string
+	id             string
+	keepsRetention bool
 	// subjects are the metadata of its origin before the plugins saw them.
 	subjects map[string]string
 	// node has passed the plugins.
@@ -71,6 +73,11 @@ func write(ctx context.Context, t *txn.Txn, scores []*pb.Score) (puts []*put, er
 	if err := t.RequireLevel(txn.TraceLevel, action); err != nil || t.Replayed != nil {
 		return puts, err
 	}
+	if slices.ContainsFunc(scores, (*pb.Score).GetKeepsRetention) {
+		if err := t.RequireLevel(txn.AsideLevel, "storing a score with keeps_retention"); err != nil {
+			return puts, err
+		}
+	}
 	var accepted []*put
 	for _, p := range puts {
 		if err := p.screen(t); err != nil {
@@ -84,7 +91,7 @@ func write(ctx context.Context, t *txn.Txn, scores []*pb.Score) (puts []*put, er
 }
 
 func newPut(call *txn.Call, req *pb.Score, index int) *put {
-	p := &put{id: req.Id}
+	p := &put{id: req.Id, keepsRetention: req.KeepsRetention}
 	p.node, p.refusal = newNode(req)
 	switch {
 	case p.id != "" || p.refusal != nil:
@@ -152,6 +159,7 @@ func (p *put) plan(planner *record.ScorePlanner, snap *txn.Snapshot, view *facts
 		}
 		r.Origin.SourceIds = []string{stored.RunNodeID(s.RunId)}
 	}
+	planner.KeepsRetention = p.keepsRetention
 	p.refusal = planner.Put(planned, p.subjects[stored.SessionKeyMetadata])
 	if p.refusal == nil {
 		p.shown, err = presentWithTarget(view, planned)

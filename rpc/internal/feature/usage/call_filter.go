@@ -39,6 +39,9 @@ type resolvedSession struct {
 // matchesCell applies the filters that a cell decides.
 func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	req := s.req
+	if c.isAside && req.ExcludeAsides {
+		return false, nil
+	}
 	if c.kind == sessionScore {
 		return !s.filtersCalls() && len(s.scores) == 0, nil
 	}

@@ -74,6 +74,9 @@ func (r *Reader) dimensionsOf(c cell) (map[string]string, error) {
 		"kind": kindNames[c.kind], "agent_id": agent.GetId(), "template_id": template.GetId(),
 		"size": strconv.FormatInt(c.size, 10), "states_cost": strconv.FormatBool(c.statesCost),
 	}
+	if c.isClientAside() { // extraction is known by its agent, also below the feature level of asides
+		dimensions["aside"] = "true"
+	}
 	if c.failure != "" {
 		c.failure = expiredError
 	}
@@ -102,7 +105,9 @@ func (r *Reader) cellWith(dimensions map[string]string) (c cell, err error) {
 			*at = rec.Position
 		}
 	}
-	return c, err
+	agent, otherErr := r.nameAt(c.agent)
+	c.isAside = dimensions["aside"] == "true" || agent.name == stored.ExtractionService
+	return c, cmp.Or(err, otherErr)
 }
 
 func totalsIn(d *pb.DailyTotal) *totals {

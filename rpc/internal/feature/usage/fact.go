@@ -368,7 +368,9 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 	default:
 		return nil
 	}
-	f.trace = traceKeyOf(d.traceID(at, n))
+	if !f.isAside {
+		f.trace = traceKeyOf(d.traceID(at, n))
+	}
 	f.arrived = arrivalOf(n)
 	if n.GetToolInvocation() != nil { // it may have been inferred until its call arrived
 		f.arrived = max(f.arrived, arrivalOf(d.lastInvoker.Node))
@@ -384,6 +386,7 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
 	c.setLabels(stored.Call(n).GetLabels())
+	c.isAside = stored.IsAside(stored.Call(n))
 	c.prompt = name{stored.Call(n).GetPromptName(), stored.Call(n).GetPromptVersion()}
 	if !stored.Unstated(n, "finish_reason") {
 		c.finishReason = n.GetResponse().GetMetadata().GetFinishReason()

@@ -36,7 +36,7 @@ type comparison struct {
 
 // compare validates a request, and calls fn within one snapshot.
 func (u *Service) compare(ctx context.Context, req *pb.PeriodRequest, fn func(*comparison) error) error {
-	filters := &pb.UsageRequest{}
+	filters := &pb.UsageRequest{ExcludeAsides: true}
 	selection.Copy(filters, req)
 	filters.Before = cmp.Or(filters.Before, timestamppb.Now())
 	filters.After = cmp.Or(filters.After, timestamppb.New(filters.Before.AsTime().Add(-time.Duration(defaultPeriod))))

@@ -420,7 +420,7 @@ func (s *step) spread(h *header, key []byte, before, after *totals) {
 	if n := appears(count); n != 0 {
 		s.countTerms(place, n, append(c.terms(), dayTerm(dayBucket))...)
 	}
-	if n := appears(failures); n != 0 && c.kind != otherFailure {
+	if n := appears(failures); n != 0 && c.kind != otherFailure && !c.isClientAside() {
 		s.countTerms(place, n, failureTerm)
 	}
 }

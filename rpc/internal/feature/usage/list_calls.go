@@ -85,6 +85,9 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		Output: firstRunes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
 		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived),
 	}
+	if e.isAside {
+		s.ListedTraceId = ""
+	}
 	if e.tags != "" {
 		s.Tags = e.tagList()
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
 // format is the version of the rows. Raising it rebuilds them.
@@ -85,6 +86,7 @@ type cell struct {
 	prompt name
 	// A score has the cell of its call, with its own name, label and kind.
 	score, label string
+	isAside      bool
 	outcome
 	billing
 }
@@ -124,6 +126,11 @@ func (c *cell) setLabels(labels *pb.Labels) {
 	c.environment, c.release, c.tags = labels.GetEnvironment(), labels.GetRelease(), string(tags)
 }
 
+// isClientAside reports whether a cell is that of an aside other than extraction's.
+func (c *cell) isClientAside() bool {
+	return c.isAside && c.environment == stored.ExperimentEnvironment
+}
+
 // tagList returns the tags, or the empty tag if there are none.
 func (c cell) tagList() (tags []string) {
 	for d := (decoder{rest: []byte(c.tags)}); len(d.rest) > 0; {
@@ -141,7 +148,10 @@ func (c cell) append(b []byte) []byte {
 	for _, text := range [...]string{c.prompt.name, c.prompt.version, c.score, c.label, c.finishReason, c.failure, c.cacheCause} {
 		b = appendText(b, text)
 	}
-	kind := int64(c.kind) << 1
+	kind := int64(c.kind) << 2
+	if c.isAside {
+		kind |= 2
+	}
 	if c.statesCost {
 		kind |= 1
 	}
@@ -284,10 +294,11 @@ func (d *decoder) cell() cell {
 	c.prompt, c.score, c.label = name{d.text(), d.text()}, d.text(), d.text()
 	c.outcome = outcome{d.text(), d.text(), d.text()}
 	kind := d.number()
-	if kind < 0 || kind>>1 > int64(otherFailure) {
+	if kind < 0 || kind>>2 > int64(otherFailure) {
 		kind, d.rest, d.err = 0, nil, errCorrupt
 	}
-	c.billing = billing{kind: callKind(kind >> 1), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text(), host: d.text()}
+	c.isAside = kind&2 != 0
+	c.billing = billing{kind: callKind(kind >> 2), statesCost: kind&1 != 0, size: d.number(), serviceTier: d.text(), host: d.text()}
 	return c
 }
 

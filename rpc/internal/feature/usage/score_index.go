@@ -2,7 +2,9 @@ package usage
 
 import (
 	"cmp"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -46,6 +48,9 @@ func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
 		f.time, f.call, f.cell = call.time, call.call, call.cell
 		f.billing = billing{kind: callScore}
 		f.trace = cmp.Or(call.trace, f.trace)
+		if d.isExperimentInProduction(session, call) {
+			f.trace = traceKey{}
+		}
 	}
 	f.start, f.score, f.label, f.counters[count] = f.time, score.Name, score.Label, 1
 	if score.Number != nil {
@@ -53,6 +58,16 @@ func (d *deriver) scoreFact(session graph.Position, n *pb.Node) *fact {
 		f.setScoreValue(*score.Number)
 	}
 	return f
+}
+
+// isExperimentInProduction reports whether a call is an experiment's, and production has answered its trace.
+func (d *deriver) isExperimentInProduction(session graph.Position, call *fact) bool {
+	if !stored.IsExperiment(call.environment) {
+		return false
+	}
+	n, _ := d.node(call.call)
+	answer := d.callOf(scoreTarget{session: session, traceID: stored.TraceOrTurnID(n)})
+	return answer != nil && !stored.IsExperiment(answer.environment)
 }
 
 // callOf returns the fact of a target's response, or nil. Of a response that is no call it has only the time and the cell.
@@ -147,7 +162,25 @@ func (s *step) markScores(session graph.Position, n *pb.Node) {
 	s.stale[scoreTarget{session: session, traceID: stored.TraceOrTurnID(n)}] = true
 }
 
+// markExperiments marks the scores of the experiments in stale traces, which count for a trace only until production answers it.
+func (s *step) markExperiments() {
+	for _, t := range slices.Collect(maps.Keys(s.stale)) {
+		if t.traceID == "" || !s.hasMembers(t.session, scoreType) {
+			continue
+		}
+		if !s.hasRows(kindTracePart, appendFlag(traceKeyOf(t.traceID).part(partFirstCall), true)) {
+			continue
+		}
+		for n, err := range (recorded.Trace{View: s.view.(stored.View), ID: t.traceID}).Responses() {
+			if s.ok(err) && stored.InExperiment(n.Node) {
+				s.stale[scoreTarget{session: t.session, responseID: n.Id}] = true
+			}
+		}
+	}
+}
+
 func (s *step) refreshScores() {
+	s.markExperiments()
 	var scores []graph.Position
 	for t := range s.stale {
 		if !s.hasMembers(t.session, scoreType) {

@@ -88,7 +88,7 @@ func (s *step) trackInputs(c derived.Change, v *store.NodeVersion) {
 }
 
 func (s *step) hasRows(kind byte, prefix []byte) (found bool) {
-	s.ok(s.tx.Scan(derived.Range{Kind: kind, Prefix: prefix}, func(_, _ []byte) (bool, error) {
+	s.ok(scanRows(s.tx, derived.Range{Kind: kind, Prefix: prefix}, func(_, _ []byte) (bool, error) {
 		found = true
 		return false, nil
 	}))

@@ -19,6 +19,8 @@ const (
 	maxNames         = 100
 	// maxSkippedPrompts bounds the search for a first prompt that an importer has not made up.
 	maxSkippedPrompts = 8
+	// maxSkippedAsides bounds the search for the last response that is no aside.
+	maxSkippedAsides = 2000
 )
 
 // sessionAt returns nil if there is no session at a position.
@@ -99,7 +101,7 @@ func (r *Reader) isActive(ctx context.Context, session graph.Position, s span) (
 		return true, nil
 	}
 	err = r.eachInSession(ctx, session, s, func(e *entry) (bool, error) {
-		active = e.class() != scoreClass
+		active = e.class() != scoreClass && !e.isClientAside()
 		return !active, nil
 	})
 	return active, err
@@ -113,7 +115,7 @@ func (r *Reader) summarize(ctx context.Context, at graph.Position, session *pb.S
 		WrittenBy: session.WrittenBy, StartedAt: session.CreatedAt, LastActivityAt: session.CreatedAt, Turns: turns,
 		State: map[graph.SessionState]string{graph.SessionActive: "active", graph.SessionClosed: "closed", graph.SessionArchived: "archived"}[state.State],
 	}
-	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addLastActivity(s, at), r.addUsage(ctx, s, at))
+	return s, cmp.Or(err, otherErr, r.addBeginning(s, at), r.addUsage(ctx, s, at), r.addLastActivity(s, at))
 }
 
 // startOf returns the time of a session's first turn, or of its creation if that is earlier. It skips the removed nodes, and
@@ -179,12 +181,22 @@ func firstRunes(text string, n int) string {
 	return string(runes)
 }
 
+// addLastActivity needs the environments of the summary.
 func (r *Reader) addLastActivity(s *pb.SessionSummary, at graph.Position) error {
 	var latest []int64
 	for _, typ := range []pb.NodeType{promptType, responseType, toolType} {
+		skipped := 0
 		for e, err := range r.View.Walk(graph.Walk{Session: at, Type: typ}) {
+			var response *pb.Node
+			if err == nil && typ == responseType && slices.Contains(s.Environments, stored.ExperimentEnvironment) {
+				response, _, err = nodeAt(r.View, e.Position)
+			}
 			if err != nil {
 				return err
+			}
+			if stored.Call(response).GetAside() && skipped < maxSkippedAsides {
+				skipped++
+				continue
 			}
 			latest = append(latest, e.Time)
 			break

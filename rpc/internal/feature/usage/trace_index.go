@@ -69,8 +69,15 @@ func (w *stepWriter) put(kind byte, prefix, value []byte) {
 	w.to.putOfNode(kind, appendOrdered(prefix, int64(w.Position)), value)
 }
 
+func (w *stepWriter) prefix(p part) []byte {
+	if p.separatesExperiments() {
+		return appendFlag(w.trace.part(p), stored.IsExperiment(w.environment))
+	}
+	return w.trace.part(p)
+}
+
 func (w *stepWriter) putEntry(p part, order int64, value []byte) {
-	w.put(kindTracePart, appendOrdered(w.trace.part(p), order), value)
+	w.put(kindTracePart, appendOrdered(w.prefix(p), order), value)
 }
 
 func (w *stepWriter) count(kind byte, prefix, rest []byte) {
@@ -96,7 +103,7 @@ func (w *stepWriter) putCommon(p part, labels *cell) []byte {
 }
 
 func (w *stepWriter) putFailure(end int64) {
-	w.put(kindTracePart, appendOrdered(appendFlag(w.trace.part(partFailure), !w.isSpan), end), noValue)
+	w.put(kindTracePart, appendOrdered(appendFlag(w.prefix(partFailure), !w.isSpan), end), noValue)
 }
 
 // countInTrace adds a fact to its trace, or removes it.
@@ -119,7 +126,7 @@ func (s *step) countInTrace(e *entry, sign int64) {
 	if e.tool == "" {
 		w.putEntry(partFirstCall, e.start, value)
 		// Imported calls may all have one time. The last is then the one that was stored last.
-		key := appendPlace(w.trace.part(partLastCall), graph.Place{Time: e.end(), Position: e.node})
+		key := appendPlace(w.prefix(partLastCall), graph.Place{Time: e.end(), Position: e.node})
 		w.put(kindTracePart, key, appendFlag(nil, e.isTimed()))
 	} else {
 		w.putEntry(partToolEnd, ^e.end(), noValue)
@@ -247,6 +254,10 @@ func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
 
 // add applies the first entry of a part.
 func (t *traceRow) add(p part, key, value *decoder) {
+	inExperiment := p.separatesExperiments() && key.flag()
+	if inExperiment && t.isProduction {
+		return
+	}
 	text := func() string {
 		key.ordered()
 		return key.text()
@@ -258,6 +269,7 @@ func (t *traceRow) add(p part, key, value *decoder) {
 	case partFirstCall:
 		t.traceStep = value.traceStep()
 		t.firstCall = t.Position
+		t.isProduction = !inExperiment
 		t.Time = t.earliest
 	case partLastCall:
 		t.latest = ^key.ordered()
@@ -274,6 +286,7 @@ func (t *traceRow) add(p part, key, value *decoder) {
 		root := value.traceStep()
 		root.session = cmp.Or(t.session, root.session)
 		t.traceStep = root
+		t.isProduction = t.isProduction && !stored.IsExperiment(root.environment)
 	case partName:
 		t.name = text()
 	case partUser:
@@ -288,7 +301,11 @@ func (t *traceRow) add(p part, key, value *decoder) {
 }
 
 func (t *traceRow) addLabels(key *decoder, tags map[string]bool) {
-	t.environment = cmp.Or(t.environment, key.text())
+	environment := key.text()
+	if t.isProduction && stored.IsExperiment(environment) {
+		return
+	}
+	t.environment = cmp.Or(t.environment, environment)
 	t.release = cmp.Or(t.release, key.text())
 	for _, tag := range (cell{tags: key.text()}).tagList() {
 		tags[tag] = true

@@ -5,6 +5,7 @@ package usage
 import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"slices"
 )
 
 // A traceKey is the digest of a trace id. It is zero for no trace.
@@ -29,21 +30,26 @@ type part byte
 // The parts, with the keys of their entries. Later parts override earlier ones in [traceRow.add].
 const (
 	partCallsAndTools part = iota // start, node → step
-	partFirstCall                 // start, node → step
-	partLastCall                  // ^end, ^node, node → whether it is timed
-	partToolEnd                   // ^end, node
+	partFirstCall                 // in an experiment, start, node → step
+	partLastCall                  // in an experiment, ^end, ^node, node → whether it is timed
+	partToolEnd                   // in an experiment, ^end, node
 	partSpans                     // start, node → step
 	partSpanEnd                   // ^end, node
 	partRoot                      // has a parent, start, ^end, span id, node → step
 	partName                      // ^start, text, node
 	partUser                      // ^start, text, node
 	partPublic                    // ^start, text, node
-	partFailure                   // is no span, end, node
+	partFailure                   // in an experiment, is no span, end, node
 	partSessions                  // session → count
 	partLabels                    // environment, release, tags → count
 	partSpanKinds                 // "llm" or "tool" → count
 	partArrival                   // ^arrival, node
 )
+
+// separatesExperiments reports whether the steps of experiments come last in a part. A trace of production ignores them.
+func (p part) separatesExperiments() bool {
+	return slices.Contains([]part{partFirstCall, partLastCall, partToolEnd, partFailure}, p)
+}
 
 // part returns the prefix of the entries of a part, with capacity for the rest of most keys.
 func (k traceKey) part(p part) []byte { return append(append(make([]byte, 0, 48), k[:]...), byte(p)) }
@@ -105,6 +111,8 @@ type traceRow struct {
 	isPublic, hasSeveralSessions bool
 	// isTimed is false if latest is only when the server stored a call.
 	isTimed bool
+	// isProduction is set, only while the row is derived, if a call and the root are outside experiments.
+	isProduction bool
 }
 
 // encode returns nil for a trace without steps.

@@ -74,7 +74,9 @@ func (b *builder) addScores(sessionID string, nodes []*pb.Node, entries []*entry
 		return
 	}
 	for _, n := range nodes {
-		if n.GetResponse() != nil {
+		last := lastOfTrace[stored.TraceOrTurnID(n)]
+		followsProduction := stored.InExperiment(n) && last != nil && !stored.InExperiment(b.node(last.ID))
+		if n.GetResponse() != nil && !followsProduction {
 			lastOfTrace[stored.TraceOrTurnID(n)] = answers[n.Id]
 		}
 	}

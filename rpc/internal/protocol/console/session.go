@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
@@ -68,6 +69,12 @@ func (c *console) sessionPage(v *visit) error {
 	total := all
 	if newest := counted.GetNodes(); len(newest) > 0 && newest[0].GetSession() != nil {
 		total-- // an imported session is newer than its messages, and its own node must not begin an empty page
+	} else if len(newest) > 0 && stored.Call(newest[0]).GetAside() { // nor must asides
+		counted, err = c.graph.Query(v.ctx, &pb.QueryRequest{SessionId: &summary.Id, Before: summary.LastActivityAt, Limit: 1})
+		if err != nil {
+			return err
+		}
+		total = int(counted.GetTotalCount())
 	}
 	if id := v.Param("at"); id != "" {
 		position, err := c.positionOf(v, summary.Id, id)

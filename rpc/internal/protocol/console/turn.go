@@ -116,7 +116,7 @@ func (b *builder) addHistory(t *turn) {
 		return
 	}
 	nodes, at := b.around(question, maxHistoryNodes, -1)
-	nodes = slices.DeleteFunc(nodes, func(n *pb.Node) bool { return n.Id == t.ResponseId })
+	nodes = slices.DeleteFunc(nodes, func(n *pb.Node) bool { return n.Id == t.ResponseId || stored.IsAside(stored.Call(n)) })
 	entries := b.conversation(append(nodes, question), t.StartTime.AsTime())
 	if last := len(entries) - 1; last >= 0 {
 		t.Asked = entries[last]
@@ -155,7 +155,7 @@ func (b *builder) addWork(t *turn) {
 func workOf(answer *pb.Node, questionID string, nodes []*pb.Node) []*pb.Node {
 	own := map[string]bool{}
 	for _, n := range nodes[:slices.IndexFunc(nodes, func(n *pb.Node) bool { return n.Id == answer.Id })+1] {
-		if r := n.GetResponse(); r != nil {
+		if r := n.GetResponse(); r != nil && (!stored.InExperiment(n) || stored.InExperiment(answer)) {
 			own[n.Id] = r.PromptId == questionID || stored.TraceOrTurnID(n) == stored.TraceOrTurnID(answer)
 			own[r.PromptId] = own[r.PromptId] || own[n.Id]
 		}

@@ -275,7 +275,7 @@ func (c *Client) getSession(ctx context.Context, in sessionInput) (out sessionPa
 	return out, nil
 }
 
-// queryTurns returns a page without sessions and the calls of extraction, and reads further nodes in their place.
+// queryTurns returns a page without sessions and asides, and reads further nodes in their place.
 func (c *Client) queryTurns(ctx context.Context, req *pb.QueryRequest) (*pb.QueryResponse, error) {
 	const maxQueries = 100
 	var turns []*pb.Node
@@ -287,7 +287,7 @@ func (c *Client) queryTurns(ctx context.Context, req *pb.QueryRequest) (*pb.Quer
 		req.PageToken = page.NextPageToken
 		req.Limit = 0
 		for _, n := range page.Nodes {
-			if n.GetSession() != nil || stored.Call(n).GetService() == stored.ExtractionService {
+			if n.GetSession() != nil || stored.IsAside(stored.Call(n)) {
 				req.Limit++
 			} else {
 				turns = append(turns, n)

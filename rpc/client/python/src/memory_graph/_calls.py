@@ -308,7 +308,10 @@ class Calls:
     def extract_memories(
         self, /, session_key: str | None = None, *, namespace: Namespace = (), **fields: Any
     ) -> Request:
-        """Store the facts in a session's new user messages. Call it again while the reply says `more`."""
+        """Store the facts in a session's new user messages. Call it again while the reply says `more`.
+
+        `include_experiments=True` also reads messages in the environment `experiment`.
+        """
         request = _post("/v1/memories/extract", session_key=session_key, namespace=_list(namespace), **fields)
         return dataclasses.replace(request, min_timeout=300.0)
 
@@ -327,5 +330,6 @@ class Calls:
         """Return the best memories and past turns for a query, as one block for a prompt.
 
         `fill` uses the rest of `max_chars` for the other memories, newest first.
+        `include_experiments=True` also returns turns in the environment `experiment`.
         """
         return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, user=user, **fields)

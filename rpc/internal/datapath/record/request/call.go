@@ -32,9 +32,11 @@ type Call struct {
 	Amendment bool
 	// Update, if not nil, lets the report replace what earlier ones said. The batch must have its span too.
 	Update *Update
-	// Aside marks a call that the server makes about the session with SessionID, and that needs a CallID. It is no part of the
-	// conversation: its input is stored as hidden messages, and its response has no prompt.
+	// Aside marks a call about recorded data, which needs a CallID. It is no part of the conversation, and its response has no
+	// prompt. The server's own has a SessionID, and its input is stored as hidden messages. A client's has no messages, and
+	// About is as in RecordAsideRequest.
 	Aside bool
+	About string
 	// IgnoreTrace keeps the call from joining a session only because that has a call of its trace.
 	IgnoreTrace bool
 	// Instrumentation, with Service, is the sender that the call is counted for. It is not stored.

@@ -133,11 +133,15 @@ func RecentResponses(d *txn.Draft, s *txn.Session) iter.Seq[*pb.Node] {
 		}
 		seen := 0
 		for e, err := range d.View.Walk(graph.Walk{Session: s.Position, Type: stored.ResponseType}) {
-			seen++
-			if !d.OK(err) || seen > maxRecentResponses {
+			if !d.OK(err) || seen == maxRecentResponses {
 				return
 			}
-			if n := d.NodeAt(e.Position); n != nil && !yield(n) {
+			n := d.NodeAt(e.Position)
+			if stored.Call(n).GetAside() {
+				continue
+			}
+			seen++
+			if n != nil && !yield(n) {
 				return
 			}
 		}

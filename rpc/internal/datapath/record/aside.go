@@ -1,0 +1,82 @@
+package record
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/screening"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/toolcalls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// sharedAsidesPrefix and a date are the key of the session for the asides that have no other.
+const sharedAsidesPrefix = "memory-graph-asides-"
+
+// locateAside is [planner.locate] for a call that the server makes about a session. A closed session gets no successor.
+func locateAside(d *txn.Draft, c *request.Prepared) (*txn.Session, *dedup.Report, error) {
+	session := d.Session(c.SessionID)
+	if session == nil || !session.Guarded {
+		return nil, nil, cmp.Or(d.Err, stored.NotFound("session", "Session", c.SessionID))
+	}
+	return session, &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}, nil
+}
+
+// planClientAside plans an aside without messages. It only adds nodes, so it need not move the updated_at that guards other plans.
+func planClientAside(d *txn.Draft, c *request.Prepared, result *Result) error {
+	report := &dedup.Report{Known: d.Newest(recorded.CallKey(c.CallID, 0))}
+	if report.Known != nil {
+		result.describe(report.Known, report)
+		return nil
+	}
+	session, err := sessionOfAside(d, c.About)
+	if err != nil {
+		return err
+	}
+	w := &callWriter{
+		draft:   d,
+		session: session,
+		report:  report,
+		notes:   &result.Notes,
+		plugins: screening.For(d, &result.Notes),
+		tools:   toolcalls.NewWriter(d, &result.Notes),
+	}
+	first := len(d.Steps)
+	response := d.Node(w.respond(c, nil))
+	if d.Err != nil {
+		return d.Err
+	}
+	response.Recording.Call.Aside = true
+	response.Recording.Call.Labels = c.Labels.Stored() // even if a plugin has refused its texts
+	for _, step := range d.Steps[first:] {
+		step.KeepsUpdatedAt = true
+	}
+	result.describe(response, report)
+	return nil
+}
+
+// sessionOfAside returns the session of the record with an id if that can be written to, and otherwise the day's shared one.
+func sessionOfAside(d *txn.Draft, about string) (*txn.Session, error) {
+	if about != "" {
+		n, err := recorded.FindNode(d.Snap.Graph, about)
+		if errors.Is(err, graph.NotFound) { // a trace without a call
+			n, err = stored.First(recorded.Trace{View: d.Snap.Graph, ID: about}.Spans(""))
+		}
+		if !d.OK(err) {
+			return nil, d.Err
+		}
+		if s := d.Session(cmp.Or(n.GetSessionId(), n.GetSession().GetId())); s != nil && s.Guarded {
+			return s, nil
+		}
+	}
+	shared := request.Prepare(d, &request.Call{SessionKey: sharedAsidesPrefix + routing.DateOf(d.Snap.Now)})
+	if s := routing.ByKey(d, shared.SessionKeys); s != nil && s.Guarded {
+		return s, nil
+	}
+	return routing.Create(d, shared, nil)
+}
