@@ -103,7 +103,7 @@ func callRows(s *session) []row {
 }
 
 func sessionRows(s *session) []row {
-	sum := Sum(s.Calls()...)
+	sum := Sum(s.PaidCalls()...)
 	fields := object{"usage.calls": sum.Calls, "usage.cost": sum.Cost}
 	if !s.lacks.Has(Text) {
 		checked := groupBy(s.Traces, func(t *Trace) bool { return t.Has(Check) })[true]
@@ -114,7 +114,7 @@ func sessionRows(s *session) []row {
 
 func traceRows(s *session) []row {
 	return each(s.Traces, func(t *Trace) row {
-		sum := Sum(t.Calls...)
+		sum := Sum(slices.Concat(t.Calls, t.Trials)...)
 		fields := object{
 			"user": s.User, "session_key": s.key(), "environment": s.Environment, "release": s.Release,
 			"failed": t.Failed(), "response_id": s.responseID(t.Answer()),

@@ -65,6 +65,8 @@ type Trace struct {
 	Calls []*Call
 	// These texts are empty without the features Memory, Score and Experiment.
 	Memory, Comment, ExperimentOutput string
+	// Asides count for the session. Trials are calls in the environment experiment, and also count for the trace.
+	Asides, Trials []*Call
 }
 
 // Retrieved is a retrieval of one document, or a failed one.
@@ -173,11 +175,22 @@ func (s *Session) addTrace(turn Turn, start time.Time) {
 	if t.Has(Check) {
 		t.addCheck(answer)
 	}
+	if t.Has(Replay) {
+		s.addReplays(t, answer)
+	}
 	if t.Has(Memory) {
 		t.Memory = s.text("memory")
 	}
 	if t.Has(Score) {
 		t.Comment = s.text("comment")
+	}
+}
+
+// addReplays adds an aside and, if RecordCall can repeat the input exactly, a trial without tokens.
+func (s *Session) addReplays(t *Trace, answer *Call) {
+	t.Asides = []*Call{{ID: answer.ID + "aside", Prompt: answer.Prompt, Completion: 5}}
+	if s.Way == "record-call" || s.Way == "record-batch" {
+		t.Trials = []*Call{{ID: answer.ID + "trial", Input: answer.Input, Output: Message{Text: fmt.Sprintf("trial%dword", t.ID)}}}
 	}
 }
 
@@ -254,6 +267,14 @@ func (s *Session) addTools(t *Trace) {
 func (s *Session) Calls() (calls []*Call) {
 	for _, t := range s.Traces {
 		calls = append(calls, t.Calls...)
+	}
+	return calls
+}
+
+// PaidCalls returns the calls of all turns, with their asides and trials.
+func (s *Session) PaidCalls() (calls []*Call) {
+	for _, t := range s.Traces {
+		calls = slices.Concat(calls, t.Calls, t.Asides, t.Trials)
 	}
 	return calls
 }

@@ -31,6 +31,7 @@ const (
 	Memory          Feature = "memory"
 	Score           Feature = "score"
 	Experiment      Feature = "experiment"
+	Replay          Feature = "replay" // the answer is replayed as an aside, and tried again as an experiment
 )
 
 // Features of a conversation.
@@ -52,7 +53,7 @@ const (
 
 var (
 	turnFeatures = []Feature{
-		Tool, FailedTool, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Pause, Address, Memory, Score, Experiment, Check,
+		Tool, FailedTool, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Pause, Address, Memory, Score, Experiment, Check, Replay,
 	}
 	conversationFeatures = []Feature{Labels, Reordered, Split, Repeated, Late}
 

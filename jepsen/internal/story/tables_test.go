@@ -27,14 +27,21 @@ func sumColumns(rows []object) object {
 
 // readTableSums checks that each table adds up to what was sent, and to usage without the totals of expired sessions.
 func readTableSums(w *world) {
-	usage := slices.DeleteFunc(w.get("/v1/usage?group_by=session").list("rows"), func(r object) bool { return r.text("group.session") == "" })
+	var usage []object
 	for _, name := range []string{"calls", "traces", "spans"} {
+		hasAsides := name == "calls"
+		usage = w.get(fmt.Sprint("/v1/usage?group_by=session&exclude_asides=", !hasAsides)).list("rows")
+		usage = slices.DeleteFunc(usage, func(r object) bool { return r.text("group.session") == "" })
 		rows := w.tableByArrival(name)
 		w.fields(nil, name+"-table-sum", "usage", sumColumns(rows), sumColumns(usage))
 		got := w.byOwner(rows, "session_id")
 		for _, s := range w.in() {
 			var sent Totals
-			if !s.Gone() {
+			switch {
+			case s.Gone():
+			case hasAsides:
+				sent = Sum(s.PaidCalls()...)
+			default:
 				sent = Sum(s.Calls()...)
 			}
 			want := object{"prompt_tokens": sent.Prompt, "cached_tokens": sent.Cached, "completion_tokens": sent.Completion, "cost": sent.Cost}

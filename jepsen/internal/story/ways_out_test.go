@@ -41,6 +41,7 @@ var waysOut = []func(*world){
 	readForgotten,
 	readSurvey,
 	readExperiments,
+	readReplays,
 	readSenders,
 	readExports,
 	readShared,
@@ -128,7 +129,7 @@ func readTraces(w *world) {
 		for _, c := range t.Calls {
 			w.count(s, "trace-step", callKey(c), min(1, len(steps[s.responseID(c)])), true)
 		}
-		want := each(t.Calls, func(c *Call) row { return row{key: callKey(c)} })
+		want := each(slices.Concat(t.Calls, t.Trials), func(c *Call) row { return row{key: callKey(c)} })
 		w.rows(s, "calls[trace_id]", w.pages("/v1/calls?trace_id="+s.traceID(t), "calls"), listedCallKey, want)
 	}
 }

@@ -207,6 +207,7 @@ func (w *world) annotate(s *session) {
 			}
 			w.post("/v1/scores", score)
 		}
+		w.replay(s, t)
 		if t.Has(Experiment) {
 			w.experiment(s, t)
 		}

@@ -94,8 +94,11 @@ func (s *answerSet) addNode(n stored.Node) error {
 		return err
 	}
 	response, err := stored.Decode(s.Scope.NodeByID(id))
-	if err != nil || s.callTime != nil && (response.Node == nil || !s.callTime.Contains(graph.Time(response.Node))) {
+	if err != nil || stored.IsAside(stored.Call(response.Node)) {
 		return err
+	}
+	if s.callTime != nil && (response.Node == nil || !s.callTime.Contains(graph.Time(response.Node))) {
+		return nil
 	}
 	s.add(usage.IndexedScore{
 		Position: n.Record.Position, Call: usage.ScoredCall{Session: n.Record.Session, Position: response.Record.Position},

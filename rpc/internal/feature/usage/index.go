@@ -433,6 +433,9 @@ func (c *cell) terms() []term {
 	if c.score != "" {
 		return []term{scoreTerm(c.score)}
 	}
+	if c.isClientAside() { // the labels that it lacks say nothing about its session
+		return []term{modelTerm(c.model), agentTerm(c.agent), environmentTerm(c.environment)}
+	}
 	template := templateTerm(c.template)
 	if c.prompt.name != "" {
 		template = promptTerm(c.prompt.name)

@@ -203,7 +203,8 @@ func (r *Reader) EachScore(ctx context.Context, s ScoreRange, visit func(Indexed
 		Kind: kindScoreTime, From: scoreTimeKey(s.Name, s.Clock, s.Time.From), To: scoreTimeKey(s.Name, s.Clock, s.Time.To), Reverse: true,
 	}
 	return r.scanEntries(ctx, rows, func(e *entry) (bool, error) {
-		if e.call != 0 && !s.Labels.IsZero() && !s.Labels.Match(e.environment, e.release, e.tagList()) {
+		hasOtherLabels := e.call != 0 && !s.Labels.IsZero() && !s.Labels.Match(e.environment, e.release, e.tagList())
+		if hasOtherLabels || e.isAside {
 			return true, nil
 		}
 		prompt := provenance.Prompt{Name: e.prompt.name, Version: e.prompt.version, Template: e.template}
