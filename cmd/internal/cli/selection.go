@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -57,6 +58,24 @@ func (p *Program) AddSelectionFlags(f *pflag.FlagSet, request proto.Message) *Se
 		f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
 	}
 	return s
+}
+
+// AddTraceFilterFlags adds the selection flags, and those about a trace. modelFlag names the filter by model.
+func (p *Program) AddTraceFilterFlags(f *pflag.FlagSet, req *pb.ListTracesRequest, modelFlag string) *Selection {
+	selection := p.AddSelectionFlags(f, req)
+	f.StringVar(&req.Name, "name", "", "only traces with this name")
+	f.BoolFunc("failed", "only traces with a failed step; --failed=false leaves them out", func(text string) error {
+		failed, err := strconv.ParseBool(text)
+		req.Failed = &failed
+		return err
+	})
+	f.StringArrayVar(&req.Score, "score", nil, "only traces with such a score: "+ScoreConditionHelp)
+	f.Var(OptionalText{Value: &req.Model}, modelFlag, "only traces with a call of this model")
+	f.Var(OptionalText{Value: &req.Tool}, "tool", "only traces that invoked this tool")
+	f.Var(OptionalText{Value: &req.Template}, "template", "only traces with a call from this prompt or template")
+	f.Var(OptionalText{Value: &req.TemplateVersion}, "template-version", "only traces with a call from this version of it")
+	f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
+	return selection
 }
 
 // Help texts of selection flags, also for the commands whose requests have other fields.

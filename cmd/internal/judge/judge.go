@@ -92,6 +92,9 @@ func newJudge(prompt *pb.Prompt, definition *pb.ScoreDefinition) (*Judge, error)
 		return nil, fmt.Errorf("judge %q: the score is defined as text; a judge gives a number, a boolean or a label", j.Name)
 	}
 	lowest, highest := bounds(j.Definition)
+	if lowest >= highest {
+		return nil, fmt.Errorf("judge %q: the score's definition needs a maximum above its minimum", j.Name)
+	}
 	sameRange := lowest == 0 && highest == 1 && !hasLabels(j.Definition)
 	sameScale := sameRange && cmp.Or(j.Definition.Direction, "higher") == assumed.Direction
 	if j.isBuiltIn() && !sameScale {

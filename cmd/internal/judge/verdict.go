@@ -5,14 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/rating"
 )
 
 const maxReasonCharacters = 4000
@@ -59,9 +60,20 @@ func (j *Judge) scale() (words, schema string) {
 
 func (j *Judge) isBinary() bool { return j.isBuiltIn() || j.Definition.DataType == "boolean" }
 
-// Parse reads a reply: one JSON object, which may follow a <think> block and be in a code fence. It does not search prose for
+// Verdict reads the result of a call. The error is its failure, or ErrInvalid.
+func (j *Judge) Verdict(result spend.Result) (Verdict, error) {
+	switch {
+	case result.Failure != nil:
+		return Verdict{}, result.Failure
+	case result.CutOff():
+		return Verdict{}, fmt.Errorf("%w: it was cut off (%s); the prompt's config can raise max_tokens", ErrInvalid, result.FinishReason)
+	}
+	return j.parse(result.Text + result.Refusal)
+}
+
+// parse reads a reply: one JSON object, which may follow a <think> block and be in a code fence. It does not search prose for
 // an object, because that could be a quotation from the judged text.
-func (j *Judge) Parse(reply string) (Verdict, error) {
+func (j *Judge) parse(reply string) (Verdict, error) {
 	text := strings.TrimSpace(reply)
 	if strings.HasPrefix(text, "<think>") {
 		_, text, _ = strings.Cut(text, "</think>")
@@ -80,7 +92,8 @@ func (j *Judge) Parse(reply string) (Verdict, error) {
 		return Verdict{}, fmt.Errorf("%w: the score is %.80s, want %s", ErrInvalid, render.CompactJSON(fields.Score), words)
 	}
 	reason := fmt.Sprintf("%.*s", maxReasonCharacters, *fields.Reason)
-	return Verdict{Value: value, Reason: reason, Bad: isBad(j.Definition, value)}, nil
+	bad, _ := rating.IsBad(j.Definition, &pb.Score{Value: value})
+	return Verdict{Value: value, Reason: reason, Bad: bad}, nil
 }
 
 // value returns a score in the definition's data type, or nil if it is not valid.
@@ -91,11 +104,14 @@ func (j *Judge) value(score any) *structpb.Value {
 		}
 		return nil
 	}
-	n := number(score)
+	n, isNumber := score.(float64)
 	lowest, highest := bounds(j.Definition)
-	valid := score == any(n) && n >= lowest && n <= highest
+	valid := isNumber && n >= lowest && n <= highest
 	if j.isBinary() {
-		valid = n == 0 || n == 1
+		valid = slices.Contains([]any{0.0, 1.0, false, true}, score)
+	}
+	if score == any(true) {
+		n = 1
 	}
 	switch {
 	case !valid:
@@ -104,30 +120,4 @@ func (j *Judge) value(score any) *structpb.Value {
 		return structpb.NewBoolValue(n == 1)
 	}
 	return structpb.NewNumberValue(n)
-}
-
-// number returns a JSON number, 0 or 1 for a boolean, and otherwise NaN.
-func number(value any) float64 {
-	switch value {
-	case false:
-		return 0
-	case true:
-		return 1
-	}
-	if n, ok := value.(float64); ok {
-		return n
-	}
-	return math.NaN()
-}
-
-func isBad(d *pb.ScoreDefinition, value *structpb.Value) bool {
-	if label := value.GetStringValue(); label != "" {
-		return !slices.ContainsFunc(d.Labels, func(l *pb.ScoreLabel) bool { return l.Good && l.Label == label })
-	}
-	lowest, highest := bounds(d)
-	threshold := *cmp.Or(d.Threshold, new((lowest+highest)/2))
-	if d.Direction == "lower" {
-		return number(value.AsInterface()) > threshold
-	}
-	return number(value.AsInterface()) < threshold
 }

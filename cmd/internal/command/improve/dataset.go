@@ -27,7 +27,7 @@ func newDatasetCommand(p *cli.Program) *cobra.Command {
   memory-graph dataset compare support v1 v2 --check`,
 		newDatasetCreateCommand(p), newDatasetListCommand(p), newDatasetAddCommand(p), newDatasetItemsCommand(p),
 		newDatasetImportCommand(p), newDatasetExportCommand(p), newDatasetRunsCommand(p), newDatasetCompareCommand(p),
-		newDatasetCollectCommand(p), newDatasetDeleteCommand(p))
+		newDatasetCollectCommand(p), newDatasetRunCommand(p), newDatasetDeleteCommand(p))
 }
 
 func datasets(c *cli.Call) graphgrpc.DatasetServiceClient {

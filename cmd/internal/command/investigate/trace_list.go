@@ -2,7 +2,6 @@ package investigate
 
 import (
 	"context"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -26,19 +25,7 @@ turn. memory-graph trace ID shows the steps of one.`,
   memory-graph traces --session ticket-4711 --oldest-first -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			selection = p.AddSelectionFlags(f, req)
-			f.StringVar(&req.Name, "name", "", "only traces with this name")
-			f.BoolFunc("failed", "only traces with a failed step; --failed=false leaves them out", func(text string) error {
-				failed, err := strconv.ParseBool(text)
-				req.Failed = &failed
-				return err
-			})
-			f.StringArrayVar(&req.Score, "score", nil, "only traces with such a score: "+cli.ScoreConditionHelp)
-			f.Var(cli.OptionalText{Value: &req.Model}, "model", "only traces with a call of this model")
-			f.Var(cli.OptionalText{Value: &req.Tool}, "tool", "only traces that invoked this tool")
-			f.Var(cli.OptionalText{Value: &req.Template}, "template", "only traces with a call from this prompt or template")
-			f.Var(cli.OptionalText{Value: &req.TemplateVersion}, "template-version", "only traces with a call from this version of it")
-			f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
+			selection = p.AddTraceFilterFlags(f, req, "model")
 			f.BoolVar(&req.OldestFirst, "oldest-first", false, "reverse the order")
 			addSortFlag(f, &req.OrderBy, "time (the default), duration or cost")
 			addPageFlags(f, &req.Limit, &req.PageToken)

@@ -1,0 +1,71 @@
+package improve
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const followSettle = 10 * time.Second
+
+func newScoreRunCommand(p *cli.Program) *cobra.Command {
+	req := &pb.ListTracesRequest{}
+	o := evaluate.TrafficOptions{Selection: req}
+	var flags spend.Flags
+	var selection *cli.Selection
+	var given func(flag string) bool
+	return p.Client(cli.Verb{
+		Use: "run JUDGE", Short: "Let a model score the traces that lack a judge's score", Kind: cli.Upload, Args: cobra.ExactArgs(1),
+		Long: `Score the answers of the selected traces, newest first, and report the agreement with human reviews. JUDGE is
+faithfulness, relevance, correctness, or the name of your own prompt. The accuracy of the built-in judges is unmeasured.
+An invalid reply stores nothing. Repeat the command to continue; it does not pay for stored scores again.`,
+		Example: `  memory-graph score run faithfulness --model gpt-4o-mini --after 7d --dry-run
+  memory-graph score run relevance --model gpt-4o-mini --after 1h --sample 0.1 --follow --max-cost 5`,
+		Flags: func(cmd *cobra.Command) {
+			f := cmd.Flags()
+			given = f.Changed
+			flags.Add(cmd, "model of the judge (default: the one in its prompt's config)")
+			selection = p.AddTraceFilterFlags(f, req, "trace-model")
+			f.StringArrayVar(&req.TraceIds, "trace", nil, "only the trace with this id, or of the call with this call_id; may be repeated")
+			f.Float64Var(&o.Sample, "sample", 1, "share of the traces to score, such as 0.1; every run picks the same ones")
+			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
+			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default 10s with --follow)")
+			f.DurationVar(&o.MaxWait, "max-wait", 10*time.Minute, "the same for a trace that lacks its root span, or ends in a tool call")
+			f.StringVar(&o.ReviewScore, "review-score", "", "name of the human reviews to compare with (default: the judge's)")
+			f.StringArrayVar(&o.ReviewSources, "review-source", []string{"annotation", "human", "review", "user"},
+				"source that marks a score as a human review; may be repeated")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if !(o.Sample > 0 && o.Sample <= 1) {
+				return cli.Usagef("--sample is a share above 0 and at most 1, such as 0.1; --max-calls limits the number")
+			}
+			if o.Settle < 0 || o.MaxWait < 0 {
+				return cli.Usagef("--settle and --max-wait must not be negative")
+			}
+			if o.Follow && !given("settle") {
+				o.Settle = followSettle
+			}
+			if err := selection.Fill(ctx, c); err != nil {
+				return err
+			}
+			for i := range req.TraceIds {
+				if err := c.ResolveTrace(ctx, &req.TraceIds[i]); err != nil {
+					return err
+				}
+			}
+			if req.Environment == nil && len(req.TraceIds) == 0 {
+				req.ExcludeEnvironment = "experiment"
+			}
+			o.Judge = args[0]
+			o.ReviewScore = cmp.Or(o.ReviewScore, o.Judge)
+			return evaluate.ScoreTraces(ctx, c, &flags, o)
+		},
+	})
+}

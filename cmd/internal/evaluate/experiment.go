@@ -1,0 +1,187 @@
+package evaluate
+
+// This file opens, continues and reports a run of `dataset run`.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/compose"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+)
+
+// DatasetOptions are the arguments of `dataset run`.
+type DatasetOptions struct {
+	// Run is by default named after the prompt version and the model.
+	Dataset, Run string
+	// Prompt is nil to send the inputs as they are.
+	Prompt      *pb.PromptRequest
+	Variables   map[string]string
+	Repetitions int32
+	Judges      []string
+	JudgeModel  string
+}
+
+type resultKey struct {
+	item       string
+	repetition int32
+}
+
+// An experiment runs a prompt over a dataset.
+type experiment struct {
+	runner
+	DatasetOptions
+	datasets graphgrpc.DatasetServiceClient
+	prompt   *pb.Prompt
+	model    string
+	judges   []modelJudge
+	// stored has the results with an output that the run had at the start.
+	stored map[resultKey]*pb.DatasetRunItem
+	report datasetReport
+}
+
+// RunDataset adds the missing answers and scores to a run, and prints a report.
+func RunDataset(ctx context.Context, c *cli.Call, flags *spend.Flags, o DatasetOptions) error {
+	caller, err := flags.Open(c)
+	if err != nil {
+		return err
+	}
+	defer caller.Close()
+	e := &experiment{
+		runner: runner{server: c, caller: caller, flags: flags}, DatasetOptions: o,
+		datasets: graphgrpc.NewDatasetServiceClient(c.Conn), stored: map[resultKey]*pb.DatasetRunItem{},
+	}
+	if err := e.load(ctx); err != nil {
+		return err
+	}
+	if err := e.open(ctx); err != nil {
+		return err
+	}
+	stopped := e.runItems(ctx)
+	e.report.Spending = caller.Totals()
+	return cmp.Or(exitError(stopped, e.report.Failed), c.Out.ShowValue(e.report, e.report.text))
+}
+
+// load reads the dataset, the prompt and the judges.
+func (e *experiment) load(ctx context.Context) error {
+	dataset, err := e.datasets.GetDataset(ctx, &pb.DatasetRequest{Dataset: e.Dataset})
+	if err != nil {
+		return err
+	}
+	if dataset.ItemCount == 0 {
+		return fmt.Errorf("dataset %q has no items", dataset.Name)
+	}
+	prefix := ""
+	if e.Prompt != nil {
+		if e.prompt, err = graphgrpc.NewPromptServiceClient(e.server.Conn).GetPrompt(ctx, e.Prompt); err != nil {
+			return err
+		}
+		prefix = fmt.Sprintf("%s-v%d-", e.prompt.Name, e.prompt.Version)
+	}
+	for name := range e.Variables {
+		if !compose.Uses(e.prompt, name) {
+			return cli.Usagef("--var: the prompt has no variable %q", name)
+		}
+	}
+	e.model = cmp.Or(e.flags.Model, compose.Model(e.prompt))
+	if e.model == "" {
+		return cli.Usagef("name a model with --model, or in the prompt's config")
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(e.Judges))) {
+		j, err := e.loadJudge(ctx, name, e.JudgeModel, e.model)
+		if err != nil {
+			return err
+		}
+		e.judges = append(e.judges, j)
+	}
+	e.Run = cmp.Or(e.Run, prefix+e.model)
+	e.report = datasetReport{Dataset: dataset.Name, Run: e.Run, Results: int(dataset.ItemCount) * int(e.Repetitions)}
+	return nil
+}
+
+// open reads the stored results, and creates the run. The run's metadata has digests of its settings, so that a continued run
+// does not mix the results of two experiments.
+func (e *experiment) open(ctx context.Context) error {
+	metadata := map[string]any{}
+	inUse := map[string]bool{}
+	req := &pb.GetDatasetRunRequest{Dataset: e.Dataset, Run: e.Run, Brief: true, Limit: pageSize}
+	for page, err := range client.Pages(ctx, e.datasets.GetRun, req) {
+		if status.Code(err) == codes.NotFound {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		e.Run = page.Run.Name // it may have been an id
+		metadata = page.Run.Metadata.GetStructValue().AsMap()
+		for _, result := range page.Items {
+			if result.Output != nil || result.Error == "" {
+				e.stored[resultKey{item: result.ItemId, repetition: result.Repetition}] = result
+				inUse["task"] = true
+			}
+			for name := range result.Scores {
+				inUse["judge "+name] = true
+			}
+		}
+	}
+	settings := map[string]string{"task": digest(e.model, e.prompt.GetVersion(), e.prompt.GetText(), e.prompt.GetConfigJson(), e.Variables)}
+	for _, j := range e.judges {
+		settings["judge "+j.Name] = digest(j.model, j.Prompt.Text)
+	}
+	for part, value := range settings {
+		if inUse[part] && metadata[part] != value {
+			return fmt.Errorf("run %q has results with another prompt, model or --var for its %s; choose another name, or delete the run", e.Run, part)
+		}
+		metadata[part] = value
+	}
+	if err := e.prepare(ctx, e.judges...); err != nil || e.flags.DryRun {
+		return err
+	}
+	metadata["model"] = e.model
+	value, err := structpb.NewValue(metadata)
+	if err != nil {
+		return err
+	}
+	run := &pb.DatasetRun{Dataset: e.Dataset, Name: e.Run, Metadata: value}
+	reply, err := e.datasets.PutRun(ctx, &pb.PutDatasetRunRequest{Run: run})
+	e.report.RunID = reply.GetRun().GetId()
+	return err
+}
+
+func (e *experiment) runItems(ctx context.Context) error {
+	// Small pages keep an item that is erased during a long run from being sent much later.
+	const itemsPerPage = 50
+	req := &pb.ListDatasetItemsRequest{Dataset: e.Dataset, AsJson: true, ChatRequest: true, Limit: itemsPerPage}
+	for page, err := range client.Pages(ctx, e.datasets.ListItems, req, grpc.MaxCallRecvMsgSize(maxReplyBytes)) {
+		if err != nil {
+			return err
+		}
+		for _, item := range page.Items {
+			err := e.runItem(ctx, e.newTask(item))
+			if concernsOneRecord(err) {
+				e.fail(item, err)
+				_, err = e.datasets.GetRun(ctx, &pb.GetDatasetRunRequest{Run: e.report.RunID, Brief: true, Limit: 1}) // it may be deleted
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	if e.flags.DryRun {
+		return nil
+	}
+	reply, err := e.datasets.GetRun(ctx, &pb.GetDatasetRunRequest{Run: e.report.RunID, Limit: 1})
+	e.report.Scores = reply.GetRun().GetSummary().GetScores()
+	return err
+}

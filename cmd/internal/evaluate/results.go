@@ -1,0 +1,173 @@
+package evaluate
+
+// This file answers and judges the repetitions of one item.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+func (e *experiment) runItem(ctx context.Context, t *task) (err error) {
+	for _, w := range t.item.ChatRequest.GetWarnings() {
+		e.warn("item "+t.item.Id, errors.New(w.Message))
+	}
+	for repetition := int32(1); repetition <= e.Repetitions; repetition++ {
+		result := e.stored[resultKey{item: t.item.Id, repetition: repetition}]
+		if result != nil && !t.item.UpdatedAt.AsTime().After(result.ItemAsOf.AsTime()) {
+			e.report.Reused++
+		} else if result, err = e.answer(ctx, t, repetition); err != nil {
+			return err
+		}
+		if result.Error != "" {
+			e.fail(t.item, errors.New(result.Error))
+			continue
+		}
+		for _, j := range e.judges {
+			if err := e.score(ctx, t, j, result); err != nil {
+				return err
+			}
+		}
+		if !e.flags.DryRun {
+			e.caller.Progress("result %d of %d", e.report.New+e.report.Reused, e.report.Results)
+		}
+	}
+	return nil
+}
+
+// answer calls the model and stores the result. A failure is stored too, so that a gate sees it.
+func (e *experiment) answer(ctx context.Context, t *task, repetition int32) (*pb.DatasetRunItem, error) {
+	result := &pb.DatasetRunItem{ItemId: t.item.Id, Repetition: repetition, ItemAsOf: t.item.UpdatedAt}
+	var err error
+	switch {
+	case t.err != nil:
+		result.Error = t.err.Error()
+	case e.flags.DryRun:
+		result.Output = structpb.NewStringValue(t.judged.Expected) // for the judges' estimate
+		err = e.caller.Plan(ctx, t.call, 1)
+	default:
+		err = e.complete(ctx, t, result)
+	}
+	if err != nil {
+		return nil, err
+	}
+	e.report.New++
+	return result, e.store(ctx, result)
+}
+
+func (e *experiment) complete(ctx context.Context, t *task, result *pb.DatasetRunItem) error {
+	reply, err := e.caller.Complete(ctx, t.call)
+	if err != nil {
+		return err
+	}
+	if reply.Recorded != nil {
+		result.CallIds = []string{reply.Recorded.ResponseId}
+	}
+	if reply.Failure != nil {
+		result.Error = fmt.Sprintf("%.1000s", strings.ToValidUTF8(reply.Failure.Error(), "?"))
+		return nil
+	}
+	result.Output = structpb.NewStringValue(judge.AnswerText(reply))
+	if reply.CutOff() {
+		result.Error = fmt.Sprintf("the answer was cut off (%s)", reply.FinishReason)
+	}
+	return nil
+}
+
+// score adds a judge's score to a result that lacks it.
+func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *pb.DatasetRunItem) error {
+	if result.Scores[j.Name] != nil {
+		return nil
+	}
+	call, err := t.judgeCall(j, result.Output.GetStringValue())
+	if err != nil {
+		e.report.Unjudged++
+		e.warn("item "+t.item.Id, err)
+		return nil
+	}
+	if e.flags.DryRun {
+		return e.caller.Plan(ctx, call, 1)
+	}
+	reply, err := e.caller.Complete(ctx, call)
+	if err != nil {
+		return err
+	}
+	verdict, err := j.Verdict(reply)
+	if err != nil {
+		e.fail(t.item, fmt.Errorf("judge %s: %w", j.Name, err))
+		return nil
+	}
+	if verdict.Bad {
+		e.report.Bad = append(e.report.Bad, badResult{ItemID: result.ItemId, Repetition: result.Repetition, Judge: j.Name, Reason: verdict.Reason})
+	}
+	scores := map[string]*structpb.Value{j.Name: verdict.Value}
+	return e.store(ctx, &pb.DatasetRunItem{ItemId: result.ItemId, Repetition: result.Repetition, Scores: scores})
+}
+
+func (e *experiment) store(ctx context.Context, result *pb.DatasetRunItem) error {
+	if e.flags.DryRun {
+		return nil
+	}
+	ctx, cancel := storeContext(ctx)
+	defer cancel()
+	_, err := e.datasets.PutRun(ctx, &pb.PutDatasetRunRequest{Run: &pb.DatasetRun{Id: e.report.RunID}, Items: []*pb.DatasetRunItem{result}})
+	return err
+}
+
+func (e *experiment) fail(item *pb.DatasetItem, err error) {
+	e.report.Failed++
+	e.warn("item "+item.Id, err)
+}
+
+type datasetReport struct {
+	Dataset  string `json:"dataset"`
+	Run      string `json:"run"`
+	RunID    string `json:"run_id,omitempty"`
+	Results  int    `json:"results"`
+	New      int    `json:"new"`
+	Reused   int    `json:"already_stored"`
+	Failed   int    `json:"failed"`
+	Unjudged int    `json:"not_judged"`
+	// Scores cover the whole run, and Bad the new verdicts.
+	Scores   map[string]*pb.ScoreSummary `json:"scores,omitempty"`
+	Bad      []badResult                 `json:"bad,omitempty"`
+	Spending spend.Totals                `json:"spending"`
+}
+
+type badResult struct {
+	ItemID     string `json:"item_id"`
+	Repetition int32  `json:"repetition"`
+	Judge      string `json:"judge"`
+	Reason     string `json:"reason"`
+}
+
+func (r datasetReport) text() string {
+	fields := []string{
+		"run", r.Run, "results", fmt.Sprintf("%d new and %d already stored, of %d", r.New, r.Reused, r.Results),
+		"failed", cli.CountIfAny(int64(r.Failed)), "not judged", cli.CountIfAny(int64(r.Unjudged)),
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Scores)) {
+		s := r.Scores[name]
+		value := fmt.Sprintf("mean %.2f", s.GetMean())
+		if s.Mean == nil {
+			value = render.CompactJSON(s.Labels)
+		}
+		fields = append(fields, "score", fmt.Sprintf("%s: %s over %d results", name, value, s.Count))
+	}
+	for _, bad := range r.Bad[:min(len(r.Bad), maxExamples)] {
+		fields = append(fields, "bad", fmt.Sprintf("%s, %s: %s", bad.ItemID, bad.Judge, cmp.Or(bad.Reason, "no reason")))
+	}
+	return render.Fields(fields...) + r.Spending.String()
+}

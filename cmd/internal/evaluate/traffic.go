@@ -1,0 +1,226 @@
+package evaluate
+
+// This file selects the traces of `score run`, and follows new ones.
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/judge"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+)
+
+const (
+	pollInterval = time.Second
+	// pauseFactor times the duration of a listing is the least pause before the next.
+	pauseFactor = 10
+	// arrivalOverlap allows for steps that commit out of the order of their arrival times.
+	arrivalOverlap = time.Minute
+	// maxAttempts bounds the failed calls for one answer. An invalid reply is not retried, because it would be the same.
+	maxAttempts = 3
+)
+
+// TrafficOptions are the arguments of `score run`.
+type TrafficOptions struct {
+	Judge     string
+	Selection *pb.ListTracesRequest
+	// Sample is the share of the traces to judge.
+	Sample float64
+	Follow bool
+	// A trace is judged Settle after its last step, or MaxWait after it if it looks unfinished.
+	Settle, MaxWait time.Duration
+	// Human reviews are the scores with the name ReviewScore and one of ReviewSources.
+	ReviewScore   string
+	ReviewSources []string
+}
+
+// A candidate is a selected trace.
+type candidate struct {
+	id, responseID string
+	arrived        time.Time
+	outcome        outcome
+	failures       int
+	// done is true if the trace needs no attention until it gets another step.
+	done bool
+}
+
+// A follower visits the selected traces, once or until it is stopped.
+type follower struct {
+	*scorer
+	// candidates has the traces of the last listing, and since is the earliest arrival for the next.
+	candidates []*candidate
+	since      time.Time
+}
+
+// ScoreTraces judges the selected traces that lack the judge's score, and prints a report.
+func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o TrafficOptions) error {
+	caller, err := flags.Open(c)
+	if err != nil {
+		return err
+	}
+	defer caller.Close()
+	s := &scorer{
+		runner: runner{server: c, caller: caller, flags: flags}, TrafficOptions: o,
+		traces: graphgrpc.NewTraceServiceClient(c.Conn), scores: graphgrpc.NewScoreServiceClient(c.Conn),
+		report: trafficReport{Judge: o.Judge, Traces: map[outcome]int{scored: 0}},
+	}
+	if s.judge, err = s.loadJudge(ctx, o.Judge, flags.Model, ""); err != nil {
+		return err
+	}
+	s.reviewDefinition = s.judge.Definition
+	if o.ReviewScore != o.Judge {
+		if s.reviewDefinition, err = judge.Definition(ctx, c.Conn, o.ReviewScore); err != nil {
+			return err
+		}
+	}
+	if err := s.prepare(ctx, s.judge); err != nil {
+		return err
+	}
+	stopped := (&follower{scorer: s}).run(ctx)
+	s.report.Spending = caller.Totals()
+	err = c.Out.ShowValue(s.report, s.report.text)
+	if o.Follow && hasEnded(ctx) {
+		return err
+	}
+	return cmp.Or(exitError(stopped, s.report.Traces[failed]), err)
+}
+
+// hasEnded also reads the deadline, which a server may report before the context does.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
+}
+
+func (f *follower) run(ctx context.Context) error {
+	for {
+		began := time.Now()
+		err := f.list(ctx)
+		listing := time.Since(began)
+		if err == nil {
+			err = f.visit(ctx)
+		}
+		switch {
+		case !f.Follow || f.flags.DryRun:
+			return err
+		case status.Code(err) == codes.Unavailable:
+			f.warn("waiting for the server", err)
+		case err != nil:
+			return err
+		case len(f.Selection.Score) == 0: // a later score brings an old trace into such a selection
+			f.advance(listing + arrivalOverlap)
+		}
+		select {
+		case <-time.After(min(max(pollInterval, pauseFactor*listing), time.Minute)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// inSample depends only on the trace, so a larger sample contains a smaller one, and all judges see the same traces.
+func inSample(traceID string, share float64) bool {
+	sum := sha256.Sum256([]byte(traceID))
+	return float64(binary.BigEndian.Uint32(sum[:]))/(1<<32) < share
+}
+
+// list replaces the candidates, and keeps what is known of those that are listed again.
+func (f *follower) list(ctx context.Context) error {
+	known := map[string]*candidate{}
+	for _, c := range f.candidates {
+		known[c.id] = c
+	}
+	req := proto.CloneOf(f.Selection)
+	req.Limit = pageSize
+	req.WithoutContent = true
+	if !f.since.IsZero() {
+		req.ArrivedAfter = timestamppb.New(f.since)
+	}
+	listed := []*candidate{}
+	for page, err := range client.Pages(ctx, f.traces.ListTraces, req) {
+		if err != nil {
+			return err
+		}
+		if f.candidates == nil {
+			f.server.PrintWarnings(page.Warnings)
+		}
+		for _, t := range page.Traces {
+			if inSample(t.TraceId, f.Sample) {
+				c := cmp.Or(known[t.TraceId], &candidate{id: t.TraceId})
+				c.update(t)
+				listed = append(listed, c)
+			}
+		}
+	}
+	f.candidates = listed
+	return nil
+}
+
+func (c *candidate) update(t *pb.TraceSummary) {
+	if t.ResponseId != c.responseID {
+		c.responseID = t.ResponseId
+		c.failures = 0
+	}
+	if arrived := t.ArrivedAt.AsTime(); !arrived.Equal(c.arrived) {
+		c.arrived = arrived
+		c.done = c.failures >= maxAttempts
+	}
+}
+
+func (f *follower) visit(ctx context.Context) error {
+	for i, c := range f.candidates {
+		if c.done {
+			continue
+		}
+		result, err := f.score(ctx, c)
+		if concernsOneRecord(err) {
+			result = failed
+		}
+		if result == failed {
+			f.warn("trace "+c.id, err)
+			c.failures++
+		} else if err != nil {
+			return err
+		}
+		if errors.Is(err, judge.ErrInvalid) || concernsOneRecord(err) {
+			c.failures = maxAttempts
+		}
+		retry := result == failed && c.failures < maxAttempts
+		c.done = result != running && !retry
+		f.report.count(c, result)
+		if result == scored || result == failed {
+			f.caller.Progress("trace %d of %d", i+1, len(f.candidates))
+		}
+	}
+	return nil
+}
+
+// advance moves the start of the next listing to before the earliest unfinished candidate, or else the latest one.
+func (f *follower) advance(overlap time.Duration) {
+	var next time.Time
+	for _, c := range f.candidates {
+		if c.arrived.After(next) {
+			next = c.arrived
+		}
+	}
+	for _, c := range f.candidates {
+		if !c.done && c.arrived.Before(next) {
+			next = c.arrived
+		}
+	}
+	if since := next.Add(-overlap); since.After(f.since) {
+		f.since = since
+	}
+}
