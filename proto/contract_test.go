@@ -49,6 +49,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".RefusedMessage":                  "a message of a call that a plugin refused",
 	apiPackage + ".GetContextRequest":               "request of CallService.GetContext",
 	apiPackage + ".GetContextResponse":              "reply of CallService.GetContext",
+	apiPackage + ".ChatRequest":                     "a context as an OpenAI chat request",
+	apiPackage + ".ContextSource":                   "what a chat request can leave out",
 	apiPackage + ".Recording":                       "what is known of a node from a recorded call",
 	apiPackage + ".Attachment":                      "text of a node that is stored in chunks",
 	apiPackage + ".CallReport":                      "one instrumentation's report of a call",

@@ -79,6 +79,8 @@ func documentLines(number int, d *pb.Document) []string {
 	marks := "not known if in context"
 	if d.GetInContext() {
 		marks = "in context"
+	} else if d.GetAltered() != "" {
+		marks = "in context, " + d.GetAltered()
 	} else if d.InContext != nil {
 		marks = "not in context"
 	}

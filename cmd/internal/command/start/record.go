@@ -100,7 +100,27 @@ func readCalls(p *cli.Program, file string) ([]*pb.RecordCallRequest, error) {
 			if err := protojson.Unmarshal(textfile.QuoteLargeIntegers(object), req); err != nil {
 				return nil, cli.Usagef("%s: call %d: %w", file, len(calls)+1, err)
 			}
+			if req.OrderJson == "" {
+				req.OrderJson = settingsOf(object)
+			}
 			calls = append(calls, req)
 		}
 	}
+}
+
+// settingsOf returns the JSON of a call's tools and settings if they have a schema, whose order decoding loses.
+func settingsOf(call json.RawMessage) string {
+	var settings struct {
+		Tools, Parameters json.RawMessage
+		Input             map[string]json.RawMessage
+	}
+	_ = json.Unmarshal(call, &settings) // an input that is no object has no settings
+	for _, name := range []string{"messages", "contents", "input"} {
+		delete(settings.Input, name)
+	}
+	text, _ := json.Marshal(settings) // it was decoded
+	if !bytes.Contains(text, []byte(`"properties"`)) {
+		return ""
+	}
+	return string(text)
 }

@@ -3,6 +3,7 @@ package conversation
 // This file translates the entries of a request log into RecordCall requests.
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"slices"
@@ -50,14 +51,18 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	}
 	body, parsed := providerBody(c, call)
 	session := records.WithUser(s.Spec.Metadata, userOf(c.rest))
+	sent := requestBody(c, call)
 	req := &pb.RecordCallRequest{
-		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(requestBody(c, call)), Output: jsonValue(body),
+		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(sent), Output: jsonValue(body),
 		Model:        records.CutText(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
 		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
 		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
 		Metadata:        callMetadata(records.Flatten(c.metadata().Without("model", "error"))),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
+	}
+	if fields, _ := jsonvalue.ParseFields(sent); bytes.Contains(sent, []byte(`"properties"`)) {
+		req.OrderJson = strings.ToValidUTF8(string(fields.Without("messages").Without(SystemKeys...).Encode()), "\uFFFD")
 	}
 	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.
 	if given := cmp.Or(call.id, parsed.ID); given != "" && len(given) <= graph.MaxNameBytes && (c.answered == nil || call.id != "") {

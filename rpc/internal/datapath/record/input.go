@@ -112,6 +112,9 @@ func (w *callWriter) putEntry(m message.Message, digest []byte, parentID, nodeID
 		Digest: digest, ParentId: parentID, NodeId: nodeID, Role: string(m.Role),
 		ToolCallId: m.ToolCallID, IsError: m.IsError, Named: m.Role == message.Tool && m.Name != "",
 	}
+	if w.keepsRequests() {
+		n.Recording.Entry.Omitted = m.Omitted
+	}
 	w.draft.Put(n, "")
 	return n
 }
@@ -124,28 +127,62 @@ func (w *callWriter) sideEntry(m message.Message, digest []byte, field string) *
 	return w.putEntry(m, digest, "", w.storeMessage(m, field))
 }
 
-// settingEntry is sideEntry for tool definitions or parameters, and returns the entry's id.
-func (w *callWriter) settingEntry(role message.Role, value any) string {
+func (w *callWriter) keepsRequests() bool {
+	return w.draft.Snap.System().FeatureLevel >= txn.ResendLevel
+}
+
+// storeSettings adds the tool definitions, the parameters and the omitted names of a report, unless an earlier one had them.
+func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
+	if modelCall.ToolsEntryId == "" && len(c.Tools) > 0 {
+		e := w.toolsEntry(c)
+		modelCall.ToolsEntryId = e.Id
+		modelCall.ToolsOrder = w.ownOrder(e, c.ToolsOrder)
+	}
+	if modelCall.ParametersEntryId == "" && len(c.Parameters) > 0 {
+		e := w.settingEntry(keyed.ParametersRole, c.Parameters, c.ParametersOrder)
+		modelCall.ParametersEntryId = e.Id
+		modelCall.ParametersOrder = w.ownOrder(e, c.ParametersOrder)
+	}
+	if w.keepsRequests() && modelCall.Omitted == nil {
+		modelCall.Omitted = c.Omitted
+	}
+}
+
+// ownOrder returns the order that a call must store, which is none if the entry of its setting has it.
+func (w *callWriter) ownOrder(entry *pb.Node, order message.Order) []byte {
+	if !w.keepsRequests() || slices.Equal(stored.Entry(entry).Order, order) {
+		return nil
+	}
+	return order
+}
+
+// settingEntry is sideEntry for tool definitions or parameters. A new entry gets their order.
+func (w *callWriter) settingEntry(role message.Role, value any, order message.Order) *pb.Node {
 	last := w.settings[role]
 	if !reflect.DeepEqual(value, last.value) {
 		m := message.NewText(role, message.JSONText(value))
 		last = setting{value, m, w.draft.Digests().Message(m)}
 		w.settings[role] = last
 	}
-	return w.sideEntry(last.message, last.digest, string(role)).Id
+	if e := w.tree.Child("", last.digest); e != nil {
+		return e
+	}
+	e := w.putEntry(last.message, last.digest, "", w.storeMessage(last.message, string(role)))
+	stored.Entry(e).Order = w.ownOrder(e, order)
+	return e
 }
 
-// toolsEntry returns the id of the entry of a call's tool definitions, and plans it if it is new.
-func (w *callWriter) toolsEntry(c *request.Call) string {
+// toolsEntry returns the entry of a call's tool definitions, and plans it if it is new.
+func (w *callWriter) toolsEntry(c *request.Call) *pb.Node {
 	if c.Resent.ToolsDigest != nil {
 		if e := w.tree.Child("", c.Resent.ToolsDigest); e != nil {
-			return e.Id
+			return e
 		}
 	}
 	if c.Resent.RawTools {
 		c = request.Parsed(w.draft, c)
 	}
-	return w.settingEntry(keyed.ToolsRole, c.Tools)
+	return w.settingEntry(keyed.ToolsRole, c.Tools, c.ToolsOrder)
 }
 
 // A setting is tool definitions or parameters as a message. The calls of a batch mostly have the same ones.

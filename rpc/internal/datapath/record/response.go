@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/toolcalls"
@@ -89,7 +88,11 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		w.draft.Link(n.Id, promptID, pb.EdgeType_EDGE_TYPE_RESPONDS_TO, nil)
 	}
 	if needsEntry {
-		stored.Entry(w.putEntry(message.Message{Role: message.Assistant}, modelCall.OutputDigest, modelCall.ParentEntryId, n.Id)).Provisional = c.Assembled
+		reply := message.Message{Role: message.Assistant}
+		if c.Reply != nil {
+			reply.Omitted = c.Reply.Omitted
+		}
+		stored.Entry(w.putEntry(reply, modelCall.OutputDigest, modelCall.ParentEntryId, n.Id)).Provisional = c.Assembled
 	}
 	w.relate(w.draft.Node(n.Id), c, addsInput, implied)
 	return n.Id
@@ -161,12 +164,7 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 		whole.OutputDigest = modelCall.OutputDigest
 		stored.AddKey(n, request.HistoryKey(w.draft, &whole, request.RecordedReply, len(c.Turns)))
 	}
-	if modelCall.ToolsEntryId == "" && len(c.Tools) > 0 {
-		modelCall.ToolsEntryId = w.toolsEntry(c.Call)
-	}
-	if modelCall.ParametersEntryId == "" && len(c.Parameters) > 0 {
-		modelCall.ParametersEntryId = w.settingEntry(keyed.ParametersRole, c.Parameters)
-	}
+	w.storeSettings(modelCall, c.Call)
 }
 
 // putResponse adds what a report says to a response, and plans it if that changes it. If a plugin refuses, the call is
@@ -266,8 +264,15 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 	to.Labels = recorded.LabelsOf(to.Labels).Or(recorded.LabelsOf(from.Labels)).Stored()
 	to.Host = message.Host(to.Host, from.Host)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
-	to.ToolsEntryId = cmp.Or(to.ToolsEntryId, from.ToolsEntryId)
-	to.ParametersEntryId = cmp.Or(to.ParametersEntryId, from.ParametersEntryId)
+	to.RequestedModel = cmp.Or(to.RequestedModel, from.RequestedModel)
+	if to.ToolsEntryId == "" {
+		to.ToolsEntryId = from.ToolsEntryId
+		to.ToolsOrder = from.ToolsOrder
+	}
+	if to.ParametersEntryId == "" {
+		to.ParametersEntryId = from.ParametersEntryId
+		to.ParametersOrder = from.ParametersOrder
+	}
 	for _, key := range redundant.Recording.Keys {
 		stored.AddKey(n, key)
 	}
@@ -309,7 +314,8 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 	}
 }
 
-// labelCall adds the labels and the managed prompt of a report, and reports whether plugins must see the response again.
+// labelCall adds the labels, the managed prompt and the requested model of a report, and reports whether plugins must
+// see the response again.
 func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) bool {
 	if !w.draft.KeepsTraces() {
 		return false
@@ -321,6 +327,11 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 	if named {
 		modelCall.PromptName = name
 		modelCall.PromptVersion = version
+	}
+	isAlias := c.RequestedModel != "" && c.RequestedModel != c.Model
+	if isAlias && modelCall.RequestedModel == "" && w.keepsRequests() {
+		modelCall.RequestedModel = recorded.Clip(c.RequestedModel, graph.MaxNameBytes)
+		return true
 	}
 	return named || !proto.Equal(before, modelCall.Labels)
 }

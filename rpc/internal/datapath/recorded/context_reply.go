@@ -3,6 +3,7 @@ package recorded
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
@@ -11,6 +12,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // ContextPage returns one reply of GetContext. size is the page size, or 0 for all messages.
@@ -29,7 +31,7 @@ func ContextPage(ctx context.Context, st *txn.Snapshot, req *pb.GetContextReques
 	} else {
 		seen.load(first, first+size)
 	}
-	page := &contextPage{ctx: ctx, view: st.Graph, seen: seen, size: size}
+	page := &contextPage{ctx: ctx, view: st.Graph, req: req, seen: seen, size: size}
 	reply, next, err := page.read(first)
 	if err == nil && next <= seen.Len() {
 		reply.NextPageToken = seen.token(pages, next)
@@ -41,6 +43,7 @@ func ContextPage(ctx context.Context, st *txn.Snapshot, req *pb.GetContextReques
 type contextPage struct {
 	ctx  context.Context
 	view stored.View
+	req  *pb.GetContextRequest
 	seen *Context
 	// size is the page size, 0 for everything. bytes is the size of the reply so far.
 	size, bytes int
@@ -135,6 +138,27 @@ func (p *contextPage) readSettings(reply *pb.GetContextResponse) error {
 	if parameters != nil {
 		reply.Parameters, err = structpb.NewStruct(parameters)
 	}
+	err = cmp.Or(err, p.readRequest(reply))
 	p.bytes = proto.Size(reply)
 	return err
+}
+
+// readRequest adds what is needed to send the context again.
+func (p *contextPage) readRequest(reply *pb.GetContextResponse) error {
+	call := stored.Call(p.seen.Response)
+	tools, parameters := p.seen.OrderedSettings()
+	reply.ToolsJson = tools.reordered
+	reply.ParametersJson = parameters.reordered
+	reply.RequestedModel = call.GetRequestedModel()
+	reply.Missing = p.seen.missing()
+	if !slices.Equal(reply.Missing, []string{message.Signature}) { // every turn of a reasoning model has one
+		reply.Warnings = slices.Concat(reply.Warnings, missingWarning(reply.Missing))
+	}
+	if len(call.GetSent().GetBreakpoints()) > 0 { // it does not shape the answer
+		reply.Missing = append(reply.Missing, "cache_control")
+	}
+	if !p.req.GetChatRequest() {
+		return p.seen.Err
+	}
+	return p.seen.addChatRequest(reply, p.req.GetWithoutSources())
 }

@@ -129,7 +129,23 @@ func (c *Context) Documents(v stored.View) (all []*pb.Document, err error) {
 			all = append(all, d)
 		}
 	}
+	c.MarkAltered(all)
 	return all, c.Err
+}
+
+// DocumentMarks returns the in_context and the altered of the documents that have them, by node id.
+func DocumentMarks(documents []*pb.Document) (inContext map[string]bool, altered map[string]string) {
+	inContext = map[string]bool{}
+	altered = map[string]string{}
+	for _, d := range documents {
+		if d.InContext != nil {
+			inContext[d.NodeId] = *d.InContext
+		}
+		if d.Altered != "" {
+			altered[d.NodeId] = d.Altered
+		}
+	}
+	return inContext, altered
 }
 
 // Document returns a document as GetContext shows it. input is that of [Context.NormalizedInput].

@@ -62,11 +62,11 @@ var kinds = []*Kind{{
 }, {
 	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
-		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version}"),
+		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version,requested_model}"),
 	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
 		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier,host} " +
-		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id}"),
-	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest} " +
+		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id,omitted}"),
+	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest,tools_order,parameters_order} " +
 		"recording.call.sent.{tools,system,earlier,latest,turns} recording.call.reports.{question,answer,user}"),
 	Searched: []NamedText{{"content", "response.content"}, {"error", "response.metadata.custom." + ErrorMetadata}},
 }, {
@@ -103,8 +103,8 @@ var kinds = []*Kind{{
 	Searched:    []NamedText{{"content", "recording.text"}}, SearchedOnRequest: true,
 }, {
 	Type: EntryType, Owner: Session, Subjects: OfSession, Screening: EachText,
-	Identifiers: paths("recording.entry.{parent_id,node_id,role,tool_call_id}"),
-	Opaque:      paths("recording.entry.digest"),
+	Identifiers: paths("recording.entry.{parent_id,node_id,role,tool_call_id,omitted}"),
+	Opaque:      paths("recording.entry.{digest,order}"),
 }, {
 	Type: ChunkType, Owner: Session, Subjects: OfSession, Screening: Whole,
 	Text: paths("recording.text"),
@@ -186,7 +186,7 @@ var kinds = []*Kind{{
 	Opaque:      paths("recording.keys recording.quarantine.document_digest"),
 }, {
 	Type: FactsType, Owner: Server, Subjects: OfSession, Screening: Whole,
-	Identifiers: paths("recording.archived_facts.session_id recording.archived.{cache_cause,in_context,asked_id,answer_id}"),
+	Identifiers: paths("recording.archived_facts.session_id recording.archived.{cache_cause,in_context,altered,asked_id,answer_id}"),
 	Opaque:      paths("recording.archived_facts.data"),
 }, {
 	Type: DailyTotalType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,

@@ -68,6 +68,9 @@ const ArrivalLevel = 5
 // ExchangeLevel is the feature level from which archived calls name the question and the answer of their trace.
 const ExchangeLevel = 5
 
+// ResendLevel is the feature level of a call's order of schemas, requested model, omitted names and altered documents.
+const ResendLevel = 5
+
 // UndatedLevel is the feature level from which recording.unstated may list the timestamp.
 const UndatedLevel = 5
 
@@ -99,6 +102,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	switch level {
 	case FoldedLevel:
 		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
+			"the order of schemas, the requested model or the omitted names of a request, "+
 			"an aside, the repetition of a result, or a record that the daily totals count already,")
 	case ReportLevel:
 		return e.RequireLevel(ctx, level, "storing the reports, the host or the one-hour cache writes of a call, an ownership, "+
@@ -128,6 +132,9 @@ func levelOf(n *pb.Node) uint32 {
 		return BalanceLevel
 	case r.GetDatasetRunItem().GetRepetition() != 0:
 		return RepetitionLevel
+	case len(c.ToolsOrder) > 0, len(c.ParametersOrder) > 0, len(c.Omitted) > 0, c.RequestedModel != "",
+		len(r.GetEntry().GetOrder()) > 0, len(r.GetEntry().GetOmitted()) > 0, len(r.GetArchived().GetAltered()) > 0:
+		return ResendLevel
 	case len(c.Reports) > 0, c.Host != "", c.HourCacheTokens != 0, r.GetSpan().GetHost() != "":
 		return ReportLevel
 	case r.GetOwnership() != nil:

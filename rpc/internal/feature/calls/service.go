@@ -147,6 +147,9 @@ func (s *Service) GetContext(ctx context.Context, req *pb.GetContextRequest) (*p
 	if n := len(req.GetResponseId()); n == 0 || n > graph.MaxNameBytes {
 		return nil, graph.Invalidf("response_id", "is %d bytes, must be 1 to %d", n, graph.MaxNameBytes)
 	}
+	if len(req.GetWithoutSources()) > 0 && !req.GetChatRequest() {
+		return nil, graph.Invalidf("without_sources", "needs chat_request")
+	}
 	size, err := txn.PageSize(req.GetPageSize(), recorded.MaxMessages)
 	if err != nil {
 		return nil, err

@@ -175,8 +175,8 @@ func (r *reader) answerOf(call *recorded.Context) string {
 func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, values *pb.DatasetItemJson) {
 	input := struct {
 		Messages   []json.RawMessage `json:"messages"`
-		Tools      []any             `json:"tools,omitempty"`
-		Parameters map[string]any    `json:"parameters,omitempty"`
+		Tools      json.RawMessage   `json:"tools,omitempty"`
+		Parameters json.RawMessage   `json:"parameters,omitempty"`
 		Model      string            `json:"model,omitempty"`
 	}{Messages: []json.RawMessage{}, Model: stored.Model(call.Response)}
 	for i, size := 0, 0; i < call.Len() && r.err == nil; i++ {
@@ -187,9 +187,10 @@ func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, valu
 			r.ok(graph.Invalidf("source_response_id", "has a context of more than %d bytes, the limit of an item", maxRecordBytes))
 		}
 	}
-	var err error
-	input.Tools, input.Parameters, err = call.Settings()
-	r.ok(err)
+	tools, parameters := call.OrderedSettings()
+	input.Tools = tools.JSON
+	input.Parameters = parameters.JSON
+	r.ok(call.Err)
 	values.Input = r.encode(input)
 	if values.ExpectedOutput == "" {
 		values.ExpectedOutput = r.answerOf(call)
@@ -223,7 +224,12 @@ func (s *Service) ListItems(ctx context.Context, req *pb.ListDatasetItemsRequest
 			all = slices.DeleteFunc(all, func(at graph.Position) bool { return !selects(req, r.asOf(r.at(at), req.AsOf)) })
 		}
 		found, next := page(r, req, all, req.NewestFirst, func(n *pb.Node) *pb.DatasetItem {
-			return r.showItem(r.asOf(n, req.AsOf), req.AsJson)
+			n = r.asOf(n, req.AsOf)
+			shown := r.showItem(n, req.AsJson)
+			if req.ChatRequest {
+				shown.ChatRequest = chatRequest(itemOf(n))
+			}
+			return shown
 		})
 		return &pb.ListDatasetItemsResponse{Items: found, NextPageToken: next, Total: length(all)}
 	})

@@ -179,3 +179,16 @@ func TestRefusals(t *testing.T) {
 	}
 	f.want("1 0", f.g.Count(stored.ItemType), f.g.Count(stored.RunType))
 }
+
+func TestItemsBecomeChatRequests(t *testing.T) {
+	f := start(t)
+	const format = `"response_format":{"type":"json_schema","json_schema":{"schema":{"properties":{"z":{},"a":{}}}}}`
+	const messages = `"messages":[{"content":"q","role":"user"}]`
+	call := f.record(fmt.Sprintf(`{"input_json": %q, "output": "a"}`, "{"+messages+`,"model":"m",`+format+"}"))
+	do(f, f.PutItem, `{"dataset": "d", "source_response_id": %q}`, call.ResponseId)
+	do(f, f.PutItem, `{"dataset": "d", "input": "q"}`)
+	do(f, f.PutItem, `{"dataset": "d", "input": {"city": "Oslo"}}`)
+	items := do(f, f.ListItems, `{"dataset": "d", "chat_request": true}`).Items
+	f.want("{"+messages+`,"model":"m",`+format+"} []", items[0].ChatRequest.Json, items[0].ChatRequest.Warnings)
+	f.want("{"+messages+"} true", items[1].ChatRequest.Json, items[2].ChatRequest.Refusal != "")
+}

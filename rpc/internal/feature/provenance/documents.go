@@ -45,24 +45,19 @@ func (r *reader) documentsOf(n *node) []*pb.DocumentUse {
 	return uses
 }
 
-// inContext returns, by node id, whether the input of a call has each document with a text.
-func (r *reader) inContext(response *node) map[string]bool {
+// inContext returns, by node id, whether the input of a call has each document with a text, and how it altered those that
+// it has in another form.
+func (r *reader) inContext(response *node) (whole map[string]bool, altered map[string]string) {
 	if response.Archived {
-		return response.inContext
+		return response.inContext, response.altered
 	}
 	seen, err := recorded.ReadContext(r.view, response.Id)
 	if !r.spend(0, err) {
-		return nil
+		return nil, nil
 	}
 	documents, err := seen.Documents(r.view)
 	r.spend(0, err)
-	found := map[string]bool{}
-	for _, d := range documents {
-		if d.InContext != nil {
-			found[d.NodeId] = *d.InContext
-		}
-	}
-	return found
+	return recorded.DocumentMarks(documents)
 }
 
 func retrieval(to *node, use *pb.DocumentUse) link {
@@ -79,8 +74,9 @@ func retrievedDocuments(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		uses := r.documentsOf(n)
 		var inContext map[string]bool
+		var altered map[string]string
 		if len(uses) > 0 && n.Depth == 0 && !r.unbounded {
-			inContext = r.inContext(n)
+			inContext, altered = r.inContext(n)
 		}
 		for _, use := range uses {
 			l := retrieval(r.byID(use.NodeId), use)
@@ -89,6 +85,9 @@ func retrievedDocuments(r *reader, n *node) iter.Seq[link] {
 			}
 			if seen, known := inContext[use.NodeId]; known {
 				l.properties["in_context"] = strconv.FormatBool(seen)
+			}
+			if how := altered[use.NodeId]; how != "" {
+				l.properties["altered"] = how
 			}
 			if !yield(l) {
 				return

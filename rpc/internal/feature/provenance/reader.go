@@ -49,8 +49,9 @@ type node struct {
 	keys [][]byte
 	// recalled are the passages of a message that came from memories.
 	recalled []*pb.RecalledPassage
-	// inContext is what an archived response has kept of [reader.inContext].
+	// inContext and altered are what an archived response has kept of [reader.inContext].
 	inContext map[string]bool
+	altered   map[string]string
 	// created is the commit timestamp. The rest is of a memory.
 	created, updated int64
 	sourceIDs        []string
@@ -119,6 +120,7 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 		call:     stored.Call(full), entry: stored.Entry(full), recalled: full.GetRecording().GetRecalled(),
 	}
 	n.inContext = full.GetRecording().GetArchived().GetInContext()
+	n.altered = full.GetRecording().GetArchived().GetAltered()
 	n.fromHistory = full.GetRecording().GetInferred() && n.call == nil
 	n.created = full.CreatedAt.AsTime().UnixNano()
 	if m := stored.Memory(full); m != nil {

@@ -18,15 +18,11 @@ type Request struct {
 	Tools []any
 	// Parameters are the sampling and format settings. Other members of the body, which may be credentials, are dropped.
 	Parameters map[string]any
+	// Omitted names the dropped members that may shape an answer.
+	Omitted []string
 }
 
 var systemMembers = []string{"system", "instructions", "systemInstruction", "system_instruction"}
-
-var parameterMembers = []string{
-	"temperature", "top_p", "top_k", "max_tokens", "max_completion_tokens", "max_output_tokens", "stop", "stop_sequences", "seed", "n",
-	"frequency_penalty", "presence_penalty", "response_format", "text", "tool_choice", "parallel_tool_calls", "reasoning", "reasoning_effort",
-	"thinking", "generationConfig", "generation_config", "inferenceConfig", "conversation", "cachedContent", "cached_content",
-}
 
 // ParseRequest reads a provider's request body, or anything that [Parse] reads. The error is an [*Error].
 func ParseRequest(v any) (Request, error) {
@@ -47,27 +43,10 @@ func ParseRequest(v any) (Request, error) {
 	system, err := ParseSystem(o.value(systemMembers...))
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
-	r.Parameters = Parameters(o)
+	r.Parameters, r.Omitted = Parameters(o)
 	metadata, _ := asObject(o["metadata"])
 	r.User = cmp.Or(o.text("user", "safety_identifier"), metadata.text("user_id"))
 	return r, err
-}
-
-// Parameters returns the sampling and format settings of a request body, or nil.
-func Parameters(request map[string]any) (parameters map[string]any) {
-	names := parameterMembers
-	if Referenced(request) == "prompt" {
-		names = append(slices.Clip(names), "prompt")
-	}
-	for _, name := range names {
-		if request[name] != nil {
-			if parameters == nil {
-				parameters = map[string]any{}
-			}
-			parameters[name] = request[name]
-		}
-	}
-	return parameters
 }
 
 // A Response is what a model returned.

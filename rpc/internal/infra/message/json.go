@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
@@ -75,6 +77,8 @@ func (o object) object(keys ...string) object {
 	}
 	return nil
 }
+
+func (o object) names() []string { return slices.Sorted(maps.Keys(o)) }
 
 func (o object) isTrue(keys ...string) bool { return o.value(keys...) == true }
 

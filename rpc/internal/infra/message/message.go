@@ -96,6 +96,8 @@ type Message struct {
 	Index int
 	// Turn distinguishes equal prompts of a sender that reports no history. It is usually empty.
 	Turn string `json:"-"`
+	// Omitted names what the model saw of the message and its parts lack.
+	Omitted []string `json:"-"`
 	// Screened is set on a message that plugins changed or refused while it waited for the rest of its call.
 	Screened *Screened
 }
@@ -163,6 +165,9 @@ func Merge(messages []Message) []Message {
 		}
 		last := &merged[len(merged)-1]
 		last.Parts, last.ToolCalls = append(last.Parts, m.Parts...), append(last.ToolCalls, m.ToolCalls...)
+		if last.Omitted == nil {
+			last.Omitted = m.Omitted
+		}
 		if s := cmp.Or(last.Screened, m.Screened); s != nil {
 			last.Screened = &Screened{Refused: s.Refused}
 		}

@@ -21,6 +21,7 @@ var (
 
 // part reads one block of content.
 func (r *reader) part(o object) *Error {
+	r.message.noteOmitted(o)
 	kind := o.text("type")
 	switch {
 	case kind == "step-start":
@@ -194,6 +195,9 @@ func toolResult(o object) Message {
 		}
 	}
 	m.Parts = resultParts(value)
+	for _, part := range o.objects("content") {
+		m.noteOmitted(part)
+	}
 	return m
 }
 

@@ -44,7 +44,7 @@ func SplitRequest(text []byte) *Split {
 // ListMember returns the member of a request body that has its messages, or "" if the object may be something else. has
 // reports whether a member is present and not null.
 func ListMember(has func(name string) bool) string {
-	found := slices.DeleteFunc([]string{"messages", "contents", "input"}, func(name string) bool { return !has(name) })
+	found := slices.DeleteFunc(slices.Clone(listMembers), func(name string) bool { return !has(name) })
 	if len(found) != 1 || slices.ContainsFunc([]string{"role", "type", "args", "kwargs"}, has) {
 		return ""
 	}
@@ -114,4 +114,11 @@ func (s *Split) Without(turns int, tools bool) []byte {
 		}
 	}
 	return rawjson.JoinObject(members)
+}
+
+// Settings returns the request without its messages, its system prompt and its member "tools".
+func (s *Split) Settings() []byte {
+	return rawjson.JoinObject(slices.DeleteFunc(slices.Clone(s.members), func(m rawjson.Member) bool {
+		return m.Name == s.List || m.Name == "tools" || slices.Contains(systemMembers, m.Name)
+	}))
 }

@@ -343,6 +343,9 @@ func cutTier(name string) (rest, tier string) {
 }
 
 func snakeCase(name string) string {
+	if strings.ToLower(name) == name {
+		return name
+	}
 	var b strings.Builder
 	for i, c := range []byte(name) {
 		if 'A' <= c && c <= 'Z' {

@@ -33,7 +33,7 @@ type card struct {
 // rank orders siblings: sources, the paths to sources, documents that the model did not see, and the rest.
 func (c *card) rank() int {
 	switch {
-	case c.Via.GetProperties()["in_context"] == "false":
+	case c.Via.GetProperties()["in_context"] == "false" && c.Via.GetProperties()["altered"] == "":
 		return 2
 	case c.Prominence == "source":
 		return 0

@@ -134,13 +134,15 @@ func decodeCall(data []byte, req *pb.RecordCallRequest) bool {
 	if !ok {
 		return false
 	}
-	var input, tools, shortened []byte
+	var input, tools, parameters, shortened []byte
 	for i, m := range members {
 		switch {
 		case m.Name == "input":
 			input, members[i].Value = m.Value, nil
 		case m.Name == "tools" && m.Value[0] == '[':
 			tools, members[i].Value = m.Value, nil
+		case m.Name == "parameters" && bytes.LastIndexByte(m.Value, '{') > 0:
+			parameters = m.Value
 		case m.Name == "continuation":
 			shortened, members[i].Value = cutMember(m.Value, "input")
 		}
@@ -154,6 +156,9 @@ func decodeCall(data []byte, req *pb.RecordCallRequest) bool {
 		return false
 	}
 	req.InputJson, req.ToolsJson = string(input), string(tools)
+	if req.OrderJson == "" {
+		req.OrderJson = string(parameters)
+	}
 	return true
 }
 

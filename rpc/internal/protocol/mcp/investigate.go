@@ -102,6 +102,10 @@ func (r read) run(ctx context.Context, c *Client, schema *jsonschema.Schema, arg
 		if err := scope.invoke(ctx, r.method, req, reply); err != nil {
 			return "", err
 		}
+		if seen, ok := reply.(*pb.GetContextResponse); ok { // these repeat other fields, and the report is bounded
+			seen.ToolsJson = ""
+			seen.ParametersJson = ""
+		}
 		text, entries, err := wanted.report(reply)
 		// A shorter page is better than a cut one, whose next_page_token would skip the entries that were cut.
 		isFinal := err != nil || wanted != excerpt{}

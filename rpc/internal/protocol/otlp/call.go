@@ -50,9 +50,7 @@ func (s *span) call() *request.Call {
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)
 	c.HourWrites = s.hourWrites
-	if len(asked) == 0 && s.request["model"] != nil {
-		c.Parameters = message.Parameters(s.request)
-	}
+	describeRequest(s, c, asked)
 	s.own = s.scope()
 	s.own.Apply(c)
 	if member := cmp.Or(message.Referenced(asked), message.Referenced(s.request), reply.referenced); member != "" {

@@ -197,6 +197,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 			r.definitions = map[string]any{}
 		}
 		s.definitions = r.definitions
+		s.recognizer = r.recognizer
 		c := s.call()
 		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
 		l.Scope = l.Or(s.own)

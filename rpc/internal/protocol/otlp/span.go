@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
 
 // A span is one that is being translated.
@@ -39,6 +40,8 @@ type span struct {
 	notes []*pb.Warning
 	// definitions has the tool definitions that the spans of the request have decoded, by their text. It may be nil.
 	definitions map[string]any
+	// recognizer may be nil.
+	recognizer *request.Recognizer
 	// bodies has the long attributes that were decoded, by their text.
 	bodies map[string]any
 	// toolTexts are the attribute values that the call's tool definitions were decoded from.

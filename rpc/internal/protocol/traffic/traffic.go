@@ -119,6 +119,7 @@ func (r recorder) calls(ctx context.Context, requests []*pb.RecordCallRequest) e
 			refuse(i, err.Error())
 			continue
 		}
+		call.Omitted = nil // a log's own fields cannot be distinguished from unknown settings, and both become metadata
 		batch.Calls = append(batch.Calls, call)
 		indexes = append(indexes, i)
 	}

@@ -35,6 +35,7 @@ class ContextDocument(TypedDict):
     text: str
     score: NotRequired[float]
     in_context: NotRequired[bool]
+    altered: NotRequired[str]
 
 
 class Context(TypedDict):
@@ -55,6 +56,12 @@ class Context(TypedDict):
     span_id: NotRequired[str]
     warnings: NotRequired[list[dict[str, str]]]
     inferred: NotRequired[bool]
+    tools_json: NotRequired[str]
+    parameters_json: NotRequired[str]
+    requested_model: NotRequired[str]
+    missing: NotRequired[list[str]]
+    chat_request: NotRequired[Json]
+    sources: NotRequired[list[Json]]
 
 
 class Span(TypedDict):

@@ -111,7 +111,7 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 		r.Keys = append(r.Keys, dedup.ToolCallKey(p.draft, n.Recording.ToolCallId, t.ToolName, t.Parameters))
 	}
 	if r.Call != nil {
-		r.Archived.InContext = p.inContext(n.Node)
+		r.Archived.InContext, r.Archived.Altered = recorded.DocumentMarks(p.documents(n.Node))
 	}
 	return kept
 }
@@ -131,8 +131,8 @@ func (p *packer) needsKey(r *pb.Recording, i int) bool {
 	return p.spanKeys[string(key)] || identifiesCall
 }
 
-// inContext returns, by node id, whether the input of a call has each document that was retrieved for it.
-func (p *packer) inContext(response *pb.Node) map[string]bool {
+// documents returns the documents that were retrieved for a response, with their marks.
+func (p *packer) documents(response *pb.Node) (found []*pb.Document) {
 	if p.searched > maxSearchedBytes {
 		return nil
 	}
@@ -146,13 +146,13 @@ func (p *packer) inContext(response *pb.Node) map[string]bool {
 	}
 	input := c.NormalizedInput()
 	p.searched += len(input) + c.Len()*txn.NodeOverhead
-	found := map[string]bool{}
 	for _, use := range uses {
 		if n := c.Node(use.NodeId); n.GetType() == stored.DocumentType {
-			if seen := c.Document(n, input).InContext; seen != nil {
-				found[n.Id] = *seen
-			}
+			found = append(found, c.Document(n, input))
 		}
+	}
+	if p.draft.Snap.System().FeatureLevel >= txn.ResendLevel {
+		c.MarkAltered(found)
 	}
 	p.draft.OK(c.Err)
 	return found

@@ -32,6 +32,8 @@ type piece struct {
 	// content and sent cover the earlier turns too. content does not depend on how the JSON was written.
 	content []byte
 	sent    sentPart
+	// order is that of tool definitions.
+	order message.Order
 }
 
 // A knownMessage is what matching needs of a message.
@@ -44,8 +46,8 @@ type knownMessage struct {
 
 // bytes estimates the memory of a piece, with its digests and its place in a map.
 func (p *piece) bytes() int {
-	const fixed, perMessage, perBreakpoint = 288, 40, 8
-	return fixed + cap(p.messages)*perMessage + cap(p.sent.breakpoints)*perBreakpoint
+	const fixed, perMessage, perBreakpoint = 312, 40, 8
+	return fixed + cap(p.order) + cap(p.messages)*perMessage + cap(p.sent.breakpoints)*perBreakpoint
 }
 
 // get returns the piece with a key, or nil.

@@ -87,6 +87,11 @@ type Call struct {
 	Host       string
 	HourWrites int64
 
+	// These are stored from feature level 5 on. Omitted is that of [message.Request].
+	RequestedModel              string
+	Omitted                     []string
+	ToolsOrder, ParametersOrder message.Order
+
 	// Resent stands for the part of the request that was recognized. Input lacks its messages.
 	Resent resent
 	// Shortened is set if the request left out the input of an earlier call.

@@ -69,6 +69,7 @@ func (r *Recognizer) ReadContinuation(ctx context.Context, req *pb.RecordCallReq
 		return nil, nil, graph.Invalidf("continuation", "must be absent with previous_call_id or embedding")
 	}
 	q := r.takeApart(ctx, short)
+	q.findOrders(c)
 	c.Shortened = &shortened{
 		Recognizer: r, token: next.Token, sameSystem: next.SameSystem, sameTools: next.SameTools,
 		reading: Reading{Split: q.split, Tools: q.tools},
@@ -160,6 +161,7 @@ func inheritTools(d *txn.Draft, c *Call, before *pb.ModelCall) bool {
 	text := []byte(recorded.ItemOf(d.Cache, e).Text())
 	tools, _ := splitTools(text)
 	c.Tools = nil
+	c.ToolsOrder = before.ToolsOrder
 	c.Resent.ToolsDigest = e.GetDigest()
 	for _, tool := range tools {
 		c.Tools = append(c.Tools, rawjson.Value(json.RawMessage(tool)))

@@ -83,6 +83,7 @@ func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest)
 			c.Tools = append(c.Tools, rawjson.Value(json.RawMessage(tool)))
 		}
 	}
+	q.findOrders(c)
 	short.Input = withoutTurns(short.Input, len(turns), q.toolsInInput)
 	short.InputJson = string(content)
 	if q.tools != nil {
@@ -92,6 +93,23 @@ func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest)
 		short.Tools = &structpb.ListValue{}
 	}
 	return c, short, nil
+}
+
+// findOrders gives a call the order in which the request has its tool definitions and its parameters.
+func (q *reader) findOrders(c *Call) {
+	body := q.req.InputJson
+	if q.split != nil {
+		body = string(q.split.Settings())
+	}
+	hint := q.req.OrderJson
+	c.ParametersOrder = message.OrderOf(c.Parameters, hint, body)
+	if len(q.rawTools) == 0 {
+		c.ToolsOrder = message.OrderOf(c.Tools, hint, body)
+		return
+	}
+	c.ToolsOrder = q.tools.r.Order(q.tools.key, func() message.Order {
+		return message.OrderOf(json.RawMessage(rawjson.JoinArray(q.rawTools)))
+	})
 }
 
 func (r *Recognizer) takeApart(ctx context.Context, req *pb.RecordCallRequest) *reader {
@@ -186,6 +204,7 @@ func DecodeTexts(ctx context.Context, req *pb.RecordCallRequest) (*pb.RecordCall
 	decoded := shallowCopy(req)
 	decoded.InputJson = ""
 	decoded.ToolsJson = ""
+	decoded.OrderJson = ""
 	if req.InputJson != "" {
 		decoded.Input = &structpb.Value{}
 		if err := decodeText(ctx, "input", req.InputJson, req.Input != nil, decoded.Input); err != nil {

@@ -192,6 +192,17 @@ func (r *Recognizer) Tools(hash Hash, sent []byte) *Tools {
 // Learn adds the definitions to the cache.
 func (t *Tools) Learn() { t.r.cache.put(t.key, t.piece) }
 
+// Order returns the order of the tool definitions whose text has a hash. It calls find unless the cache has it.
+func (r *Recognizer) Order(hash Hash, find func() message.Order) message.Order {
+	key := r.tenant.Then(HashOfText("order")).Then(hash)
+	p := r.cache.get(key)
+	if p == nil {
+		p = &piece{order: find()}
+		r.cache.put(key, p)
+	}
+	return p.order
+}
+
 // resent is what a call has in place of the turns and the tool definitions that were recognized.
 type resent struct {
 	// key is the secret of the digests.

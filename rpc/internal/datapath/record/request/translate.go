@@ -60,6 +60,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	parameters, _ := v.decode("parameters", structpb.NewStructValue(req.GetParameters()), 0).(map[string]any)
 	maps.Copy(c.Parameters, input.Parameters)
 	maps.Copy(c.Parameters, parameters)
+	c.RequestedModel = input.Model
+	c.Omitted = slices.DeleteFunc(input.Omitted, func(name string) bool { return parameters[name] != nil })
 	v.Name("host", req.GetHost())
 	v.Name("service_tier", req.GetServiceTier())
 	c.Host = message.Host(req.GetHost())
