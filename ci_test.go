@@ -67,6 +67,8 @@ var notInCheckLong = []string{
 	"compat-baselines", "compat-fixtures", "version",
 	// Subsets of cover and lint.
 	"test-long", "test-unit", "test-integration", "test-npm", "datasets", "check-compat",
+	// It needs llama.cpp and a model.
+	"test-llama",
 	// Endurance runs, which need the machine to themselves.
 	"soak", "jepsen-long", "jepsen-soak", "sim",
 }

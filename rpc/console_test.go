@@ -239,7 +239,7 @@ func TestConsoleComparesContextsAndShowsOnlyWhatWasStated(t *testing.T) {
 	first := record("old rules", "a1", 0, "q1")
 	second := record("new rules", "a2", 1, "q1", "a:a1", "q2")
 	record("new rules", "a3", 1, "q1", "a:a1", "q2 again")
-	w.page("context/"+first.ResponseId, "no earlier call")
+	w.page("context/"+first.ResponseId, "no earlier call", "memory-graph replay "+first.ResponseId+" --address")
 	w.page("context/"+second.ResponseId, "<b>1</b> unchanged", "<b>3</b> new", "<b>1</b> dropped", "old rules", "temperature: 0 → 1", "System <b>60%</b>")
 	page := w.page("sessions/"+first.SessionId, "3 calls unpriced").without("unknown", "0 in", "0 ms", "0.00<")
 	if got := page.matches(`Branch: continues after <a[^>]*>([^<]*)`); !slices.Equal(got, []string{"q1"}) {

@@ -102,7 +102,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 		s.erasures.ForgetSession = r.Client.ForgetSession
 	}
 	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
-	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError}
+	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError, AddTemplate: dataset.AddTemplate}
 	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: recorder, Table: s.registerSenders(services)})
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e, Restore: s.restoreThread})
 	s.connectExtractor()

@@ -208,3 +208,17 @@ func ResponseTarget(ctx context.Context, c *Call, r *pb.Reference) (string, erro
 	}
 	return list.Calls[0].ResponseId, nil
 }
+
+// PromptRequest selects a prompt by its name and, optionally, a version number or a label.
+func PromptRequest(args ...string) *pb.PromptRequest {
+	req := &pb.PromptRequest{Name: args[0]}
+	if len(args) == 1 {
+		return req
+	}
+	if number, err := strconv.ParseInt(args[1], 10, 32); err == nil {
+		req.Version = new(int32(number))
+	} else {
+		req.Label = &args[1]
+	}
+	return req
+}

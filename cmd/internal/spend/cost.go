@@ -79,7 +79,7 @@ func (c *Caller) Totals() Totals { return c.totals }
 // Plan adds the estimate for some repetitions of a call to the totals of a dry run.
 func (c *Caller) Plan(ctx context.Context, call Call, times int) error {
 	expected, err := c.estimate(ctx, call)
-	if err != nil {
+	if err != nil || times == 0 {
 		return err
 	}
 	c.totals.Calls += times

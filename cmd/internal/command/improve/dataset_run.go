@@ -48,7 +48,7 @@ and the model. Repeat the command to continue a run; it does not pay for stored 
 			case o.JudgeModel != "" && len(o.Judges) == 0:
 				return cli.Usagef("--judge-model needs --judge")
 			case prompt != "":
-				o.Prompt = promptRequest(prompt, cmp.Or(version, "production"))
+				o.Prompt = cli.PromptRequest(prompt, cmp.Or(version, "production"))
 			case version != "" || len(variables) > 0:
 				return cli.Usagef("--prompt-version and --var need --prompt")
 			}

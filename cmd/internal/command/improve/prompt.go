@@ -2,7 +2,6 @@ package improve
 
 import (
 	"context"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,20 +23,6 @@ func newPromptCommand(p *cli.Program) *cobra.Command {
 
 func prompts(c *cli.Call) graphgrpc.PromptServiceClient {
 	return graphgrpc.NewPromptServiceClient(c.Conn)
-}
-
-// promptRequest selects a prompt by its name and, optionally, a version number or a label.
-func promptRequest(args ...string) *pb.PromptRequest {
-	req := &pb.PromptRequest{Name: args[0]}
-	if len(args) == 1 {
-		return req
-	}
-	if number, err := strconv.ParseInt(args[1], 10, 32); err == nil {
-		req.Version = new(int32(number))
-	} else {
-		req.Label = &args[1]
-	}
-	return req
 }
 
 func newPromptCreateCommand(p *cli.Program) *cobra.Command {
@@ -81,7 +66,7 @@ func newPromptGetCommand(p *cli.Program) *cobra.Command {
 		Use: "get NAME [VERSION|LABEL]", Short: "Show a version of a prompt, by default the one in production",
 		Args: cobra.RangeArgs(1, 2), Example: "  memory-graph prompt get greeting latest",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			return cli.ShowReply(ctx, c, prompts(c).GetPrompt, promptRequest(args...), render.Prompt)
+			return cli.ShowReply(ctx, c, prompts(c).GetPrompt, cli.PromptRequest(args...), render.Prompt)
 		},
 	})
 }
@@ -131,7 +116,7 @@ func newPromptDiffCommand(p *cli.Program) *cobra.Command {
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			both := &pb.ListPromptVersionsResponse{}
 			for _, selector := range args[1:] {
-				version, err := prompts(c).GetPrompt(ctx, promptRequest(args[0], selector))
+				version, err := prompts(c).GetPrompt(ctx, cli.PromptRequest(args[0], selector))
 				if err != nil {
 					return err
 				}
@@ -154,7 +139,7 @@ func newPromptLabelCommand(p *cli.Program) *cobra.Command {
 			cmd.MarkFlagsMutuallyExclusive("remove", "from")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			req := &pb.LabelPromptRequest{Name: args[0], Version: promptRequest(args...).GetVersion(), Labels: args[2:]}
+			req := &pb.LabelPromptRequest{Name: args[0], Version: cli.PromptRequest(args...).GetVersion(), Labels: args[2:]}
 			if req.Version <= 0 {
 				return cli.Usagef("VERSION must be a number from 1, not %q", args[1])
 			}
@@ -179,7 +164,7 @@ func newPromptDeleteCommand(p *cli.Program) *cobra.Command {
 			if all != (len(args) == 1) {
 				return cli.Usagef("give either a version or --all")
 			}
-			return cli.ShowReply(ctx, c, prompts(c).DeletePrompt, promptRequest(args...), func(*emptypb.Empty) string {
+			return cli.ShowReply(ctx, c, prompts(c).DeletePrompt, cli.PromptRequest(args...), func(*emptypb.Empty) string {
 				return "deleted prompt " + render.Sanitize(strings.Join(args, " "))
 			})
 		},

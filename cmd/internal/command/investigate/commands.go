@@ -1,5 +1,5 @@
 // Package investigate holds the commands that show what was recorded: session, calls, tool-calls, traces, trace,
-// context, why, search, usage and cache.
+// context, why, replay, search, usage and cache.
 package investigate
 
 import (
@@ -18,6 +18,7 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newTraceCommand(p),
 		newContextCommand(p),
 		newWhyCommand(p),
+		newReplayCommand(p),
 		newSearchCommand(p),
 		newUsageCommand(p),
 		newCacheCommand(p),

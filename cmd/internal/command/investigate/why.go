@@ -18,6 +18,7 @@ const maxWhyNodes = 2000
 func newWhyCommand(p *cli.Program) *cobra.Command {
 	req, downstream := &pb.ProvenanceRequest{}, false
 	var tree render.TreeOptions
+	var test causeTest
 	return p.Client(cli.Verb{
 		Use: "why NODE", Short: "Show the sources of a node, or what was derived from it", Args: cobra.ExactArgs(1),
 		Long: `Show the sources of a node: the messages that the model saw, tool results, retrieved documents, templates,
@@ -25,10 +26,14 @@ agents, hand-offs and references, across sessions. With --downstream, show what 
 NODE is the id of a node, the call_id of a recorded response, a trace id for its last response, a session's id, prefix or
 key, or the name of an agent or a template. A relation that was not recorded, but inferred from the order of events, has
 a question mark in the tree and a dashed line in a diagram. The tree leads with documents, memories and failed tools, and
-folds earlier messages.`,
+folds earlier messages.
+
+With --test, replay the call unchanged and without each document, memory and tool result, and name the sources that
+cause a bad answer. This calls a model many times; --dry-run shows the cost.`,
 		Example: `  memory-graph why chatcmpl-9
   memory-graph why 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e --downstream --ids
-  memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg`,
+  memory-graph why chatcmpl-9 -o dot | dot -Tsvg > why.svg
+  memory-graph why chatcmpl-9 --test --bad-if '90 days' --model-url https://api.openai.com/v1`,
 		Formats: []render.Format{render.FormatDOT, render.FormatMermaid},
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -38,8 +43,12 @@ folds earlier messages.`,
 			f.BoolVar(&req.RecordedOnly, "recorded-only", false, "leave out inferred relations")
 			f.BoolVar(&tree.Full, "history", false, "show every message in the tree, in the order of the conversation")
 			f.BoolVar(&tree.IDs, "ids", false, "show the id of each node in the tree")
+			test.addFlags(cmd)
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			if test.enabled {
+				return test.run(ctx, c, args[0])
+			}
 			if downstream {
 				req.Direction = "downstream"
 			}

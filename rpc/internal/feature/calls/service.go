@@ -2,6 +2,7 @@
 package calls
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/proto"
@@ -35,6 +36,8 @@ type Service struct {
 	Cache *request.Cache
 	// CallError returns an error as that of one call of a batch, or nil if it concerns the whole request.
 	CallError func(error) *pb.RecordCallError
+	// AddTemplate completes a context whose request asks for its template.
+	AddTemplate func(context.Context, *txn.Snapshot, *pb.GetContextResponse) error
 	// MatchAll is that of every [request.Call].
 	MatchAll bool
 }
@@ -160,5 +163,9 @@ func (s *Service) GetContext(ctx context.Context, req *pb.GetContextRequest) (*p
 		return nil, err
 	}
 	defer st.Close()
-	return recorded.ContextPage(ctx, st, req, size)
+	page, err := recorded.ContextPage(ctx, st, req, size)
+	if req.GetTemplate() && page.GetChatRequest() != nil {
+		err = cmp.Or(err, s.AddTemplate(ctx, st, page))
+	}
+	return page, err
 }

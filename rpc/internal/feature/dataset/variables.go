@@ -4,6 +4,7 @@ package dataset
 // are also read from the stored input, by matching it with the template.
 
 import (
+	"context"
 	"encoding/json"
 	"maps"
 	"regexp"
@@ -32,6 +33,18 @@ func (p *planner) setVariables(n *pb.Node, text string) {
 		p.ok(graph.Invalidf("variables", "must be an object"))
 	}
 	p.ok(p.txn.RequireLevel(txn.ItemLevel, "storing the variables of an item"))
+}
+
+// AddTemplate sets the template of a context that has a chat request, and the values of its variables.
+func AddTemplate(ctx context.Context, st *txn.Snapshot, page *pb.GetContextResponse) error {
+	var request struct{ Messages []json.RawMessage }
+	_ = json.Unmarshal([]byte(page.ChatRequest.GetJson()), &request) // it is empty with a refusal
+	r := newReader(ctx, st)
+	response := r.node(page.ResponseId, stored.ResponseType).Node
+	template, _ := r.templateOf(response)
+	page.TemplateId = template.GetId()
+	page.VariablesJson = r.variablesOf(response, request.Messages)
+	return r.err
 }
 
 // variablesOf returns the variables of a call as a JSON object, or "" if none is known.

@@ -40,6 +40,8 @@ type visit struct {
 	selected    url.Values
 	definitions definitionReader
 
+	// origin is the URL of the server, as the browser reaches it.
+	origin   string
 	template string
 	code     int
 
@@ -103,6 +105,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		v := &visit{
 			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
+			origin: c.origin(r),
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
 		// Before a slot is taken, so that a slow sender holds none.

@@ -1,0 +1,107 @@
+package investigate
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/replay"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+const replayModelHelp = "model to call (default: the recorded one)"
+
+func newReplayCommand(p *cli.Program) *cobra.Command {
+	var flags spend.Flags
+	var change replay.PromptChange
+	return p.Client(cli.Verb{
+		Use: "replay CALL", Short: "Send a recorded call to a model again, and compare the answers", Kind: cli.Streaming, Args: cobra.ExactArgs(1),
+		Long: `Send the recorded messages, tools and settings of a call to an OpenAI-compatible endpoint, and show the new answer
+beside the old. CALL is the id of a response, its call_id, or a trace or a session for its last response. No tool is
+executed. The call counts in usage under the agent replay, and its answer is not stored.`,
+		Example: `  memory-graph replay chatcmpl-9 --model-url https://api.openai.com/v1
+  memory-graph replay chatcmpl-9 --model gpt-4o-mini --dry-run
+  memory-graph replay chatcmpl-9 --prompt support --prompt-version 3`,
+		Flags: func(cmd *cobra.Command) {
+			flags.Add(cmd, replayModelHelp)
+			f := cmd.Flags()
+			f.StringVar(&change.Name, "prompt", "", "managed prompt to use in place of the recorded one")
+			f.StringVar(&change.Version, "prompt-version", "", "version or label of that prompt, or of the recorded one (default production)")
+			f.StringArrayVar(&change.Variables, "var", nil, "NAME=VALUE for a variable of that version; repeatable (default: the recorded values)")
+		},
+		Run: func(ctx context.Context, c *cli.Call, args []string) error {
+			r, err := openReplayer(ctx, c, &flags, args[0])
+			if err != nil {
+				return err
+			}
+			defer r.Caller.Close()
+			return r.Replay(ctx, change)
+		},
+	})
+}
+
+func openReplayer(ctx context.Context, c *cli.Call, flags *spend.Flags, ref string) (*replay.Replayer, error) {
+	caller, err := flags.Open(c)
+	if err != nil {
+		return nil, err
+	}
+	recorded, err := cli.ReadReference(ctx, c, ref, cli.ResponseTarget, func(id string) (*pb.GetContextResponse, error) {
+		return readContext(ctx, c, id)
+	})
+	return &replay.Replayer{Server: c, Caller: caller, Flags: flags, Context: recorded}, err
+}
+
+// A causeTest is the part of the command why that --test selects.
+type causeTest struct {
+	enabled bool
+	flags   spend.Flags
+	options replay.TestOptions
+}
+
+func (t *causeTest) addFlags(cmd *cobra.Command) {
+	own := &cobra.Command{}
+	t.flags.Add(own, replayModelHelp)
+	f := own.Flags()
+	f.StringVar(&t.options.BadIf, "bad-if", "", "regular expression (RE2) that a bad answer matches")
+	f.StringVar(&t.options.Judge, "judge", "", "judge that decides whether an answer is bad; same-claim compares it with the recorded one")
+	f.StringVar(&t.options.JudgeModel, "judge-model", "", "model of the judge (default: that of its prompt, or of the replays)")
+	f.StringVar(&t.options.Expected, "expected", "", "the right answer for a judge such as correctness, or the wrong claim for same-claim")
+	f.IntVar(&t.options.Repeat, "repeat", 0, "replays of each variant, at most 1000 (default 10, or 20 if the control is bad in fewer than 7)")
+	cmd.Flags().AddFlagSet(f)
+	cmd.Flags().BoolVar(&t.enabled, "test", false, "replay the call without each of its sources, to find the cause of a bad answer")
+	for _, name := range []string{"downstream", "depth", "limit", "recorded-only", "history"} {
+		cmd.MarkFlagsMutuallyExclusive("test", name)
+	}
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if t.enabled && !cmd.Flags().Changed("timeout") { // the default is meant for one read
+			return cmd.Flags().Set("timeout", "0s")
+		}
+		f.VisitAll(func(flag *pflag.Flag) {
+			if flag.Changed && !t.enabled {
+				err = cli.Usagef("--%s needs --test", flag.Name)
+			}
+		})
+		return err
+	}
+}
+
+func (t *causeTest) run(ctx context.Context, c *cli.Call, ref string) error {
+	switch o := t.options; {
+	case (o.BadIf == "") == (o.Judge == ""):
+		return cli.Usagef("--test needs either --bad-if REGEX or a judge, such as --judge same-claim")
+	case o.Judge == "" && o.JudgeModel+o.Expected != "":
+		return cli.Usagef("--judge-model and --expected need --judge")
+	case c.Out.Format == render.FormatDOT || c.Out.Format == render.FormatMermaid:
+		return cli.Usagef("--test draws no diagram; use -o table, json or yaml")
+	}
+	r, err := openReplayer(ctx, c, &t.flags, ref)
+	if err != nil {
+		return err
+	}
+	defer r.Caller.Close()
+	return r.Test(ctx, t.options)
+}
