@@ -150,7 +150,9 @@ func (w *callWriter) storeSettings(modelCall *pb.ModelCall, c *request.Call) {
 
 // ownOrder returns the order that a call must store, which is none if the entry of its setting has it.
 func (w *callWriter) ownOrder(entry *pb.Node, order message.Order) []byte {
-	if !w.keepsRequests() || slices.Equal(stored.Entry(entry).Order, order) {
+	shared := message.Order(stored.Entry(entry).Order)
+	isSame := slices.Equal(shared, order) || shared.IsDefault() && order.IsDefault()
+	if isSame || !w.keepsRequests() {
 		return nil
 	}
 	return order

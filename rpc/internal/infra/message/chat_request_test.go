@@ -71,3 +71,13 @@ func TestAnOrderRestoresWhatWasSent(t *testing.T) {
 		}
 	}
 }
+
+func TestASortedOrderIsNeededOnlyAgainstRequired(t *testing.T) {
+	for required, isDefault := range map[string]bool{"a": true, "z": false} {
+		sent := `{"properties":{"a":{},"z":{}},"required":["` + required + `"]}`
+		order := OrderOf(json.RawMessage(sent))
+		if got := string(order.Apply([]byte(sent))); got != sent || order.IsDefault() != isDefault {
+			t.Errorf("%s has the order %v, which gives %s", sent, order, got)
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 
 // An Order restores the order in which the members of sorted JSON were sent. It has no text, so it also fits that JSON
 // after masking. It is stored: for each object with several members, depth first, one uvarint that is orderUnknown,
-// orderSorted, or the number of members followed by their sorted positions. A lone orderSorted stands for all objects.
+// orderSorted, or the number of members followed by their sorted positions. A lone number stands for all objects.
 type Order []byte
 
 const (
@@ -33,10 +33,13 @@ func OrderOf(value any, texts ...string) Order {
 	switch {
 	case len(f.order) == 0 || len(f.order) > maxOrderBytes || slices.Max(f.order) == orderUnknown:
 		return nil
-	case slices.Max(f.order) == orderSorted:
-		return Order{orderSorted}
+	case slices.Max(f.order) > orderSorted:
+		return f.order
 	}
-	return f.order
+	if sorted := []byte(JSONText([]any{value})); slices.Equal(Order(nil).Apply(sorted), sorted) { // the list compacts raw JSON
+		return Order{orderUnknown}
+	}
+	return Order{orderSorted}
 }
 
 type orderFinder struct {
@@ -135,7 +138,10 @@ func (f *orderFinder) hash(v any, depth int) (sum uint64) {
 	return sum
 }
 
-// IsSorted reports whether all objects were sent in sorted order.
+// IsDefault reports whether the order has the same effect as none.
+func (o Order) IsDefault() bool { return len(o) == 0 || len(o) == 1 && o[0] == orderUnknown }
+
+// IsSorted reports whether all objects were sent in sorted order, although a list "required" suggests another.
 func (o Order) IsSorted() bool { return len(o) == 1 && o[0] == orderSorted }
 
 // Apply reorders valid JSON whose members are sorted. Where the order is unknown, the properties of a schema follow its
