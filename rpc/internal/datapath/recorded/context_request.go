@@ -3,6 +3,7 @@ package recorded
 // This file returns a context as a request that can be sent again.
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -143,6 +144,12 @@ func (c *Context) addChatRequest(reply *pb.GetContextResponse, without []string)
 		}
 	}
 	tools, parameters := c.OrderedSettings()
+	output, _ := c.Output() // the context keeps the error
+	hasTools := tools.JSON != nil || bytes.Contains(parameters.JSON, []byte(`"tools":`))
+	usedTools := len(output.ToolCalls) > 0 || len(called) > 0 && reply.SpanId != ""
+	if usedTools && !hasTools { // many instrumentations do not report them
+		r.Omitted = append(r.Omitted, "tool definitions")
+	}
 	note("tools", tools.changed, tools.lost)
 	note("parameters", parameters.changed, parameters.lost)
 	reply.ChatRequest = ChatRequest(r, tools.JSON, parameters.JSON, c.Complete)

@@ -111,7 +111,7 @@ func (t *translation) addTools(definitions any) {
 	list, _ := asList(definitions)
 	for _, v := range list {
 		o, _ := asObject(v)
-		if spec := o.object("toolSpec"); spec != nil {
+		if spec := o.object("toolSpec", "data"); spec != nil { // Bedrock, Haystack
 			o = spec
 		}
 		kind := cmp.Or(o.text("type"), "function")

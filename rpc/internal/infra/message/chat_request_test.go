@@ -15,7 +15,7 @@ func TestRequestsBecomeOpenAIChat(t *testing.T) {
 	const choice = `"tool_choice":{"type":"function","function":{"name":"f"}}`
 	for name, c := range map[string]struct{ sent, want string }{
 		"chat": {
-			`{"messages":[HI],"stream":true,"api_key":"k","extra_body":{"min_p":0.1,"token":"k"},"seed":"9007199254740993",` + tools + `}`,
+			`{"messages":[HI],"stream":true,"reasoning_effort":[],"api_key":"k","extra_body":{"min_p":0.1,"token":"k"},"seed":"9007199254740993",` + tools + `}`,
 			`{"messages":[HI],"min_p":0.1,"seed":9007199254740993,` + tools + `} [extra_body.token] []`},
 		"Anthropic": {
 			`{"messages":[HI],"stop_sequences":["x"],"thinking":{"type":"adaptive"},"tool_choice":{"type":"any"},

@@ -61,7 +61,11 @@ func (t *translation) addSetting(name string, value any) bool {
 	case "tool_choice":
 		value = t.toolChoice(value)
 	case "reasoning_effort":
-		value = strings.ToLower(JSONText(value))
+		effort, _ := value.(string)
+		if effort == "" {
+			return JSONText(value) == "[]" // OpenLLMetry's value for none
+		}
+		value = strings.ToLower(effort)
 	}
 	if slices.Contains(numericSettings, name) { // instrumentations quote numbers, and a large seed is stored quoted
 		var n json.Number

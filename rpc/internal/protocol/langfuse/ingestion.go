@@ -102,7 +102,7 @@ func (a *API) readEvent(raw []byte) *event {
 	}
 	err := decodeJSON(raw, &sent)
 	at, invalid := legacy.ParseTime("timestamp", sent.Timestamp)
-	e := &event{Event: legacy.Event{Type: sent.Type, Timestamp: at, Body: sent.Body}, id: sent.ID, err: cmp.Or(err, invalid)}
+	e := &event{Event: legacy.Event{Type: sent.Type, Timestamp: at, Body: sent.Body, Text: raw}, id: sent.ID, err: cmp.Or(err, invalid)}
 	if at.IsZero() {
 		e.Timestamp = a.cfg.Clock()
 	}

@@ -116,7 +116,10 @@ func (t *trace) events(out *records.Builder) (events []records.Event) {
 	id, earlier := t.FirstText("id"), []string{t.earlierSession(out)}
 	name := fmt.Sprintf("trace %q", records.CutLong(id))
 	add := func(kind string, body jsonvalue.Fields, e records.Event) {
-		span, err := legacy.Span(legacy.Event{Type: kind, Body: eventBody(out, body.With("traceId", t.Fields["id"]))})
+		body = body.With("traceId", t.Fields["id"])
+		event := legacy.Event{Type: kind, Body: eventBody(out, body)}
+		event.Text = slices.Concat([]byte("["), body.Only("input", "modelParameters").Encode(), []byte("]"))
+		span, err := legacy.Span(event)
 		if err != nil {
 			out.Problem(e.Where, "%v", err)
 			return

@@ -5,6 +5,7 @@
 package legacy
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
@@ -52,13 +53,15 @@ type Event struct {
 	Timestamp time.Time
 	// Body is decoded JSON. Null and unknown members are ignored.
 	Body map[string]any
+	// Text, if not nil, is JSON that encloses the body as it was sent. It gives the order of schemas.
+	Text []byte
 }
 
 var observationTypes = strings.Fields("span generation event agent tool chain retriever evaluator embedding guardrail")
 
 // Span translates an event. The error names the member that is invalid.
 func Span(e Event) (*tracepb.Span, error) {
-	b := &builder{body: e.Body, span: &tracepb.Span{}}
+	b := &builder{body: e.orderedBody(), span: &tracepb.Span{}}
 	kind, verb, _ := strings.Cut(e.Type, "-")
 	if kind == "observation" {
 		kind = strings.ToLower(cmp.Or(b.text("type"), "span"))
@@ -89,6 +92,37 @@ func Span(e Event) (*tracepb.Span, error) {
 	b.set("langfuse.environment", b.text("environment"))
 	b.set("langfuse.version", b.text("version"))
 	return b.span, b.err
+}
+
+// orderedBody returns the body with the schemas of a generation undecoded, in the order sent.
+func (e Event) orderedBody() map[string]any {
+	mayBeCall := strings.HasPrefix(e.Type, "generation") || e.Body["type"] == "GENERATION"
+	if !mayBeCall || !bytes.Contains(e.Text, []byte(`"properties"`)) {
+		return e.Body
+	}
+	body := maps.Clone(e.Body)
+	for _, member := range []string{"input", "modelParameters"} {
+		if list, isList := body[member].([]any); isList { // LangChain's handler appends the tools to the messages
+			body[member] = json.RawMessage(message.OrderOf(list, string(e.Text)).Apply([]byte(message.JSONText(list))))
+		}
+		request, isObject := body[member].(map[string]any)
+		if !isObject {
+			continue
+		}
+		settings := maps.Clone(request)
+		maps.DeleteFunc(settings, func(name string, v any) bool {
+			return name == "messages" || !strings.Contains(message.JSONText(v), `"properties"`)
+		})
+		var ordered map[string]json.RawMessage
+		order := message.OrderOf(settings, string(e.Text))
+		_ = json.Unmarshal(order.Apply([]byte(message.JSONText(settings))), &ordered) // it is an encoded object
+		request = maps.Clone(request)
+		for name, value := range ordered {
+			request[name] = value
+		}
+		body[member] = request
+	}
+	return body
 }
 
 // A builder builds the span of a body, and keeps the first error.
