@@ -166,7 +166,7 @@ check-lint:
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
-	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 jepsen cmd/program/testdata rpc/internal/feature/usage
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/program/testdata rpc/internal/feature/usage
 	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/console jepsen/internal/otlp/testdata
 
 $(RUFF):

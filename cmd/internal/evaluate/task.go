@@ -39,7 +39,11 @@ func (e *experiment) newTask(item *pb.DatasetItem) *task {
 	_ = json.Unmarshal(members["messages"], &messages) // an input of variables has none
 	if e.prompt != nil {
 		values := compose.Values{Recorded: variablesOf(item, lastQuestion(messages)), Given: e.Variables}
+		recorded := len(messages)
 		messages, t.err = compose.Messages(e.prompt, values, messages)
+		if len(messages) < recorded {
+			e.warn("item "+item.Id, fmt.Errorf("the prompt has %d messages, which replace the item's %d", len(messages), recorded))
+		}
 		body["messages"] = messages
 		compose.Configure(body, e.prompt)
 		t.call.Aside.PromptName = e.prompt.Name

@@ -1,9 +1,10 @@
-"""Runs the program and the console blocks of each tutorial. The test's server and packages replace its step 1."""
+"""Runs the program and the console blocks of each tutorial. The test's servers and packages replace its step 1."""
 
 import os
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -31,11 +32,22 @@ def test_other_output_does_not_match(shown: str, printed: str) -> None:
     assert not matches(shown, printed)
 
 
+@pytest.fixture
+def stand_in() -> Iterator[str]:
+    """Run the tutorial's endpoint, and yield its URL."""
+    script = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", "stand_in.py")
+    with subprocess.Popen([sys.executable, script, "0"], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stdout
+            yield next(process.stdout).strip()
+        finally:
+            process.terminate()
+
+
 @pytest.mark.parametrize(("name", "flags"), [("TUTORIAL.md", ["--sample"]), ("TUTORIAL-MEMORY.md", [])])
-def test_the_tutorial_prints_what_it_shows(tmp_path: Path, name: str, flags: list[str]) -> None:
+def test_the_tutorial_prints_what_it_shows(tmp_path: Path, stand_in: str, name: str, flags: list[str]) -> None:
     page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", name).read_text(encoding="utf-8")
-    (program,) = blocks(page, "python")
-    (tmp_path / "support.py").write_text(program)
+    (tmp_path / "support.py").write_text("".join(blocks(page, "python")))
     (tmp_path / "memory-graph").symlink_to(os.environ["MEMORY_GRAPH_BINARY"])
     path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
     steps = re.split(r"^\$ ", "".join(blocks(page, "console")), flags=re.MULTILINE)[1:]
@@ -50,7 +62,7 @@ def test_the_tutorial_prints_what_it_shows(tmp_path: Path, name: str, flags: lis
             result = subprocess.run(
                 ["sh", "-c", f"exec 2>&1; {command}"],
                 cwd=tmp_path,
-                env=env | {"PYTHONDONTWRITEBYTECODE": "1"},
+                env=env | {"PYTHONDONTWRITEBYTECODE": "1", "MEMORY_GRAPH_MODEL_URL": stand_in},
                 capture_output=True,
                 encoding="utf-8",
                 timeout=300,
