@@ -227,7 +227,7 @@ func TestDatasetRunPaysOnlyForMissingResults(t *testing.T) {
 	e.must("dataset create d", "")
 	e.must("dataset add d --id plain --input Why? --expected Because.", "")
 	e.must(`dataset add d --id object --json --input {"question":"How?"} --expected "WRONG"`, "")
-	e.must(`prompt create p --text Q:{{question}} --label production --config {"model":"m","seed":7,"top_p":0.25}`, "")
+	e.must(`prompt create p --text Q:{{question}} --label production --config-json {"model":"m","seed":7,"top_p":0.25}`, "")
 	const command = "dataset run d r --prompt p --repetitions 2 --judge correctness --judge-model judge"
 	e.expect(command+" --dry-run", exitOK, 0, "8 model calls")
 	e.expect("dataset runs d r", exitFailed, 0, "not found")

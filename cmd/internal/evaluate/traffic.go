@@ -105,6 +105,7 @@ func hasEnded(ctx context.Context) bool {
 }
 
 func (f *follower) run(ctx context.Context) error {
+	var previous error
 	for {
 		began := time.Now()
 		err := f.list(ctx)
@@ -116,12 +117,15 @@ func (f *follower) run(ctx context.Context) error {
 		case !f.Follow || f.flags.DryRun:
 			return err
 		case status.Code(err) == codes.Unavailable:
-			f.warn("waiting for the server", err)
+			if previous == nil {
+				f.warn("waiting for the server", err)
+			}
 		case err != nil:
 			return err
 		case len(f.Selection.Score) == 0: // a later score brings an old trace into such a selection
 			f.advance(listing + arrivalOverlap)
 		}
+		previous = err
 		select {
 		case <-time.After(min(max(pollInterval, pauseFactor*listing), time.Minute)):
 		case <-ctx.Done():
