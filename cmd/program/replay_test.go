@@ -132,7 +132,7 @@ func (s replayServer) testOutcomes(t *testing.T) {
 		{"why bad --test --bad-if DHL", answerCarrier, exitOK, 10, "does not match|does not reproduce"},
 		{test, replyWhen(withoutNew, reply{Text: "Fed", CutOff: true}), exitOK, 26, "not ruled out  document new.md|cut off"},
 		{test, replyWhen(withoutNew, reply{Status: 500}), exitOK, 26, "not ruled out  document new.md|6 failed"},
-		{test + " --model-timeout 20ms", always(reply{Stall: true}), exitFailed, -1, "within 20ms|no source was tested"},
+		{test + " --model-timeout 20ms", always(reply{Stall: true}), exitFailed, -1, "within 20ms|estimated cost|no source was tested"},
 		{test, always(reply{Status: 401}), exitFailed, 1, "MEMORY_GRAPH_MODEL_KEY"},
 		{test + " --dry-run", nil, exitOK, 0, "dry run: 30 model calls"},
 		{test + " --max-calls 12", answerCarrier, exitFailed, 12, "stopped early|0 of 2"},

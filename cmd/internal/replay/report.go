@@ -12,8 +12,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// maxShownAnswer is the width at which an answer is shortened, except in JSON.
-const maxShownAnswer = 400
+// maxShownWidth is the width at which the name of a source or the answer without it is shortened, except in JSON.
+const maxShownWidth = 400
 
 var summaries = map[outcome]string{
 	noSources:     "No cause: the input has no recorded document, memory or tool result that could be removed.",
@@ -135,7 +135,8 @@ func (r *report) text() string {
 	var rows [][]string
 	var notes, parts []string
 	for _, v := range r.Variants {
-		rows = append(rows, []string{r.variantName(v), fmt.Sprintf("%d of %d", v.Bad, v.Decided), v.commonest(bad, notBad)})
+		usual := render.Truncate(v.commonest(bad, notBad), render.MaxCellWidth)
+		rows = append(rows, []string{r.variantName(v), fmt.Sprintf("%d of %d", v.Bad, v.Decided), usual})
 		if v.Undecided > 0 {
 			notes = append(notes, "undecided", fmt.Sprintf("%d of the replays %s: %s", v.Undecided, r.variantName(v), v.commonest(undecided)))
 		}
@@ -147,14 +148,14 @@ func (r *report) text() string {
 		notes = append(notes, "untested", r.sourceName(key)+": its text was not found in the input")
 	}
 	if len(rows) > 0 {
-		parts = append(parts, render.Table([]string{"variant", "bad", "most frequent answer"}, rows)+"\n")
+		parts = append(parts, render.TableWithCellWidth([]string{"variant", "bad", "most frequent answer"}, rows, maxShownWidth)+"\n")
 	}
 	if len(notes) > 0 {
 		parts = append(parts, render.Fields(notes...))
 	}
 	for _, f := range r.Findings {
 		parts = append(parts, render.Fields("cause", r.sourceName(f.Key), "evidence", f.Evidence,
-			"without it", render.Truncate(f.AnswerWithout, maxShownAnswer), "reached", f.Reached.text(r.ResponseID)),
+			"without it", render.Truncate(f.AnswerWithout, maxShownWidth), "reached", f.Reached.text(r.ResponseID)),
 			"To withhold it from recall:\n  "+f.Quarantine+"\n")
 	}
 	if r.Summary != "" {

@@ -34,6 +34,8 @@ type Totals struct {
 	Unrecorded   int   `json:"unrecorded_calls,omitempty"`
 	InputTokens  int64 `json:"input_tokens"`
 	OutputTokens int64 `json:"output_tokens"`
+	// Estimated says that some call reported no tokens, and was charged its estimate.
+	Estimated bool `json:"estimated,omitempty"`
 	// Cost is nil if no call had a price.
 	Cost     *float64 `json:"cost"`
 	Currency string   `json:"currency,omitempty"`
@@ -48,9 +50,11 @@ func (t Totals) String() string {
 	if t.Failed > 0 {
 		text += fmt.Sprintf(", %d failed", t.Failed)
 	}
-	estimated := ""
 	if t.DryRun {
 		text = "dry run: " + text
+	}
+	estimated := ""
+	if t.DryRun || t.Estimated {
 		estimated = "estimated "
 	}
 	if tokens := t.InputTokens + t.OutputTokens; tokens > 0 {
@@ -166,6 +170,8 @@ func (c *Caller) charge(ctx context.Context, q quote, reply chat.Reply) {
 		if price, err := c.server.Usage().ListPrices(ctx, q.size); err == nil {
 			q.price = price
 		}
+	} else {
+		c.totals.Estimated = true
 	}
 	c.highestCost = max(c.highestCost, q.price.GetCallCost())
 	c.add(q, 1)
