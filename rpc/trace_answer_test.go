@@ -9,6 +9,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 const ferryQuestion, ferryAnswer = "When is the next ferry to Skarvik?", "The ferry leaves at 14:35."
@@ -51,6 +52,18 @@ func TestHelperCallsAreNeitherQuestionNorAnswer(t *testing.T) {
 				slices.Reverse(c.spans)
 			}
 		})
+	}
+}
+
+func TestRecallLeavesOutACheckOfTheAnswer(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	for _, req := range eachSpan(chatSpan(1, 5, 1, ferryQuestion, "a:"+ferryAnswer), chatSpan(1, 7, 1, "Safe? "+ferryAnswer, "a:SAFE")) {
+		f.ingest(req)
+	}
+	reply, err := graphgrpc.NewMemoryServiceClient(f.conn).Recall(f.ctx(), &pb.RecallRequest{Q: ferryAnswer})
+	if err != nil || strings.Count(reply.Text, ferryAnswer) != 1 {
+		t.Errorf("got %q and %v, want the answer once", reply.GetText(), err)
 	}
 }
 

@@ -251,11 +251,13 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
 	experiments := recorded.Experiments{View: r.View}
+	checks := recorded.Checks{View: r.Run.State.Graph}
 	remembered := func(n *pb.Node) bool {
 		forgotten, err := IsForgotten(r.Run.State, n)
 		isExperiment := !req.IncludeExperiments && experiments.Own(n)
-		failed = cmp.Or(failed, err, experiments.Err)
-		return !forgotten && !isExperiment
+		isCheck, checkErr := checks.Repeats(n)
+		failed = cmp.Or(failed, err, experiments.Err, checkErr)
+		return !forgotten && !isExperiment && !isCheck
 	}
 	options := search.Options{Accept: search.Both(search.Both(accept, r.Narrow), remembered)}
 	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
