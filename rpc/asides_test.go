@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -62,7 +63,8 @@ func TestAsidesAndJudgesScoresLeaveTheirSessionAsItWas(t *testing.T) {
 	w.call("POST /v1/sessions/"+call.SessionId+"/restore", "{}").want(200)
 	w.call("GET /v1/scores/s", "").want(200, "later")
 	a.wantCountedCalls("with asides", 8)
-	health := must[*pb.HealthReport](t)(graphgrpc.NewUsageServiceClient(a.conn).GetHealth(a.ctx(), &pb.PeriodRequest{}))
+	period := &pb.PeriodRequest{Before: timestamppb.New(before.UpdatedAt.AsTime().AddDate(0, 0, 1))}
+	health := must[*pb.HealthReport](t)(graphgrpc.NewUsageServiceClient(a.conn).GetHealth(a.ctx(), period))
 	if health.Total.Usage.Calls != 1 || health.Total.Traces != 1 {
 		t.Errorf("got the health %v, want one call and one trace", health.Total)
 	}

@@ -72,7 +72,8 @@ func readSurvey(w *world) {
 	} {
 		w.fields(nil, "survey", path, object{"total": total.number("total." + path)}, object{"total": want})
 	}
-	w.count(nil, "score-definitions", "survey", len(w.get("/v1/score-definitions").list("definitions")), true)
+	definitions := groupBy(w.get("/v1/score-definitions").list("definitions"), member("name"))
+	w.count(nil, "score-definitions", "survey", len(definitions["survey"]), true)
 }
 
 // eraseBesideNearMiss runs an erasure, which must list and keep a memory that has the subject only in its namespace.
