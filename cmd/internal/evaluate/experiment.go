@@ -84,7 +84,8 @@ func (e *experiment) load(ctx context.Context) error {
 	}
 	prefix := ""
 	if e.Prompt != nil {
-		if e.prompt, err = graphgrpc.NewPromptServiceClient(e.server.Conn).GetPrompt(ctx, e.Prompt); err != nil {
+		e.prompt, err = graphgrpc.NewPromptServiceClient(e.server.Conn).GetPrompt(ctx, e.Prompt)
+		if err != nil {
 			return err
 		}
 		prefix = fmt.Sprintf("%s-v%d-", e.prompt.Name, e.prompt.Version)

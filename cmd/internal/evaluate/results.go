@@ -28,7 +28,10 @@ func (e *experiment) runItem(ctx context.Context, t *task) (err error) {
 		result := e.stored[resultKey{item: t.item.Id, repetition: repetition}]
 		if result != nil && !t.item.UpdatedAt.AsTime().After(result.ItemAsOf.AsTime()) {
 			e.report.Reused++
-		} else if result, err = e.answer(ctx, t, repetition); err != nil {
+		} else {
+			result, err = e.answer(ctx, t, repetition)
+		}
+		if err != nil {
 			return err
 		}
 		if result.Error != "" {

@@ -77,12 +77,14 @@ func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o Traffic
 		traces: graphgrpc.NewTraceServiceClient(c.Conn), scores: graphgrpc.NewScoreServiceClient(c.Conn),
 		report: trafficReport{Judge: o.Judge, Traces: map[outcome]int{scored: 0}},
 	}
-	if s.judge, err = s.loadJudge(ctx, o.Judge, flags.Model, ""); err != nil {
+	s.judge, err = s.loadJudge(ctx, o.Judge, flags.Model, "")
+	if err != nil {
 		return err
 	}
 	s.reviewDefinition = s.judge.Definition
 	if o.ReviewScore != o.Judge {
-		if s.reviewDefinition, err = judge.Definition(ctx, c.Conn, o.ReviewScore); err != nil {
+		s.reviewDefinition, err = judge.Definition(ctx, c.Conn, o.ReviewScore)
+		if err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,8 @@ func (c PromptChange) isSet() bool { return c.Name+c.Version != "" || len(c.Vari
 func (r *Replayer) readPrompts(ctx context.Context, templateID string, change PromptChange) (old, next *pb.Prompt, err error) {
 	prompts := graphgrpc.NewPromptServiceClient(r.Server.Conn)
 	if templateID != "" {
-		if old, err = prompts.GetPrompt(ctx, &pb.PromptRequest{Id: templateID}); err != nil {
+		old, err = prompts.GetPrompt(ctx, &pb.PromptRequest{Id: templateID})
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -66,7 +67,8 @@ func (r *Replayer) changePrompt(ctx context.Context, q request, change PromptCha
 	values := compose.Values{Recorded: compose.Members(q.page.VariablesJson), Given: given}
 	messages, inPlace := compose.Replace(old, next, values, recorded.Messages)
 	if !inPlace {
-		if messages, err = compose.Messages(next, values, recorded.Messages); err != nil {
+		messages, err = compose.Messages(next, values, recorded.Messages)
+		if err != nil {
 			return err
 		}
 		r.warn("the prompt replaces whole messages, with any text that the application added; see them with --dry-run -o json")

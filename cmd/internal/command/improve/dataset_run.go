@@ -52,7 +52,8 @@ and the model. Repeat the command to continue a run; it does not pay for stored 
 			case version != "" || len(variables) > 0:
 				return cli.Usagef("--prompt-version and --var need --prompt")
 			}
-			if o.Variables, err = cli.ParsePairs("var", variables); err != nil {
+			o.Variables, err = cli.ParsePairs("var", variables)
+			if err != nil {
 				return err
 			}
 			o.Dataset = args[0]

@@ -148,7 +148,8 @@ func (h *scoreHistory) answerOf(session graph.Position, trace string) *listedCal
 func (h *scoreHistory) votesOf(c *listedCall) (values []float64) {
 	isAnswer := h.answerOf(c.session, c.trace) == c
 	for _, v := range h.votes {
-		if v.session == c.session && (v.responseID == fmt.Sprint(c.at) || v.responseID == "" && v.traceID == c.trace && isAnswer) {
+		ofItsTrace := v.responseID == "" && v.traceID == c.trace && isAnswer
+		if v.session == c.session && (v.responseID == fmt.Sprint(c.at) || ofItsTrace) {
 			values = append(values, v.value)
 		}
 	}

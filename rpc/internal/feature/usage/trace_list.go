@@ -41,10 +41,12 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 		if err := l.filterBySteps(); err != nil {
 			return err
 		}
-		if l.edges, err = parseEdges(req.Edges); err != nil {
+		l.edges, err = parseEdges(req.Edges)
+		if err != nil {
 			return err
 		}
-		if reply.Graph, err = l.agentGraph(); err != nil {
+		reply.Graph, err = l.agentGraph()
+		if err != nil {
 			return err
 		}
 		if reply.Total, err = l.takeTotal(); err != nil {

@@ -70,7 +70,8 @@ func (c *console) reviewPage(v *visit) error {
 		return err
 	}
 	if view.CriteriaText == "" {
-		if view.CriteriaText, err = c.teamCriteria(v, defined); err != nil {
+		view.CriteriaText, err = c.teamCriteria(v, defined)
+		if err != nil {
 			return err
 		}
 	}

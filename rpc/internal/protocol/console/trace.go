@@ -196,7 +196,8 @@ func inTreeOrder(rows []*spanRow) (ordered []*spanRow) {
 // at start and selects from that. A span that is not among the rows is added at their end.
 func (t *traceView) selectSpan(b *builder, start int) (err error) {
 	if id := b.v.Param("span"); id != "" {
-		if t.Step, err = b.step(t.TraceId, id); err != nil {
+		t.Step, err = b.step(t.TraceId, id)
+		if err != nil {
 			return err
 		}
 		start = slices.IndexFunc(t.Rows, func(s *spanRow) bool { return s.SpanId == t.Step.SpanId })
