@@ -36,7 +36,7 @@ func TestAVoteThatIsChangedADayLaterCountsOnceInUsage(t *testing.T) {
 	score(`"id": "vote", "name": "helpful", "value": false, "call_id": "a", "timestamp": "2025-03-02T10:00:00Z"`)
 	wantGroups("day", "2025-03-01: 1×0 map[<i>:1]; ")
 	score(`"name": "helpful", "value": 1, "session_key": "s"`)
-	wantGroups("agent", "a: 1×0 map[]; b: 0×0 map[<i>:1]; ")
+	wantGroups("agent", "a: 1×0 map[<i>:1]; b: 0×0 map[]; ") // the scored call is the answer of the trace
 	wantGroups("metadata.session_key", "s: 2×0.5 map[<i>:1]; ")
 	if got := r.metric("memory_graph_usage_score_mean", "window", "all", "score", "helpful"); got != 0.5 {
 		t.Errorf("the gauge is %v, want 0.5", got)
