@@ -127,6 +127,7 @@ func publishedRoutes(t *testing.T) (routes []string) {
 }
 
 func (m *costMeter) writeTraces() {
+	m.send(2, "POST /v1/calls:aside", obj{"agent": "judge", "model": "m"})
 	m.send(1, "POST /v1/calls:batch", obj{"calls": eachRow(func(_ byte, name string) obj {
 		return obj{"session_key": name, "input": "peanuts " + name, "output": "ok", "call_id": name, "documents": []obj{{"source": "faq", "text": "peanuts"}}}
 	})})

@@ -86,7 +86,6 @@ func (w *world) checkHistoryDate(r *returner) {
 	answer := r.Traces[0].Answer()
 	marker := firstMarker(answer.Output.Text)
 	items := groupBy(w.post("/v1/recall", object{"q": marker, "user": r.User}).list("items"), markerIn("text"))[marker]
-	items = slices.DeleteFunc(items, func(item object) bool { return strings.HasPrefix(item.text("text"), checkPrompt) }) // it quotes the answer
 	w.count(r.session, "returning-recall", r.Way, len(items), !r.Gone())
 	for _, item := range items {
 		got := object{"timestamp": cmp.Or(item.text("timestamp"), answer.End.Format(time.RFC3339Nano))}
