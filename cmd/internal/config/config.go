@@ -196,13 +196,22 @@ func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster
 		ScrubInterval: c.scrubInterval, ScrubRate: int64(c.scrubRate),
 		Retention: c.Retention(),
 		Store:     store.Options{Keys: c.Encryption.Keys},
-		Fatal:     func(err error) { fail(fmt.Errorf("the node failed: %w", err)) },
+		Fatal:     func(err error) { fail(nodeFailure(err)) },
 	}
 	if c.scrubInterval == 0 {
 		node.ScrubInterval = -1 // package cluster reads 0 as the default
 	}
 	c.Memory().applyTo(&node)
 	return node
+}
+
+// nodeFailure adds the next steps to the error of a corrupt store, unless it has them.
+func nodeFailure(err error) error {
+	if errors.Is(err, store.ErrDamaged) && !strings.Contains(err.Error(), "--salvage") {
+		err = fmt.Errorf("%w; restart the server, which repairs what it can. If a single node then refuses to start, "+
+			"run `memory-graph check --data-dir OLD --salvage NEW`", err)
+	}
+	return fmt.Errorf("the node failed: %w", err)
 }
 
 // Retention returns the retention limits of the event feed.

@@ -1,10 +1,13 @@
 package config
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
 func TestDifferentHostsMayUseTheSamePort(t *testing.T) {
@@ -21,5 +24,13 @@ func TestDifferentHostsMayUseTheSamePort(t *testing.T) {
 func TestWANTiming(t *testing.T) {
 	if got := raftTiming(timingWAN).timing(); got != cluster.WAN() {
 		t.Errorf("wan is %+v", got)
+	}
+}
+
+func TestOnlyACorruptStoreSuggestsASalvage(t *testing.T) {
+	for cause, want := range map[error]bool{store.ErrDamaged: true, errors.New("the disk is gone"): false} {
+		if err := nodeFailure(cause); !errors.Is(err, cause) || strings.Contains(err.Error(), "--salvage") != want {
+			t.Errorf("got %v", err)
+		}
 	}
 }
