@@ -29,6 +29,8 @@ func TestChangesCheckFailsOnAFinding(t *testing.T) {
 		{1, "--check", exitOK, "has 0 before and 25 now"},
 		{1, "--require-evidence", exitFailed, "too little data"},
 		{2, "--require-evidence", exitOK, "no clear rise"},
+		{2, "--check --low-score typo>0.5", exitOK, "neither period has a score with that name"},
+		{2, "--require-evidence --low-score typo>0.5", exitFailed, "neither period has a score with that name"},
 		{3, "", exitOK, "Higher latency\n  11s on average in 25 traces"},
 		{3, "--check -o json", exitFailed, `"changes": []`},
 		{3, "--check -o markdown", exitFailed, "\n- `release '<img> @all accounts for 100%`\n"},

@@ -74,6 +74,10 @@ func (p *Program) AddTraceFilterFlags(f *pflag.FlagSet, req *pb.ListTracesReques
 	f.Var(OptionalText{Value: &req.Tool}, "tool", "only traces that invoked this tool")
 	f.Var(OptionalText{Value: &req.Template}, "template", "only traces with a call from this prompt or template")
 	f.Var(OptionalText{Value: &req.TemplateVersion}, "template-version", "only traces with a call from this version of it")
+	f.Var(OptionalText{Value: &req.Agent}, "agent", "only traces with a call of the agent with this name")
+	f.Var(OptionalText{Value: &req.FinishReason}, "finish-reason", "only traces with this finish reason, such as length")
+	f.Var(OptionalText{Value: &req.Error}, "error", "only traces with this error, ignoring ids and numbers in its text")
+	f.Var(OptionalText{Value: &req.CacheCause}, "cache-cause", "only traces with this result in the prompt cache, such as system_changed")
 	f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
 	return selection
 }

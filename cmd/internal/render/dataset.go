@@ -200,12 +200,20 @@ func resultsSheet(items [][]*pb.DatasetRunItem, runs ...*pb.DatasetRun) Sheet {
 			}
 			row = append(row, output, decimal(result.Cost))
 			for _, name := range names {
-				row = append(row, valueCell(result.Scores[name]))
+				row = append(row, resultScoreCell(result, name))
 			}
 		}
 		s.rows = append(s.rows, row)
 	}
 	return s
+}
+
+// resultScoreCell shows a mean of repetitions with as many digits as the mean of a run.
+func resultScoreCell(result *pb.DatasetRunItem, name string) string {
+	if mean, isNumber := result.Scores[name].AsInterface().(float64); isNumber && result.AveragedRepetitions > 1 {
+		return strconv.FormatFloat(mean, 'g', 6, 64)
+	}
+	return valueCell(result.Scores[name])
 }
 
 // RunResults lists the results of a run.

@@ -79,9 +79,25 @@ func scoreComparisons(v *pb.DatasetVerdict, quote func(string) string) Sheet {
 	return s
 }
 
+// comparedRuns summarizes both runs. It counts an item once, however many repetitions it has.
+func comparedRuns(reply *pb.CompareDatasetRunsResponse) Sheet {
+	s := runsWithCoverage(reply.Baseline, reply.Candidate)
+	var repeats [2]int32
+	for _, pair := range reply.Pairs {
+		repeats[0] += max(0, pair.Baseline.GetAveragedRepetitions()-1)
+		repeats[1] += max(0, pair.Candidate.GetAveragedRepetitions()-1)
+	}
+	for i, run := range []*pb.DatasetRun{reply.Baseline, reply.Candidate} {
+		if repeats[i] > 0 {
+			s.rows[i][slices.Index(s.heading, "items")] = fmt.Sprintf("%d (%d results)", run.ItemCount-repeats[i], run.ItemCount)
+		}
+	}
+	return s
+}
+
 // RunComparison lists the results of two runs side by side. As a table it has the worse first, and ends with the verdict.
 func RunComparison(reply *pb.CompareDatasetRunsResponse) Sheet {
-	parts := []string{runsWithCoverage(reply.Baseline, reply.Candidate).String(), pairsSheet(reply, worseFirst(reply.Pairs)).String()}
+	parts := []string{comparedRuns(reply).String(), pairsSheet(reply, worseFirst(reply.Pairs)).String()}
 	if len(reply.Verdict.GetScores()) > 0 {
 		parts = append(parts, scoreComparisons(reply.Verdict, Sanitize).String())
 	}

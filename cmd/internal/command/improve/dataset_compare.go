@@ -152,24 +152,38 @@ func (k *runCheck) missingEvidence(v *pb.DatasetVerdict) (all []string) {
 	if k.requiresEvidence && len(v.MissingEvidence) == 0 && !slices.ContainsFunc(v.Scores, hasInterval) {
 		all = append(all, prefix+"no score has an interval, which needs numbers or good labels, and a server of release 0.5.0 or later")
 	}
-	if len(all) == 0 && k.isOn() && !k.canFail(v) {
-		all = append(all, prefix+"no scores of the candidate could have exceeded these thresholds")
+	if len(all) == 0 && k.isOn() {
+		for _, gap := range k.unreachableThresholds(v) {
+			all = append(all, prefix+gap)
+		}
 	}
 	return all
 }
 
 func hasInterval(s *pb.ScoreComparison) bool { return s.IntervalLow != nil }
 
-// canFail reports whether the worst possible scores would exceed a threshold. A significant improvement is evidence in itself.
-func (k *runCheck) canFail(v *pb.DatasetVerdict) bool {
+// unreachableThresholds describes what even the worst possible scores would pass. A significant improvement is evidence in itself,
+// and a --max-drop with a name may exempt that score, as long as another can fail.
+func (k *runCheck) unreachableThresholds(v *pb.DatasetVerdict) (all []string) {
 	compared := uint(v.Worse + v.Changed + v.Better + v.Same) // #nosec G115 -- counts
 	if k.checksItems() && compared > k.maxWorse {
-		return true
+		return nil
 	}
-	return k.checksMeans() && slices.ContainsFunc(v.Scores, func(s *pb.ScoreComparison) bool {
+	anyCanFail := false
+	for _, s := range v.Scores {
 		isBetter := s.Significant && s.Improvement > 0
-		return isBetter || s.PossibleDrop == nil || *s.PossibleDrop > k.allowedDrop(s.Name)
-	})
+		allowed := k.allowedDrop(s.Name)
+		_, isNamed := k.maxDrop[s.Name]
+		if isBetter || s.PossibleDrop == nil || *s.PossibleDrop > allowed {
+			anyCanFail = true
+		} else if !isNamed {
+			all = append(all, fmt.Sprintf("%q can get worse by at most %.4g, and --max-drop allows %g", s.Name, *s.PossibleDrop, allowed))
+		}
+	}
+	if !anyCanFail || !k.checksMeans() {
+		return []string{"no scores of the candidate could have exceeded these thresholds"}
+	}
+	return all
 }
 
 // failures describes each threshold that a comparison exceeds.

@@ -30,7 +30,7 @@ The environment experiment is left out unless --environment names it.`,
 			selection = p.AddSelectionFlags(cmd.Flags(), req)
 			cmd.Flags().StringArrayVar(&req.LowScore, "low-score", nil, "what counts as a low score, such as tone=rude; may be repeated")
 			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if something got worse")
-			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false, "like --check, and also exit with 1 if there is too little data")
+			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false, "like --check, and also exit with 1 if there is too little evidence")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if err := selection.Fill(ctx, c); err != nil {
@@ -57,14 +57,28 @@ func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 	if reply.Verdict == "" && (isOn || isMarkdown) {
 		return errors.New("the server is too old to give a verdict; upgrade it")
 	}
+	gaps := unreliableScores(reply)
+	c.PrintWarnings(gaps)
 	var failure error
 	lacksEvidence := k.requireEvidence && reply.Verdict == "too_little_data"
 	if lacksEvidence || isOn && reply.Verdict == "worse" {
 		failure = errors.New("check failed: " + render.ChangesVerdict(reply))
+	} else if k.requireEvidence && len(gaps) > 0 {
+		failure = errors.New("check failed: too little evidence")
 	}
 	if isMarkdown {
 		return cmp.Or(c.Out.Text(render.ChangesMarkdown(reply)), failure)
 	}
 	c.PrintWarnings(reply.Warnings)
 	return cmp.Or(c.Out.Show(reply, func() string { return render.Changes(reply) }), failure)
+}
+
+// unreliableScores describes the conditions that cannot match, and the scores outside their range.
+func unreliableScores(reply *pb.ListChangesResponse) (all []string) {
+	for _, m := range reply.Untested {
+		if m.Measure == "condition" || m.Measure == "range" {
+			all = append(all, "too little evidence: "+m.Detail)
+		}
+	}
+	return all
 }

@@ -18,8 +18,11 @@ const (
 	Lower  = "lower"
 )
 
-// BadValue in a filter, as in tone=@bad, selects what the definition calls bad.
-const BadValue = "@bad"
+// In a filter, as in tone=@bad, these select what the definition calls bad or good.
+const (
+	BadValue  = "@bad"
+	GoodValue = "@good"
+)
 
 // Overrides are the fields of a request that take precedence over a definition.
 type Overrides struct {
@@ -97,6 +100,19 @@ func Label(d *pb.ScoreDefinition, label string) *pb.ScoreLabel {
 // InRange reports whether a definition allows a number.
 func InRange(d *pb.ScoreDefinition, number float64) bool {
 	return number >= *cmp.Or(d.Min, &number) && number <= *cmp.Or(d.Max, &number)
+}
+
+// Definition returns the definition, which is empty if the score has none.
+func (s *Scale) Definition() *pb.ScoreDefinition { return s.definition }
+
+// RangeWarning returns a sentence if the definition does not allow a number, or else "".
+func (s *Scale) RangeWarning(number float64) string {
+	exceedsBoolean := s.definition.DataType == "boolean" && (number < 0 || number > 1)
+	isAllowed := InRange(s.definition, number) && !exceedsBoolean
+	if isAllowed || math.IsNaN(number) {
+		return ""
+	}
+	return fmt.Sprintf("%q has the value %g, which is outside its defined range and distorts its mean", s.Name, number)
 }
 
 // Observe notes a number that occurs. Observe all before judging any: they supply the range if the definition has none.

@@ -168,8 +168,8 @@ func (r *reader) showPair(c *comparison, p *pair) *pb.DatasetRunPair {
 		return change == p.change
 	}
 	return &pb.DatasetRunPair{
-		Baseline:  r.showExample(c, p.baseline, func(o *outcome) bool { return showsChange(o, p.item.after) }),
-		Candidate: r.showExample(c, p.candidate, func(o *outcome) bool { return showsChange(p.item.before, o) }),
+		Baseline:  r.showExample(c, p.baseline, p.candidate, func(o *outcome) bool { return showsChange(o, p.item.after) }),
+		Candidate: r.showExample(c, p.candidate, p.baseline, func(o *outcome) bool { return showsChange(p.item.before, o) }),
 		Change:    p.change.String(), Reason: p.reason,
 	}
 }

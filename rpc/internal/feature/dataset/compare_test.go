@@ -186,3 +186,33 @@ func TestATextGivesOnlyTheVariablesThatItDetermines(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreliableRepetitionsAreMissingEvidence(t *testing.T) {
+	f := start(t)
+	f.putRepetitions("whole", scored(3), scored(3))
+	f.putRepetitions("holes", scored(3), `"output": 1`)
+	f.putRepetitions("crash", scored(3), `"error": "e"`)
+	f.putRepetitions("range", scored(0), scored(6))
+	do(f, (&score.Service{Graph: f.g}).SetDefinition, `{"name": "s", "min": 1, "max": 5}`)
+	for _, c := range [][3]string{
+		{"whole", "holes", "unscored same"},
+		{"holes", "whole", "unscored same"},
+		{"whole", "crash", "few_items incomplete"},
+		{"whole", "range", "out_of_range inconclusive"},
+		{"range", "whole", "out_of_range inconclusive"},
+	} {
+		v := do(f, f.CompareRuns, `{"dataset": "d", "baseline": %q, "candidate": %q}`, c[0], c[1]).Verdict
+		f.want(c[2], v.MissingEvidence[0].Kind, v.Outcome)
+	}
+}
+
+func TestBothSidesOfARepeatedPairShowRoundedNumbers(t *testing.T) {
+	f := start(t)
+	const result = `"scores": {"risk": 0.1, "tone": "polite"}`
+	f.putRepetitions("a", result, result, result)
+	f.putRepetitions("b", result)
+	p := do(f, f.CompareRuns, `{%s, "good_labels": ["tone=polite"]}`, bothRuns).Pairs[0]
+	for _, side := range []*pb.DatasetRunItem{p.Baseline, p.Candidate} {
+		f.want("0.1 1", side.Scores["risk"].AsInterface(), side.Scores["tone"].AsInterface())
+	}
+}

@@ -14,7 +14,6 @@ import (
 // A comparedScore collects the values of one score over the items of a comparison.
 type comparedScore struct {
 	*scoring.Scale
-	definition *pb.ScoreDefinition
 	// goodIsZero makes a good label count as 0, because lower is better.
 	goodIsZero bool
 	// hasNumbers is false if all values are labels.
@@ -22,7 +21,10 @@ type comparedScore struct {
 	// scored counts the items that have the score in the candidate, and paired those that have it in both runs.
 	scored, paired int
 	// baseline and candidate have the means of the items with a number in both runs.
-	baseline, candidate []float64
+	baseline, candidate                 []float64
+	baselineCoverage, candidateCoverage coverage
+	// rangeWarning is set if a result has a number that the definition does not allow.
+	rangeWarning string
 }
 
 func (s *comparedScore) number(v *structpb.Value) (float64, bool) {
@@ -57,7 +59,7 @@ func (s *comparedScore) improvement(before, after float64) float64 {
 
 // worst returns the worst value of the score, or nil if that is unknown. Values between 0 and 1 imply that range.
 func (s *comparedScore) worst() *float64 {
-	lowest, highest := s.definition.Min, s.definition.Max
+	lowest, highest := s.Definition().Min, s.Definition().Max
 	if from, to := s.Range(); from == 0 && to == 1 || !s.hasNumbers {
 		lowest, highest = new(0.0), new(1.0)
 	}
@@ -124,6 +126,13 @@ func (s *comparedScore) compare(level, tolerance float64) *pb.ScoreComparison {
 func (s *comparedScore) gap(result *pb.ScoreComparison, level float64) *pb.EvidenceGap {
 	gap := &pb.EvidenceGap{Score: s.Name}
 	switch {
+	case s.rangeWarning != "":
+		gap.Kind = "out_of_range"
+		gap.Message = s.rangeWarning
+	case s.candidateCoverage.isLow():
+		return s.candidateCoverage.gap("candidate", s.Name)
+	case s.baselineCoverage.isLow():
+		return s.baselineCoverage.gap("baseline", s.Name)
 	case 2*s.paired < s.scored:
 		gap.Kind = "unpaired"
 		gap.Message = fmt.Sprintf("the baseline has %q for only %d of the candidate's %d scored items", s.Name, s.paired, s.scored)

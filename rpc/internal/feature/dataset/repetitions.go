@@ -2,6 +2,7 @@ package dataset
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -18,6 +19,29 @@ type outcome struct {
 	scores  map[string]*structpb.Value
 	// labels has the labels of the categorical scores whose values are numbers.
 	labels map[string]string
+	// A mean has the number of its completed results, and their values.
+	completed int
+	values    tally
+}
+
+// maxUnscoredShare is the share of a run's repetitions that may lack a score before the evidence counts as missing.
+const maxUnscoredShare = 0.1
+
+// A coverage counts the completed repetitions of the items that have a score, and those of them that lack it.
+type coverage struct{ completed, unscored int }
+
+func (c *coverage) add(mean *outcome, name string) {
+	if scored := len(mean.values[name]); scored > 0 {
+		c.completed += mean.completed
+		c.unscored += mean.completed - scored
+	}
+}
+
+func (c *coverage) isLow() bool { return float64(c.unscored) > maxUnscoredShare*float64(c.completed) }
+
+func (c *coverage) gap(run, name string) *pb.EvidenceGap {
+	message := fmt.Sprintf("%d of the %s's %d repetitions lack the score %q", c.unscored, run, c.completed, name)
+	return &pb.EvidenceGap{Kind: "unscored", Score: name, Message: message}
 }
 
 // outcome leaves out texts and corrections, which are not ratings.
@@ -43,7 +67,7 @@ func (c *comparison) average(all []*outcome) *outcome {
 			values[name] = append(values[name], value)
 		}
 	}
-	mean := &outcome{scores: map[string]*structpb.Value{}}
+	mean := &outcome{scores: map[string]*structpb.Value{}, completed: len(completed), values: values}
 	for name := range values {
 		mean.scores[name] = c.score(name).mean(values[name])
 	}
@@ -72,14 +96,23 @@ func (s *comparedScore) mean(values []*structpb.Value) *structpb.Value {
 }
 
 // showExample returns the first result on a side of a pair that shows its change, with the mean scores of that side.
-func (r *reader) showExample(c *comparison, side []*outcome, shows func(*outcome) bool) *pb.DatasetRunItem {
+// If either side has repetitions, both show ranked labels and booleans as numbers.
+func (r *reader) showExample(c *comparison, side, other []*outcome, shows func(*outcome) bool) *pb.DatasetRunItem {
 	if len(side) == 0 {
 		return nil
 	}
 	shown := r.showResult(r.at(side[max(0, slices.IndexFunc(side, shows))].at))
 	if len(side) > 1 {
 		shown.AveragedRepetitions = length(side)
-		maps.Copy(shown.Scores, c.average(side).scores)
+	}
+	if max(len(side), len(other)) == 1 {
+		return shown
+	}
+	for name, mean := range c.average(side).scores {
+		if number, ok := c.score(name).number(mean); ok {
+			mean = structpb.NewNumberValue(rounded(number))
+		}
+		shown.Scores[name] = mean
 	}
 	return shown
 }

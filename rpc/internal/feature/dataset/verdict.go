@@ -79,8 +79,7 @@ func (c *comparison) score(name string) *comparedScore {
 		return known
 	}
 	overrides := scoring.Overrides{LowerIsBetter: slices.Contains(c.req.LowerIsBetter, name), GoodLabels: c.goodLabels[name]}
-	s := &comparedScore{definition: c.definition(name)}
-	s.Scale = scoring.New(name, s.definition, overrides)
+	s := &comparedScore{Scale: scoring.New(name, c.definition(name), overrides)}
 	reversesLabels := overrides.LowerIsBetter && overrides.GoodLabels != nil
 	s.goodIsZero = s.LowerIsBetter() && !reversesLabels
 	c.scores[name] = s
@@ -97,8 +96,11 @@ func (c *comparison) ratings(o *outcome) map[string]*structpb.Value {
 		s := c.score(name)
 		if label := o.labels[name]; label != "" && s.JudgesLabels() && !s.HasDirection() {
 			o.scores[name] = structpb.NewStringValue(label)
-		} else if _, isNumber := numberOf(value); isNumber {
+		} else if number, isNumber := numberOf(value); isNumber {
 			s.hasNumbers = true
+			if s.rangeWarning == "" && c.selects(name) {
+				s.rangeWarning = s.RangeWarning(number)
+			}
 		}
 	}
 	return o.scores
@@ -111,7 +113,10 @@ func (c *comparison) add(baseline, candidate *outcome) {
 	}
 	for name, value := range candidate.scores {
 		if c.selects(name) {
-			c.score(name).add(baseline.scores[name], value)
+			s := c.score(name)
+			s.add(baseline.scores[name], value)
+			s.baselineCoverage.add(baseline, name)
+			s.candidateCoverage.add(candidate, name)
 		}
 	}
 }
@@ -244,6 +249,8 @@ func outcomeOf(v *pb.DatasetVerdict) (outcome, summary string) {
 		return "worse", "The candidate is worse in " + strings.Join(worsened, ", ") + ", by more than chance."
 	case v.Crashed+v.Missing > 0:
 		return "incomplete", "Results of the candidate crashed or are missing, so its means do not cover all items."
+	case slices.ContainsFunc(v.MissingEvidence, func(gap *pb.EvidenceGap) bool { return gap.Kind == "out_of_range" }):
+		return "inconclusive", "A score has a value outside its defined range."
 	case improved != nil:
 		return "better", "The candidate is better in " + strings.Join(improved, ", ") + ", by more than chance."
 	case len(v.Scores) == 0:

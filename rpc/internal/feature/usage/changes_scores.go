@@ -71,13 +71,24 @@ func (s *changeSearch) judgeScores(low []scoreFilter, conditions []string) (assu
 	names := slices.SortedFunc(maps.Keys(s.ratings), func(a, b ratedName) int {
 		return cmp.Or(cmp.Compare(a.name, b.name), slices.Compare(appendFlag(nil, a.ofSessions), appendFlag(nil, b.ofSessions)))
 	})
+	canMatch := make([]bool, len(low))
 	for _, key := range names {
 		scale, err := recorded.ScoreScale(s.View, key.name, scoring.Overrides{})
 		if err != nil {
 			return nil, nil, err
 		}
+		rangeWarning := ""
 		for _, r := range s.ratings[key] {
 			scale.Observe(r.Number)
+			if rangeWarning == "" {
+				rangeWarning = scale.RangeWarning(r.Number)
+			}
+		}
+		if rangeWarning != "" {
+			untested = append(untested, &pb.UntestedMeasure{Measure: "range", Score: key.name, Detail: rangeWarning})
+		}
+		for i, filter := range low {
+			canMatch[i] = canMatch[i] || filter.canMatch(scale, s.ratings[key])
 		}
 		stated, err := s.scoresUnder(key, scale, low, conditions)
 		if err != nil {
@@ -101,7 +112,45 @@ func (s *changeSearch) judgeScores(low []scoreFilter, conditions []string) (assu
 		}
 		s.periods.Scores = append(s.periods.Scores, score)
 	}
+	for i, filter := range low {
+		if !canMatch[i] {
+			untested = append(untested, s.unmatchedCondition(filter.name, conditions[i]))
+		}
+	}
 	return slices.Compact(assumptions), untested, nil
+}
+
+func (s *changeSearch) unmatchedCondition(name, condition string) *pb.UntestedMeasure {
+	reason := "no recorded or defined value meets it; correct it, or set the labels or range with memory-graph score define"
+	if s.ratings[ratedName{name: name}] == nil && s.ratings[ratedName{name: name, ofSessions: true}] == nil {
+		reason = "neither period has a score with that name"
+	}
+	return &pb.UntestedMeasure{Measure: "condition", Score: name, Detail: condition + ": " + reason}
+}
+
+// canMatch reports whether a recorded rating, a defined label or a number in the score's range meets the filter.
+func (f scoreFilter) canMatch(scale *scoring.Scale, ratings []comparedRating) bool {
+	if f.name != scale.Name {
+		return false
+	}
+	definition := scale.Definition()
+	switch {
+	case f.usesDefinition(), f.operator == "!=":
+		return true
+	case !f.comparesMean() && scoring.Label(definition, f.label) != nil:
+		return true
+	case slices.ContainsFunc(ratings, func(r comparedRating) bool { return f.matchesRating(r.Rating) }):
+		return true
+	case f.number == nil, !slices.ContainsFunc(ratings, func(r comparedRating) bool { return !math.IsNaN(r.Number) }):
+		return false
+	}
+	lowest, highest := scale.Range()
+	if lowest != 0 || highest != 1 { // other observed numbers imply no limits
+		lowest = *cmp.Or(definition.Min, new(math.Inf(-1)))
+		highest = *cmp.Or(definition.Max, new(math.Inf(1)))
+	}
+	nearest := max(lowest, min(*f.number, highest))
+	return slices.ContainsFunc(scoring.Ratings{{Number: lowest}, {Number: nearest}, {Number: highest}}, f.matchesRating)
 }
 
 // scoresUnder returns a score for each condition of the request on its name. An inequality also gives the mean a direction.

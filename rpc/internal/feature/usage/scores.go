@@ -129,8 +129,12 @@ func roundScore(value float64) float64 {
 }
 
 func (f scoreFilter) selectsUnscored() bool { return f.operator == "=" && f.label == "" }
-func (f scoreFilter) selectsBad() bool      { return f.operator == "=" && f.label == scoring.BadValue }
 func (f scoreFilter) comparesMean() bool    { return strings.ContainsAny(f.operator, "<>") }
+
+func (f scoreFilter) usesDefinition() bool {
+	isJudgment := f.label == scoring.BadValue || f.label == scoring.GoodValue
+	return f.operator == "=" && isJudgment
+}
 
 // matchesRatings applies the filter to one answer: < and > to its mean, and = and != to each rating.
 func (f scoreFilter) matchesRatings(all scoring.Ratings) bool {
@@ -188,7 +192,7 @@ func (r *Reader) matchingTraces(f scoreFilter, each func(visit func(*entry) erro
 
 // matcherOf returns the test of an answer's ratings. It reads the score's definition if the filter refers to that.
 func (r *Reader) matcherOf(f scoreFilter) (_ func(scoring.Ratings) bool, err error) {
-	if !f.selectsBad() {
+	if !f.usesDefinition() {
 		return f.matchesRatings, nil
 	}
 	if r.definedScales == nil {
@@ -200,11 +204,11 @@ func (r *Reader) matcherOf(f scoreFilter) (_ func(scoring.Ratings) bool, err err
 	scale := r.definedScales[f.name]
 	if !scale.JudgesNumbers() && !scale.JudgesLabels() {
 		return nil, cmp.Or[error](err, graph.Invalidf("score",
-			"%s needs a definition of %.64q with good labels, or with a direction and a range or threshold", scoring.BadValue, f.name))
+			"%s needs a definition of %.64q with good labels, or with a direction and a range or threshold", f.label, f.name))
 	}
 	return func(all scoring.Ratings) bool {
-		bad, _ := scale.Judge(all)
-		return bad
+		bad, known := scale.Judge(all)
+		return known && bad == (f.label == scoring.BadValue)
 	}, nil
 }
 

@@ -200,7 +200,7 @@ func (b *builder) entry(n *pb.Node) *entry {
 		e.Long = b.textBytes <= previewBytes && (len(text) > 3000 || strings.Count(text, "\n") > 45)
 	}
 	if len(recording.GetChanged()) > 0 {
-		e.Notes = append(e.Notes, "changed after the call")
+		e.Notes = append(e.Notes, "masked or changed after the call")
 	}
 	b.addParts(e, b.attachment(e, n, "parts"))
 	return e
