@@ -170,7 +170,7 @@ func (c *comparison) comparePage(t *testing.T, r read) (want answer, reports []s
 	var found []string
 	for range attempts {
 		want = c.release.ask(t, r)
-		found = c.unexplained(r, want, c.build.ask(t, r))
+		found = c.unexplained(r, want, c.build.ask(t, withExperiments(r)))
 		if len(found) == 0 {
 			break
 		}
@@ -180,6 +180,19 @@ func (c *comparison) comparePage(t *testing.T, r read) (want answer, reports []s
 		reports = append(reports, fmt.Sprintf("%s: %.300s", r, difference))
 	}
 	return want, reports
+}
+
+// withExperiments asks Recall for the turns of experiments, which the release wrongly returns by default.
+func withExperiments(r read) read {
+	switch {
+	case strings.HasPrefix(r.String(), "$ recall"):
+		return r.with(parameter{name: "include-experiments"}, "true")
+	case strings.HasPrefix(r.String(), "GET /v1/recall"):
+		return r.with(parameter{name: "include_experiments"}, "true")
+	case strings.HasPrefix(r.String(), "POST /v1/recall"):
+		r.body = strings.Replace(r.body, "{", `{"include_experiments": true, `, 1)
+	}
+	return r
 }
 
 // unexplained returns the differences between two answers that no exception covers.

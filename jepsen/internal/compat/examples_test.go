@@ -41,6 +41,7 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	call := live.get("/v1/responses/refund-USER/context")
 	archived := shop{t, a, "archived"}
 	archived.recordSession()
+	deleteExtractionCalls(t, a)
 	archivedCall := archived.get("/v1/responses/refund-USER/context")
 	client.run(t, "archive", "now", field(archivedCall, "session_id").(string))
 
@@ -67,6 +68,13 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	}
 	must(t, node.Stop(t.Context()))
 	return variables
+}
+
+// deleteExtractionCalls removes the calls that the release wrongly lists as traces. They would shift every row of those lists.
+func deleteExtractionCalls(t *testing.T, a api) {
+	for _, call := range list(a.get(t, "/v1/calls?agent=memory-extraction"), "calls") {
+		a.send(t, "DELETE", "/v1/nodes/"+field(call, "response_id").(string), "")
+	}
 }
 
 // recordGatewayCalls calls models that have list prices, at each kind of host.

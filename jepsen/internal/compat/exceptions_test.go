@@ -28,20 +28,10 @@ var corrections = []exception{
 	{`(GET /v1/|POST /v1/|\$ )recall`, `\.warnings has 1 records, want 0`, "Recall did not say that archived turns were missing"},
 	{`GET /v1/usage/changes\?low_score=`, `\S*\.field is low_score`, "the error named a field that the request does not have"},
 	{`\$ score list --response=refund`, `\.scores has 1 records, want 0`, "the application's id of a scored call found no scores"},
+	{`(GET /v1/usage/|\$ )changes`, `\.warnings has`, "the verdict did not state the direction that it assumed for a score"},
 	{
-		`(GET /v1/|\$ )traces($|[? ])|GET /api/public/sessions/`, `\.(traces|next_page_token|total)\b`,
-		"the calls of extraction were listed as traces and spans",
-	},
-	{
-		`GET /api/public/(traces|(v2/)?observations)/?($|\?)`, `\.(data|meta)\b`,
-		"the calls of extraction were listed as Langfuse's traces and observations",
-	},
-	{`\$ export --table`, `\[\d+\]\.trace_id is (<nil>)?,`, "the calls of extraction had traces of their own"},
-	{`\$ export .*--table[ =](traces|spans)`, ` has \d+ records`, "the calls of extraction were exported as traces and spans"},
-	{`GET /v1/usage/health`, `\.(points\[\d+\]|total)\.(traces|latency|usage)\b`, "Health counted the calls of extraction"},
-	{
-		`(GET /v1/|POST /v1/|\$ |MCP )recall`, `(\.result\.structuredContent)?\.(items|memory_ids|text)\b`,
-		"Recall returned the turns of experiments",
+		`(GET /v1/usage/|\$ )changes.*exclude.environment=staging`, `\.changes has 1 records, want 2`,
+		"a prompt version was blamed for the cost of a few runaway traces",
 	},
 }
 
