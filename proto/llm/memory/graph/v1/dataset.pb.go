@@ -2145,8 +2145,8 @@ func (x *DatasetVerdict) GetAssumption() string {
 // EvidenceGap is a reason why a comparison cannot decide.
 type EvidenceGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// unpaired (the baseline lacks most or all of the scores), worst_baseline (no item can get worse), or few_items (no drop can
-	// be significant).
+	// unpaired (the baseline lacks most or all of the scores), worst_baseline (no item can get worse), few_items (no drop can
+	// be significant), unscored (many repetitions lack the score) or out_of_range. Later releases may add others.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Empty if it concerns all scores.
 	Score         string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`

@@ -5932,7 +5932,7 @@ type ScoreDefinition struct {
 	// Set by the server.
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	// Its id as a score config of Langfuse, a UUID. By default it keeps the id that it has, or gets a new one. With the id of another
+	// Its id as a score config of Langfuse. By default it keeps the id that it has, or gets a new UUID. With the id of another
 	// definition, that one is renamed.
 	ConfigId string `protobuf:"bytes,10,opt,name=config_id,json=configId,proto3" json:"config_id,omitempty"`
 	// `numeric`, `boolean`, `categorical` or `text`. Empty means categorical if it has labels, and else numeric.

@@ -68,7 +68,7 @@ type UsageRequest struct {
 	CallMetadata map[string]string `protobuf:"bytes,21,rep,name=call_metadata,json=callMetadata,proto3" json:"call_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// At most 16 conditions, each met by a score of the call: a name, or a name, one of = != < <= > >=, and a value.
 	// For example `helpful`, `helpful<0.5` or `tone=rude`. < and > compare the mean of an answer's ratings. `helpful=` selects
-	// what lacks the score, and `tone=@bad` what the score's definition calls bad.
+	// what lacks the score, and `tone=@bad` what the score's definition calls bad; `@good` is its opposite.
 	Score   []string `protobuf:"bytes,22,rep,name=score,proto3" json:"score,omitempty"`
 	TraceId string   `protobuf:"bytes,23,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	// The same as metadata[session_key].
@@ -3791,7 +3791,7 @@ func (x *ChangeFinding) GetTraceIds() []string {
 // UntestedMeasure is a measure without a verdict.
 type UntestedMeasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in ChangeFinding.
+	// As in ChangeFinding, or `condition` for a low_score that no value can meet, or `range` for values outside a score's range.
 	Measure string `protobuf:"bytes,1,opt,name=measure,proto3" json:"measure,omitempty"`
 	Score   string `protobuf:"bytes,2,opt,name=score,proto3" json:"score,omitempty"`
 	// Plain text that names the measure and what it lacks.
