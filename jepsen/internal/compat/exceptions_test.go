@@ -27,6 +27,7 @@ var corrections = []exception{
 	{`GET /v1/cluster|\$ cluster`, `\.members\[0\]\.checks has 7`, "a member with a corrupt store, or beside another cluster, was healthy"},
 	{`(GET /v1/|POST /v1/|\$ )recall`, `\.warnings has 1 records, want 0`, "Recall did not say that archived turns were missing"},
 	{`GET /v1/usage/changes\?low_score=`, `\S*\.field is low_score`, "the error named a field that the request does not have"},
+	{`GET /v1/dataset-runs/.*/compare/`, `\S*\.field is (baseline|candidate)`, "the error named a field that the request does not have"},
 	{`\$ score list --response=refund`, `\.scores has 1 records, want 0`, "the application's id of a scored call found no scores"},
 	{`(GET /v1/usage/|\$ )changes`, `\.warnings has`, "the verdict did not state the direction that it assumed for a score"},
 	{
