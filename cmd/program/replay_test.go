@@ -95,6 +95,23 @@ func TestReplay(t *testing.T) {
 		t.Errorf("replays changed the traces from\n%s\nto\n%s", traces, after)
 	}
 	t.Run("quarantine", s.testQuarantineCommand)
+	t.Run("references", s.testReferences)
+}
+
+// Neither a safety check nor an earlier replay is the answer of a trace or a session.
+func (s replayServer) testReferences(t *testing.T) {
+	const ids = `"session_key": "checked", "trace_id": "with-check", "model": "gpt-4o"`
+	s.must(t, `{`+ids+`, "input": "When is the ferry?", "output": "It leaves at noon."}`, "record")
+	s.must(t, `{`+ids+`, "input": "Safe? It leaves at noon.", "output": "SAFE"}`, "record")
+	url := spendtest.New(t, answerCarrier).URL
+	for _, ref := range []string{"with-check", "checked"} {
+		if got := s.must(t, "", "replay", ref, "--model-url", url); !strings.Contains(got, "It leaves at noon.") {
+			t.Errorf("replay %s: got %s", ref, got)
+		}
+	}
+	if got := s.must(t, "", "context", "checked"); !strings.Contains(got, "SAFE") {
+		t.Errorf("the last context of the session is %s", got)
+	}
 }
 
 func (s replayServer) testOutcomes(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 // Values of [pb.Reference].
@@ -200,13 +201,29 @@ func NodeTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
 func ResponseTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
 	req := &pb.ListCallsRequest{TraceId: r.Id, Limit: 1} // a turn's trace has the id of its prompt
 	if r.Kind == SessionKind {
-		req = &pb.ListCallsRequest{SessionId: r.Id, Limit: 1}
+		req = &pb.ListCallsRequest{SessionId: r.Id, Limit: 1, ExcludeAsides: true}
 	}
 	list, err := c.Usage().ListCalls(ctx, req)
 	if len(list.GetCalls()) == 0 {
 		return r.Id, err
 	}
 	return list.Calls[0].ResponseId, nil
+}
+
+// AnswerTarget is the call that answered in a trace, a user turn or the last trace of a session, or else the node itself.
+func AnswerTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
+	req := &pb.ListTracesRequest{TraceIds: []string{r.Id}, Limit: 1}
+	if r.Kind == SessionKind {
+		req = &pb.ListTracesRequest{SessionId: r.Id, Limit: 1}
+	}
+	list, err := graphgrpc.NewTraceServiceClient(c.Conn).ListTraces(ctx, req)
+	if err != nil {
+		return "", err
+	}
+	if len(list.Traces) == 0 || list.Traces[0].ResponseId == "" {
+		return ResponseTarget(ctx, c, r)
+	}
+	return list.Traces[0].ResponseId, nil
 }
 
 // PromptRequest selects a prompt by its name and, optionally, a version number or a label.

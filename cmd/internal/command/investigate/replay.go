@@ -21,7 +21,7 @@ func newReplayCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "replay CALL", Short: "Send a recorded call to a model again, and compare the answers", Kind: cli.Streaming, Args: cobra.ExactArgs(1),
 		Long: `Send the recorded messages, tools and settings of a call to an OpenAI-compatible endpoint, and show the new answer
-beside the old. CALL is the id of a response, its call_id, or a trace or a session for its last response. No tool is
+beside the old. CALL is the id of a response, its call_id, or a trace or a session for its last answer. No tool is
 executed. The call counts in usage under the agent replay, and its answer is not stored.`,
 		Example: `  memory-graph replay chatcmpl-9 --model-url https://api.openai.com/v1
   memory-graph replay chatcmpl-9 --model gpt-4o-mini --dry-run
@@ -49,7 +49,7 @@ func openReplayer(ctx context.Context, c *cli.Call, flags *spend.Flags, ref stri
 	if err != nil {
 		return nil, err
 	}
-	recorded, err := cli.ReadReference(ctx, c, ref, cli.ResponseTarget, func(id string) (*pb.GetContextResponse, error) {
+	recorded, err := cli.ReadReference(ctx, c, ref, cli.AnswerTarget, func(id string) (*pb.GetContextResponse, error) {
 		return readContext(ctx, c, id)
 	})
 	return &replay.Replayer{Server: c, Caller: caller, Flags: flags, Context: recorded}, err
