@@ -125,7 +125,10 @@ func (e *experiment) store(ctx context.Context, result *pb.DatasetRunItem) error
 	}
 	ctx, cancel := storeContext(ctx)
 	defer cancel()
-	_, err := e.datasets.PutRun(ctx, &pb.PutDatasetRunRequest{Run: &pb.DatasetRun{Id: e.report.RunID}, Items: []*pb.DatasetRunItem{result}})
+	reply, err := e.datasets.PutRun(ctx, &pb.PutDatasetRunRequest{Run: &pb.DatasetRun{Id: e.report.RunID}, Items: []*pb.DatasetRunItem{result}})
+	for _, stored := range reply.GetItems() {
+		result.Output = stored.Output // a judge reads it masked, like the expected output
+	}
 	return err
 }
 

@@ -83,7 +83,10 @@ func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb
 		reply := &pb.DatasetRunResponse{Run: r.showRun(n, true)}
 		for _, sent := range req.Items {
 			result := storedResult(r.node(resultID(reply.Run.Id, sent), stored.RunItemType).Node)
-			result.Output, result.Error = nil, "" // with them the reply could exceed its limit
+			if len(req.Items) > 1 || sent.Repetition == 0 { // with several texts the reply could exceed its limit
+				result.Output = nil
+				result.Error = ""
+			}
 			reply.Items = append(reply.Items, result)
 		}
 		return reply

@@ -6,6 +6,12 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+func TestASingleRepetitionIsReturnedAsStored(t *testing.T) {
+	f := start(t)
+	reply := do(f, f.PutRun, `{"run": {"name": "r"}, "items": [{"item_id": "i", "repetition": 1, "output": "a"}]}`)
+	f.want("a", reply.Items[0].Output.GetStringValue())
+}
+
 func TestAResultHasTheMeanOfItsRatersNewestNumbers(t *testing.T) {
 	rating := func(source string, number float64) *pb.StoredScore {
 		return &pb.StoredScore{Source: source, DataType: "numeric", Number: &number}
