@@ -91,11 +91,14 @@ func concernsOneRecord(err error) bool {
 }
 
 // exitError returns the error of a command that stopped, or had failures.
-func exitError(stopped error, failures int) error {
+func (r runner) exitError(stopped error, failures int) error {
 	if errors.Is(stopped, spend.ErrLimit) {
 		return fmt.Errorf("%w; repeat the command to continue", stopped)
 	}
 	if stopped == nil && failures > 0 {
+		if r.flags.DryRun {
+			return fmt.Errorf("%d would fail", failures)
+		}
 		return fmt.Errorf("%d failed; the other results are stored, and repeating the command does not pay for them again", failures)
 	}
 	return stopped

@@ -70,7 +70,7 @@ func RunDataset(ctx context.Context, c *cli.Call, flags *spend.Flags, o DatasetO
 	}
 	stopped := e.runItems(ctx)
 	e.report.Spending = caller.Totals()
-	return cmp.Or(exitError(stopped, e.report.Failed), c.Out.ShowValue(e.report, e.report.text))
+	return cmp.Or(e.exitError(stopped, e.report.Failed), c.Out.ShowValue(e.report, e.report.text))
 }
 
 // load reads the dataset, the prompt and the judges.

@@ -97,7 +97,7 @@ func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o Traffic
 	if o.Follow && hasEnded(ctx) {
 		return err
 	}
-	return cmp.Or(exitError(stopped, s.report.Traces[failed]), err)
+	return cmp.Or(s.exitError(stopped, s.report.Traces[failed]), err)
 }
 
 // hasEnded also reads the deadline, which a server may report before the context does.
