@@ -23,7 +23,7 @@ func newWhyCommand(p *cli.Program) *cobra.Command {
 		Use: "why NODE", Short: "Show the sources of a node, or what was derived from it", Args: cobra.ExactArgs(1),
 		Long: `Show the sources of a node: the messages that the model saw, tool results, retrieved documents, templates,
 agents, hand-offs and references, across sessions. With --downstream, show what later saw the node or was made from it.
-NODE is the id of a node, the call_id of a recorded response, a trace id for its last response, a session's id, prefix or
+NODE is the id of a node, the call_id of a recorded response, a trace id for its answer, a session's id, prefix or
 key, or the name of an agent or a template. A relation that was not recorded, but inferred from the order of events, has
 a question mark in the tree and a dashed line in a diagram. The tree leads with documents, memories and failed tools, and
 folds earlier messages.
