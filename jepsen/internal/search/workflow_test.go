@@ -59,6 +59,8 @@ func BenchmarkWorkflow(b *testing.B) {
 		{"health", ""}, {"health-90-days", "health?days=90"}, {"changes", "changes"}, {"traces", "traces"},
 		{"traces-failed", "traces?failed=1"}, {"traces-low", "traces?score=helpful%3C0.5"}, {"traces-model", "traces?model=gpt-4o"},
 		{"traces-source", "traces?after=7d&score=helpful%3C0.5&source=page-0"}, {"review", "review"}, {"review-low", "review?score=helpful%3C0.5"},
+		{"trace", "traces/7"}, {"graph", "graph"}, {"traces-unscored", "traces?lacks_score=helpful"},
+		{"traces-by-duration", "traces?order_by=duration"}, {"traces-by-cost", "traces?order_by=cost"},
 	} {
 		b.Run(page[0], func(b *testing.B) {
 			var seconds []float64
