@@ -141,7 +141,7 @@ func (s *salvage) copyStore(ctx context.Context, rows *store.Store) (err error) 
 		return err
 	}
 	if s.keyLost {
-		s.done.Warn("the cluster key is lost and was replaced: session keys and masked subjects no longer match older records, " +
+		s.done.Warn("the cluster key is lost and was replaced: masked session keys and subjects no longer match older records, " +
 			"and receipts have a new signing key")
 	}
 	if !s.done.AuditBroken {
