@@ -319,6 +319,8 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".HealthPoint":                     "part of HealthReport",
 	apiPackage + ".ListChangesResponse":             "reply of UsageService.ListChanges",
 	apiPackage + ".ChangeFinding":                   "part of ListChangesResponse",
+	apiPackage + ".AgentGraph":                      "part of ListTracesResponse",
+	apiPackage + ".AgentEdge":                       "part of AgentGraph",
 	apiPackage + ".UntestedMeasure":                 "part of ListChangesResponse",
 	apiPackage + ".Rise":                            "part of ListChangesResponse",
 	apiPackage + ".RiseCause":                       "part of Rise",

@@ -83,14 +83,14 @@ type ListTracesRequest struct {
 	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
 	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
-	// Ids of AgentEdge that a trace must all have; at most 16.
-	Edges []string `protobuf:"bytes,360,rep,name=edges,proto3" json:"edges,omitempty"`
-	// Also return the agents and tools of the matches. Ignored with a page_token.
-	WithGraph bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
 	// time (of the start; the default), duration or cost, highest first. Unknown values come last. Only time allows oldest_first.
 	OrderBy string `protobuf:"bytes,300,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
 	// Return up to 1,000,000 bytes each of question and answer, instead of 200 characters.
-	WholeTexts    bool `protobuf:"varint,301,opt,name=whole_texts,json=wholeTexts,proto3" json:"whole_texts,omitempty"`
+	WholeTexts bool `protobuf:"varint,301,opt,name=whole_texts,json=wholeTexts,proto3" json:"whole_texts,omitempty"`
+	// Ids of AgentEdge that a trace must all have; at most 16.
+	Edges []string `protobuf:"bytes,360,rep,name=edges,proto3" json:"edges,omitempty"`
+	// Also return the agents and tools of the matches. Ignored with a page_token.
+	WithGraph     bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,20 +363,6 @@ func (x *ListTracesRequest) GetArrivedBefore() *timestamppb.Timestamp {
 	return nil
 }
 
-func (x *ListTracesRequest) GetEdges() []string {
-	if x != nil {
-		return x.Edges
-	}
-	return nil
-}
-
-func (x *ListTracesRequest) GetWithGraph() bool {
-	if x != nil {
-		return x.WithGraph
-	}
-	return false
-}
-
 func (x *ListTracesRequest) GetOrderBy() string {
 	if x != nil {
 		return x.OrderBy
@@ -387,6 +373,20 @@ func (x *ListTracesRequest) GetOrderBy() string {
 func (x *ListTracesRequest) GetWholeTexts() bool {
 	if x != nil {
 		return x.WholeTexts
+	}
+	return false
+}
+
+func (x *ListTracesRequest) GetEdges() []string {
+	if x != nil {
+		return x.Edges
+	}
+	return nil
+}
+
+func (x *ListTracesRequest) GetWithGraph() bool {
+	if x != nil {
+		return x.WithGraph
 	}
 	return false
 }
@@ -2013,13 +2013,13 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x06source\x18\x84\x01 \x01(\tR\x06source\x12'\n" +
 	"\x0fmin_duration_ms\x18\x85\x01 \x01(\x03R\rminDurationMs\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
-	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12\x15\n" +
-	"\x05edges\x18\xe8\x02 \x03(\tR\x05edges\x12\x1e\n" +
-	"\n" +
-	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x12\x1a\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12\x1a\n" +
 	"\border_by\x18\xac\x02 \x01(\tR\aorderBy\x12 \n" +
 	"\vwhole_texts\x18\xad\x02 \x01(\bR\n" +
-	"wholeTexts\x1a;\n" +
+	"wholeTexts\x12\x15\n" +
+	"\x05edges\x18\xe8\x02 \x03(\tR\x05edges\x12\x1e\n" +
+	"\n" +
+	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
