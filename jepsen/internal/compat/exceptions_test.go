@@ -34,6 +34,12 @@ var corrections = []exception{
 		`(GET /v1/usage/|\$ )changes.*exclude.environment=staging`, `\.changes has 1 records, want 2`,
 		"a prompt version was blamed for the cost of a few runaway traces",
 	},
+	{
+		`GET /(v1|api/public)/traces|\$ (traces|export --table traces)`, `\S*\]\.(duration_ms|latency) is 0,`,
+		"a trace without times had the duration of its upload",
+	},
+	{`GET /v1/traces\?min_duration_ms=2$`, `\.traces\[|\.next_page_token`, "that duration selected the trace"},
+	{`GET /v1/usage/health`, `\.(points\[\d+\]|total)\.latency\b`, "that duration counted in the latency"},
 }
 
 // unstable are the fields that differ between two processes of one release, or that hold the version.
