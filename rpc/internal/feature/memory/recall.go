@@ -326,8 +326,10 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 		if err != nil {
 			return nil, err
 		}
-		all, best[c.SessionId] = append(all, c), max(best[c.SessionId], c.Relevance)
+		all = append(all, c)
+		best[c.SessionId] = max(best[c.SessionId], c.Relevance)
 	}
+	dateCopies(all, hits)
 	for i, c := range all {
 		if hits[i].Signals["neighbors"] > 0 {
 			c.Relevance = max(c.Relevance, 0.75*best[c.SessionId])
@@ -336,6 +338,25 @@ func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidat
 	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
 	slices.SortStableFunc(all, func(a, b candidate) int { return min(len(a.SupersededBy), 1) - min(len(b.SupersededBy), 1) })
 	return all, nil
+}
+
+// dateCopies gives resent history the time of an earlier turn with its text in another session. Recording cannot always link the
+// two, for example after an import into another cluster. all has the candidate of each hit.
+func dateCopies(all []candidate, hits []*pb.SearchHit) {
+	type message struct{ kind, text string }
+	originals := map[message]candidate{}
+	for i, c := range all {
+		if !recorded.IsHistory(hits[i].Node) {
+			originals[message{c.Kind, c.Text}] = c
+		}
+	}
+	for i, c := range all {
+		original, found := originals[message{c.Kind, c.Text}]
+		isCopy := found && recorded.IsHistory(hits[i].Node) && original.SessionId != c.SessionId
+		if isCopy && original.Timestamp.AsTime().Before(c.Timestamp.AsTime()) {
+			c.Timestamp = original.Timestamp
+		}
+	}
 }
 
 func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
