@@ -250,12 +250,24 @@ func (f fixture) expect(t *testing.T, client program, transcript string, only ..
 			ofCall := map[string]any{"name": "stars", "value": json.Number("2"), "traceId": field(want[0], "id")}
 			object(want[0])["scores"] = append(list(want[0], "scores"), ofCall)
 		}
+		if strings.HasPrefix(command, "GET /v1/calls?") {
+			clearExtractionTraces(list(want[0], "calls"))
+		}
 		for _, d := range differences("", want, client.read(t, command)) {
 			t.Errorf("%s: %s: %s", transcript, command, d)
 		}
 	}
 	if compared == 0 {
 		t.Errorf("%s has no command to compare", transcript)
+	}
+}
+
+// clearExtractionTraces corrects a list of calls from release 0.4.0, which wrongly showed each call of extraction as a trace.
+func clearExtractionTraces(calls []any) {
+	for _, call := range calls {
+		if field(call, "agent") == "memory-extraction" {
+			object(call)["listed_trace_id"] = ""
+		}
 	}
 }
 
