@@ -19,8 +19,10 @@ const (
 	maxGraphEdges  = 1000
 	maxEdgeFilters = 16
 
-	startEdge, handoffEdge, toolEdge = "start", "handoff", "tool"
-	edgeIDFormat                     = "%s %q %q"
+	startEdge    = "start"
+	handoffEdge  = "handoff"
+	toolEdge     = "tool"
+	edgeIDFormat = "%s %q %q"
 )
 
 type edgeKey struct{ kind, source, target string }

@@ -14,7 +14,11 @@ import (
 const (
 	maxDrawnAgents, maxDrawnEdges = 12, 40
 	// The geometry of the agent graph, in pixels.
-	edgeRow, edgeLabelWidth, laneWidth, agentWidth, toolWidth = 44, 240, 8, 220, 240
+	edgeRow        = 44
+	edgeLabelWidth = 240
+	laneWidth      = 8
+	agentWidth     = 220
+	toolWidth      = 240
 	// agentHues is the number of series in the style sheet.
 	agentHues = 6
 )

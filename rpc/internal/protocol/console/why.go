@@ -9,7 +9,10 @@ import (
 
 const (
 	// The geometry of the provenance picture, in pixels. The relation of a card stands in the gap above it.
-	whyWidth, cardHeight, columnGap, rowGap = 1080, 52, 32, 22
+	whyWidth   = 1080
+	cardHeight = 52
+	columnGap  = 32
+	rowGap     = 22
 	// maxWhyColumns is how many columns fit a window. A deeper tree is shown as an outline.
 	maxWhyColumns = 4
 

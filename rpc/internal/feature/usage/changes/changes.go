@@ -21,7 +21,9 @@ const (
 	// maxCandidates bounds the factors that get a test, which costs a pass over the traces.
 	maxCandidates = 12
 	// These are the accepted probabilities of a false rise and of a false canary, over all tests, and of one false cause.
-	riseLevel, canaryLevel, causeLevel = 0.025, 0.015, 0.01
+	riseLevel   = 0.025
+	canaryLevel = 0.015
+	causeLevel  = 0.01
 )
 
 // A Key names something that traces can have in common.
