@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestArchitectureNamesExistingFunctions keeps the step tables of docs/ARCHITECTURE.md true when code is renamed or moved.
+// TestArchitectureNamesExistingFunctions keeps the step tables of docs/internals/architecture.md true when code is renamed or moved.
 func TestArchitectureNamesExistingFunctions(t *testing.T) {
 	step := regexp.MustCompile(`(?m)^\| \d+ \| \[[^]]+\]\(\.\./([^)]+)\) \| ([^|]+) \|`)
-	steps := step.FindAllStringSubmatch(read(t, "docs/ARCHITECTURE.md"), -1)
+	steps := step.FindAllStringSubmatch(read(t, "docs/internals/architecture.md"), -1)
 	if len(steps) < 20 {
 		t.Fatalf("found %d steps: the tables have changed their form", len(steps))
 	}
@@ -18,7 +18,7 @@ func TestArchitectureNamesExistingFunctions(t *testing.T) {
 		declared := functionNames(parse(t, s[1]))
 		for name := range strings.SplitSeq(strings.ReplaceAll(s[2], "`", ""), ", ") {
 			if !declared[name] {
-				t.Errorf("docs/ARCHITECTURE.md names %s, which %s does not declare", name, s[1])
+				t.Errorf("docs/internals/architecture.md names %s, which %s does not declare", name, s[1])
 			}
 		}
 	}

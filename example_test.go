@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// docs/GO-API.md shows this program. A test compares the two, so that what people copy compiles.
+// docs/record/go.md shows this program. A test compares the two, so that what people copy compiles.
 func Example() {
 	conn, err := grpc.NewClient("127.0.0.1:50051", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

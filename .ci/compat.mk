@@ -1,4 +1,4 @@
-# Guards for compatibility with the last release (docs/COMPATIBILITY.md). Included by the Makefile.
+# Guards for compatibility with the last release (docs/reference/compatibility.md). Included by the Makefile.
 
 # The last released commit. `make upgrade-test RELEASE=fab1516` starts from an earlier one.
 RELEASE      := 3b05c07a

@@ -12,7 +12,7 @@ import (
 	peerpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1"
 )
 
-// Commit timestamps never decrease (docs/DECISIONS.md, D7), so a leader whose clock runs ahead would push them forward
+// Commit timestamps never decrease (docs/internals/decisions.md, D7), so a leader whose clock runs ahead would push them forward
 // permanently. A leader therefore compares its clock with the voters' before it stamps anything, and every
 // clockInterval after that, and transfers leadership if its own clock is the skewed one. After a clock jump it does not
 // use the new time until a majority confirms it.

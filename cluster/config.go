@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// Limits of the write path (docs/DECISIONS.md, D13).
+// Limits of the write path (docs/internals/decisions.md, D13).
 const (
 	// MaxQueuedCommands and MaxQueuedBytes bound the proposal queue. A command beyond them is refused at once.
 	MaxQueuedCommands = 8192
@@ -29,7 +29,7 @@ const (
 	MaxCommandBytes = 2 * graph.MaxRequestBytes
 )
 
-// Settings that operators cannot change (docs/DECISIONS.md, D20).
+// Settings that operators cannot change (docs/internals/decisions.md, D20).
 const (
 	maxAppendEntries = 64
 	minTrailingLogs  = 1024

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/peer/v1/graphgrpc"
 )
 
-// Members compare digests of their state at consistency checkpoints (docs/DECISIONS.md, D21). The leader appends a
+// Members compare digests of their state at consistency checkpoints (docs/internals/decisions.md, D21). The leader appends a
 // checkpoint periodically while the state changes. At each one, every node fetches the digests of all others and checks
 // only itself: no node can quarantine another.
 const (

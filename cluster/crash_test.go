@@ -330,7 +330,7 @@ func TestFolderInUseIsRefused(t *testing.T) {
 	}
 }
 
-// TestRegroupingCommandsChangesNothing replays the log of a node with one command to an entry (docs/DECISIONS.md, D16).
+// TestRegroupingCommandsChangesNothing replays the log of a node with one command to an entry (docs/internals/decisions.md, D16).
 func TestRegroupingCommandsChangesNothing(t *testing.T) {
 	c := testConfig(t)
 	var logs gatheringLogs

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 )
 
-// When its disk is full, a node refuses commands before they reach the log and keeps serving reads (docs/DECISIONS.md,
+// When its disk is full, a node refuses commands before they reach the log and keeps serving reads (docs/internals/decisions.md,
 // D11). An append that runs out of space fails atomically, and Raft then steps down. The sole member of a cluster
 // retries the first entries of a term until they are stored. They are small, so it almost always becomes leader even on
 // a full disk.

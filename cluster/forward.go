@@ -23,7 +23,7 @@ const (
 	// maxBatchesInFlight bounds the batches that were sent to the leader and are not acknowledged yet.
 	maxBatchesInFlight = 4
 	// retryWindow bounds how long a command is retried. It must stay below the 15 minutes for which the state machine
-	// keeps idempotency records (docs/DECISIONS.md, D4).
+	// keeps idempotency records (docs/internals/decisions.md, D4).
 	retryWindow = 5 * time.Minute
 	// The backoff after a failed attempt doubles from minRetryPause to maxRetryPause.
 	minRetryPause = 5 * time.Millisecond

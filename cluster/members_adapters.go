@@ -159,7 +159,7 @@ func (m memberRaft) Raise(ctx context.Context, level uint32) error {
 	return m.runner.node.RaiseFeatureLevel(ctx, level)
 }
 
-// RaiseFeatureLevel raises the feature level of the replicated state if it is lower (docs/DECISIONS.md, D1). Afterwards
+// RaiseFeatureLevel raises the feature level of the replicated state if it is lower (docs/internals/decisions.md, D1). Afterwards
 // a release that does not know the level cannot run. Every member must support the level: on a node with peers,
 // membership.Keeper's Finalize checks that and then calls this. On a node that is not the leader, the error is of the
 // kind NoLeader.

@@ -20,7 +20,7 @@ import (
 
 const (
 	// MinFeatureLevel is the lowest feature level of the replicated state that this program supports
-	// (docs/DECISIONS.md, D1).
+	// (docs/internals/decisions.md, D1).
 	MinFeatureLevel = 1
 	// firstFeatureLevel is the level of a new cluster. A node of a release below it cannot join.
 	firstFeatureLevel = 5

@@ -192,7 +192,7 @@ func (n *Node) onSlowDisk(operation string, running time.Duration) {
 	n.config.Events.slowDisk(operation, running)
 }
 
-// raftConfig returns the Raft configuration (docs/DECISIONS.md, D20). Timing explains the lease; no read depends on it.
+// raftConfig returns the Raft configuration (docs/internals/decisions.md, D20). Timing explains the lease; no read depends on it.
 func (n *Node) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(n.Identity().NodeID)

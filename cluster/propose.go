@@ -351,7 +351,7 @@ func (p *proposer) proposeBatch(term uint64, batch []*proposal) {
 	})
 }
 
-// stamp gives each command a strictly increasing commit timestamp (docs/DECISIONS.md, D7).
+// stamp gives each command a strictly increasing commit timestamp (docs/internals/decisions.md, D7).
 func (p *proposer) stamp(term uint64, batch []*proposal) []*logpb.Stamped {
 	if term != p.term {
 		p.term, p.lastStamp = term, p.appliedTimestamp()

@@ -14,7 +14,7 @@ import (
 )
 
 // Deleted data is invisible to readers at once, but its bytes remain for a while: in log entries, in rows that no
-// compaction has reached, and in free pages. An erasure makes every member purge them (docs/DECISIONS.md, D10).
+// compaction has reached, and in free pages. An erasure makes every member purge them (docs/internals/decisions.md, D10).
 
 // padding is how many entries Pad appends beyond those that a snapshot retains.
 const padding = 16

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 )
 
-// A node whose state has diverged from the others' is quarantined (docs/DECISIONS.md, D21). It serves no reads, write
+// A node whose state has diverged from the others' is quarantined (docs/internals/decisions.md, D21). It serves no reads, write
 // results or snapshots, and does not stay leader. Its log is intact, so it keeps appending entries and voting.
 type quarantine struct {
 	// ctx is cancelled on quarantine, with the reason as its cause.

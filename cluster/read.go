@@ -30,7 +30,7 @@ type readPath struct {
 }
 
 // readFreshness records when the latest applied read index was requested. Bounded-staleness reads rely on it
-// (docs/DECISIONS.md, D12).
+// (docs/internals/decisions.md, D12).
 type readFreshness struct {
 	mu          sync.Mutex
 	requestedAt time.Time

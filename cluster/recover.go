@@ -162,7 +162,7 @@ func (r Recovery) look(f identity.Folder) (record RecoveryRecord, err error) {
 		return record, err
 	}
 	if noted != "" {
-		return record, fmt.Errorf("the node in %s is quarantined (%s): recover from another node, or from a backup; docs/CHECK.md says what to do when there is neither",
+		return record, fmt.Errorf("the node in %s is quarantined (%s): recover from another node, or from a backup; docs/operate/disk.md says what to do when there is neither",
 			f, noted)
 	}
 	meta, err := identity.Load(f)

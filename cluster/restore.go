@@ -21,7 +21,7 @@ import (
 )
 
 // RevisionLeap is the gap between the source's highest known revision and the revisions of a restored graph
-// (docs/DECISIONS.md, D5). The source may have kept running after the backup: at 100,000 entries a second it needs 127
+// (docs/internals/decisions.md, D5). The source may have kept running after the backup: at 100,000 entries a second it needs 127
 // days to close the gap.
 const RevisionLeap = fsm.RevisionLeap
 

@@ -95,7 +95,7 @@ func (n *Node) firstIdentity() (identity.Meta, error) {
 }
 
 // checkStorage verifies that the log and the store are intact and belong together. It never repairs corruption by
-// starting over, which would lose writes acknowledged to clients and other nodes (docs/DECISIONS.md, D21).
+// starting over, which would lose writes acknowledged to clients and other nodes (docs/internals/decisions.md, D21).
 func (n *Node) checkStorage(f storage) error {
 	sys := f.store.System()
 	if sys.ClusterID != "" && sys.ClusterID != n.Identity().ClusterID {

@@ -12,7 +12,7 @@ import (
 )
 
 // A Disk replaces the data directory of an in-memory node, so that a simulation can cut its power and restart it
-// (docs/DECISIONS.md, D25). It uses neither bbolt nor Pebble. One node uses it at a time.
+// (docs/internals/decisions.md, D25). It uses neither bbolt nor Pebble. One node uses it at a time.
 type Disk interface {
 	// Identity returns what SaveIdentity last wrote, or [identity.ErrNone] on a new disk.
 	Identity() (identity.Meta, error)

@@ -13,7 +13,7 @@ import (
 )
 
 // A corrupt store is rebuilt from the log if the log still starts at index 1. The node keeps its id, because the log
-// holds everything it acknowledged (docs/DECISIONS.md, D21). The corrupt store is moved aside and kept. If the log
+// holds everything it acknowledged (docs/internals/decisions.md, D21). The corrupt store is moved aside and kept. If the log
 // starts later, a member starts on a placeholder and refills it (store_refill.go); a single node refuses to start and
 // leaves the data directory unchanged for a salvage (salvage.go). The log and the vote are never rebuilt.
 

@@ -17,7 +17,7 @@ import (
 )
 
 // A member whose store is corrupt gives up leadership, stages a peer's copy, brings that up to date from its own log, and
-// swaps the stores (docs/DECISIONS.md, D21). The store is suspended for the swap, or from the moment that a read or a
+// swaps the stores (docs/internals/decisions.md, D21). The store is suspended for the swap, or from the moment that a read or a
 // compaction fails. The node then neither serves nor applies. It keeps appending and voting, so Raft sees only a slow
 // state machine.
 

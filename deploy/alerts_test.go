@@ -31,7 +31,7 @@ func TestAlertsAskForMetricsThatThereAre(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	documented, err := os.ReadFile("../docs/METRICS.md")
+	documented, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestAlertsAskForMetricsThatThereAre(t *testing.T) {
 			}
 			for _, name := range names {
 				if !slices.Contains(recorded, name[0]) && !bytes.Contains(documented, []byte("`"+name[1]+"`")) {
-					t.Errorf("%s: %s is no metric of docs/METRICS.md", rule.Alert, name[0])
+					t.Errorf("%s: %s is no metric of docs/reference/metrics.md", rule.Alert, name[0])
 				}
 			}
 		}

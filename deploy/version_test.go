@@ -42,10 +42,10 @@ func TestOnlyTheGuardsNameAReleaseByItsCommit(t *testing.T) {
 	if _, err := os.Stat("../.git"); err != nil {
 		t.Skip("needs a git checkout")
 	}
-	row := regexp.MustCompile(`(?m)^\| commit \|.*`).FindString(readText(t, "../docs/COMPATIBILITY.md"))
+	row := regexp.MustCompile(`(?m)^\| commit \|.*`).FindString(readText(t, "../docs/reference/compatibility.md"))
 	commits := regexp.MustCompile(`\b[0-9a-f]{7}`).FindAllString(row, -1)
 	if len(commits) == 0 {
-		t.Fatal("the table of docs/COMPATIBILITY.md has no commits")
+		t.Fatal("the table of docs/reference/compatibility.md has no commits")
 	}
 	found, err := exec.CommandContext(t.Context(), "git", "-C", "..", "grep", "-nIE", strings.Join(commits, "|"), "--",
 		":!.ci", ":!jepsen/internal/compat", ":!rpc/client/python/tests/test_released.py").CombinedOutput()

@@ -9,7 +9,7 @@ import (
 
 // Digest returns a digest of the replicated state: graph rows, counters, idempotency records, the event hash chain and
 // settings. Replicas at the same revision have the same digest. It excludes the applied index and revisions, so it does
-// not depend on how commands were grouped into entries (docs/DECISIONS.md, D16).
+// not depend on how commands were grouped into entries (docs/internals/decisions.md, D16).
 func Digest(s store.System) [32]byte {
 	h := sha256.New()
 	number := func(n uint64) { h.Write(binary.BigEndian.AppendUint64(nil, n)) }

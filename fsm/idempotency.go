@@ -17,7 +17,7 @@ import (
 )
 
 // Lifetimes of idempotency records, measured in commit timestamps: for ids derived from a client's idempotency key, and
-// for ids from MintRequestID (docs/DECISIONS.md, D4).
+// for ids from MintRequestID (docs/internals/decisions.md, D4).
 const (
 	clientKeyTTL   = 24 * time.Hour
 	generatedIDTTL = 15 * time.Minute

@@ -43,7 +43,7 @@ func (a *applier) setJob(j *logpb.JobState) error {
 	return nil
 }
 
-// trim removes old events, but none that a job has yet to consume (docs/DECISIONS.md, D17).
+// trim removes old events, but none that a job has yet to consume (docs/internals/decisions.md, D17).
 func (a *applier) trim(t *logpb.TrimEvents) error {
 	jobs, err := a.batch.Jobs()
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 )
 
-// FeatureLevel is the highest level of replicated state that this program can apply (docs/DECISIONS.md, D1).
+// FeatureLevel is the highest level of replicated state that this program can apply (docs/internals/decisions.md, D1).
 // Levels 1 to 4 are released and frozen (testdata/levels). Additions go into level 5.
 const FeatureLevel = 5
 

@@ -215,7 +215,7 @@ func (m *Machine) WaitRevision(ctx context.Context, r graph.Revision) error {
 func (m *Machine) Store() *store.Store { return m.store }
 
 // RevisionLeap is the gap between the highest known revision of a backup's source and the first revision of the
-// restored graph, so that the two share no revision (docs/DECISIONS.md, D5).
+// restored graph, so that the two share no revision (docs/internals/decisions.md, D5).
 const RevisionLeap = 1 << 40
 
 // Revision is the revision of a state.

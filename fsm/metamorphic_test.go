@@ -128,7 +128,7 @@ func (w way) apply(t *testing.T, log []fsm.LogEntry, atOnce func(left int) int) 
 }
 
 // TestEveryWayEndsAlike checks that results, events, digest and rows do not depend on batching, engine, snapshots or
-// restarts. The grouping of commands into entries affects only revisions (docs/DECISIONS.md, D16).
+// restarts. The grouping of commands into entries affects only revisions (docs/internals/decisions.md, D16).
 func TestEveryWayEndsAlike(t *testing.T) {
 	all := ways()
 	for _, name := range []string{"write_records.hex", "rearrange.hex", "memories.hex"} { // recorded logs, with hidden nodes

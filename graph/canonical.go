@@ -14,7 +14,7 @@ import (
 // Encode returns the canonical encoding of a message: valid protobuf wire format with known fields in declaration order
 // (a test in proto checks that this is field number order), map entries sorted by key, default scalars omitted and
 // unknown fields dropped. Replicas compare these bytes, so they must not depend on a library version
-// (docs/DECISIONS.md, D2).
+// (docs/internals/decisions.md, D2).
 func Encode(m protoreflect.ProtoMessage) []byte { return Append(nil, m) }
 
 // Append appends the canonical encoding of m to b.

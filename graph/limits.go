@@ -2,7 +2,7 @@ package graph
 
 import "time"
 
-// Limits of requests and records (docs/DECISIONS.md, D13). Sizes are bytes unless the name says otherwise.
+// Limits of requests and records (docs/internals/decisions.md, D13). Sizes are bytes unless the name says otherwise.
 const (
 	MaxRequestBytes       = 4 << 20
 	MaxReplyBytes         = 4 << 20
@@ -45,7 +45,7 @@ const (
 	MaxErasedSessions     = 10_000
 	// MaxScanRows bounds the rows that one call reads for filters without an index, and for counting.
 	MaxScanRows = 1_000_000
-	// MaxRowsPerApply bounds what one command touches; larger deletions are swept (docs/DECISIONS.md, D6).
+	// MaxRowsPerApply bounds what one command touches; larger deletions are swept (docs/internals/decisions.md, D6).
 	MaxRowsPerApply = 10_000
 	// SweepRows is how many rows one sweep removes at most while clients are writing.
 	SweepRows = 1000

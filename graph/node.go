@@ -203,7 +203,7 @@ func (c *Change) UpdateNode(n *pb.Node, expected *uint64) (*pb.Node, error) {
 	}
 	if expected != nil && *expected != uint64(rec.Modified) {
 		// The message is stored in the idempotency record, so it must not contain a revision: revisions depend on how
-		// commands were grouped into entries (docs/DECISIONS.md, D16).
+		// commands were grouped into entries (docs/internals/decisions.md, D16).
 		return nil, &Error{
 			Kind: Stale, ResourceType: "node", ResourceName: n.Id,
 			Message: "Node " + n.Id + " has changed since the revision in expected_revision: read it again",

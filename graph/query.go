@@ -352,7 +352,7 @@ func all(filters []filter, n *pb.Node) bool {
 }
 
 // count counts all matches. It uses counters if possible, and otherwise a walk that stops at MaxScanRows or when
-// expired returns true (docs/DECISIONS.md, D14).
+// expired returns true (docs/internals/decisions.md, D14).
 func (q *Query) count(v View, expired func() bool) (n int64, lowerBound bool, err error) {
 	w, err := q.walk(v)
 	if err != nil {

@@ -16,7 +16,7 @@ func notRearranged(id string) error {
 }
 
 // rearrange moves the members of one session into another, and removes duplicates. It is the one write that changes the
-// session or the parent of a node (docs/DECISIONS.md, D18).
+// session or the parent of a node (docs/internals/decisions.md, D18).
 func (r *recordWriter) rearrange(m *logpb.Rearrange) error {
 	into, err := r.enter(m.GetSessionId())
 	if err == nil {

@@ -16,7 +16,7 @@ const (
 	DefaultTenantName        = "default"
 )
 
-// Revision numbers commits: it is the index of the log entry plus a replicated base (docs/DECISIONS.md, D5).
+// Revision numbers commits: it is the index of the log entry plus a replicated base (docs/internals/decisions.md, D5).
 type Revision uint64
 
 // Position is the sequence number of a record in creation order, shared by the nodes and edges of all tenants. It is
@@ -116,7 +116,7 @@ type EdgeWalk struct {
 }
 
 // Doomed is a tombstone: a deletion that took effect atomically and whose rows sweeps are still removing
-// (docs/DECISIONS.md, D6).
+// (docs/internals/decisions.md, D6).
 type Doomed struct {
 	Position Position // of the session's or the node's row
 	Session  bool     // also covers all members of the session

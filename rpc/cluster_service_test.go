@@ -197,7 +197,7 @@ func TestEveryMemberReasonHasACode(t *testing.T) {
 	}
 	fake := &fakeCluster{}
 	r := start(t, func(c *Config) { c.Cluster = fake })
-	text := read(t, "..", "docs", "ERRORS.md")
+	text := read(t, "..", "docs", "reference", "errors.md")
 	for reason, code := range want {
 		fake.err = &MemberError{Reason: reason, NodeID: "n1", Err: errors.New("no")}
 		_, err := graphgrpc.NewClusterServiceClient(r.conn).Remove(r.ctx(), &pb.ClusterRemoveRequest{NodeId: "n1"})

@@ -63,7 +63,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := read(t, "..", "docs", "METRICS.md")
+	text := read(t, "..", "docs", "reference", "metrics.md")
 	exported := map[string]bool{}
 	for _, f := range families {
 		if name, ours := strings.CutPrefix(f.GetName(), "memory_graph_"); ours {
@@ -85,7 +85,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 //test:norace
 func TestEveryReasonIsDocumented(t *testing.T) {
 	t.Parallel()
-	text := read(t, "..", "docs", "ERRORS.md")
+	text := read(t, "..", "docs", "reference", "errors.md")
 	reason := regexp.MustCompile(`(?:Reason: |Reason\w+ += |codes\.\w+, |precondition\()"([A-Z][A-Z_]+)"`)
 	seen := 0
 	for _, pattern := range []string{"*.go", "internal/*/*/*.go", "../graph/*.go", "../fsm/*.go"} {

@@ -298,7 +298,7 @@ func (f *forgetful) callTool(user, tool string, arguments obj) string {
 }
 
 // deleteSession deletes a session, unless it gained a user after a backup: nothing then says that the copy in the backup
-// is that user's (docs/ERASURE.md).
+// is that user's (docs/privacy/erasure.md).
 func (h *privacyHistory) deleteSession(string) {
 	if o := h.pick(h.sessions); o != nil && !o.changedSince {
 		must[*emptypb.Empty](h.t)(h.DeleteSession(h.ctx(), &pb.DeleteSessionRequest{SessionId: o.id}))

@@ -145,7 +145,7 @@ func TestLangfuseIngestionReportsEachEvent(t *testing.T) {
 	w.sendEvents(langfuseEvent("span-update", 7, obj{"id": "alone", "output": "found"}))
 	w.call("GET /api/public/observations/alone", "").want(200, `"output":"found"`)
 	w.call("POST /api/public/ingestion", `{"batch": 1}`).want(400, "batch")
-	w.call("GET /api/public/annotation-queues", "").want(404, "is not supported", "docs/LANGFUSE.md")
+	w.call("GET /api/public/annotation-queues", "").want(404, "is not supported", "docs/record/langfuse.md")
 	startOtherCluster(t, 2).web(nil).tryEvents(updatedTrace()...).want(400, "cluster finalize")
 }
 

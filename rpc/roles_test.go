@@ -76,7 +76,7 @@ func (r *rig) invokeAny(ctx context.Context, name string, m protoreflect.MethodD
 	}
 }
 
-// specifiedRole restates docs/ACCESS.md independently of the role table. What it does not name is for operators.
+// specifiedRole restates docs/operate/access.md independently of the role table. What it does not name is for operators.
 func specifiedRole(method string) auth.Role {
 	for _, rule := range []struct {
 		role    auth.Role

@@ -23,7 +23,7 @@ type Job struct {
 	Deliver func(ctx context.Context, events []Event) error
 }
 
-// An Event is a feed event, without the detail of records deleted since (docs/DECISIONS.md, D17).
+// An Event is a feed event, without the detail of records deleted since (docs/internals/decisions.md, D17).
 type Event struct {
 	Key     store.EventKey
 	Lineage uint32

@@ -31,7 +31,7 @@ func (r Role) Known() bool { return r == RoleVoter || r == RoleReader || r == Ro
 type Cluster struct {
 	// ID is a UUID, empty for none.
 	ID string
-	// Lineage is the cluster epoch at the time of joining (docs/DECISIONS.md, D5).
+	// Lineage is the cluster epoch at the time of joining (docs/internals/decisions.md, D5).
 	Lineage uint32
 }
 

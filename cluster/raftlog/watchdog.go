@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Timeouts after which a write that has not returned is reported, and then given up (docs/DECISIONS.md, D11).
+// Timeouts after which a write that has not returned is reported, and then given up (docs/internals/decisions.md, D11).
 const (
 	SlowAfter = 5 * time.Second
 	HungAfter = 15 * time.Second

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestRecordAndContext follows docs/CALLS.md.
+// TestRecordAndContext follows docs/record/calls.md.
 func TestRecordAndContext(t *testing.T) {
 	const first = `{"session_key": "ticket-4711", "call_id": "chatcmpl-9", "model": "gpt-4o",
 		"input":  [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "Is it raining?"}],

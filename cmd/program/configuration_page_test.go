@@ -28,7 +28,7 @@ import (
 
 func configurationPage(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/CONFIGURATION.md")
+	page, err := os.ReadFile("../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,14 +44,14 @@ func TestEverySettingIsDocumented(t *testing.T) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			for _, name := range append(variable.FindAllString(f.Usage, -1), "--"+f.Name) {
 				if !strings.Contains(page, name+"`") {
-					t.Errorf("docs/CONFIGURATION.md lacks %s", name)
+					t.Errorf("docs/reference/configuration.md lacks %s", name)
 				}
 			}
 		})
 	}
 }
 
-// secureACluster runs the commands of that section of docs/CONFIGURATION.md, on other loopback addresses and ports.
+// secureACluster runs the commands of that section of docs/reference/configuration.md, on other loopback addresses and ports.
 func secureACluster(t *testing.T, binary string) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {

@@ -172,7 +172,7 @@ func canariesAreFoundWithoutProtection(t *testing.T, binary string) {
 	}
 }
 
-// aClusterIsEncryptedNodeByNode follows docs/ENCRYPTION.md from plaintext to a key, and on to another one. The cluster
+// aClusterIsEncryptedNodeByNode follows docs/privacy/encryption.md from plaintext to a key, and on to another one. The cluster
 // takes a write while each node is down.
 func aClusterIsEncryptedNodeByNode(t *testing.T, binary string) {
 	c, k := newWatchedCluster(t, binary, 3), newCanaries(2)

@@ -180,7 +180,7 @@ func TestSampleIsCleanAndRich(t *testing.T) {
 
 func TestNamesOfFormatsAreInTheHelp(t *testing.T) {
 	r := execute(t, "", "import", "--help")
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "IMPORT.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "record", "import.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestNamesOfFormatsAreInTheHelp(t *testing.T) {
 			t.Errorf("%s is not in the help", f)
 		}
 		if f != importer.FormatAuto && !strings.Contains(string(page), fmt.Sprintf("`%s`", f)) {
-			t.Errorf("%s is not in docs/IMPORT.md", f)
+			t.Errorf("%s is not in docs/record/import.md", f)
 		}
 	}
 }

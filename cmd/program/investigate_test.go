@@ -32,7 +32,7 @@ func incidentCalls(midnight time.Time) string {
 	return calls.String()
 }
 
-// TestEachQuestionTakesOneCommandAndOnePage runs the table of docs/INVESTIGATE.md.
+// TestEachQuestionTakesOneCommandAndOnePage runs the table of docs/investigate/what-changed.md.
 func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 	s, today := startDev(t, on(t.TempDir(), "--in-memory")...), time.Now().UTC().Truncate(day)
 	command := func(stdin, line string) string {
@@ -70,7 +70,7 @@ func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 		{`T09:15:00Z 1 1 .*T09:16:00Z 2 2 `, "T09:02"},
 		{`read_file.*/ETC/hosts`, "list_files"},
 	}
-	guide, err := os.ReadFile("../../docs/INVESTIGATE.md")
+	guide, err := os.ReadFile("../../docs/investigate/what-changed.md")
 	questions := regexp.MustCompile("\\? \\| `(.+)` \\| `(.+)` \\|").FindAllStringSubmatch(string(guide), -1)
 	if err != nil || len(questions) != len(answers) {
 		t.Fatalf("the guide has %d questions: %v", len(questions), err)

@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
-// TestCredentialsEndToEnd follows docs/ACCESS.md.
+// TestCredentialsEndToEnd follows docs/operate/access.md.
 func TestCredentialsEndToEnd(t *testing.T) {
 	dir := t.TempDir()
 	operatorKey := strings.TrimSpace(execute(t, "", "key", "generate").out)

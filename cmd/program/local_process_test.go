@@ -69,20 +69,20 @@ func (c *localCluster) logs() string {
 	return b.String()
 }
 
-// clusterOnThisMachine is what `make cluster` starts, and what docs/CLUSTER.md says can be tried: write on one node, read on another, kill
+// clusterOnThisMachine is what `make cluster` starts, and what docs/operate/cluster.md says can be tried: write on one node, read on another, kill
 // the leader and go on.
 func clusterOnThisMachine(t *testing.T, binary string) {
 	c := startLocal(t, binary)
 	all := strings.Join(c.addresses, ",")
-	out := c.runPage(t, binary, "../../docs/CLUSTER.md", "Try a failover")
+	out := c.runPage(t, binary, "../../docs/operate/cluster.md", "Try a failover")
 	for _, want := range []string{"user_id=ada", "after=crash", "voters", "SESSION_CREATED", "leader"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the failover commands do not print %q but\n%s", want, out)
 		}
 	}
 	c.await(t, " is back")
-	if out := c.runPage(t, binary, "../../docs/CLUSTER.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
-		t.Errorf("the commands of docs/CLUSTER.md print\n%s", out)
+	if out := c.runPage(t, binary, "../../docs/operate/cluster.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
+		t.Errorf("the commands of docs/operate/cluster.md print\n%s", out)
 	}
 	for i := range 3 {
 		mustAt(t, all, "session", "create", "--metadata", fmt.Sprintf("later=%d", i), "--timeout", "1m")

@@ -78,14 +78,14 @@ func leaderOf(t *testing.T, c *cluster.Cluster) (leader *cluster.Node) {
 	return leader
 }
 
-// observatoryPage runs the commands of docs/OBSERVATORY.md about webhooks as they stand there, each terminal in turn, but for ports.
+// observatoryPage runs the commands of docs/operate/integrations.md about webhooks as they stand there, each terminal in turn, but for ports.
 func observatoryPage(t *testing.T, binary string) {
 	for _, program := range []string{"bash", "python3", "openssl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/OBSERVATORY.md")
+	page, err := os.ReadFile("../../docs/operate/integrations.md")
 	if err != nil {
 		t.Fatal(err)
 	}

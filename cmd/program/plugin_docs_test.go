@@ -14,7 +14,7 @@ import (
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// pluginInTenMinutes runs the commands of docs/PLUGIN_DEVELOPMENT.md in an empty folder, as they stand there.
+// pluginInTenMinutes runs the commands of docs/operate/plugins.md in an empty folder, as they stand there.
 func pluginInTenMinutes(t *testing.T, binary string) {
 	if testing.Short() {
 		t.Skip("slow: make test-long runs it")
@@ -23,7 +23,7 @@ func pluginInTenMinutes(t *testing.T, binary string) {
 	if err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/PLUGIN_DEVELOPMENT.md")
+	page, err := os.ReadFile("../../docs/operate/plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}

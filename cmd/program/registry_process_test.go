@@ -126,7 +126,7 @@ func registrySurvives(t *testing.T, binary string) {
 	}
 }
 
-// registryPage runs the commands of docs/REGISTRY.md as they stand there, but for the address.
+// registryPage runs the commands of docs/operate/integrations.md as they stand there, but for the address.
 func registryPage(t *testing.T, binary string) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -135,7 +135,7 @@ func registryPage(t *testing.T, binary string) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/REGISTRY.md")
+	page, err := os.ReadFile("../../docs/operate/integrations.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestSearchCommand follows docs/SEARCH.md.
+// TestSearchCommand follows docs/investigate/search.md.
 func TestSearchCommand(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	const call = `{"session_key": "k", "model": "m", "input": "What is your refund policy?\u001b[0m\u001bc", "output": "Refunds take a week."}`

@@ -16,7 +16,7 @@ func usageCall(key, model, user, at string) string {
 		"input": "Is it raining?", "output": "No.", "usage": {"prompt_tokens": 1000, "completion_tokens": 100}}`, key, model, user, at)
 }
 
-// TestUsageAndPrices follows docs/USAGE.md.
+// TestUsageAndPrices follows docs/investigate/usage.md.
 func TestUsageAndPrices(t *testing.T) {
 	s := startDev(t, on(t.TempDir(), "--in-memory")...)
 	run := func(stdin string, code int, want string, args ...string) string {

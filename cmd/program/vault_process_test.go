@@ -147,7 +147,7 @@ func vaultSurvives(t *testing.T, binary string) {
 	}
 }
 
-// vaultPage runs the commands of docs/VAULT.md as they stand there, but for the address.
+// vaultPage runs the commands of docs/operate/vault.md as they stand there, but for the address.
 func vaultPage(t *testing.T, binary string) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -156,7 +156,7 @@ func vaultPage(t *testing.T, binary string) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/VAULT.md")
+	page, err := os.ReadFile("../../docs/operate/vault.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-# Three nodes, a model registry, a vault, Prometheus and Grafana on one machine. See docs/INSTALL.md.
+# Three nodes, a model registry, a vault, Prometheus and Grafana on one machine. See docs/start/install.md.
 #   docker compose -f deploy/docker/compose-cluster.yaml up --build --wait
 #   docker compose -f deploy/docker/compose-cluster.yaml cp n1:/secrets/nodes/operator.key .
 # The API requires a key but has no TLS, so ports are published on loopback only.

@@ -1,5 +1,5 @@
 # One durable node:  docker compose -f deploy/docker/compose.yaml up --build --wait
-# It has no TLS and no credentials, so its ports are published on loopback only. See docs/INSTALL.md.
+# It has no TLS and no credentials, so its ports are published on loopback only. See docs/start/install.md.
 name: memory-graph
 
 services:

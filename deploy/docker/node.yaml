@@ -1,4 +1,4 @@
-# Settings of the nodes of compose-cluster.yaml. See docs/CONFIGURATION.md.
+# Settings of the nodes of compose-cluster.yaml. See docs/reference/configuration.md.
 data-dir: /data
 grpc-host: 0.0.0.0
 metrics-host: 0.0.0.0

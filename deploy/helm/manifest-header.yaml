@@ -1,5 +1,5 @@
 # `make manifests` renders deploy/kubernetes/memory-graph.yaml from the Helm chart's default values; do not edit that file.
-# The pods wait for the Secret memory-graph-secrets, which you create: see docs/INSTALL.md.
+# The pods wait for the Secret memory-graph-secrets, which you create: see docs/start/install.md.
 apiVersion: v1
 kind: Namespace
 metadata:

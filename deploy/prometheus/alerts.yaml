@@ -1,4 +1,4 @@
-# Prometheus rules; add this file to rule_files. docs/METRICS.md describes the metrics, and each alert links to the runbook.
+# Prometheus rules; add this file to rule_files. docs/reference/metrics.md describes the metrics, and each alert links to the runbook.
 #
 # The labels job and namespace identify a cluster. critical: writes or data are at risk now. warning: it can wait for working hours.
 groups:

@@ -1,4 +1,4 @@
-# Settings of memory-graph.service. The keys are flag names: see /usr/share/doc/memory-graph/CONFIGURATION.md.
+# Settings of memory-graph.service. The keys are flag names: see /usr/share/doc/memory-graph/reference/configuration.md.
 data-dir: /var/lib/memory-graph/data
 
 # The service creates this operator key at its first start.

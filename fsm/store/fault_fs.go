@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// faultFS reports failed writes and syncs (docs/DECISIONS.md, D11). A write that finds the disk full is retried if
+// faultFS reports failed writes and syncs (docs/internals/decisions.md, D11). A write that finds the disk full is retried if
 // Options.OnFull has freed space. A read that keeps failing returns ErrDamaged, which its caller may report.
 type faultFS struct {
 	vfs.FS

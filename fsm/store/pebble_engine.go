@@ -21,7 +21,7 @@ import (
 )
 
 // pebbleFormat is the newest on-disk format of the Pebble version in go.mod. It is pinned, so that a library upgrade
-// cannot change the format without a new feature level (docs/DECISIONS.md, D1).
+// cannot change the format without a new feature level (docs/internals/decisions.md, D1).
 const pebbleFormat = pebble.FormatValueSeparation
 
 const (

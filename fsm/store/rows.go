@@ -10,7 +10,7 @@ import (
 )
 
 // rowFormat is the first byte of every non-empty value. A new layout needs a new number and a new feature level
-// (docs/DECISIONS.md, D1).
+// (docs/internals/decisions.md, D1).
 const rowFormat = 1
 
 // flagAutomatic marks an edge that the server created together with a node.

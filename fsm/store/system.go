@@ -36,7 +36,7 @@ type System struct {
 	ConfigIndex uint64
 	Config      []byte
 	// Lineage is the cluster epoch, which changes with each restore or recovery. A revision is a log index plus Base
-	// (docs/DECISIONS.md, D5).
+	// (docs/internals/decisions.md, D5).
 	Lineage uint32
 	Base    uint64
 	// ClusterID is a UUID string. Key is the secret for event digests, fingerprints and page tokens.

@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// TestEveryPromiseIsWatched: DESIGN.md has a table for each section of docs/CONSISTENCY.md. Each row names rules and tests
+// TestEveryPromiseIsWatched: DESIGN.md has a table for each section of docs/reference/consistency.md. Each row names rules and tests
 // that exist, and every checker is named.
 func TestEveryPromiseIsWatched(t *testing.T) {
 	const root = "../.."
-	manual, err := os.ReadFile(filepath.Join(root, "docs", "CONSISTENCY.md"))
+	manual, err := os.ReadFile(filepath.Join(root, "docs", "reference", "consistency.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

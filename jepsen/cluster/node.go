@@ -36,7 +36,7 @@ const (
 	stopWithin  = 3 * time.Minute
 )
 
-// TrailingLogs is the minimum number of log entries that a server keeps after a snapshot (docs/DECISIONS.md, D20).
+// TrailingLogs is the minimum number of log entries that a server keeps after a snapshot (docs/internals/decisions.md, D20).
 const TrailingLogs = 1024
 
 // Compacting are the arguments of a server that takes a snapshot every few entries and keeps as little log as it may, so

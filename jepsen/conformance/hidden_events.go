@@ -8,7 +8,7 @@ import (
 )
 
 // largeSessionEvents reads the events of a large session while its rows are being swept: of what is deleted, only ids,
-// types and times remain (docs/DECISIONS.md, D17), whether or not the sweep has reached it.
+// types and times remain (docs/internals/decisions.md, D17), whether or not the sweep has reached it.
 func largeSessionEvents(t *testing.T, e *Env) {
 	own := e.own(t)
 	session, _ := own.large(t)

@@ -16,7 +16,7 @@ import (
 const filler = "filler"
 
 // fill takes the room of nodes. They must say so; a leader must hand leadership to a node with room, and writes go on. What the others write may fill the rest: then the process ends
-// (docs/DISK.md), and has all of it when it is started with room.
+// (docs/operate/disk.md), and has all of it when it is started with room.
 func fill(ctx context.Context, r *Rig, hit []*cluster.Node) (wound, error) {
 	file := func(node *cluster.Node) string { return filepath.Join(node.DataDir(), filler) }
 	err := each(hit, func(node *cluster.Node) error {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// notProposed is where the server says whether the change may still come: "true" when it surely will not. docs/ERRORS.md tells.
+// notProposed is where the server says whether the change may still come: "true" when it surely will not. docs/reference/errors.md tells.
 const notProposed = "not_proposed"
 
 // sinceDeleted is the reason of a retry whose request took effect, but whose record is gone.

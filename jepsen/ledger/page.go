@@ -13,7 +13,7 @@ import (
 const preamble = `# Fault-injection results
 
 This page is generated from the files in [results](results), and a test keeps the two in agreement.
-[CONSISTENCY.md](../docs/CONSISTENCY.md) lists the guarantees under test; [README.md](README.md) explains how to run the
+[Consistency](../docs/reference/consistency.md) lists the guarantees under test; [README.md](README.md) explains how to run the
 tests and [what each fault does](README.md#the-faults).
 
 A *cell* is one test run: a cluster of real processes on one machine runs all workloads while one fault is injected

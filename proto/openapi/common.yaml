@@ -14,7 +14,7 @@ info:
     - Streams are NDJSON, or server-sent events with `Accept: text/event-stream`. Event streams do not end, so read them
       with `curl -N` rather than from this page.
 
-    docs/API.md in the repository has the other headers, the limits and the HTTP status codes.
+    docs/reference/api.md in the repository has the other headers, the limits and the HTTP status codes.
 servers:
   - url: /
 security:

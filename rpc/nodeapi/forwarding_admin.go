@@ -198,7 +198,7 @@ func callMember[R any](a *forwardingAdmin, nodeID string,
 // isUnimplemented reports whether a peer's release lacks the call.
 func isUnimplemented(err error) bool { return status.Code(err) == codes.Unimplemented }
 
-// reasonOf returns the reason code (docs/ERRORS.md) in a peer's status, or "".
+// reasonOf returns the reason code (docs/reference/errors.md) in a peer's status, or "".
 func reasonOf(s *status.Status) string {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

@@ -1,4 +1,4 @@
-// Command figures measures the throughput and latency figures of docs/BENCHMARKS.md, and prints them as Markdown tables
+// Command figures measures the throughput and latency figures of docs/reference/benchmarks.md, and prints them as Markdown tables
 // with the command for each.
 //
 // It runs `memory-graph bench`, pgbench and the nodes of clusters, ours and etcd's, as separate processes, and reads the JSON

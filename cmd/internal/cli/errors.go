@@ -107,7 +107,7 @@ func detail(d any) string {
 	return b.String()
 }
 
-// ReasonOf is why the server says that it refused, in the words of docs/ERRORS.md; empty where it does not say.
+// ReasonOf is why the server says that it refused, in the words of docs/reference/errors.md; empty where it does not say.
 func ReasonOf(s *status.Status) string {
 	for _, d := range s.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
@@ -153,13 +153,13 @@ func ReasonAdvice(reason string) string {
 	case "CHANGE_UNDER_WAY":
 		return "another membership change is in progress; try again later"
 	case "NODE_QUARANTINED":
-		return "unless it is refilling its store, this node must be rebuilt (docs/CHECK.md); use another node with --address"
+		return "unless it is refilling its store, this node must be rebuilt (docs/operate/disk.md); use another node with --address"
 	case "BACKUP_BEHIND_LOG":
 		return "check the voters with: memory-graph cluster health; if they are lost, see: memory-graph cluster recover --help"
 	case "CLUSTER_MISMATCH":
-		return "restore a backup on one node only, and let the others join it (docs/BACKUP.md)"
+		return "restore a backup on one node only, and let the others join it (docs/operate/backup.md)"
 	case "ERASURE_REPLAY":
-		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/BACKUP.md)"
+		return "try again later, or serve without those receipts: memory-graph cluster jobs off erasure-replay (docs/operate/backup.md)"
 	case "SUBJECT_MASKED":
 		return "review them with: memory-graph session list, and: memory-graph memory list; erase a session with: memory-graph erase session SESSION"
 	case "TRACE_WITHOUT_CALL":
@@ -181,7 +181,7 @@ func ReasonAdvice(reason string) string {
 	case "JOB_CHANGED":
 		return "it was changed concurrently; see its current state with: memory-graph cluster jobs"
 	case "MISSING_CREDENTIAL":
-		return "set " + APIKeyVariable + ", or give --api-key-file (docs/ACCESS.md)"
+		return "set " + APIKeyVariable + ", or give --api-key-file (docs/operate/access.md)"
 	case "INVALID_CREDENTIAL":
 		return "check the key in " + APIKeyVariable + " or --api-key-file; an admin sees its state with: memory-graph key list"
 	case "ROLE_REQUIRED":
@@ -201,15 +201,15 @@ func ReasonAdvice(reason string) string {
 	case "SESSION_ARCHIVED":
 		return "repeat the command after: memory-graph archive restore SESSION"
 	case "NO_VAULT":
-		return "restart the server with --vault-url (docs/ARCHIVES.md)"
+		return "restart the server with --vault-url (docs/operate/archives.md)"
 	case "VAULT_UNAVAILABLE":
 		return "the server cannot use its vault or decrypt the archive; see the cause above, and the server's log"
 	case "ENCRYPTION_REQUIRED":
-		return "give the command a key with --encryption-key-file (docs/ENCRYPTION.md)"
+		return "give the command a key with --encryption-key-file (docs/privacy/encryption.md)"
 	case "REGISTRY_UNAVAILABLE":
 		return "the server cannot reach its registry; see: memory-graph registry status"
 	case "EXTRACTION_OFF", "EXTRACTION_UNAVAILABLE", "EXTRACTION_BUDGET":
-		return "check the server's --extraction flags (docs/EXTRACTION.md)"
+		return "check the server's --extraction flags (docs/memory/extraction.md)"
 	case "EXTRACTION_FAILED":
 		return "see what the model was sent and answered with: memory-graph context CALL_ID"
 	case "EXTRACTION_IN_PROGRESS":
@@ -222,7 +222,7 @@ func ReasonAdvice(reason string) string {
 
 // notFoundAdvice is the next step when a resource of a type does not exist.
 var notFoundAdvice = map[string]string{
-	"trace":          "a trace is kept only once it has an AI span, such as a model call; other spans expire after an hour (docs/OTLP.md)",
+	"trace":          "a trace is kept only once it has an AI span, such as a model call; other spans expire after an hour (docs/record/opentelemetry.md)",
 	"span":           "list the spans of the trace with: memory-graph trace ID",
 	"managed_prompt": "list the prompts and their labels with: memory-graph prompt list",
 	"price":          "only your own prices can be removed; see them with: memory-graph price list; turn off the list prices with: memory-graph price defaults off",
@@ -283,7 +283,7 @@ func advice(s *status.Status) string {
 	case codes.Unimplemented:
 		return "the server does not implement this call; compare versions with: memory-graph version, and: memory-graph health"
 	case codes.DataLoss:
-		return "the server is exiting and logs the corrupt file; restart it, and it rebuilds its store if the log is complete (docs/DISK.md)"
+		return "the server is exiting and logs the corrupt file; restart it, and it rebuilds its store if the log is complete (docs/operate/disk.md)"
 	case codes.Internal, codes.Unknown:
 		return "unexpected server error; see the server's log"
 	default:

@@ -38,7 +38,7 @@ func (p *Program) CheckSameCluster(ctx context.Context, addresses string) error 
 		return nil
 	}
 	return fmt.Errorf("the addresses belong to different clusters: %s; give --address the nodes of one cluster. "+
-		"If a backup was restored on several nodes, keep one and let the others join it with empty data directories (docs/BACKUP.md)",
+		"If a backup was restored on several nodes, keep one and let the others join it with empty data directories (docs/operate/backup.md)",
 		strings.Join(found, ", "))
 }
 

@@ -14,7 +14,7 @@ import (
 const (
 	// maxVectorTenants bounds the tenants whose vectors are checked. Each costs a request to the endpoint.
 	maxVectorTenants = 20
-	vectorsManual    = `see "Vectors" in docs/MEMORY.md`
+	vectorsManual    = `see "Vectors" in docs/memory/memory.md`
 )
 
 func (d *doctor) embedding(context.Context) []Finding {

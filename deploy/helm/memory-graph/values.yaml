@@ -1,4 +1,4 @@
-# docs/INSTALL.md explains these values. values.schema.json refuses unknown ones.
+# docs/start/install.md explains these values. values.schema.json refuses unknown ones.
 
 # No image is published: build deploy/docker/Dockerfile and push it to your registry.
 image:
@@ -33,7 +33,7 @@ tls:
     issuerRef: {} # { name: ..., kind: ClusterIssuer }
     extraDNSNames: []
 
-# Further server settings, by flag name (docs/CONFIGURATION.md). A change restarts the pods, one at a time.
+# Further server settings, by flag name (docs/reference/configuration.md). A change restarts the pods, one at a time.
 config:
   log-json: true
 
@@ -119,7 +119,7 @@ monitoring:
   dashboards: { enabled: false }
 
 # Only for `helm template`: a pod that runs memory-graph with these arguments on the volume of the stopped voter with
-# this ordinal. docs/INSTALL.md uses it to restore and recover.
+# this ordinal. docs/start/install.md uses it to restore and recover.
 offline: { ordinal: 0, args: [] }
 
 serviceAccount:

@@ -3,5 +3,5 @@
 // rolling upgrade.
 //
 // The tests use only the built binary, the SDKs and the files in testdata, so they need no git history, except for the
-// answers, the rolling upgrade and regenerating testdata. See docs/COMPATIBILITY.md.
+// answers, the rolling upgrade and regenerating testdata. See docs/reference/compatibility.md.
 package compat

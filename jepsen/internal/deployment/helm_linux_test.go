@@ -119,7 +119,7 @@ func TestTheOnlyPodOfAServiceStaysReadyDuringAnIndexRebuild(t *testing.T) {
 	}
 }
 
-// renderOffline renders the pod with which docs/INSTALL.md restores or recovers the second voter.
+// renderOffline renders the pod with which docs/start/install.md restores or recovers the second voter.
 func renderOffline(t *testing.T, args string) []object {
 	return parseObjects(t, must(render(t, chart, "--values", profiles+"/production.yaml", "--show-only", "templates/offline.yaml",
 		"--set", "offline.ordinal=1,offline.args={"+args+"}"))(t))

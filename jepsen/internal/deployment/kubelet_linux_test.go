@@ -100,7 +100,7 @@ func (k *kubelet) domain(t *testing.T, set statefulSet) string {
 	return set.ServiceName + "." + namespace + ".svc"
 }
 
-// createSecret does what docs/INSTALL.md asks of the operator.
+// createSecret does what docs/start/install.md asks of the operator.
 func (k *kubelet) createSecret(t *testing.T, keys ...string) map[string]string {
 	dir, secret := t.TempDir(), map[string]string{}
 	for _, key := range keys {

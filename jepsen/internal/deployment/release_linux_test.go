@@ -54,7 +54,7 @@ func TestRelease(t *testing.T) {
 		unpacked := t.TempDir()
 		must(tool(t, "tar", "-xf", filepath.Join(dir, archive), "-C", unpacked))(t)
 		wantAll(t, must(tool(t, unpacked+"/memory-graph", "version"))(t), releaseVersion, "0123456789abcdef")
-		wantAll(t, readFile(t, unpacked, "LICENSE")+readFile(t, unpacked, "docs/INSTALL.md"), "Apache", "# Install")
+		wantAll(t, readFile(t, unpacked, "LICENSE")+readFile(t, unpacked, "docs/start/install.md"), "Apache", "# Install")
 	})
 	t.Run("package", func(t *testing.T) {
 		if _, err := exec.LookPath("dpkg-deb"); err != nil {

@@ -46,7 +46,7 @@ def require(condition: bool, message: str) -> None:
 
 
 def random_call(rng: random.Random) -> tuple[str, Json]:
-    """Returns a call that avoids the differences that docs/MCP.md lists."""
+    """Returns a call that avoids the differences that docs/memory/mcp.md lists."""
 
     def some(items: list[str]) -> list[str]:
         return rng.choices(items, k=rng.randrange(4))

@@ -8,6 +8,6 @@
 // Reading and writing use constant memory. A stream that is read to its end without an error is authentic. A truncated,
 // modified, reordered or substituted payload, or a modified manifest, gives an error that identifies the problem.
 //
-// The package does not interpret the stream, or store or schedule archives. docs/ARCHIVE_FORMAT.md specifies the
+// The package does not interpret the stream, or store or schedule archives. docs/reference/archive-format.md specifies the
 // format.
 package archive

@@ -17,7 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// ABIVersion is the version of docs/PLUGIN_ABI.md that this package speaks.
+// ABIVersion is the version of docs/reference/plugin-abi.md that this package speaks.
 const ABIVersion = 1
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// TestAModuleInRust runs the example of docs/PLUGIN_ABI.md: as it lies there and, where there is a compiler, as its source is.
+// TestAModuleInRust runs the example of docs/reference/plugin-abi.md: as it lies there and, where there is a compiler, as its source is.
 func TestAModuleInRust(t *testing.T) {
 	built, err := os.ReadFile("testdata/rust/plugin.wasm")
 	if err != nil {
@@ -27,7 +27,7 @@ func TestAModuleInRust(t *testing.T) {
 	} else if codes["built anew"], err = os.ReadFile(file); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/PLUGIN_ABI.md")
+	page, err := os.ReadFile("../../../docs/reference/plugin-abi.md")
 	if err != nil {
 		t.Fatal(err)
 	}

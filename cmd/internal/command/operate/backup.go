@@ -30,7 +30,7 @@ directory of a new cluster. create takes a full backup at one revision. follow c
 backups to a directory, so that restore can recover to any point in time or revision.
 
 A backup contains all recorded content and the cluster's secret key. It is encrypted if the node or the command
-has an encryption key (docs/ENCRYPTION.md); otherwise protect it like the data itself.`
+has an encryption key (docs/privacy/encryption.md); otherwise protect it like the data itself.`
 	return cmd
 }
 

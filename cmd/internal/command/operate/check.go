@@ -138,7 +138,7 @@ func check(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Printer
 		return err
 	}
 	if result.Total > 0 || result.Rows.Unnamed > 0 {
-		return fmt.Errorf("%s: %d findings: the data directory is corrupt or inconsistent; docs/CHECK.md explains each finding and what to do", f.dataDir, result.Total)
+		return fmt.Errorf("%s: %d findings: the data directory is corrupt or inconsistent; docs/operate/disk.md explains each finding and what to do", f.dataDir, result.Total)
 	}
 	return nil
 }

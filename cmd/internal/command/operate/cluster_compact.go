@@ -38,7 +38,7 @@ func newClusterCompactCommand(p *cli.Program) *cobra.Command {
 		Long: `compact truncates the Raft log and compacts the store of every member, one at a time, or of NODE alone. Reads
 and writes continue meanwhile. The exit code is 1 if a member could not be compacted.
 
-Members do this automatically after large deletions; see docs/DISK.md. A compaction that has begun continues if the
+Members do this automatically after large deletions; see docs/operate/disk.md. A compaction that has begun continues if the
 command times out.`,
 		Example: "  memory-graph cluster compact\n  memory-graph cluster compact n2 -o json",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {

@@ -44,7 +44,7 @@ func newClusterDigestCommand(p *cli.Program) *cobra.Command {
 state, and compares the digests. Writes continue meanwhile.
 
 Members also compare digests automatically every 30 seconds. A member that differs from the majority is
-quarantined and stops serving; see docs/CHECK.md.`,
+quarantined and stops serving; see docs/operate/disk.md.`,
 		Example: "  memory-graph cluster digest\n  memory-graph cluster digest -o json",
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			members, err := c.Cluster.Members(ctx, &pb.ClusterMembersRequest{})
@@ -139,7 +139,7 @@ func (r *ClusterDigest) problem() error {
 	case r.silent():
 		return errors.New("not every member returned its digest")
 	}
-	return fmt.Errorf("members have different states at revision %d: a member that differs from the majority quarantines itself; see docs/CHECK.md", r.Revision)
+	return fmt.Errorf("members have different states at revision %d: a member that differs from the majority quarantines itself; see docs/operate/disk.md", r.Revision)
 }
 
 func digestText(r ClusterDigest) string {

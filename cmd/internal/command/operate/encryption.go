@@ -25,7 +25,7 @@ func newEncryptionKeygenCommand(p *cli.Program) *cobra.Command {
 		Long: `keygen prints a random 256-bit key for --encryption-key-file, after a comment line with its id. Keep a copy
 apart from the data: without the key, neither a data directory nor a backup can be read.
 
-To rotate, put the new key above the old one in the same file; see docs/ENCRYPTION.md.`,
+To rotate, put the new key above the old one in the same file; see docs/privacy/encryption.md.`,
 		Example: "  (umask 077; memory-graph encryption keygen > data.key)",
 		RunE: func(*cobra.Command, []string) error {
 			p.Started = true

@@ -18,7 +18,7 @@ func newNPMRepairCommand(p *cli.Program) *cobra.Command {
 		Long: `npm-repair installs the proto file that ` + npm.Client + ` ` + npm.Version + ` loads but does not ship:
 node_modules/@llm-dev-ops/proto/memory_graph.proto in PROJECT (default: the current directory). The file is
 wire-compatible with this server and uses the field names that the client expects. It is deleted along with
-node_modules, so run this command as the project's postinstall script. See docs/NPM.md.`,
+node_modules, so run this command as the project's postinstall script. See docs/record/typescript.md.`,
 		Example: `  npm install ` + npm.Client + `@` + npm.Version + ` && memory-graph npm-repair
   memory-graph npm-repair services/web
   memory-graph npm-repair --print > memory_graph.proto`,

@@ -19,7 +19,7 @@ func newRegistryServerCommand(p *cli.Program) *cobra.Command {
 		Use:   "registry-server",
 		Short: "Start a small model registry",
 		Long: `registry-server is a minimal model registry, for deployments that have none. It stores models, sessions and
-token usage, and serves them as JSON over HTTP; docs/REGISTRY.md lists the routes. Acknowledged writes survive
+token usage, and serves them as JSON over HTTP; docs/operate/integrations.md lists the routes. Acknowledged writes survive
 a crash.
 
 Clients authenticate with Authorization: Bearer KEY. Without a key, the server listens only on loopback. It

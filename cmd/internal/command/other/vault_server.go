@@ -21,7 +21,7 @@ func newVaultServerCommand(p *cli.Program) *cobra.Command {
 		Use:   "vault-server",
 		Short: "Start a small vault for archives",
 		Long: `vault-server is a minimal vault, for deployments that have none. It stores session archives in a directory and
-serves them as JSON over HTTP; docs/VAULT.md lists the routes. Acknowledged writes survive a crash. It deletes
+serves them as JSON over HTTP; docs/operate/vault.md lists the routes. Acknowledged writes survive a crash. It deletes
 archives whose retention policy has expired, unless they are under a legal hold. Archives arrive encrypted,
 and the vault has no key to decrypt them.
 

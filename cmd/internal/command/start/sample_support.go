@@ -1,6 +1,6 @@
 package start
 
-// This file generates the traffic that docs/TUTORIAL.md investigates.
+// This file generates the traffic that docs/start/tutorial.md investigates.
 
 import (
 	"context"

@@ -123,7 +123,7 @@ func NextSteps(p *cli.Program, cfg config.Config, api, metrics string) string {
 		console = "\nopen the console: " + apiScheme + "://" + api + "/ui/\n"
 	}
 	return fmt.Sprintf(`
-the sample is generated; docs/TUTORIAL.md finds and fixes its two faults.
+the sample is generated; docs/start/tutorial.md finds and fixes its two faults.
 try, in another terminal:
   %[1]s score sources helpful%[2]s
   %[1]s dataset compare support-basics v1 v2%[2]s

@@ -1,4 +1,4 @@
-"""Reads the files of `export --table` with DuckDB, and runs the example of docs/TABLES.md."""
+"""Reads the files of `export --table` with DuckDB, and runs the example of docs/investigate/tables.md."""
 
 import json
 import os
@@ -48,7 +48,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
 
 
 def test_the_nightly_example_agrees_with_usage(shell: Shell) -> None:
-    page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs/TABLES.md").read_text(encoding="utf-8")
+    page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs/investigate/tables.md").read_text(encoding="utf-8")
     (nightly,) = blocks(page, "sh")
     shell(nightly.replace("--arrived-", "--"))  # by the calls' own times
     cost = json.loads(shell("memory-graph usage -o json"))["total"]["cost"]

@@ -35,7 +35,7 @@ def test_other_output_does_not_match(shown: str, printed: str) -> None:
 @pytest.fixture
 def stand_in() -> Iterator[str]:
     """Run the tutorial's endpoint, and yield its URL."""
-    script = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", "stand_in.py")
+    script = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", "start", "stand_in.py")
     with subprocess.Popen([sys.executable, script, "0"], stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
@@ -44,9 +44,9 @@ def stand_in() -> Iterator[str]:
             process.terminate()
 
 
-@pytest.mark.parametrize(("name", "flags"), [("TUTORIAL.md", ["--sample"]), ("TUTORIAL-MEMORY.md", [])])
+@pytest.mark.parametrize(("name", "flags"), [("tutorial.md", ["--sample"]), ("tutorial-memory.md", [])])
 def test_the_tutorial_prints_what_it_shows(tmp_path: Path, stand_in: str, name: str, flags: list[str]) -> None:
-    page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", name).read_text(encoding="utf-8")
+    page = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", "start", name).read_text(encoding="utf-8")
     (tmp_path / "support.py").write_text("".join(blocks(page, "python")))
     (tmp_path / "memory-graph").symlink_to(os.environ["MEMORY_GRAPH_BINARY"])
     path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])

@@ -1,4 +1,4 @@
-/** A call failed. docs/ERRORS.md lists the reasons. */
+/** A call failed. docs/reference/errors.md lists the reasons. */
 export class MemoryGraphError extends Error {
   override name = "MemoryGraphError";
   /** The server's stable reason, such as MEMORY_CHANGED. Empty if no server answered. */

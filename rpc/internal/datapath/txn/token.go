@@ -160,7 +160,7 @@ func (t Tokens) Verify(token string) (a, b uint64, err error) {
 	return binary.BigEndian.Uint64(cursor), binary.BigEndian.Uint64(cursor[8:]), nil
 }
 
-// LineageChanged refuses a token or event id from before a restore or recovery (docs/DECISIONS.md, D5).
+// LineageChanged refuses a token or event id from before a restore or recovery (docs/internals/decisions.md, D5).
 func LineageChanged(field string, given, current uint32) error {
 	return &MetadataError{
 		Err: &graph.Error{Kind: graph.Precondition, Field: field, Reason: graph.ReasonLineage, Message: field + ": belongs to lineage " +

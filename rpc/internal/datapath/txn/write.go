@@ -20,7 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
 
-// A Write is one change on its way into the log. Its request id makes a retry take effect once (docs/DECISIONS.md, D4).
+// A Write is one change on its way into the log. Its request id makes a retry take effect once (docs/internals/decisions.md, D4).
 type Write struct {
 	engine *Engine
 	tenant graph.Tenant

@@ -1,5 +1,5 @@
 // Package quarantine implements source quarantine: QuarantineService, and the filter that excludes records derived from
-// a quarantined source from recall. See docs/QUARANTINE.md.
+// a quarantined source from recall. See docs/memory/quarantine.md.
 //
 // A quarantine is a hidden node that names its source. It changes no other node, so lifting it restores everything. What
 // it affects follows from provenance: each replica caches a downstream walk as a baseline, and a read walks upstream

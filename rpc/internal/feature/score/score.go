@@ -2,7 +2,7 @@
 //
 // A score is a hidden node. It waits outside sessions until its target exists, and then is a member of that target's
 // session, with which it is archived, exported and erased. Package record places it, because targets arrive there, and
-// package usage aggregates it. See docs/SCORES.md.
+// package usage aggregates it. See docs/improve/scores.md.
 package score
 
 import (

@@ -22,7 +22,7 @@ import (
 // codeUnknown is the code of an error of no known class.
 const codeUnknown = "error"
 
-// Code returns the cause of an error in short: a provider's HTTP status and error code, a reason of docs/ERRORS.md, or
+// Code returns the cause of an error in short: a provider's HTTP status and error code, a reason of docs/reference/errors.md, or
 // a class such as "timeout".
 func Code(err error) string {
 	if e, ok := errors.AsType[codedError](err); ok {

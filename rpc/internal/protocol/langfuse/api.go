@@ -1,7 +1,7 @@
 // Package langfuse serves the part of Langfuse's public API that its SDKs use.
 //
 // It translates each request into calls of our own API, which pass the request chain with the caller's credential. It
-// reads no store and keeps nothing between requests. docs/LANGFUSE.md lists the routes and the differences.
+// reads no store and keeps nothing between requests. docs/record/langfuse.md lists the routes and the differences.
 package langfuse
 
 import (
@@ -124,7 +124,7 @@ func (a *API) dispatch(r *request) (any, error) {
 		return found.handle(r)
 	}
 	return nil, &graph.Error{Kind: graph.NotFound, Reason: gateway.ReasonNoRoute, Message: fmt.Sprintf(
-		"%.10s %.200s is not supported: LLM Memory Graph implements only a part of Langfuse's API, listed in docs/LANGFUSE.md",
+		"%.10s %.200s is not supported: LLM Memory Graph implements only a part of Langfuse's API, listed in docs/record/langfuse.md",
 		r.sent.Method, r.sent.URL.EscapedPath())}
 }
 

@@ -1,7 +1,7 @@
 // Package mcp serves memories and recorded calls to agents over the Model Context Protocol.
 //
 // It is a client of the public API and keeps no state: every call passes the request chain with the caller's
-// credential, and any node can answer any request. It imports neither the graph nor the store. docs/MCP.md describes
+// credential, and any node can answer any request. It imports neither the graph nor the store. docs/memory/mcp.md describes
 // the tools and how the knowledge graph is stored.
 package mcp
 

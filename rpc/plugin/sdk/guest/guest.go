@@ -10,7 +10,7 @@
 //
 // Build it with `GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -o plugin.wasm`.
 //
-// The package implements docs/PLUGIN_ABI.md for Go and adds no guarantees of its own. On other platforms it does
+// The package implements docs/reference/plugin-abi.md for Go and adds no guarantees of its own. On other platforms it does
 // nothing, so that the program can be built and vetted as usual.
 package guest
 

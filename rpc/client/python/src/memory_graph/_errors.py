@@ -5,7 +5,7 @@ from typing import Any
 
 
 class MemoryGraphError(Exception):
-    """A call failed. docs/ERRORS.md lists the reasons."""
+    """A call failed. docs/reference/errors.md lists the reasons."""
 
     status: str = "UNKNOWN"
     """The name of the gRPC code."""

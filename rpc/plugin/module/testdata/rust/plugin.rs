@@ -1,4 +1,4 @@
-//! Refuses records that hold a word. It is written against docs/PLUGIN_ABI.md and nothing else.
+//! Refuses records that hold a word. It is written against docs/reference/plugin-abi.md and nothing else.
 #![no_std]
 
 use core::{panic::PanicInfo, ptr::addr_of_mut, slice};
