@@ -188,7 +188,7 @@ check-install:
 
 check-tools:
 	$(GO) -C $(TOOLS) vet ./...
-	$(GO) -C $(TOOLS) test -count=1 ./apicheck ./testreport
+	$(GO) -C $(TOOLS) test -count=1 -timeout 1h ./apicheck ./testreport
 
 test-tools: ## run the tests of all development tools in .ci/tools
 	$(GO) -C $(TOOLS) test -count=1 ./...

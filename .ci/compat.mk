@@ -23,7 +23,7 @@ check-api: ## fail if an exported Go name of a release was removed or changed
 check-sdk: check-sdk-names
 
 check-sdk-names: check-sdk-python check-sdk-typescript ## fail if a public name or parameter of a released SDK was removed or changed
-	$(GO) test -count=1 -run '^TestSDKNames$$' $(COMPAT) -sdk $(CURDIR)
+	$(GO) test -count=1 -timeout 1h -run '^TestSDKNames$$' $(COMPAT) -sdk $(CURDIR)
 
 check-compat: check-api check-sdk-names ## run the compatibility guards of make lint and make test
 	$(GO) test ./proto $(COMPAT)

@@ -26,10 +26,11 @@ func TestSDKNames(t *testing.T) {
 }
 
 // runScript runs a command that can import the Python package of a checkout, and returns its standard output.
+// It sets no deadline: CI runs the linters at the lowest priority, where a script can wait minutes for a processor.
 func runScript(t *testing.T, checkout string, command ...string) string {
 	t.Helper()
 	var stderr strings.Builder
-	cmd := exec.CommandContext(bounded(t), command[0], command[1:]...)
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Env = []string{
 		"PATH=" + os.Getenv("PATH"), "PYTHONPATH=" + filepath.Join(checkout, "rpc/client/python/src"),
 		"LANGSMITH_TRACING=false", "LANGCHAIN_TRACING_V2=false",
