@@ -128,7 +128,7 @@ check: ## run everything that CI runs
 	$(MAKE) test-answers
 	@echo 'make check: passed'
 
-# ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
+# jepsen/internal/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test test-released-sdks \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
 	conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz

@@ -7,8 +7,8 @@
 RACE_FLAGS := -race -tags pebblegozstd -gcflags=all=-dwarf=false
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
-# ci_test.go requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as record
-# and otlp, run concurrently only in the tests of rpc, where the detector sees them too.
+# jepsen/internal/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
+# record and otlp, run concurrently only in the tests of rpc, where the detector sees them too.
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
 	rpc rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
@@ -24,4 +24,4 @@ NORACE_PATTERN  = "^($$(grep -hx -A1 //test:norace $(NORACE_FILES) | grep -o '^f
 # Separate from cover: counting statements under the race detector is three times as slow.
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
 	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -p 2 -skip '^TestProcess$$' \
-		$$($(GO) list ./... | grep -vE '^$(MODULE)($$|/(deploy|jepsen)(/|$$))') ./jepsen/client ./jepsen/sim ./jepsen/workload
+		$$($(GO) list ./... | grep -vE '^$(MODULE)/(deploy|jepsen)(/|$$)') ./jepsen/client ./jepsen/sim ./jepsen/workload

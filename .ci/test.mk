@@ -9,6 +9,8 @@ RACE :=
 
 # The process suites, which make test-e2e runs.
 E2E := cmd/program jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
+# The checks of the repository itself. They match E2E, but start no server, so make test runs them.
+RULES := jepsen/internal/rules
 # The one test of those suites that make test runs instead: the API's contract on three server processes.
 SMOKE_TEST := TestAClusterConforms
 # The packages of make test that start a program whose inputs go test cannot see: the server, the compiler or git.
@@ -18,8 +20,8 @@ UNCACHED := rpc/plugin/(examples|module) rpc/internal/protocol/mcp rpc/internal/
 only   = grep -xE $(foreach p,$(1),-e '$(MODULE)/$(p)')
 except = $(call only,$(1)) -v
 # go test starts packages in this order, so the slowest come first and do not end up running alone.
-LIST_TEST = $(GO) list ./rpc ./cluster ./fsm/store ./... | $(call except,$(E2E))
-LIST_E2E  = $(GO) list ./cmd/program ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E))
+LIST_TEST = { $(GO) list ./rpc ./cluster ./fsm/store ./... | $(call except,$(E2E)); echo $(MODULE)/$(RULES); }
+LIST_E2E  = $(GO) list ./cmd/program ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E)) | $(call except,$(RULES))
 
 DURATIONS = $(BIN)/$@.durations
 SHORTTEST = $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)

@@ -1,4 +1,4 @@
-package memorygraph_test
+package rules
 
 import (
 	"go/ast"

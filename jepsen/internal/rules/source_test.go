@@ -1,6 +1,6 @@
-// Package memorygraph_test enforces the repository's conventions: which package may import which, which modules each layer
+// Package rules enforces the repository's conventions: which package may import which, which modules each layer
 // may use, the size of files and functions, and what no file may contain. It parses the source and runs none of it.
-package memorygraph_test
+package rules
 
 import (
 	"bytes"
@@ -17,6 +17,20 @@ import (
 )
 
 const modulePath = "github.com/globalbusinessadvisors/llm-memory-graph"
+
+const repositoryRoot = "../../.."
+
+// repository is the tree that the tests check. Changing the directory in TestMain would hide its files from go test's cache.
+var repository = os.DirFS(repositoryRoot)
+
+func fileText(t *testing.T, name string) string {
+	t.Helper()
+	text, err := fs.ReadFile(repository, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
 
 // goFile is one Go file of the repository, names relative to the root with forward slashes.
 type goFile struct {
@@ -75,7 +89,7 @@ var skipped = []string{".git", "bin", "data", "testdata", "vendor", "node_module
 // walk visits every file of the repository that is the project's source.
 func walk(t *testing.T, visit func(name string)) {
 	t.Helper()
-	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -115,7 +129,7 @@ func goFiles(t *testing.T) []*goFile {
 
 func parse(t *testing.T, name string) *goFile {
 	t.Helper()
-	text, err := os.ReadFile(name)
+	text, err := fs.ReadFile(repository, name)
 	if err != nil {
 		t.Fatal(err)
 	}

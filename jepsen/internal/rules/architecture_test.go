@@ -1,4 +1,4 @@
-package memorygraph_test
+package rules
 
 import (
 	"go/ast"
@@ -9,8 +9,8 @@ import (
 
 // TestArchitectureNamesExistingFunctions keeps the step tables of docs/internals/architecture.md true when code is renamed or moved.
 func TestArchitectureNamesExistingFunctions(t *testing.T) {
-	step := regexp.MustCompile(`(?m)^\| \d+ \| \[[^]]+\]\(\.\./([^)]+)\) \| ([^|]+) \|`)
-	steps := step.FindAllStringSubmatch(read(t, "docs/internals/architecture.md"), -1)
+	step := regexp.MustCompile(`(?m)^\| \d+ \| \[[^]]+\]\(\.\./\.\./([^)]+)\) \| ([^|]+) \|`)
+	steps := step.FindAllStringSubmatch(fileText(t, "docs/internals/architecture.md"), -1)
 	if len(steps) < 20 {
 		t.Fatalf("found %d steps: the tables have changed their form", len(steps))
 	}

@@ -1,8 +1,7 @@
-package memorygraph_test
+package rules
 
 import (
 	"go/ast"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,15 +16,6 @@ func makefiles(t *testing.T) string {
 		text += fileText(t, m[1])
 	}
 	return strings.ReplaceAll(text, "\\\n", " ")
-}
-
-func fileText(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 func makeVariable(t *testing.T, name string) []string {

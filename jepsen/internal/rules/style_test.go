@@ -1,8 +1,8 @@
-package memorygraph_test
+package rules
 
 import (
 	"go/ast"
-	"os"
+	"io/fs"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -110,7 +110,7 @@ func TestNothingIsLeftUnfinished(t *testing.T) {
 		case !isText(name):
 			return
 		}
-		text, err := os.ReadFile(name)
+		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,12 +142,12 @@ func TestLinksLeadSomewhere(t *testing.T) {
 		if filepath.Ext(name) != ".md" {
 			return
 		}
-		text, err := os.ReadFile(name)
+		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range link.FindAllSubmatch(text, -1) {
-			if _, err := os.Stat(path.Join(path.Dir(name), string(m[1]))); err != nil {
+			if _, err := fs.Stat(repository, path.Join(path.Dir(name), string(m[1]))); err != nil {
 				t.Errorf("%s links to %s, which is not there", name, m[1])
 			}
 		}

@@ -1,4 +1,4 @@
-package memorygraph_test
+package rules
 
 import (
 	"go/ast"
@@ -37,7 +37,7 @@ func checkSyscallNames(t *testing.T, goos, goarch string) {
 		if f.test || f.inside("jepsen") || f.inside(".ci") {
 			continue
 		}
-		if builds, err := platform.MatchFile(f.dir, path.Base(f.name)); err != nil {
+		if builds, err := platform.MatchFile(filepath.Join(repositoryRoot, f.dir), path.Base(f.name)); err != nil {
 			t.Error(err)
 		} else if !builds {
 			continue

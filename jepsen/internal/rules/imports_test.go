@@ -1,7 +1,7 @@
-package memorygraph_test
+package rules
 
 import (
-	"os"
+	"io/fs"
 	"path"
 	"regexp"
 	"slices"
@@ -277,7 +277,6 @@ var layers = []layer{
 	{dir: textfile, forbidden: impure},
 	{dir: "deploy"},
 	{dir: "docs"},
-	{dir: "."},
 }
 
 const (
@@ -320,7 +319,6 @@ var (
 		"cmd":                 {"jepsen"},
 		"jepsen":              {"graph", "rpc/importer", "rpc/client"},
 		"deploy":              {"proto"},
-		".":                   {"proto"},
 	}
 	blackBoxModules = map[string][]string{
 		"rpc":                              {promCommon, xnet, "github.com/oauth2-proxy/mockoidc"},
@@ -332,7 +330,6 @@ var (
 		"rpc/integration/depot":            {gofakes3},
 		"cmd":                              {promCommon, googleRPC, uuid, gofakes3},
 		"jepsen":                           {promModel, promCommon, otelProto},
-		".":                                {grpcModule},
 	}
 )
 
@@ -347,7 +344,7 @@ func feature(more ...string) []string {
 func layerOf(dir string) layer {
 	var best layer
 	for _, r := range layers {
-		if (r.dir == "." && dir == ".") || (r.dir != "." && within(dir, r.dir) && len(r.dir) > len(best.dir)) {
+		if within(dir, r.dir) && len(r.dir) > len(best.dir) {
 			best = r
 		}
 	}
@@ -357,12 +354,12 @@ func layerOf(dir string) layer {
 func TestTheTopLevelDirectoriesAreFixed(t *testing.T) {
 	fixed := []string{"graph", "fsm", "cluster", "rpc", "proto", "cmd", "jepsen", "deploy", "docs", ".ci"}
 	for _, f := range goFiles(t) {
-		if top, _, _ := strings.Cut(f.dir, "/"); top != "." && !slices.Contains(fixed, top) {
+		if top, _, _ := strings.Cut(f.dir, "/"); !slices.Contains(fixed, top) {
 			t.Errorf("%s is outside the directories %v", f.name, fixed)
 		}
 	}
 	for _, dir := range fixed {
-		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		if info, err := fs.Stat(repository, dir); err != nil || !info.IsDir() {
 			t.Errorf("layer %s is missing", dir)
 		}
 	}
@@ -370,7 +367,7 @@ func TestTheTopLevelDirectoriesAreFixed(t *testing.T) {
 
 func TestEveryLayerHasADesignDocument(t *testing.T) {
 	for _, dir := range []string{"graph", "fsm", "fsm/store", "cluster", "cluster/peer", "cluster/gossip", "rpc", "rpc/integration", "rpc/plugin", "proto", "cmd", "jepsen", "deploy"} {
-		text, err := os.ReadFile(dir + "/DESIGN.md")
+		text, err := fs.ReadFile(repository, dir+"/DESIGN.md")
 		if err != nil {
 			t.Error(err)
 		} else if lines(text) < 10 {
@@ -474,7 +471,7 @@ func TestModuleVersions(t *testing.T) {
 			t.Errorf("%s is %s, want %s: no other set resolves", m, got, want)
 		}
 	}
-	text, err := os.ReadFile("go.mod")
+	text, err := fs.ReadFile(repository, "go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -504,7 +501,7 @@ func TestAtLeast(t *testing.T) {
 // requiredModules reads go.mod.
 func requiredModules(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile("go.mod")
+	text, err := fs.ReadFile(repository, "go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package memorygraph_test
+package graphgrpc_test
 
 import (
 	"context"
