@@ -19,7 +19,7 @@ GOFMT     = "$$($(GO) env GOROOT)/bin/gofmt"
 # The compiler and the linters spend much of their time collecting garbage. Not exported: tests and servers keep the default.
 COMPILE_GC := GOGC=400
 
-# The least percentage of statements, generated code aside, that the tests and the servers they start must run.
+# The minimum percentage of statements, excluding generated code, that the tests and the servers they start must run.
 COVER_MIN := 85
 # The packages whose tests make cover runs.
 COVER_PACKAGES := ./...
@@ -52,18 +52,18 @@ FUZZARGS :=
 	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
-	bench bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
+	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
-MAIN_TARGETS := run build test test-e2e lint check gen cluster clean
+MAIN_TARGETS := run build test test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern.
 describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1\t/p" $(MAKEFILE_LIST)
 
 help:
 	@for target in $(MAIN_TARGETS); do $(call describe,$$target); done | expand -t 17
-	@printf '\n`make help-all` also lists the test suites, fault runs and benchmarks.\n'
+	@printf '\n`make help-all` also lists the test suites and fault runs.\n'
 
 help-all:
-	@$(call describe,[a-z][a-z0-9-]*) | LC_ALL=C sort | expand -t 29
+	@$(call describe,[a-z][a-z0-9-]*) | grep -v '^  make bench-' | LC_ALL=C sort | expand -t 29
 
 build: ## build bin/memory-graph
 	@echo 'Compiling bin/memory-graph. The first build takes 3 to 6 minutes on two cores; later builds take seconds.'
@@ -90,7 +90,7 @@ test-integration: build ## run all tests of the program and its commands
 test-npm: build ## test the published npm client (needs Node.js and npm)
 	$(GOTEST) ./jepsen/npm
 
-test-s3: ## run the tests of vaults against a real S3 server, which is built for that
+test-s3: ## test vaults against a real S3 server, which it builds
 	GOBIN=$(BIN) $(GO) install github.com/versity/versitygw/cmd/versitygw@v1.8.0
 	MEMORY_GRAPH_VERSITYGW=$(BIN)/versitygw $(GO) test -count=1 -v -run '^TestAVaultInARealBucket$$' ./rpc/integration/vault
 
@@ -102,7 +102,7 @@ test-hostile: build ## send malformed requests to a server, and wait for it to d
 	MEMORY_GRAPH_HOSTILE_MESSAGES=$(MESSAGES) $(GOTEST) -timeout 2h -v ./jepsen/hostile
 
 BUGS := all
-test-seeded: ## build each seeded bug into its closest ordinary test, which must fail (BUGS=S17,S19)
+test-seeded: ## check that an ordinary test fails for each seeded bug (BUGS=S17,S19)
 	MEMORY_GRAPH_SEEDED=$(BUGS) $(GO) test -count=1 -timeout 4h -v ./jepsen/seeded
 
 # go test discards the counters of other binaries, so the servers write theirs to a directory of their own.
@@ -193,18 +193,32 @@ check-tools:
 test-tools: ## run the tests of all development tools in .ci/tools
 	$(GO) -C $(TOOLS) test -count=1 ./...
 
-fuzz: ## run each fuzz target for FUZZTIME; a finding is left in testdata/fuzz of its package, to be committed
+fuzz: ## run each fuzz target, and save failing inputs in its package's testdata/fuzz (FUZZTIME=30s; FUZZ=Filters selects targets)
 	@$(GO) -C $(TOOLS) run ./fuzz -root $(CURDIR) -go $(GO) -time $(FUZZTIME) -match '$(FUZZ)' -- $(FUZZARGS)
 
-# Servers under load keep their files here: it must be on the disk that is to be measured, and PostgreSQL must get at it.
+# A benchmark is a target bench-NAME with a description. Only the command line selects one, because WSL exports NAME.
+BENCH_NAME      = $(if $(findstring command line,$(origin NAME)),$(strip $(NAME)))
+LIST_BENCHMARKS = $(call describe,bench-[a-z0-9-]*) | sed 's/make bench-//' | LC_ALL=C sort
+BENCHMARKS      = $(strip $(shell $(LIST_BENCHMARKS) | cut -f1))
+
+bench: ## list the benchmarks, or run one (NAME=calls)
+ifeq ($(BENCH_NAME),)
+	@printf 'Run a benchmark on an idle machine, for example with `make bench NAME=calls`:\n\n'
+	@$(LIST_BENCHMARKS) | expand -t 13
+else
+	$(if $(filter-out $(BENCHMARKS),$(BENCH_NAME)),$(error unknown benchmark "$(BENCH_NAME)"; NAME must be one of: $(BENCHMARKS)))
+	@$(MAKE) --no-print-directory $(addprefix bench-,$(BENCH_NAME))
+endif
+
+# The data directory of the benchmarks. It must be on the disk to measure, and accessible to PostgreSQL's user.
 BENCH_DIR := $(BIN)/bench
 FIGURES    = mkdir -p $(BENCH_DIR) && $(GO) -C $(TOOLS) build -o $(BIN)/pgbench ./pgbench && $(GO) -C $(TOOLS) run ./figures \
 	-binary $(BIN)/memory-graph -pgbench $(BIN)/pgbench -root $(CURDIR) -data-dir $(BENCH_DIR)
 
-bench: build ## measure one node, also against PostgreSQL (about 6 minutes; ARGS='-row GetNode' selects rows)
+bench-node: build ## measure one node, also against PostgreSQL (about 6 minutes; ARGS='-row GetNode' selects rows)
 	$(FIGURES) $(ARGS)
 
-bench-postgres: build ## measure this server against PostgreSQL alone
+bench-postgres: build ## run only the comparison with PostgreSQL
 	$(FIGURES) -only postgres $(ARGS)
 
 bench-large: build ## measure a graph of 10 million nodes (about half an hour, 20 GB; ARGS='-nodes 200000' for fewer)
@@ -222,11 +236,11 @@ $(ETCD):
 bench-cluster: build $(ETCD) ## measure three nodes, also against etcd, which it builds (about 15 minutes; ARGS='-row etcd' selects rows)
 	$(FIGURES) -only cluster -etcd $(ETCD) $(ARGS)
 
-bench-plugins: build ## measure what plugins cost (about 2 minutes)
+bench-plugins: build ## measure the time and memory overhead of plugins (about 2 minutes)
 	$(FIGURES) -only plugins $(ARGS)
 
 SESSIONS := 1000000
-bench-archives: build ## lose a node with many sessions, bring it back from a backup, and archive them all; then one of 1 GB (about an hour; SESSIONS=1000000)
+bench-archives: build ## measure backup, restore and archival of many sessions, then a 1 GB session (about an hour; SESSIONS=1000000)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_SESSION_MB=1000 \
 		$(GO) test -count=1 -timeout 4h -v -run '^(TestManySessions|TestALargeSession)$$' ./jepsen/workflow
 
@@ -236,7 +250,7 @@ bench-security: build ## compare AddPrompt throughput with and without TLS, keys
 bench-go: ## run the Go benchmarks, briefly
 	$(GO) test -run '^$$' -bench . -benchtime 200ms -benchmem $(UNIT_PACKAGES)
 
-datasets: ## import the published data sets (MEMORY_GRAPH_DATA) and print what was read, beside what their READMEs count
+datasets: ## import the published data sets (MEMORY_GRAPH_DATA), and compare the counts with those in their READMEs
 	@mkdir -p $(BIN)
 	@: >$(BIN)/datasets.txt
 	@$(WITH_SKIPS) $(GO) test -count=1 -run '^TestDataSets$$' ./rpc/importer -table $(BIN)/datasets.txt >$(BIN)/datasets.log || { cat $(BIN)/datasets.log; exit 1; }
@@ -246,7 +260,7 @@ datasets: ## import the published data sets (MEMORY_GRAPH_DATA) and print what w
 FAULTS_TABLE := $(BIN)/faults/table.md
 faults: ## inject every fault into three-node clusters under load: about half an hour, as root (ARGS='-run Kill', MEMORY_GRAPH_FAULTS_ROUNDS=50, BUDGET=10m)
 	@mkdir -p $(dir $(FAULTS_TABLE))
-	@printf '| fault | rounds | nobody could write: p50 | p99 | writes | reads | events | calls retried | slowest call |\n|---|---|---|---|---|---|---|---|---|\n' >$(FAULTS_TABLE)
+	@printf '| fault | rounds | write outage: p50 | p99 | writes | reads | events | calls retried | slowest call |\n|---|---|---|---|---|---|---|---|---|\n' >$(FAULTS_TABLE)
 	@MEMORY_GRAPH_FAULTS=long MEMORY_GRAPH_FAULTS_TABLE=$(FAULTS_TABLE) MEMORY_GRAPH_ARTEFACTS=$(BIN)/faults \
 		$(GO) test -count=1 -timeout 4h -v $(ARGS) ./jepsen/faults >$(BIN)/faults/log || { tail -n 200 $(BIN)/faults/log; exit 1; }
 	@cat $(FAULTS_TABLE)
@@ -264,11 +278,11 @@ jepsen: jepsen-server ## inject faults into clusters and check the clients' hist
 # A cell mostly waits, so several share the machine, with a longer pause between calls.
 SHARED = -together 3 -pace 15ms
 
-jepsen-short: build ## two of those cells at once, in plaintext, about a minute; CI runs it
+jepsen-short: build ## check the clients' histories while a leader is killed or isolated, without TLS: about a minute
 	$(JEPSEN) matrix -binary $(BIN)/memory-graph -dir $(BIN)/jepsen $(SHARED) -faults leader-killed,leader-isolated $(ARGS)
 
 PASSES := 3
-jepsen-long: jepsen-server ## the same with every fault, entered into jepsen/RESULTS.md: about 100 minutes for each of three passes; resumes an interrupted run (PASSES=3, ARGS='-for 2h')
+jepsen-long: jepsen-server ## check the clients' histories under every fault, and update jepsen/RESULTS.md: about 100 minutes per pass; resumes an interrupted run (PASSES=3, ARGS='-for 2h')
 	$(JEPSEN) matrix $(CELLS) -faults none,all,swarm -seeds $(PASSES) -missing $(SHARED) -ledger jepsen/results $(ARGS)
 
 jepsen-noise: ## inject faults into clusters whose servers pause at random statements, about five minutes, as root (ARGS='-faults all -seeds 3 -for 3h')
@@ -279,19 +293,19 @@ jepsen-seeded: ## build each seeded bug into the server and run until a checker 
 
 # Each fault outlasts an election, so that the time under a fault measures availability.
 SOAK := 45m
-jepsen-soak: jepsen-server ## run one cluster under random faults without restarts, checking for leaks and availability; updates jepsen/RESULTS.md (SOAK=45m: how long at least)
+jepsen-soak: jepsen-server ## run one cluster under random faults without restarts, checking for leaks and availability; updates jepsen/RESULTS.md (SOAK=45m is the minimum duration)
 	$(JEPSEN) soak $(CELLS) -for $(SOAK) -pace 50ms -hold 10s -every 25s -ledger jepsen/results $(ARGS)
 
 # `make test-e2e` leaves the stories out, because it passes -short.
 story: SEEDS := 0
-story: build ## send generated stories through every way in and every event, and compare all answers with a model: about a minute (SEEDS=20 for more, ARGS='-seed 7' for one)
+story: build ## send generated traffic through every ingestion path and lifecycle event, and compare all answers with a model: several minutes (SEEDS=20 for more, ARGS='-seed 7' for one)
 	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
 
 SEEDS        := 1000
 SIM_DURATION := 3m
 SIM_FIRST    :=
 SIM_FOR      := 1h
-sim: jepsen-server ## run simulated clusters in virtual time under seeded faults, recorded in jepsen/RESULTS.md: an hour (SIM_FOR=2h, SEEDS=1000, SIM_DURATION=3m, SIM_FIRST=1000 for seeds that were run before)
+sim: jepsen-server ## run simulated clusters in virtual time under seeded faults, recorded in jepsen/RESULTS.md: an hour (SIM_FOR=2h, SEEDS=1000, SIM_DURATION=3m, SIM_FIRST=1000 to repeat earlier seeds)
 	@MEMORY_GRAPH_SIM_SEEDS=$(SEEDS) MEMORY_GRAPH_SIM_FIRST=$(SIM_FIRST) MEMORY_GRAPH_SIM_DURATION=$(SIM_DURATION) MEMORY_GRAPH_SIM_FOR=$(SIM_FOR) \
 		MEMORY_GRAPH_SIM_LEDGER=$(CURDIR)/jepsen/results MEMORY_GRAPH_SIM_PROGRAM=$(BIN)/jepsen-server \
 		$(GO) test -count=1 -timeout 24h -run '^TestManySeeds$$' -v ./jepsen/sim >$(BIN)/sim.log || { tail -n 200 $(BIN)/sim.log; exit 1; }
@@ -301,7 +315,7 @@ sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two
 	MEMORY_GRAPH_SIM_REPLAY=1 $(GO) test -count=1 -timeout 4h -v ./jepsen/sim/replay
 
 CRASH_ROUNDS := 100
-crash: ## kill -9 a server during imports and single writes, again and again (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
+crash: ## repeatedly kill -9 a server during imports and single writes (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
 	MEMORY_GRAPH_CRASH_ROUNDS=$(CRASH_ROUNDS) $(GO) test -count=1 -timeout 4h -v -run '^(TestCrash|TestKilledImports)$$' ./jepsen/crash
 
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
@@ -312,7 +326,7 @@ conformance: build ## run the whole conformance suite against three nodes, each 
 
 CHECKS := 10000
 LISTS  := 200
-metamorphic: ## compare the state machine with a model, and with itself however its log is cut, kept and interrupted (CHECKS=10000); and clusters of all shapes with one node (LISTS=200, BUDGET=10m)
+metamorphic: ## compare the state machine with a model and across batch sizes, stores and restarts, and compare cluster topologies with one node (CHECKS=10000, LISTS=200, BUDGET=10m)
 	$(GO) test -count=1 -timeout 4h -v -run '^(TestMachineAgreesWithTheModel|TestEveryWayEndsAlike)$$' ./fsm -rapid.checks=$(CHECKS)
 	MEMORY_GRAPH_SIM_LISTS=$(LISTS) $(GO) test -count=1 -timeout 4h -v -run '^TestEveryShapeAnswersAlike$$' ./jepsen/sim
 

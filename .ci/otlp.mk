@@ -18,10 +18,10 @@ test-otlp: build $(OTLP_VENV)/installed ## fill a server from an instrumented Py
 INGEST_BENCH = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) MEMORY_GRAPH_PROFILES=$(abspath $(PROFILES)) \
 	$(GO) test -run '^$$' -timeout 1h -benchtime 1x
 
-bench-otlp: build $(RELEASE_BIN) $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## replay real conversations as spans: CPU and allocations per call beside the last release and the floor, and spans per second (PHOENIX=1 adds Arize Phoenix)
+bench-otlp: build $(RELEASE_BIN) $(if $(PHOENIX),$(PHOENIX_VENV)/installed) ## measure OTLP ingestion of real conversations against the last release: CPU, allocations and spans per second (PHOENIX=1 adds Arize Phoenix)
 	MEMORY_GRAPH_PHOENIX_PYTHON=$(if $(PHOENIX),$(PHOENIX_VENV)/bin/python) $(INGEST_BENCH) -bench '$(or $(ROWS),ReplayOTLP|Ingest)' ./jepsen/internal/otlp
 
-bench-calls: build $(RELEASE_BIN) ## replay real conversations through RecordCall and AddPrompt: CPU and allocations per call beside the last release and the floor
+bench-calls: build $(RELEASE_BIN) ## measure RecordCall and AddPrompt on real conversations against the last release: CPU and allocations per call
 	$(INGEST_BENCH) -bench '$(or $(ROWS),ReplayCalls|ReplayPrompts)' ./jepsen/internal/otlp
 
 bench-overload: build ## measure throughput, memory and the p99 of reads and small writes when idle, at capacity and at ten times that: about two minutes (ARGS='-phase 1m')

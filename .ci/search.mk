@@ -12,7 +12,7 @@ $(EMBEDDING_VENV)/installed: jepsen/internal/search/testdata/embedding-requireme
 	$(EMBEDDING_VENV)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
-bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo and BEAM and latency, beside SQLite FTS5, and the cost of indexing (NODES=1000000; BEAM=DIR; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
+bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure search and usage: ranking on LoCoMo and BEAM and latency, compared with SQLite FTS5, and the cost of indexing (NODES=1000000; BEAM=DIR; needs python3; VECTORS=1 also downloads and runs all-MiniLM-L6-v2)
 	MEMORY_GRAPH_BEAM=$(abspath $(BEAM)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench . -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES) \
 		$(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python)
 	$(GO) test -timeout 2h -run '^$$' -bench 'Usage|Calls' ./rpc/internal/feature/usage -args -nodes $(NODES) -calls $(NODES)

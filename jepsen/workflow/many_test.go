@@ -24,7 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// manyVariable says how many sessions TestManySessions has; `make bench-archives` sets it.
+// manyVariable says how many sessions TestManySessions has; `make bench NAME=archives` sets it.
 const manyVariable = "MEMORY_GRAPH_SESSIONS"
 
 // TestManySessions fills a node with sessions of a question and an answer, loses it, brings it back from a backup, and archives all of them. It tells how long
@@ -67,7 +67,7 @@ func TestManySessions(t *testing.T) {
 	t.Logf("%.0f sessions a second archived; %d bytes in the vault", float64(many)/time.Since(began).Seconds(), bytesBelow(t, s.path("vault")))
 }
 
-// largeVariable says how many MB the session of TestALargeSession has; `make bench-archives` sets it.
+// largeVariable says how many MB the session of TestALargeSession has; `make bench NAME=archives` sets it.
 const largeVariable = "MEMORY_GRAPH_SESSION_MB"
 
 // TestALargeSession archives a session and brings it back, and tells how much more memory the node had meanwhile at the most.

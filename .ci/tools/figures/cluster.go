@@ -364,7 +364,7 @@ func askEtcd(ctx context.Context, address string) (self, leader string, err erro
 func (b *bench) etcdVersion(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, b.etcd, "--version").Output()
 	if err != nil {
-		return "", fmt.Errorf("etcd is not installed (make bench-cluster builds it): %w", errSkipped)
+		return "", fmt.Errorf("etcd is not installed (make bench NAME=cluster builds it): %w", errSkipped)
 	}
 	_, version, _ := strings.Cut(firstLine(string(out)), ": ")
 	return "etcd " + version, nil

@@ -26,7 +26,7 @@ const phoenixPatience = 5 * time.Minute
 func benchmarkPhoenix(b *testing.B) {
 	python := os.Getenv("MEMORY_GRAPH_PHOENIX_PYTHON")
 	if python == "" {
-		b.Skip("needs Arize Phoenix: make bench-otlp PHOENIX=1 runs it")
+		b.Skip("needs Arize Phoenix: make bench NAME=otlp PHOENIX=1 runs it")
 	}
 	batches, spans := ingestBatches(b)
 	otlpAddress, api := startPhoenix(b, python, spans)

@@ -196,7 +196,7 @@ func BenchmarkReplayPrompts(b *testing.B) {
 func startCompared(b *testing.B) []benchServer {
 	released := os.Getenv("MEMORY_GRAPH_RELEASED")
 	if released == "" {
-		b.Skip("needs the last release: make bench-calls and make bench-otlp run it")
+		b.Skip("needs the last release: make bench NAME=calls and make bench NAME=otlp run it")
 	}
 	b.Setenv("GOMAXPROCS", "1")
 	return []benchServer{startBenchServer(b, must[string](b)(cluster.Binary(b.Context(), b.TempDir())), false), startBenchServer(b, released, false)}

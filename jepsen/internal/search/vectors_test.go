@@ -27,7 +27,7 @@ func startEndpoint(b *testing.B) string {
 		return *embeddingURL
 	}
 	if *embeddingPython == "" {
-		b.Skip("needs a model: make bench-search VECTORS=1")
+		b.Skip("needs a model: make bench NAME=search VECTORS=1")
 	}
 	endpoint := exec.CommandContext(b.Context(), *embeddingPython, "testdata/embedding_server.py")
 	endpoint.Stderr = os.Stderr
