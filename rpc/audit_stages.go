@@ -36,12 +36,14 @@ func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
 		return err
 	}
 	r := s.newAuditRecord(ctx, c, fsm.AuditRefusal)
-	r.Outcome, r.Reason = outcome, reason
+	r.Outcome = outcome
+	r.Reason = reason
 	s.setAuditTenant(r, c, c.unary.request)
 	if c.Identity.Role != auth.None { // an unauthenticated caller gets no text of its own into the log
 		ids := audit.IDs{Limit: maxRefusalIDs, Admin: methodRoles[c.fullMethod] >= auth.Admin}
 		ids.Collect(c.unary.request)
-		r.Ids, r.IdsTruncated = ids.List, ids.Truncated
+		r.Ids = ids.List
+		r.IdsTruncated = ids.Truncated
 	}
 	s.audit.Add(r)
 	return err
@@ -224,9 +226,15 @@ func (a *auditedCall) recordsLocked(outcome, reason string) (records []*pb.Audit
 	}
 	a.server.setAuditTenant(a.base, a.call, a.call.unary.request, a.call.unary.reply)
 	for ids := a.ids.List; len(ids) > 0 || len(records) == 0; {
-		r, n := proto.CloneOf(a.base), min(len(ids), fsm.MaxAuditIDs)
-		r.Outcome, r.Reason, r.Parameters, r.Ids, r.IdsTruncated = outcome, reason, a.parameters, slices.Clone(ids[:n]), a.ids.Truncated
-		records, ids = append(records, r), ids[n:]
+		r := proto.CloneOf(a.base)
+		n := min(len(ids), fsm.MaxAuditIDs)
+		r.Outcome = outcome
+		r.Reason = reason
+		r.Parameters = a.parameters
+		r.Ids = slices.Clone(ids[:n])
+		r.IdsTruncated = a.ids.Truncated
+		records = append(records, r)
+		ids = ids[n:]
 	}
 	return records
 }

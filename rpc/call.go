@@ -59,7 +59,8 @@ type unaryCall struct {
 // newCall returns a call with the default options.
 func newCall(fullMethod string) *call {
 	c := &call{fullMethod: fullMethod}
-	c.Method, c.NeedsState = shortName(fullMethod), needsState(fullMethod)
+	c.Method = shortName(fullMethod)
+	c.NeedsState = needsState(fullMethod)
 	c.Tenant, c.TenantName = graph.DefaultTenant, graph.DefaultTenantName
 	if c.Method == "StreamQuery" {
 		c.Cursor = &txn.StreamCursor{}
@@ -172,7 +173,8 @@ func (c *call) readConsistency(md metadata.MD) error {
 	switch {
 	case !given || level == "linearizable":
 	case level == "bounded":
-		c.Consistency, c.Staleness = txn.Bounded, DefaultStaleness
+		c.Consistency = txn.Bounded
+		c.Staleness = DefaultStaleness
 	case level == "local":
 		c.Consistency = txn.Local
 	default:

@@ -115,7 +115,9 @@ func (s *Server) recordMetrics(ctx context.Context, c *call, next chain) error {
 	}
 	start := time.Now()
 	err := next.run(ctx, c)
-	code, took, traceID := codeName(err), time.Since(start), tracing.SampledTraceID(ctx)
+	code := codeName(err)
+	took := time.Since(start)
+	traceID := tracing.SampledTraceID(ctx)
 	s.metrics.FinishedInTrace(c.Method, code, took, traceID)
 	if traceID != "" { // without the error's text, which may quote the request
 		s.logger.Debug("traced call finished", "method", c.Method, "status", code, "duration", took.String(), "trace_id", traceID)
@@ -165,7 +167,8 @@ func (s *Server) panicToError(c *call, err *error) {
 func (s *Server) admit(ctx context.Context, c *call, next chain) (err error) {
 	c.Ticket = admission.Claim(ctx)
 	if c.Ticket == nil {
-		if ctx, _, err = s.admission.Admit(ctx, c.stream != nil); err != nil {
+		ctx, _, err = s.admission.Admit(ctx, c.stream != nil)
+		if err != nil {
 			return err
 		}
 		c.Ticket = admission.Claim(ctx)
@@ -282,7 +285,8 @@ func leaseSnapshot(ctx context.Context, c *call, next chain) (err error) {
 	if st == nil || !c.holdsSnapshot() {
 		return next.run(ctx, c)
 	}
-	if st.lease, err = c.Ticket.LeaseSnapshot(func() { st.cancel(errStalled) }); err != nil {
+	st.lease, err = c.Ticket.LeaseSnapshot(func() { st.cancel(errStalled) })
+	if err != nil {
 		return err
 	}
 	defer st.lease.Release()
@@ -298,7 +302,8 @@ func (s *Server) runHandler(ctx context.Context, c *call, _ chain) (err error) {
 	if c.stream != nil {
 		return c.stream.runHandler(ctx)
 	}
-	if c.unary.reply, err = c.unary.handler(ctx, c.unary.request); err != nil {
+	c.unary.reply, err = c.unary.handler(ctx, c.unary.request)
+	if err != nil {
 		return s.archives.ExplainMissing(c.Tenant, err)
 	}
 	c.unary.reply, err = withoutDigests(c.unary.reply)

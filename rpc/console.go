@@ -39,7 +39,8 @@ func (c Config) validateConsole() error {
 
 // mountConsole serves the console through the gateway, and makes it the home page.
 func (s *Server) mountConsole() (err error) {
-	c, credentials := s.cfg.Console, s.cfg.Credentials
+	c := s.cfg.Console
+	credentials := s.cfg.Credentials
 	if c.Off {
 		return nil
 	}
@@ -51,7 +52,8 @@ func (s *Server) mountConsole() (err error) {
 		oidc.Ticket = s.authenticator.Ticket
 	}
 	if oidc.ClientID != "" {
-		if oidc.Client, err = auth.NewIssuerClient(credentials.oidc()); err != nil {
+		oidc.Client, err = auth.NewIssuerClient(credentials.oidc())
+		if err != nil {
 			return err
 		}
 	}

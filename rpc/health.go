@@ -55,7 +55,8 @@ func (s *Server) serving() error {
 	if s.stop.Err() != nil {
 		return txn.ErrStopping
 	}
-	err, now := s.log.Ready(), int64(time.Since(s.started))
+	err := s.log.Ready()
+	now := int64(time.Since(s.started))
 	if err == nil && s.engine.ErasureReplayPending() {
 		return txn.ErrErasureReplay
 	}

@@ -87,7 +87,8 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 // newGatewayServer returns the HTTP server of the API port. The gateway replaces its timeouts for calls.
 func (s *Server) newGatewayServer() *http.Server {
 	web := s.newHTTPServer(http.HandlerFunc(s.serveGateway))
-	web.ReadTimeout, web.WriteTimeout = s.cfg.RequestTimeout, s.cfg.RequestTimeout+s.cfg.StallTimeout
+	web.ReadTimeout = s.cfg.RequestTimeout
+	web.WriteTimeout = s.cfg.RequestTimeout + s.cfg.StallTimeout
 	web.Protocols = new(http.Protocols)
 	web.Protocols.SetHTTP1(true)
 	web.Protocols.SetUnencryptedHTTP2(true) // portmux has terminated TLS

@@ -51,7 +51,8 @@ func (c Credentials) validate() error {
 	var err error
 	if c.StaticKeys != nil {
 		var keys []string
-		if keys, err = c.StaticKeys(); err == nil {
+		keys, err = c.StaticKeys()
+		if err == nil {
 			err = auth.CheckStaticKeys(keys)
 		}
 	}

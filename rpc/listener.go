@@ -31,7 +31,9 @@ func (s *Server) Serve(lis net.Listener) error {
 	cfg := portmux.Config{Timeout: handshakeTimeout, MaxPending: s.cfg.MaxConnections, OnRefuse: s.tls.refused}
 	if s.tls.enabled() {
 		// h2 is first because reverse proxies offer both protocols when they forward gRPC.
-		cfg.TLS, cfg.Timeout, cfg.MaxPending = s.tls.certs.Config("h2", "http/1.1"), tlsHandshakeTimeout, maxTLSHandshakes
+		cfg.TLS = s.tls.certs.Config("h2", "http/1.1")
+		cfg.Timeout = tlsHandshakeTimeout
+		cfg.MaxPending = maxTLSHandshakes
 	}
 	mux := portmux.New(limited, cfg)
 

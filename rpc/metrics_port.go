@@ -87,9 +87,12 @@ func (s *Server) serveReady(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *Server) serveState(w http.ResponseWriter, good, bad string, why error) {
-	body, code := healthBody{Status: good, Service: ServiceName, Version: s.cfg.Version}, http.StatusOK
+	body := healthBody{Status: good, Service: ServiceName, Version: s.cfg.Version}
+	code := http.StatusOK
 	if why != nil {
-		body.Status, body.Reason, code = bad, why.Error(), http.StatusServiceUnavailable
+		body.Status = bad
+		body.Reason = why.Error()
+		code = http.StatusServiceUnavailable
 	}
 	if code == http.StatusOK && s.cfg.Limit != nil {
 		if err := s.cfg.Limit(); err != nil {

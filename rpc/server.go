@@ -125,7 +125,8 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
 	}
-	if s.authenticator, err = s.newAuthenticator(); err != nil {
+	s.authenticator, err = s.newAuthenticator()
+	if err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
 	s.metrics = telemetry.New(telemetry.Options{
@@ -143,15 +144,18 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
-	if s.embedding, err = s.newEmbeddingJob(); err != nil {
+	s.embedding, err = s.newEmbeddingJob()
+	if err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
-	if s.extractor, err = extract.New(cfg.Extraction); err != nil {
+	s.extractor, err = extract.New(cfg.Extraction)
+	if err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
 	s.chain = s.newChain()
-	if s.gateway, err = s.newGateway(); err != nil {
+	s.gateway, err = s.newGateway()
+	if err != nil {
 		return nil, err
 	}
 	if err := s.mountConsole(); err != nil {

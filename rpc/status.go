@@ -110,11 +110,13 @@ func memberRow(r MemberReason) statusRow {
 	case ReasonUnknownMember:
 		a.code = codes.NotFound
 	case ReasonUnreachable:
-		a.code, a.retry = codes.Unavailable, time.Second
+		a.code = codes.Unavailable
+		a.retry = time.Second
 	case ReasonQuorum, ReasonMemberState:
 		a.code = codes.FailedPrecondition
 	case ReasonChanging:
-		a.code, a.retry = codes.Aborted, time.Second
+		a.code = codes.Aborted
+		a.retry = time.Second
 	default:
 		panic("rpc: no code for " + string(r))
 	}
@@ -141,7 +143,8 @@ func pluginRow(e *plugin.Error) statusRow {
 // pluginStatus returns a status that names the plugin, the hook and the reason.
 func pluginStatus(e *plugin.Error, meta map[string]string) error {
 	a := pluginRow(e)
-	meta["plugin"], meta["hook"] = e.Plugin, string(e.Hook)
+	meta["plugin"] = e.Plugin
+	meta["hook"] = string(e.Hook)
 	if a.retry > 0 { // only then: a final refusal must not look retryable
 		meta["not_proposed"] = "true"
 	}

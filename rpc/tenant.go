@@ -31,7 +31,8 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 		err = t.Admit(ctx, c.Caller(), time.Now())
 	default:
 		var done func()
-		if done, err = t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel); err == nil {
+		done, err = t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel)
+		if err == nil {
 			defer done()
 		}
 	}

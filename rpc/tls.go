@@ -137,7 +137,8 @@ func (t *serverTLS) reload(requested bool) {
 // refused counts a failed handshake, and logs it unless another was logged recently.
 func (t *serverTLS) refused(peer net.Addr, err error) {
 	t.failures.Inc()
-	now, last := time.Now().UnixNano(), t.lastRefusalLog.Load()
+	now := time.Now().UnixNano()
+	last := t.lastRefusalLog.Load()
 	if (now < last || now-last >= int64(tlsRefusalLogInterval)) && t.lastRefusalLog.CompareAndSwap(last, now) {
 		t.logger.Warn("TLS handshake failed", "peer", peer.String(), "error", err)
 	}

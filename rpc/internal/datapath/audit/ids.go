@@ -113,7 +113,8 @@ func (ids *IDs) add(field, value string, verbatim int) {
 	if ids.seen == nil {
 		ids.seen = map[[2]string]bool{}
 	}
-	ids.seen[key], ids.List = true, append(ids.List, field+"="+value)
+	ids.seen[key] = true
+	ids.List = append(ids.List, field+"="+value)
 }
 
 // Opaque returns a UUID in lower case, and a digest of any other id.

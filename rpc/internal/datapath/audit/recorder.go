@@ -83,7 +83,8 @@ func (r *Recorder) Add(records ...*pb.AuditRecord) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, record := range records {
-		source, allowed := "", true
+		source := ""
+		allowed := true
 		if record.Chain == fsm.AuditRefusal {
 			source, allowed = r.allowRefusalLocked(record.CredentialId)
 		}
@@ -133,7 +134,9 @@ func (r *Recorder) suppressLocked(record *pb.AuditRecord, source string) {
 	if summary == nil {
 		summary = &pb.AuditRecord{Chain: record.Chain, Outcome: Suppressed, CredentialId: source, CalledAt: record.CalledAt, NodeId: record.NodeId}
 		if record.Chain == fsm.AuditRefusal && source != otherCredentials {
-			summary.Role, summary.Tenant, summary.TenantId = record.Role, record.Tenant, record.TenantId
+			summary.Role = record.Role
+			summary.Tenant = record.Tenant
+			summary.TenantId = record.TenantId
 		}
 		r.suppressed[record.Chain+source] = summary
 		r.signal()
@@ -171,7 +174,8 @@ func (r *Recorder) Gauge() prometheus.Collector {
 // Flush commits the records that are queued now. After an error they stay queued.
 func (r *Recorder) Flush(ctx context.Context) error {
 	r.mu.Lock()
-	target, empty := r.committed+len(r.queue), len(r.queue) == 0
+	target := r.committed + len(r.queue)
+	empty := len(r.queue) == 0
 	r.mu.Unlock()
 	if empty {
 		return nil
@@ -198,7 +202,8 @@ func (r *Recorder) nextBatch(target int) bool {
 	batch := slices.Clone(r.queue[:min(len(r.queue), fsm.MaxAuditBatch)])
 	r.mu.Unlock()
 	if !done && r.commit == nil {
-		r.commit, r.batch = r.prepare(batch), len(batch)
+		r.commit = r.prepare(batch)
+		r.batch = len(batch)
 	}
 	return !done
 }
@@ -209,7 +214,9 @@ func (r *Recorder) dequeueBatch() {
 	for _, record := range r.queue[:r.batch] {
 		r.queued[record.Chain]--
 	}
-	r.queue, r.committed, r.commit = slices.Delete(r.queue, 0, r.batch), r.committed+r.batch, nil
+	r.queue = slices.Delete(r.queue, 0, r.batch)
+	r.committed = r.committed + r.batch
+	r.commit = nil
 }
 
 func (r *Recorder) run(ctx context.Context) {
@@ -224,9 +231,11 @@ func (r *Recorder) run(ctx context.Context) {
 		case <-retry:
 		case <-wake:
 		}
-		wake, retry = r.wake, nil
+		wake = r.wake
+		retry = nil
 		if r.Flush(ctx) != nil {
-			wake, retry = nil, time.After(retryDelay)
+			wake = nil
+			retry = time.After(retryDelay)
 		}
 		r.mu.Lock()
 		if summarize == nil && len(r.suppressed) > 0 {

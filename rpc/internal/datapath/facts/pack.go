@@ -59,7 +59,8 @@ func Pack(session stored.Node, members []Member, keys Keys) (blocks []*pb.Archiv
 		if len(drafts) > 1 {
 			f.Ranges = rangesOf(records.Nodes)
 		}
-		if f.Data, err = encode(session.Record.Position, records); err != nil {
+		f.Data, err = encode(session.Record.Position, records)
+		if err != nil {
 			return nil, err
 		}
 		checksum = crc32.Update(checksum, crc32.IEEETable, f.Data)

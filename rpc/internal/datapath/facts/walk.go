@@ -28,7 +28,8 @@ func (v *View) sessionRanges(session graph.Position, t pb.NodeType) (ranges []bl
 	}
 	ranges, cached := v.ranges[session]
 	if !cached {
-		if ranges, err = v.readRanges(session); err != nil {
+		ranges, err = v.readRanges(session)
+		if err != nil {
 			return nil, err
 		}
 		const rangeBytes = 32
@@ -208,7 +209,8 @@ func (m *merger) loadTerm() error {
 	if !ok {
 		return errors.New("walk archived nodes: the view cannot seek in the lookup index")
 	}
-	from, last := m.term, timeTerm(m.Type, 0)
+	from := m.term
+	last := timeTerm(m.Type, 0)
 	key := graph.FactsTermKey(from)
 	m.term = 0
 	err := m.view.eachBlockAt(index.LookupFrom(key[:len(key)-4], key), func(b *block) bool {

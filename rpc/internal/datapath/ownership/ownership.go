@@ -238,7 +238,8 @@ func (f *finder) each(nodes iter.Seq2[stored.Node, error]) iter.Seq[stored.Node]
 func (f *finder) add(found Finding) {
 	rec, _, err := f.st.Graph.NodeByID(found.ID)
 	f.ok(err)
-	found.Position, found.Created = rec.Position, rec.Created
+	found.Position = rec.Position
+	found.Created = rec.Created
 	if earlier := f.ByID[found.ID]; earlier == nil {
 		f.ByID[found.ID] = &found
 		f.All = append(f.All, &found)

@@ -65,7 +65,8 @@ func (f *finder) decide(n stored.Node) {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
 		found.Reason = "names the subject"
 	case source >= 0 && !stored.IsStoreItem(n.Node):
-		found.Reason, found.SourceID = "derives from a record of the subject", o.SourceIds[source]
+		found.Reason = "derives from a record of the subject"
+		found.SourceID = o.SourceIds[source]
 		found.Mixed = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Mixed
 	case source < 0 && !f.isDerived(n, o) || f.isOfOthersSpan(n.Node, o):
 		return

@@ -252,7 +252,8 @@ func (f *finder) searchTraces() {
 // for a parent span. If the trace also holds another conversation, they may belong to that.
 func (f *finder) addSessionsOfTrace(members []recorded.Member) {
 	var anonymous []*session
-	seen, alone := map[string]bool{}, true
+	seen := map[string]bool{}
+	alone := true
 	for _, m := range members {
 		s := f.session(m.SessionID)
 		if seen[s.id] || f.erases(s.id) {
@@ -299,13 +300,15 @@ func (f *finder) addSpans(members []recorded.Member) {
 			continue
 		}
 		found := Finding{ID: m.ID, Type: m.Type, SessionID: m.SessionID, MoveTo: m.SessionID}
-		other, inErased := slices.IndexFunc(of, f.isOthers), f.erases(m.SessionID)
+		other := slices.IndexFunc(of, f.isOthers)
+		inErased := f.erases(m.SessionID)
 		if inErased && other >= 0 {
 			found.MoveTo = of[other]
 		}
 		switch {
 		case len(of) > 1, inErased && !hasOwnCalls:
-			found.Action, found.Reason = Clear, "is above the subject and other users"
+			found.Action = Clear
+			found.Reason = "is above the subject and other users"
 		case other >= 0 && inErased:
 			found.Action = Keep
 		case other < 0 && !inErased:

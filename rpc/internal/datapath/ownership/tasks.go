@@ -18,7 +18,8 @@ import (
 
 // noteResult queues the task of a result whose item is erased.
 func (f *finder) noteResult(n stored.Node) {
-	o, result := graph.OriginOf(n.Node), n.Recording.GetDatasetRunItem()
+	o := graph.OriginOf(n.Node)
+	result := n.Recording.GetDatasetRunItem()
 	if len(f.itemsOfTrace[o.GetTraceId()]) < 2 {
 		insert(f.itemsOfTrace, o.GetTraceId(), result.ItemId)
 	}
@@ -110,7 +111,8 @@ func (f *finder) membersOfTask(traceID, spanID string) []recorded.Member {
 			members = append(members, recorded.MemberOf(n))
 		}
 	}
-	parents, sessions := map[string]string{}, map[string]bool{}
+	parents := map[string]string{}
+	sessions := map[string]bool{}
 	for _, m := range members {
 		sessions[m.SessionID] = true
 		parents[m.SpanID] = cmp.Or(parents[m.SpanID], m.ParentSpanID)
@@ -193,7 +195,8 @@ func (f *finder) addCopies() {
 		nodes, err := record.Exclusive(f.st, id, f.copies[id])
 		f.ok(err)
 		for _, n := range nodes {
-			found.ID, found.Type = n.Id, n.Type
+			found.ID = n.Id
+			found.Type = n.Type
 			f.addMember(found)
 			traceMark := recorded.TraceMark(stored.TraceID(n)) // others may share the trace
 			f.mark(n, slices.DeleteFunc(recorded.Marks(n), func(mark []byte) bool { return bytes.Equal(mark, traceMark) }))
@@ -214,7 +217,8 @@ func (f *finder) hasOnlyCopies(s *session) bool {
 // addAttached adds the scores and files of the copies in a session: those of a response or a span, and those of a trace
 // of which nothing stays.
 func (f *finder) addAttached(s *session) {
-	copies, stays := f.copies[s.id], map[[2]string]bool{}
+	copies := f.copies[s.id]
+	stays := map[[2]string]bool{}
 	for n := range f.members(s, stored.ResponseType, stored.SpanType) {
 		m := recorded.MemberOf(n)
 		for _, target := range [][2]string{{m.TraceID, m.SpanID}, {m.TraceID, ""}} {

@@ -112,7 +112,8 @@ func innerSpansFirst(calls []*request.Call, order []int) {
 	if len(below) == 0 {
 		return
 	}
-	sorted, seen := make([]int, 0, len(order)), make([]bool, len(calls))
+	sorted := make([]int, 0, len(order))
+	seen := make([]bool, len(calls))
 	var visit func([]int)
 	visit = func(indexes []int) {
 		for _, i := range indexes {

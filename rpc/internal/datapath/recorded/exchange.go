@@ -261,7 +261,8 @@ func (x *Exchange) wrote(call stored.Node, returned string) bool {
 // commentsOn reports whether a call only labels an earlier exchange, as a safety check or a title does. A call
 // for which further documents were retrieved is an answer, however short.
 func (x *Exchange) commentsOn(n, earlier stored.Node) bool {
-	call, before := stored.Call(n.Node), stored.Call(earlier.Node)
+	call := stored.Call(n.Node)
+	before := stored.Call(earlier.Node)
 	if ContextLength(before) == 0 || ContextLength(call) == 0 {
 		return false
 	}
@@ -302,7 +303,8 @@ func (x *Exchange) prepares(n stored.Node) bool {
 	if n.GetResponse().PromptId == x.Answer.GetResponse().PromptId {
 		return false
 	}
-	own, answered := x.promptOf(n), x.promptOf(x.Answer)
+	own := x.promptOf(n)
+	answered := x.promptOf(x.Answer)
 	switch {
 	case quotes(answered, own): // it has the question without the template
 		return false
@@ -326,7 +328,8 @@ func (x *Exchange) Texts(asked stored.Node, root *pb.Node) (question, answer str
 }
 
 func (x *Exchange) questionText(asked stored.Node) string {
-	input, prompt := x.outerText().Input, x.promptOf(asked)
+	input := x.outerText().Input
+	prompt := x.promptOf(asked)
 	text := mainText(input, questionMembers)
 	// An argument may also be an id or an option.
 	isConfirmed := len(strings.Fields(text)) > 1 && quotes(prompt, text)
@@ -337,7 +340,8 @@ func (x *Exchange) questionText(asked stored.Node) string {
 }
 
 func (x *Exchange) answerText() string {
-	output, content := x.outerText().Output, contentOf(x.Answer)
+	output := x.outerText().Output
+	content := contentOf(x.Answer)
 	text := mainText(output, answerMembers)
 	if text == "" || text == content {
 		return x.replyOf(x.Answer)

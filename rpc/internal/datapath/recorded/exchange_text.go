@@ -117,7 +117,8 @@ func quotes(text, quoted string) bool {
 // sharesPhrase reports whether a phrase near the end of one prompt, where a template has the question, is in another.
 func sharesPhrase(prompt, other string) bool {
 	const searchedBytes, length = 1024, 2 * phraseBytes
-	end, all := letters(prompt[max(0, len(prompt)-searchedBytes):]), letters(other)
+	end := letters(prompt[max(0, len(prompt)-searchedBytes):])
+	all := letters(other)
 	for ; len(end) >= length; end = end[:len(end)-phraseBytes/2] {
 		if strings.Contains(all, end[len(end)-length:]) {
 			return true

@@ -57,10 +57,12 @@ func Of(req proto.Message) (*Selection, error) {
 	if search, ok := req.(*pb.SearchRequest); ok {
 		fields.Metadata = search.GetSessionMetadata()
 	}
-	if s.Metadata, err = NewMetadata(fields.Metadata, fields.SessionKey, fields.User); err != nil {
+	s.Metadata, err = NewMetadata(fields.Metadata, fields.SessionKey, fields.User)
+	if err != nil {
 		return nil, err
 	}
-	if s.Time, err = NewRange("", fields.After, fields.Before); err != nil {
+	s.Time, err = NewRange("", fields.After, fields.Before)
+	if err != nil {
 		return nil, err
 	}
 	s.Arrival, err = ArrivalOf(req)

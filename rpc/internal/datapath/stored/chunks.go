@@ -48,7 +48,9 @@ func Attach(n *pb.Node, parts string, newID func() string) (chunks []*pb.Node) {
 				end--
 			}
 			c := &pb.Node{Id: newID(), Type: ChunkType, SessionId: n.SessionId, Recording: &pb.Recording{Text: text[:end]}}
-			chunks, a.ChunkIds, text = append(chunks, c), append(a.ChunkIds, c.Id), text[end:]
+			chunks = append(chunks, c)
+			a.ChunkIds = append(a.ChunkIds, c.Id)
+			text = text[end:]
 		}
 		if n.Recording == nil {
 			n.Recording = &pb.Recording{}

@@ -123,7 +123,8 @@ func Value(n *pb.Node, path string) string {
 		case rest == "":
 			return m.Get(f).String()
 		}
-		m, path = m.Get(f).Message(), rest
+		m = m.Get(f).Message()
+		path = rest
 	}
 }
 
@@ -170,7 +171,8 @@ func editMap(m protoreflect.Map, edit func(*string) error) error {
 	})
 	repeats := map[string]int{}
 	for _, sent := range slices.Sorted(maps.Keys(entries)) {
-		key, value := sent, entries[sent]
+		key := sent
+		value := entries[sent]
 		if err := cmp.Or(edit(&key), edit(&value)); err != nil {
 			return err
 		}

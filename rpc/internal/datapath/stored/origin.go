@@ -13,7 +13,8 @@ import (
 
 // UpdatedAt returns the updated_at of a standalone record, or else when it was created.
 func UpdatedAt(n *pb.Node) time.Time {
-	at, recording := Memory(n).GetUpdatedAt(), n.GetRecording().ProtoReflect()
+	at := Memory(n).GetUpdatedAt()
+	recording := n.GetRecording().ProtoReflect()
 	if field := recording.WhichOneof(recording.Descriptor().Oneofs().ByName("kind")); field != nil {
 		if dated, ok := recording.Get(field).Message().Interface().(interface{ GetUpdatedAt() *timestamppb.Timestamp }); ok {
 			at = dated.GetUpdatedAt()

@@ -32,7 +32,8 @@ func (t SpanText) Len() int { return len(t.Input) + len(t.Output) }
 // restore them. The caller sets their base id and depth.
 func (t SpanText) Share(base SpanText) (rest SpanText, shared *pb.SharedText) {
 	source := base.Input + base.Output + t.Input
-	index, shared := indexBlocks(source), &pb.SharedText{}
+	index := indexBlocks(source)
+	shared = &pb.SharedText{}
 	rest.Input, shared.InputCopies = index.findCopies(t.Input, source[:base.Len()])
 	rest.Output, shared.OutputCopies = index.findCopies(t.Output, source)
 	return rest, shared
@@ -71,7 +72,9 @@ func (index blockIndex) findCopies(text, source string) (string, []uint32) {
 		if block == 0 || block > len(source) || source[block-blockBytes:block] != text[at:at+blockBytes] {
 			continue
 		}
-		start, end, shift := at, at+blockBytes, block-blockBytes-at
+		start := at
+		end := at + blockBytes
+		shift := block - blockBytes - at
 		for start > done && start+shift > 0 && text[start-1] == source[start-1+shift] {
 			start--
 		}
@@ -87,7 +90,8 @@ func (index blockIndex) findCopies(text, source string) (string, []uint32) {
 		if end-start >= minCopyBytes {
 			rest.WriteString(text[done:start])
 			copies = append(copies, uint32(start-done), uint32(start+shift), uint32(end-start)) // #nosec G115 -- a span is under 1 MB
-			done, at = end, end-1
+			done = end
+			at = end - 1
 		}
 	}
 	return rest.String() + text[done:], copies
@@ -101,7 +105,8 @@ func appendCopies(to []byte, rest string, copies []uint32, source []byte) ([]byt
 		if own > len(rest) || offset+length > len(source) || len(to)+length > limit {
 			return to, false
 		}
-		to, rest = append(append(to, rest[:own]...), source[offset:offset+length]...), rest[own:]
+		to = append(append(to, rest[:own]...), source[offset:offset+length]...)
+		rest = rest[own:]
 	}
 	return append(to, rest...), len(copies) == 0
 }
@@ -144,7 +149,8 @@ func (r *SpanReader) Text(n *pb.Node) (text SpanText, whole bool, err error) {
 	}
 	r.bytes += text.Len()
 	if r.cache == nil || r.bytes > maxCachedBytes {
-		r.cache, r.bytes = map[string]SpanText{}, text.Len()
+		r.cache = map[string]SpanText{}
+		r.bytes = text.Len()
 	}
 	r.cache[n.Id] = text
 	return text, true, nil
@@ -152,12 +158,14 @@ func (r *SpanReader) Text(n *pb.Node) (text SpanText, whole bool, err error) {
 
 // restore returns the text of the first span of a chain, in which each is based on the next, and the last on base.
 func restore(base SpanText, chain []*pb.StoredSpan) (SpanText, bool) {
-	source, inputBytes := []byte(base.Input+base.Output), len(base.Input)
+	source := []byte(base.Input + base.Output)
+	inputBytes := len(base.Input)
 	var next []byte
 	for i := len(chain) - 1; i >= 0; i-- {
 		var inputFits, outputFits bool
 		next, inputFits = appendCopies(next[:0], chain[i].Input, chain[i].Shared.GetInputCopies(), source)
-		inputBytes, source = len(next), append(source, next...)
+		inputBytes = len(next)
+		source = append(source, next...)
 		next, outputFits = appendCopies(next, chain[i].Output, chain[i].Shared.GetOutputCopies(), source)
 		if !inputFits || !outputFits {
 			return SpanText{}, false
@@ -172,7 +180,9 @@ func restore(base SpanText, chain []*pb.StoredSpan) (SpanText, bool) {
 func (r *SpanReader) Unshare(n *pb.Node) (whole bool, err error) {
 	text, whole, err := r.Text(n)
 	if s := Span(n); whole && s != nil {
-		s.Input, s.Output, s.Shared = text.Input, text.Output, nil
+		s.Input = text.Input
+		s.Output = text.Output
+		s.Shared = nil
 	}
 	return whole, err
 }

@@ -167,7 +167,8 @@ func (d Digester) originals(n *pb.Node) (digests []string) {
 // SetOriginals records in a memory which digests are those of its masked entries. changed has those of the entries that
 // plugins changed. A masked value that the caller passed back keeps its original in the earlier versions, which may be nil.
 func (d Digester) SetOriginals(n *pb.Node, changed [][]byte, earlier ...*pb.Node) {
-	r, metadata := n.Recording, metadataOf(n)
+	r := n.Recording
+	metadata := metadataOf(n)
 	r.SubjectDigests = slices.DeleteFunc(r.SubjectDigests, isOriginals)
 	hasUnlisted := func(old *pb.Node) bool { return len(d.Unlisted(old)) > 0 }
 	if !HasMasked(metadata) && len(changed) == 0 && !slices.ContainsFunc(earlier, hasUnlisted) {

@@ -59,10 +59,12 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 	if err != nil || len(all) == len(metadataOf(n.Node)) { // it has only the digests of its visible entries
 		return nil, nil, err
 	}
-	names, explained := map[string]string{}, map[string]bool{d.Digest(stored.SessionKeyMetadata, thread): true}
+	names := map[string]string{}
+	explained := map[string]bool{d.Digest(stored.SessionKeyMetadata, thread): true}
 	for key, value := range metadataOf(n.Node) {
 		digest := d.Digest(key, value)
-		names[keyOf(digest)], explained[digest] = key, true
+		names[keyOf(digest)] = key
+		explained[digest] = true
 	}
 	origin := graph.OriginOf(n.Node)
 	for _, id := range slices.Concat(origin.GetSessionIds(), origin.GetSourceIds()) {

@@ -33,7 +33,8 @@ func lostMark(key string) string { return key + strings.Repeat("\x00", digestByt
 
 // union returns the digests in kept, followed by those in added that are new.
 func (l limits) union(kept, added []string) []string {
-	has, values := map[string]bool{}, map[string]int{}
+	has := map[string]bool{}
+	values := map[string]int{}
 	for _, digest := range kept {
 		has[digest] = true
 		values[keyOf(digest)]++
@@ -48,7 +49,8 @@ func (l limits) union(kept, added []string) []string {
 			digest = lostMark(key)
 		}
 		if !has[digest] {
-			kept, has[digest] = append(kept, digest), true
+			kept = append(kept, digest)
+			has[digest] = true
 			values[keyOf(digest)]++
 		}
 	}

@@ -150,7 +150,8 @@ func (e *Engine) HasActivePlugins(ctx context.Context) (bool, error) {
 
 // runBeforeHooksOnRendered is runBeforeHooks for a prompt that was rendered from a template.
 func (e *Engine) runBeforeHooksOnRendered(ctx context.Context, op *logpb.Instantiate, one *hookRecord) error {
-	text, values := op.Prompt.GetPrompt().GetContent(), one.record.Bindings
+	text := op.Prompt.GetPrompt().GetContent()
+	values := one.record.Bindings
 	err := e.runBeforeHook(ctx, one.before, callerOf(ctx), &one.record)
 	if err != nil {
 		return withFieldPath(err, one.path)
@@ -212,9 +213,11 @@ func (e *Engine) runAfterHooks(ctx context.Context, all []hookRecord, done fsm.R
 // caller disconnects, but ends in time for the reply to meet the caller's deadline, and HandlerGrace after shutdown
 // begins. A batch yields its processor until the returned function is called.
 func (e *Engine) afterHookContext(ctx context.Context, size int) (context.Context, func()) {
-	limit, cause := e.Plugins.WatchTime(size), plugin.ErrTimeout
+	limit := e.Plugins.WatchTime(size)
+	cause := plugin.ErrTimeout
 	if left, set := admission.TimeLeft(ctx); set && left > 0 && left < limit {
-		limit, cause = left, context.DeadlineExceeded // not the plugin's fault
+		limit = left
+		cause = context.DeadlineExceeded // not the plugin's fault
 	}
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), limit, cause)
 	stop := context.AfterFunc(e.Stop, func() { time.AfterFunc(HandlerGrace, cancel) })

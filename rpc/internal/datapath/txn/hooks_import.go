@@ -33,9 +33,12 @@ func (h *hooks) beforeImport(n *pb.Node, one *hookRecord) error {
 	text := n.GetRecording().GetText()
 	switch kind := stored.KindOf(n.Type); {
 	case kind.Screening == stored.AsMemory:
-		one.record.Imported, one.record.Recorded = false, false // so that a change is checked as in a put
+		// A change is checked as in a put.
+		one.record.Imported = false
+		one.record.Recorded = false
 		digests, err := h.beforeMemory(stored.Memory(n), &one.record, one.path+"memory.")
-		one.record.Imported, n.Recording.SubjectDigests = true, append(n.Recording.SubjectDigests, digests...)
+		one.record.Imported = true
+		n.Recording.SubjectDigests = append(n.Recording.SubjectDigests, digests...)
 		if len(digests) > 0 {
 			h.engine.digester(h.ctx).SetOriginals(n, digests)
 		}

@@ -22,7 +22,8 @@ func (e *Engine) RunQueryHooks(ctx context.Context, req *pb.QueryRequest) (after
 	if e.Plugins.Idle() {
 		return nil, nil
 	}
-	caller, r := callerOf(ctx), &plugin.Record{Message: req}
+	caller := callerOf(ctx)
+	r := &plugin.Record{Message: req}
 	if err := e.Plugins.Before(ctx, sdk.BeforeQuery, caller, r); err != nil {
 		return nil, withFieldPath(err, "")
 	}

@@ -166,7 +166,8 @@ const AddressEntry = "memory_address"
 // memoryAsPrompt returns the prompt that stands for a memory.
 func memoryAsPrompt(m *pb.Memory) *pb.Node {
 	var address strings.Builder
-	encoder, key := json.NewEncoder(&address), m.Key
+	encoder := json.NewEncoder(&address)
+	key := m.Key
 	encoder.SetEscapeHTML(false)
 	if key == m.Id {
 		key = ""
@@ -179,7 +180,9 @@ func memoryAsPrompt(m *pb.Memory) *pb.Node {
 }
 
 func (h *hooks) beforeMemory(m *pb.Memory, shown *plugin.Record, path string) (digests [][]byte, err error) {
-	n, value, field := memoryAsPrompt(m), &m.Text, "text"
+	n := memoryAsPrompt(m)
+	value := &m.Text
+	field := "text"
 	if m.Json != "" {
 		value, field = &m.Json, "json"
 	}
@@ -195,7 +198,8 @@ func (h *hooks) beforeMemory(m *pb.Memory, shown *plugin.Record, path string) (d
 	}
 	delete(custom, AddressEntry)
 	digests = h.engine.digester(h.ctx).Dropped(m.Metadata, custom)
-	*value, m.Metadata = n.GetPrompt().GetContent(), custom
+	*value = n.GetPrompt().GetContent()
+	m.Metadata = custom
 	if m.Json != "" && !json.Valid([]byte(m.Json)) {
 		return nil, graph.Invalidf(path+"json", "is no longer valid JSON after a plugin changed it")
 	}

@@ -73,7 +73,8 @@ const leaderRetryDelay = 20 * time.Millisecond
 // wait. The error has NotProposed set only if every attempt had.
 func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) error) error {
 	defer admission.Yield(ctx)()
-	notProposed, noLeaderSince := true, time.Now()
+	notProposed := true
+	noLeaderSince := time.Now()
 	if e.InTouch != nil && e.InTouch().Err() != nil {
 		noLeaderSince = noLeaderSince.Add(shortLeaderWait - e.LeaderTimeout) // the node has already waited that long
 	}

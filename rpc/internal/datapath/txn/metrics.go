@@ -24,7 +24,8 @@ func (e *Engine) recordCommit(c *logpb.Command, r fsm.Result, m telemetry.Change
 		m.Nodes = int(r.Imported.NodesCreated)
 	case *logpb.Command_Instantiate:
 		m.Instantiations = 1
-		m.Nodes, m.Prompts = 1, 1
+		m.Nodes = 1
+		m.Prompts = 1
 	case *logpb.Command_CreateSession:
 		m.Nodes = 1
 	case *logpb.Command_CreateNodes:
@@ -129,7 +130,8 @@ func CountsOf(v graph.View) (c telemetry.Counts, err error) {
 		{&c.Edges, v.CountEdges},
 		{&c.ActiveSessions, v.CountActiveSessions},
 	} {
-		if *count.into, err = count.read(); err != nil {
+		*count.into, err = count.read()
+		if err != nil {
 			return c, err
 		}
 	}

@@ -93,7 +93,8 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 	if err := t.hooks.beforeDeletes(p); err != nil {
 		return result, err
 	}
-	steps, command := withChunks(p.Steps), &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes}
+	steps := withChunks(p.Steps)
+	command := &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes}
 	var orphans []*logpb.RecordWrite
 	for {
 		some := p.fill(command, steps)
@@ -111,7 +112,8 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 		}
 		for _, s := range some {
 			if s.Session != nil && !s.KeepsUpdatedAt {
-				s.Session.Guarded, s.Session.Updated = true, result.Instant
+				s.Session.Guarded = true
+				s.Session.Updated = result.Instant
 			}
 			if n := s.GetCreate(); n.GetType() == stored.ChunkType {
 				orphans = append(orphans, Delete(n.Id))
@@ -147,7 +149,8 @@ func (p *Plan) fill(command *logpb.WriteRecords, steps []*Step) []*Step {
 		}
 		command.Writes = append(command.Writes, s.RecordWrite)
 	}
-	command.ResultId, command.ResultIds = p.ResultID, p.ResultIDs
+	command.ResultId = p.ResultID
+	command.ResultIds = p.ResultIDs
 	return steps
 }
 

@@ -117,7 +117,8 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 
 // levelOf returns the lowest feature level that can store a node.
 func levelOf(n *pb.Node) uint32 {
-	r, u := n.GetRecording(), n.GetResponse().GetTokenUsage()
+	r := n.GetRecording()
+	u := n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
 	case r.GetFolded(), r.GetFoldedDigests() != nil:

@@ -167,7 +167,8 @@ func (w *Write) storeRefusal(ctx context.Context, refusal *graph.Error) (fsm.Res
 func (w *Write) findMissing(c *logpb.Command) (graph.Revision, error) {
 	snap := w.engine.Machine.Store().Snapshot()
 	defer snap.Close()
-	view, revision := snap.View(w.tenant), fsm.Revision(snap.System())
+	view := snap.View(w.tenant)
+	revision := fsm.Revision(snap.System())
 	for r := range references(c) {
 		if _, ok, err := view.NodeByID(r.id); err != nil {
 			return revision, err
@@ -257,7 +258,8 @@ func (e *Engine) ExtendPurges(ctx context.Context, t graph.Tenant, checkedAt, en
 				continue
 			case deleting:
 			case checkedAt < one.Index && one.Index < entry:
-				one.Index, one.Members = e.Machine.Applied(), nil
+				one.Index = e.Machine.Applied()
+				one.Members = nil
 			default:
 				continue
 			}

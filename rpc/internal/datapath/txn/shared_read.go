@@ -54,7 +54,8 @@ func (s *sharedRead) open(ctx context.Context, e *Engine) (err error) {
 		s.consumer = ""
 		return nil
 	}
-	if s.rows, err = e.awaitDerived(ctx, s.consumer); err != nil {
+	s.rows, err = e.awaitDerived(ctx, s.consumer)
+	if err != nil {
 		return err
 	}
 	s.nodes = s.rows.Snapshot

@@ -51,7 +51,8 @@ func (w *Write) AddSubjectDigests(ctx context.Context, c *logpb.Command, sent ma
 	if sys.FeatureLevel < 2 {
 		return nil
 	}
-	d, digests := subject.Digester{Key: sys.Key, Tenant: w.tenant}, map[string][]byte{}
+	d := subject.Digester{Key: sys.Key, Tenant: w.tenant}
+	digests := map[string][]byte{}
 	for id, s := range newSessions(c) {
 		if digests[id] == nil {
 			digests[id] = []byte(subject.Join(string(d.Changed(sent[id], s.Metadata)), string(c.GetImport().GetSubjectDigests()[id])))

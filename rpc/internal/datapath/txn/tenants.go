@@ -20,7 +20,8 @@ func (e *Engine) FindTenant(ctx context.Context, find func(*tenancy.Tenants) (*t
 	if err := e.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	if all, err = e.Tenants.Get(); err != nil {
+	all, err = e.Tenants.Get()
+	if err != nil {
 		return nil, err
 	}
 	return find(all)

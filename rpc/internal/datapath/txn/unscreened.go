@@ -64,7 +64,8 @@ func (e *Engine) CheckUnscreenedImport(ctx context.Context, nodes []*pb.Node, ve
 	if err != nil || !slices.ContainsFunc(policies, isPCI) {
 		return err
 	}
-	what, sent := "checkpoints", map[string]*pb.Node{}
+	what := "checkpoints"
+	sent := map[string]*pb.Node{}
 	if verbatim {
 		what = "an import without plugins"
 	}

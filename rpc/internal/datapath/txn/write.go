@@ -47,9 +47,12 @@ func (e *Engine) NewWrite(ctx context.Context, req proto.Message, part uint64) *
 
 // NewEncodedWrite is NewWrite for a request that is already in canonical encoding.
 func (e *Engine) NewEncodedWrite(ctx context.Context, req []byte, part uint64) *Write {
-	c, w := CallOf(ctx), e.NewUnkeyedWrite(ctx)
+	c := CallOf(ctx)
+	w := e.NewUnkeyedWrite(ctx)
 	if c.IdempotencyKey != "" {
-		w.id, w.keyed, w.longLived = requestIDForKey(c, part), true, !c.ShortLived
+		w.id = requestIDForKey(c, part)
+		w.keyed = true
+		w.longLived = !c.ShortLived
 	}
 	w.request = append([]byte("request "+c.Method+"\x00"), req...)
 	return w
@@ -73,7 +76,8 @@ func (w *Write) computeFingerprint(ctx context.Context) error {
 	key := w.engine.Machine.Store().System().Key
 	mac := hmac.New(sha256.New, key[:])
 	mac.Write(w.request)
-	w.fingerprint, w.request = mac.Sum(nil)[:fsm.RequestIDBytes], nil
+	w.fingerprint = mac.Sum(nil)[:fsm.RequestIDBytes]
+	w.request = nil
 	return nil
 }
 
@@ -170,7 +174,10 @@ func (w *Write) Encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 	if err := w.computeFingerprint(ctx); err != nil {
 		return nil, err
 	}
-	c.Tenant, c.RequestId, c.Fingerprint, c.Keyed = uint32(w.tenant), w.id, w.fingerprint, w.keyed && w.longLived
+	c.Tenant = uint32(w.tenant)
+	c.RequestId = w.id
+	c.Fingerprint = w.fingerprint
+	c.Keyed = w.keyed && w.longLived
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", c.Operation, err)
@@ -180,7 +187,8 @@ func (w *Write) Encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 
 // commit proposes the encoded command and waits until this node has applied it.
 func (w *Write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (result fsm.Result, err error) {
-	start, checkedAt := time.Now(), w.engine.Machine.Applied()
+	start := time.Now()
+	checkedAt := w.engine.Machine.Applied()
 	if stored, done, err := w.checkReferences(ctx, c); done {
 		return stored, err
 	}
@@ -217,7 +225,8 @@ const (
 // checkReplySize refuses a command whose records could not be read back, because clients reject a reply over
 // graph.MaxReplyBytes.
 func checkReplySize(c *logpb.Command) error {
-	size, records := graph.EncodedSize(c), 1
+	size := graph.EncodedSize(c)
+	records := 1
 	if create := c.GetCreateNodes(); create != nil {
 		records = len(create.Nodes)
 	}

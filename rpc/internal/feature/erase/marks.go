@@ -82,7 +82,8 @@ func (p *erasurePlan) addMarks() {
 // Resolve completes an erasure before its first deletion, and returns nil if that is done already. It adds what only
 // archives show or was written since the request, and stores the marks.
 func (e Graph) Resolve(ctx context.Context, of *logpb.Erasure) (*logpb.Erasure, error) {
-	engine, tenant := e.service.Engine, graph.Tenant(of.OfTenant)
+	engine := e.service.Engine
+	tenant := graph.Tenant(of.OfTenant)
 	p := &erasurePlan{Erasure: proto.CloneOf(of), draft: erasure.DraftOf(of)}
 	if p.draft.Resolved || of.WholeTenant || !engine.AtLevel2() {
 		return nil, nil
@@ -130,7 +131,8 @@ func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func
 // addMerged adds the sessions that were merged into one of the receipt's after the backup was taken, and as tasks the
 // erased calls that share a session with others.
 func (p replayPlan) addMerged(st *txn.Snapshot) error {
-	erased, marks := map[string]bool{}, markSet(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
+	erased := map[string]bool{}
+	marks := markSet(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
 	for _, s := range p.Sessions {
 		erased[s.Id] = true
 	}

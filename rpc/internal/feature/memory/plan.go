@@ -91,7 +91,8 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 }
 
 func (p *planner) spend(bytes, rows int) {
-	p.bytes, p.rows = p.bytes+bytes, p.rows+rows
+	p.bytes = p.bytes + bytes
+	p.rows = p.rows + rows
 	if p.bytes > maxPlanBytes || p.rows > maxPlanRows {
 		p.OK(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"the request reads more than %d MiB or changes more than %d rows: split it, or delete superseded memories by id first", maxPlanBytes>>20, maxPlanRows)})
@@ -202,7 +203,8 @@ func (p *planner) expiry(m *pb.Memory) *timestamppb.Timestamp {
 func (p *planner) put(put *Put) *pb.Memory {
 	m := proto.CloneOf(put.Memory)
 	n := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: m, SubjectDigests: slices.Clone(put.SubjectDigests)}}
-	m.Key, m.ExpiresAt = cmp.Or(m.Key, m.Id), p.expiry(m)
+	m.Key = cmp.Or(m.Key, m.Id)
+	m.ExpiresAt = p.expiry(m)
 	if stored.Expired(put.Memory, p.Snap.Now) {
 		p.OK(graph.Invalidf(put.Path+"expires_at", "is in the past"))
 	}
@@ -211,7 +213,9 @@ func (p *planner) put(put *Put) *pb.Memory {
 	p.addSources(n, current.Node, put.Path)
 	inPlace := old != nil && old.Id != m.Supersedes
 	if inPlace {
-		m.Id, m.CreatedAt, m.Supersedes = old.Id, old.CreatedAt, cmp.Or(m.Supersedes, old.Supersedes)
+		m.Id = old.Id
+		m.CreatedAt = old.CreatedAt
+		m.Supersedes = cmp.Or(m.Supersedes, old.Supersedes)
 	} else if old == nil {
 		p.delete(current, put.Path) // it has expired
 	}
@@ -294,7 +298,8 @@ func (p *planner) supersede(put *Put, successor string) *pb.Node {
 	case put.predecessor != nil && !maps.Equal(put.predecessor.Metadata, m.Metadata):
 		p.OK(changed(put.Path+"supersedes", "the memory got other metadata in the meantime"))
 	default:
-		m.SupersededBy, m.Version = successor, 0
+		m.SupersededBy = successor
+		m.Version = 0
 		p.replace(s.Node, put.Path)
 	}
 	return s.Node
@@ -324,7 +329,8 @@ func (p *planner) putUnlessKnown(put *Put) string {
 	until := p.expiry(put.Memory)
 	extends := m.ExpiresAt != nil && (until == nil || until.AsTime().After(m.ExpiresAt.AsTime()))
 	if extends {
-		m.ExpiresAt, m.TtlSeconds = until, put.TtlSeconds
+		m.ExpiresAt = until
+		m.TtlSeconds = put.TtlSeconds
 	}
 	repins := put.pinned != nil && put.Pinned != m.Pinned
 	if repins {
@@ -362,7 +368,8 @@ func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 // addSources gives a new version of a memory the sessions and subjects of its sources. A source that the old version has
 // too may be gone, so the old version stands in for it.
 func (p *planner) addSources(n, old *pb.Node, path string) {
-	r, m := n.Recording, stored.Memory(n)
+	r := n.Recording
+	m := stored.Memory(n)
 	keepsOld := false
 	for _, id := range m.SourceIds {
 		if slices.Contains(stored.Memory(old).GetSourceIds(), id) {
@@ -396,7 +403,8 @@ func (p *planner) addSources(n, old *pb.Node, path string) {
 	}
 	slices.Sort(m.SessionIds)
 	slices.SortFunc(r.SubjectDigests, bytes.Compare)
-	m.SessionIds, r.SubjectDigests = slices.Compact(m.SessionIds), slices.CompactFunc(r.SubjectDigests, bytes.Equal)
+	m.SessionIds = slices.Compact(m.SessionIds)
+	r.SubjectDigests = slices.CompactFunc(r.SubjectDigests, bytes.Equal)
 	if len(r.SubjectDigests) > maxSubjectDigests {
 		p.OK(graph.Invalidf(path+"source_ids", "lead to %d distinct metadata entries, at most %d", len(r.SubjectDigests), maxSubjectDigests))
 	}

@@ -183,7 +183,8 @@ func (r *Reservation) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.budget.release(r.bytes)
-	r.bytes, r.closed = 0, true
+	r.bytes = 0
+	r.closed = true
 }
 
 // reserveEncoded reserves the wire size of a request that will be decoded into m. If that does not fit, it marks m as

@@ -91,7 +91,8 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if size > tinyRequestBytes {
 		size = decodedSize(buf.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxSizeDepth)
 	}
-	if reserved, ok = c.budget.reserveDecoded(m, reserved, size); !ok {
+	reserved, ok = c.budget.reserveDecoded(m, reserved, size)
+	if !ok {
 		return nil
 	}
 	err := protobuf.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(buf.ReadOnlyData(), m)

@@ -97,7 +97,8 @@ func (l *limitListener) removeFromAddress(c *limitedConn) {
 	if !c.counted {
 		return
 	}
-	if l.open[c.address]--; l.open[c.address] == 0 {
+	l.open[c.address]--
+	if l.open[c.address] == 0 {
 		delete(l.open, c.address)
 	}
 }

@@ -45,19 +45,22 @@ type frameScanner struct {
 // other than DATA. last is true for the last piece of a frame.
 func (s *frameScanner) scan(b []byte, visit func(f *frame, data []byte, last bool)) {
 	n := min(s.skip, len(b))
-	s.skip, b = s.skip-n, b[n:]
+	s.skip = s.skip - n
+	b = b[n:]
 	for len(b) > 0 {
 		if s.have < frameHeader {
 			n := copy(s.header[s.have:], b)
 			b = b[n:]
-			if s.have += n; s.have < frameHeader {
+			s.have += n
+			if s.have < frameHeader {
 				return
 			}
 			s.parseHeader()
 		} else if s.padded {
 			s.padding = min(int(b[0]), s.data-1)
 			s.data -= 1 + s.padding
-			s.padded, b = false, b[1:]
+			s.padded = false
+			b = b[1:]
 		}
 		b = s.payload(b, visit)
 	}
@@ -65,7 +68,8 @@ func (s *frameScanner) scan(b []byte, visit func(f *frame, data []byte, last boo
 
 // parseHeader parses the completed frame header.
 func (s *frameScanner) parseHeader() {
-	s.data, s.padding = int(s.header[0])<<16|int(s.header[1])<<8|int(s.header[2]), 0
+	s.data = int(s.header[0])<<16 | int(s.header[1])<<8 | int(s.header[2])
+	s.padding = 0
 	s.frame = frame{s.header[3], s.header[4], binary.BigEndian.Uint32(s.header[5:]) &^ (1 << 31)}
 	s.padded = s.kind == frameData && s.flags&flagPadded != 0 && s.data > 0
 }
@@ -77,9 +81,11 @@ func (s *frameScanner) payload(b []byte, visit func(f *frame, data []byte, last 
 	}
 	n := min(s.data, len(b))
 	data := b[:n]
-	s.data, b = s.data-n, b[n:]
+	s.data = s.data - n
+	b = b[n:]
 	n = min(s.padding, len(b))
-	s.padding, b = s.padding-n, b[n:]
+	s.padding = s.padding - n
+	b = b[n:]
 	last := s.data == 0 && s.padding == 0
 	if last {
 		s.have = 0

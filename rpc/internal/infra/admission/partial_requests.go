@@ -190,7 +190,9 @@ func (c *trackedConn) releaseAll() (held int64) {
 	defer c.mu.Unlock()
 	held = c.held
 	c.holdLocked(-held)
-	c.open, c.streams, c.closed = map[uint32]struct{}{}, map[uint32]*partialMessage{}, true
+	c.open = map[uint32]struct{}{}
+	c.streams = map[uint32]*partialMessage{}
+	c.closed = true
 	c.numOpen.Store(0)
 	return held
 }
@@ -271,7 +273,8 @@ func (c *trackedConn) onFrame(f *frame, data []byte, last bool) {
 func (p *partialMessage) consume(data []byte) (consumed int, complete bool) {
 	if p.have < len(p.prefix) {
 		consumed = copy(p.prefix[p.have:], data)
-		if p.have += consumed; p.have < len(p.prefix) {
+		p.have += consumed
+		if p.have < len(p.prefix) {
 			return consumed, false
 		}
 		p.left = int64(binary.BigEndian.Uint32(p.prefix[1:]))

@@ -109,7 +109,8 @@ func (d *stallDetector) check() {
 	}
 	sent := d.sent.Load()
 	if sent != d.last {
-		d.last, d.current = sent, 0
+		d.last = sent
+		d.current = 0
 	}
 	if d.waiting.Load() {
 		d.current += d.interval()

@@ -65,12 +65,14 @@ type Authenticator struct {
 func New(c Config) (a *Authenticator, err error) {
 	a = &Authenticator{config: c}
 	if c.StaticKeys != nil {
-		if a.static, err = newStaticKeys(c); err != nil {
+		a.static, err = newStaticKeys(c)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if c.OIDC.Issuer != "" {
-		if a.tokens, err = newTokenVerifier(c); err != nil {
+		a.tokens, err = newTokenVerifier(c)
+		if err != nil {
 			return nil, err
 		}
 	}

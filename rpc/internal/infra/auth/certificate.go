@@ -29,7 +29,8 @@ func (a *Authenticator) byCertificate(cert *x509.Certificate) (Credential, error
 	id := Identity{CredentialID: credentialID("cert:", name), Role: certificateRole(cert)}
 	switch tenants := cert.Subject.Organization; {
 	case id.Role == None:
-		id.Role, id.TenantID = Writer, graph.DefaultTenant
+		id.Role = Writer
+		id.TenantID = graph.DefaultTenant
 	case len(tenants) == 0:
 		id.TenantID = graph.DefaultTenant
 	case len(tenants) == 1 && tenants[0] != "":

@@ -90,7 +90,8 @@ func newTokenVerifier(c Config) (*tokenVerifier, error) {
 }
 
 func (v *tokenVerifier) authenticate(ctx context.Context, token string) (Credential, error) {
-	hash, now := sha256.Sum256([]byte(token)), v.config.Now()
+	hash := sha256.Sum256([]byte(token))
+	now := v.config.Now()
 	v.mu.Lock()
 	cached, ok := v.verdicts[hash]
 	v.mu.Unlock()

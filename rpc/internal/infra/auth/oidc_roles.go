@@ -153,7 +153,8 @@ func (m *roleMap) identity(subject string, claims map[string]any) (Identity, err
 	}
 	email := verifiedEmail(claims)
 	if at := strings.LastIndexByte(email, '@'); at > 0 {
-		matches[emailRule+email], matches[domainRule+email[at+1:]] = true, true
+		matches[emailRule+email] = true
+		matches[domainRule+email[at+1:]] = true
 	}
 	var best grant
 	for _, rule := range m.rules {

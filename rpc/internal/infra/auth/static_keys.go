@@ -72,7 +72,8 @@ func (s *staticKeys) load() error {
 	keys := make([]staticKey, len(texts))
 	for i, text := range texts {
 		hash := sha256.Sum256([]byte(text))
-		if keys[i].id = s.find(hash); keys[i].id == "" {
+		keys[i].id = s.find(hash)
+		if keys[i].id == "" {
 			id, err := pbkdf2.Key(sha256.New, text, []byte("memory-graph static key id"), staticIDIterations, 16)
 			if err != nil {
 				return fmt.Errorf("derive the id of a static API key: %w", err)
@@ -126,7 +127,8 @@ func (s *staticKeys) authenticate(secret string) (Credential, bool) {
 	}
 	identity := Identity{CredentialID: id, Role: Operator, TenantID: graph.DefaultTenant}
 	return Credential{Identity: identity, Check: func() error {
-		if s.reloadIfDue(); s.find(hash) == "" {
+		s.reloadIfDue()
+		if s.find(hash) == "" {
 			return &Error{Cause: "the key was removed from the configuration"}
 		}
 		return nil

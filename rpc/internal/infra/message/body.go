@@ -32,7 +32,8 @@ func ParseRequest(v any) (Request, error) {
 		messages, err := Parse(v, User)
 		return Request{Messages: messages}, err
 	}
-	list, isStored := o[key], Referenced(o) == "prompt"
+	list := o[key]
+	isStored := Referenced(o) == "prompt"
 	if isStored && key == "prompt" {
 		list = nil
 	}
@@ -74,7 +75,8 @@ func ParseResponse(v any) (Response, error) {
 	var problem *Error
 	key := firstMember(o, "choices", "candidates", "output")
 	if o["error"] != nil && o["role"] == nil {
-		if r.Error = cmp.Or(o.object("error").text("message"), JSONText(o["error"])); key == "" {
+		r.Error = cmp.Or(o.object("error").text("message"), JSONText(o["error"]))
+		if key == "" {
 			return r, nil
 		}
 	}
@@ -83,7 +85,8 @@ func ParseResponse(v any) (Response, error) {
 		r.Messages, problem = parseList(v, Assistant)
 	case key == "output":
 		r.Messages, problem = parseList(o[key], Assistant)
-		r.Referenced, problem = Referenced(o), problem.under(".%s", key)
+		r.Referenced = Referenced(o)
+		problem = problem.under(".%s", key)
 	default:
 		r.Messages, problem = parseEach(o[key], Assistant)
 		problem = problem.under(".%s", key)

@@ -37,7 +37,8 @@ func (m Message) HostedRuns() (runs []HostedRun) {
 		switch {
 		case !ok:
 		case run.Name == "" && isOpen:
-			runs[i].Result, runs[i].Failed = run.Result, run.Failed
+			runs[i].Result = run.Result
+			runs[i].Failed = run.Failed
 			delete(open, run.ID)
 		default:
 			if run.Name != "" {
@@ -50,15 +51,19 @@ func (m Message) HostedRuns() (runs []HostedRun) {
 }
 
 func hostedRun(o object) (run HostedRun, ok bool) {
-	kind, status := o.text("type"), o.text("status")
+	kind := o.text("type")
+	status := o.text("status")
 	run.ID = o.text("call_id", "tool_use_id", "id")
 	result := o.value("server_tool_call_response", "content", "output", "result", "results", "outputs")
-	code, outcome := o.object("executableCode", "executable_code"), o.object("codeExecutionResult", "code_execution_result")
+	code := o.object("executableCode", "executable_code")
+	outcome := o.object("codeExecutionResult", "code_execution_result")
 	switch {
 	case code != nil:
-		run.Name, run.Arguments = "code_execution", JSONText(map[string]any(code))
+		run.Name = "code_execution"
+		run.Arguments = JSONText(map[string]any(code))
 	case outcome != nil:
-		run.Result, run.Failed = new(outcome.text("output")), cmp.Or(outcome.text("outcome"), "OUTCOME_OK") != "OUTCOME_OK"
+		run.Result = new(outcome.text("output"))
+		run.Failed = cmp.Or(outcome.text("outcome"), "OUTCOME_OK") != "OUTCOME_OK"
 	case strings.HasSuffix(kind, "_tool_use"), strings.HasSuffix(kind, "_call"):
 		run.Name = cmp.Or(o.text("name"), strings.TrimSuffix(kind, "_call"))
 		run.Arguments = JSONText(o.value("server_tool_call", "input", "arguments", "args", "action", "actions", "operation", "code", "queries"))

@@ -159,12 +159,15 @@ func Merge(messages []Message) []Message {
 	merged := make([]Message, 0, len(messages))
 	for _, m := range messages {
 		if len(merged) == 0 || !continues(merged[len(merged)-1], m) {
-			m.Parts, m.ToolCalls = slices.Clip(m.Parts), slices.Clip(m.ToolCalls) // appending must not write to the caller's arrays
+			// Appending must not write to the caller's arrays.
+			m.Parts = slices.Clip(m.Parts)
+			m.ToolCalls = slices.Clip(m.ToolCalls)
 			merged = append(merged, m)
 			continue
 		}
 		last := &merged[len(merged)-1]
-		last.Parts, last.ToolCalls = append(last.Parts, m.Parts...), append(last.ToolCalls, m.ToolCalls...)
+		last.Parts = append(last.Parts, m.Parts...)
+		last.ToolCalls = append(last.ToolCalls, m.ToolCalls...)
 		if last.Omitted == nil {
 			last.Omitted = m.Omitted
 		}

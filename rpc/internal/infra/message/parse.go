@@ -145,12 +145,14 @@ func fromLangChain(o object) object {
 	} else if o["additional_kwargs"] == nil && (!known || kind == string(role)) {
 		return o
 	}
-	plain, extra := maps.Clone(o), o.object("additional_kwargs")
+	plain := maps.Clone(o)
+	extra := o.object("additional_kwargs")
 	if known {
 		plain["type"] = string(role)
 	}
 	if len(o.objects("tool_calls"))+len(o.objects("invalid_tool_calls")) == 0 {
-		plain["tool_calls"], plain["function_call"] = extra["tool_calls"], extra["function_call"]
+		plain["tool_calls"] = extra["tool_calls"]
+		plain["function_call"] = extra["function_call"]
 	}
 	if plain["reasoning_content"] == nil {
 		plain["reasoning_content"] = extra["reasoning_content"]
@@ -159,7 +161,8 @@ func fromLangChain(o object) object {
 }
 
 func parseObject(o object, fallback Role) ([]Message, *Error) {
-	name, kind := o.text("role"), o.text("type")
+	name := o.text("role")
+	kind := o.text("type")
 	role, known := ParseRole(cmp.Or(name, kind))
 	hasContent := o.value("content", "parts", "tool_calls", "function_call", "finish_reason", "finishReason") != nil
 	switch {

@@ -139,11 +139,14 @@ func mediaPart(o object, kind string) (Part, bool) {
 		p.MediaType = "text/plain"
 	}
 	if strings.Contains(p.Data[:min(len(p.Data), 16)], ":") { // a URL, since base64 has no colon
-		p.URL, p.Data = p.Data, ""
+		p.URL = p.Data
+		p.Data = ""
 	}
 	if rest, ok := strings.CutPrefix(p.URL, "data:"); ok {
 		if mediaType, data, ok := strings.Cut(rest, ";base64,"); ok {
-			p.MediaType, p.Data, p.URL = mediaType, data, ""
+			p.MediaType = mediaType
+			p.Data = data
+			p.URL = ""
 		}
 	}
 	if format := source.text("format"); format != "" && strings.Contains(kind, "audio") {
@@ -191,7 +194,8 @@ func toolResult(o object) Message {
 	// The Vercel AI SDK wraps the value: {"type": "error-text", "value": …}.
 	if typed, _ := asObject(value); len(typed) == 2 && typed["value"] != nil {
 		if kind := typed.text("type"); slices.Contains([]string{"text", "json", "content", "error-text", "error-json"}, kind) {
-			value, m.IsError = typed["value"], m.IsError || strings.HasPrefix(kind, "error")
+			value = typed["value"]
+			m.IsError = m.IsError || strings.HasPrefix(kind, "error")
 		}
 	}
 	m.Parts = resultParts(value)

@@ -39,7 +39,8 @@ func (m Message) chatContent() any {
 	var last Part
 	for _, p := range m.Parts {
 		if p.Kind != Reasoning && p.Kind != Refusal {
-			parts, last = append(parts, p.chat()), p
+			parts = append(parts, p.chat())
+			last = p
 		}
 	}
 	switch {
@@ -54,7 +55,8 @@ func (m Message) chatContent() any {
 }
 
 func (p Part) chat() map[string]any {
-	url, inner := p.URL, map[string]any{}
+	url := p.URL
+	inner := map[string]any{}
 	if p.Data != "" {
 		url = "data:" + p.MediaType + ";base64," + p.Data
 	}

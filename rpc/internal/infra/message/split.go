@@ -28,7 +28,8 @@ func SplitRequest(text []byte) *Split {
 		s.members = members
 		s.List = ListMember(func(name string) bool { return s.Member(name) != nil })
 		list := rawjson.Find(members, s.List)
-		elements, ok = list.Elements, s.List != "" && list.Value[0] == '['
+		elements = list.Elements
+		ok = s.List != "" && list.Value[0] == '['
 	}
 	if !ok {
 		return nil
@@ -37,7 +38,8 @@ func SplitRequest(text []byte) *Split {
 	for n < len(elements) && NamesInstruction(roleAndType(elements[n])) {
 		n++
 	}
-	s.Instructions, s.Turns = elements[:n:n], elements[n:]
+	s.Instructions = elements[:n:n]
+	s.Turns = elements[n:]
 	return s
 }
 

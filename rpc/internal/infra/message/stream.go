@@ -35,7 +35,8 @@ func Assemble(events []any) (r Response, ok bool) {
 		s.Messages = append(s.Messages, s.choices[index].message())
 	}
 	counts, _ := readUsage(s.usage, false) // a count that is not a number is not stated
-	s.Usage, s.HourWrites = counts.Usage, counts.HourWrites
+	s.Usage = counts.Usage
+	s.HourWrites = counts.HourWrites
 	s.ServiceTier = ServiceTier(s.ServiceTier, counts.Tier)
 	return s.Response, ok
 }
@@ -70,7 +71,8 @@ func (s *stream) choice(index any) *streamedChoice {
 
 func (s *stream) add(o object) {
 	for _, from := range []object{o, o.object("message", "response", "metadata")} {
-		s.ID, s.Model = cmp.Or(s.ID, from.text("id", "responseId")), cmp.Or(s.Model, from.text("model", "modelVersion"))
+		s.ID = cmp.Or(s.ID, from.text("id", "responseId"))
+		s.Model = cmp.Or(s.Model, from.text("model", "modelVersion"))
 		s.ServiceTier = ServiceTier(from.text("service_tier"), s.ServiceTier)
 		for key, count := range from.object("usage", "usageMetadata") {
 			if count != nil {
@@ -93,7 +95,9 @@ func (s *stream) add(o object) {
 		choice.text.WriteString(o.text("response"))
 		choice.reasoning.WriteString(o.text("thinking"))
 		choice.addParts(o["message"])
-		choice.finish, s.usage["prompt_eval_count"], s.usage["eval_count"] = o.text("done_reason"), o["prompt_eval_count"], o["eval_count"]
+		choice.finish = o.text("done_reason")
+		s.usage["prompt_eval_count"] = o["prompt_eval_count"]
+		s.usage["eval_count"] = o["eval_count"]
 	} else if o.value("choices", "candidates", "error") == nil {
 		s.choice(nil).addBlockEvent(o)
 	}
@@ -138,7 +142,8 @@ func (c *streamedChoice) addBlockEvent(o object) {
 	if inner := o.object("contentBlockStart", "contentBlockDelta", "messageStop"); inner != nil {
 		o = inner
 	}
-	index, delta := o.value("index", "contentBlockIndex", "output_index"), o.object("delta")
+	index := o.value("index", "contentBlockIndex", "output_index")
+	delta := o.object("delta")
 	block := o.object("content_block", "item")
 	if start := o.object("start"); start != nil {
 		block = start.object("toolUse")
@@ -163,9 +168,11 @@ func (c *streamedChoice) call(index any, id, name string) *streamedCall {
 	call := c.open[n]
 	if call == nil || id != "" && call.ID != "" && id != call.ID {
 		call = &streamedCall{}
-		c.open[n], c.calls = call, append(c.calls, call)
+		c.open[n] = call
+		c.calls = append(c.calls, call)
 	}
-	call.ID, call.Name = cmp.Or(call.ID, id), cmp.Or(call.Name, name)
+	call.ID = cmp.Or(call.ID, id)
+	call.Name = cmp.Or(call.Name, name)
 	return call
 }
 

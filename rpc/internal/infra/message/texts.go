@@ -46,7 +46,8 @@ func editData(data *string, mediaType string, edit Editor) (binary bool) {
 		edit(data)
 		return false
 	}
-	spaced, before := strings.Contains(*data, " "), *data
+	spaced := strings.Contains(*data, " ")
+	before := *data
 	if *data == "" || isBinaryType(mediaType) && !spaced {
 		return *data != ""
 	}
@@ -65,7 +66,8 @@ func editData(data *string, mediaType string, edit Editor) (binary bool) {
 // decodeBase64 accepts both alphabets, with or without padding and white space. form is nil if text is not base64.
 func decodeBase64(text string) (decoded []byte, form *base64.Encoding) {
 	text = strings.ReplaceAll(strings.ReplaceAll(unescape(text), " ", ""), "\t", "") // the decoder skips line breaks
-	text, form = strings.TrimRight(text, "=\r\n"), base64.StdEncoding
+	text = strings.TrimRight(text, "=\r\n")
+	form = base64.StdEncoding
 	if strings.ContainsAny(text, "-_") {
 		form = base64.URLEncoding
 	}
@@ -164,7 +166,9 @@ func EditEmbedded(text *string, edit Editor) (binary bool) {
 		return false
 	}
 	var edited strings.Builder
-	tokens, name, written := json.NewDecoder(strings.NewReader(*text)), "", int64(0)
+	tokens := json.NewDecoder(strings.NewReader(*text))
+	name := ""
+	written := int64(0)
 	tokens.UseNumber()
 	for {
 		start := tokens.InputOffset()

@@ -208,7 +208,8 @@ func (t *tally) add(path string, v any) {
 		}
 		return
 	}
-	t.Tier, t.tierNamed = cmp.Or(t.Tier, tier), t.tierNamed || tier != ""
+	t.Tier = cmp.Or(t.Tier, tier)
+	t.tierNamed = t.tierNamed || tier != ""
 	if strings.Contains(name, "_1h") && !strings.Contains(name, "cost") {
 		t.HourWrites = max(t.HourWrites, n)
 	}
@@ -235,7 +236,8 @@ func (t *tally) meaningOf(name, tier string) (m meaning, known bool) {
 		(strings.HasPrefix(name, "input_") || strings.HasPrefix(name, "output_"))
 	switch _, leaf, nested := strings.Cut(name, "details."); {
 	case tier != "" && (name == "input" || name == "output"):
-		m.field, m.beside = tierField, true
+		m.field = tierField
+		m.beside = true
 	case nested:
 		m, known = usageFields[leaf]
 		if !known || m.field > audioField {
@@ -243,7 +245,8 @@ func (t *tally) meaningOf(name, tier string) (m meaning, known bool) {
 		}
 		return meaning{field: m.field}, true
 	case isOwn && (!known || m.field == audioField):
-		m, known = meaning{field: extraField, beside: true}, true
+		m = meaning{field: extraField, beside: true}
+		known = true
 	case !known && (strings.HasSuffix(name, ".input_tokens") || strings.HasSuffix(name, ".output_tokens")):
 		return meaning{field: shareField}, true
 	}
@@ -280,7 +283,9 @@ func (t *tally) addDetail(m meaning, name string, n int64) {
 // sum returns the input and the output with the details that are beside them. flips has a bit for each detail that is to
 // be read the other way. ok is false if the details that are then included exceed their count.
 func (t *tally) sum(flips int) (input, output int64, ok bool) {
-	input, output, ok = t.Input, t.Output, true
+	input = t.Input
+	output = t.Output
+	ok = true
 	for i, d := range t.details {
 		if d.beside != (flips>>i&1 == 1) {
 			input, output = input+d.input, output+d.output

@@ -51,7 +51,8 @@ func startsWithGRPC(c *sniffedConn) bool {
 	}
 	framer := http2.NewFramer(io.Discard, in)
 	framer.SetMaxReadFrameSize(firstRequestBytes)
-	framer.ReadMetaHeaders, framer.MaxHeaderListSize = hpack.NewDecoder(hpackTableBytes, nil), firstRequestBytes
+	framer.ReadMetaHeaders = hpack.NewDecoder(hpackTableBytes, nil)
+	framer.MaxHeaderListSize = firstRequestBytes
 	for enlarged := false; ; {
 		frame, err := framer.ReadFrame()
 		if err != nil {

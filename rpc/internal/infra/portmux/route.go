@@ -55,7 +55,8 @@ func (m *Mux) route(raw net.Conn) (*listener, net.Conn) {
 			m.refuse(raw, err, "") // crypto/tls has sent an alert
 			return nil, nil
 		}
-		if c, err = sniff(secure); err != nil {
+		c, err = sniff(secure)
+		if err != nil {
 			return nil, nil
 		}
 		routed = &tlsConn{sniffedConn: c, secure: secure}

@@ -23,7 +23,8 @@ func Members(raw []byte) iter.Seq2[string, json.RawMessage] {
 		for name, rest := next(raw[1:]); name != nil; name, rest = next(rest) {
 			key, ok := String(name)
 			var value json.RawMessage
-			if value, rest = next(rest); !ok || value == nil || !yield(key, value) {
+			value, rest = next(rest)
+			if !ok || value == nil || !yield(key, value) {
 				return
 			}
 		}
@@ -66,7 +67,8 @@ func String(raw []byte) (s string, ok bool) {
 	b.Grow(len(text))
 	for {
 		plain, escaped, found := bytes.Cut(text, []byte{'\\'})
-		if b.Write(plain); !found {
+		b.Write(plain)
+		if !found {
 			return b.String(), true
 		}
 		r, size := unescape(escaped)
@@ -158,7 +160,8 @@ func valueLength(text []byte) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		}

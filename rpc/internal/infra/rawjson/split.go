@@ -50,7 +50,8 @@ func SplitObject(raw []byte) (members []Member, ok bool) {
 		if !isString || !hasColon || len(members) == maxMembers || Find(members, name).Value != nil {
 			return nil
 		}
-		m, text := Member{Name: name, Key: key}, skipSpace(rest)
+		m := Member{Name: name, Key: key}
+		text = skipSpace(rest)
 		if bytes.HasPrefix(text, []byte{'['}) { // a long list is scanned once
 			m.Elements, rest = cutArray(text)
 			m.Value = text[:len(text)-len(rest)]
@@ -132,7 +133,8 @@ func JoinObject(members []Member) []byte {
 
 // Shape returns how deeply a text is nested and about how many values it has, which bounds the cost of decoding it.
 func Shape[T string | []byte](text T) (deepest, values int) {
-	depth, inString := 0, false
+	depth := 0
+	inString := false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '"':
@@ -141,7 +143,8 @@ func Shape[T string | []byte](text T) (deepest, values int) {
 			i++
 		case inString:
 		case c == '{' || c == '[':
-			depth, values = depth+1, values+1
+			depth = depth + 1
+			values = values + 1
 			deepest = max(deepest, depth)
 		case c == '}' || c == ']':
 			depth--

@@ -110,7 +110,8 @@ func (d *Directory) Get() (*Tenants, error) {
 		}
 		e.update(row)
 		if row.State != Deleted {
-			next.byID[id], next.byName[row.Name] = e, e
+			next.byID[id] = e
+			next.byName[row.Name] = e
 		}
 	}
 	d.current.Store(next)

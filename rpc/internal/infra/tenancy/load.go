@@ -73,7 +73,8 @@ func (l *Load) admitLocked(c Caller, now time.Time) error {
 	}
 	slot := &l.window[uint64(now.Unix())%windowSeconds]
 	if slot.second != now.Unix() {
-		slot.second, slot.calls = now.Unix(), 0
+		slot.second = now.Unix()
+		slot.calls = 0
 	}
 	slot.calls++
 	return nil

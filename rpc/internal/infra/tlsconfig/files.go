@@ -50,7 +50,8 @@ func readPEM(what, path string) ([]byte, error) {
 	if len(text) > maxFileBytes {
 		return nil, fmt.Errorf("%s %s: has more than %d bytes", what, path, maxFileBytes)
 	}
-	if text, err = textfile.Decode(text); err != nil {
+	text, err = textfile.Decode(text)
+	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", what, path, err)
 	}
 	if !bytes.Contains(text, []byte(pemBegin)) {
@@ -73,7 +74,8 @@ func (f Files) loadKeyPair(usage x509.ExtKeyUsage) (*tls.Certificate, error) {
 		return nil, errors.New("a TLS certificate and its key must be set together")
 	}
 	cert, certErr := readPEM("TLS certificate", f.Cert)
-	key, keyErr := cert, error(nil)
+	key := cert
+	keyErr := error(nil)
 	if f.Key != f.Cert {
 		key, keyErr = readPEM("TLS key", f.Key)
 	}
@@ -88,7 +90,8 @@ func (f Files) loadKeyPair(usage x509.ExtKeyUsage) (*tls.Certificate, error) {
 		return nil, fmt.Errorf("TLS certificate %s with key %s: %w", f.Cert, f.Key, err)
 	}
 	if pair.Leaf == nil { // GODEBUG=x509keypairleaf=0
-		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+		if err != nil {
 			return nil, fmt.Errorf("TLS certificate %s: %w", f.Cert, err)
 		}
 	}

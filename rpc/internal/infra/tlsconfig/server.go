@@ -75,7 +75,8 @@ func (s *Server) Config(protocols ...string) *tls.Config {
 				SessionTicketsDisabled: true,
 			}
 			if m.clientCAs != nil {
-				config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, m.clientCAs
+				config.ClientAuth = tls.VerifyClientCertIfGiven
+				config.ClientCAs = m.clientCAs
 			}
 			return config, nil
 		},

@@ -178,7 +178,8 @@ func (s *span) identify() ingest.Scope {
 	}
 	search.addAll("", s.attributes, 0)
 	search.addAll(requestPath+".", s.request, 1)
-	session, user := search.best[sessionTarget], search.best[userTarget]
+	session := search.best[sessionTarget]
+	user := search.best[userTarget]
 	sc := ingest.Scope{
 		Session: session.value, SessionRank: session.rank, User: clip(user.value, graph.MaxNameBytes), UserRank: user.rank,
 		Agent: search.best[agentTarget].value,

@@ -212,7 +212,8 @@ type branch map[string]any
 func unflatten(flat map[string]any) object {
 	root := branch{}
 	for _, key := range slices.Sorted(maps.Keys(flat)) {
-		into, path := root, strings.SplitN(key, ".", maxKeyLevels)
+		into := root
+		path := strings.SplitN(key, ".", maxKeyLevels)
 		for _, name := range path[:len(path)-1] {
 			next, exists := into[name].(branch)
 			if !exists {

@@ -130,7 +130,8 @@ func withToolMessages(list []any) []any {
 			continue
 		}
 		if call := asObject(open[0]); cmp.Or(call.text("name"), call.object("function").text("name")) == role {
-			list[i], open = map[string]any{"role": "tool", "name": role, "tool_call_id": call["id"], "content": o["content"]}, open[1:]
+			list[i] = map[string]any{"role": "tool", "name": role, "tool_call_id": call["id"], "content": o["content"]}
+			open = open[1:]
 		}
 	}
 	return list
@@ -155,20 +156,24 @@ func readReply(v any, a object) reply {
 	switch generations := asList(o["generations"]); {
 	case len(generations) > 0 && len(asList(generations[0])) > 0:
 		generation := asObject(asList(generations[0])[0])
-		m, summary := generation.object("message").object("kwargs"), o.object("llm_output")
+		m := generation.object("message").object("kwargs")
+		summary := o.object("llm_output")
 		if m == nil && generation.object("message")["content"] != nil {
 			m = generation.object("message")
 		}
-		r.id, r.model = cmp.Or(summary.name("id"), m.object("response_metadata").name("id")), summary.name("model_name")
+		r.id = cmp.Or(summary.name("id"), m.object("response_metadata").name("id"))
+		r.model = summary.name("model_name")
 		r.model = cmp.Or(r.model, m.object("response_metadata").name("model_name"))
-		r.usage, r.messages = m.object("usage_metadata"), generation.value("text")
+		r.usage = m.object("usage_metadata")
+		r.messages = generation.value("text")
 		if r.usage == nil {
 			r.usage = summary.object("token_usage")
 		}
 		r.finishReason = cmp.Or(generation.object("generation_info").name("finish_reason"),
 			m.object("response_metadata").name("finish_reason", "stop_reason"))
 		if m != nil {
-			r.messages, r.tier = plainMessages([]any{generation["message"]}), m.object("response_metadata").text("service_tier")
+			r.messages = plainMessages([]any{generation["message"]})
+			r.tier = m.object("response_metadata").text("service_tier")
 		}
 		return r
 	case asList(o["choices"]) != nil, asList(o["candidates"]) != nil, o["object"] == "response":
@@ -186,9 +191,12 @@ func readReply(v any, a object) reply {
 	default: // the model's own text, which may be JSON
 		return reply{messages: a.value(textReplyKeys...)}
 	}
-	r.id, r.model = o.name("id", "response_id", "responseId"), o.name("model", "model_version", "modelVersion")
-	r.previousID, r.instructions = o.name("previous_response_id"), o.value("instructions")
-	r.tier, r.referenced = o.text("service_tier"), message.Referenced(o)
+	r.id = o.name("id", "response_id", "responseId")
+	r.model = o.name("model", "model_version", "modelVersion")
+	r.previousID = o.name("previous_response_id")
+	r.instructions = o.value("instructions")
+	r.tier = o.text("service_tier")
+	r.referenced = message.Referenced(o)
 	return r
 }
 

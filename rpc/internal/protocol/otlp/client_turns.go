@@ -218,7 +218,9 @@ func (r *Request) addClientSpan(e *clientEvent, l *timeline) {
 	}
 	r.counter.sender = e.sender
 	got := r.translate(e.span, nil)
-	got.link.NoContent, got.kept.NoContent = false, false // no tool run needs to look for such calls
+	// No tool run needs to look for such calls.
+	got.link.NoContent = false
+	got.kept.NoContent = false
 	if isRoot {
 		got.kept.Host = in.host
 	}

@@ -24,12 +24,14 @@ func (s *span) parse(what string, v any, fallback message.Role) []message.Messag
 		return messages
 	}
 	s.incomplete = s.incomplete || fallback == message.User
-	items, failures := asList(v), 0
+	items := asList(v)
+	failures := 0
 	for i, item := range items {
 		some, err := message.Parse([]any{item}, fallback)
 		if err != nil {
 			role, _ := message.ParseRole(asObject(item).text("role"))
-			some, failures = []message.Message{message.NewText(cmp.Or(role, fallback), message.JSONText(item))}, failures+1
+			some = []message.Message{message.NewText(cmp.Or(role, fallback), message.JSONText(item))}
+			failures = failures + 1
 		}
 		for _, m := range some {
 			m.Index = i
@@ -57,7 +59,8 @@ func (s *span) decodeAttribute(key string) any {
 		var err error
 		v, err = decodeJSON(text)
 		if err != nil && asList(structured(text)) != nil {
-			v, err = structured(text), nil
+			v = structured(text)
+			err = nil
 		}
 		s.leaveOut(key, err)
 		s.remember(text, v)
@@ -110,7 +113,8 @@ func (s *span) input(c *request.Call, body requestBody, r reply) []message.Messa
 	} else if s.truncated {
 		s.warn(cutBySender, "the SDK dropped attributes; raise OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT")
 		if len(input) == 0 && len(c.Output) > 0 { // without the output, the newest messages may be gone too
-			input, s.incomplete = flattened(), true
+			input = flattened()
+			s.incomplete = true
 		}
 	}
 	if len(input) == 0 {

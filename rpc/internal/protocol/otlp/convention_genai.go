@@ -70,7 +70,8 @@ func (s *span) hasErrorType() bool {
 // of one reply instead. Those come from the Responses API, which has no choices, or have fewer finish reasons.
 func (s *span) choices(callID string) []message.Message {
 	const key = "gen_ai.output.messages"
-	v, reasons := s.decodeAttribute(key), s.finishReasons()
+	v := s.decodeAttribute(key)
+	reasons := s.finishReasons()
 	if len(asList(v)) < 2 {
 		return s.parse(key, v, message.Assistant)
 	}

@@ -57,8 +57,11 @@ func (s *span) addLlamaIndexEvent(name string, e object) {
 	}
 	if strings.HasSuffix(name, "EndEvent") {
 		response := unflatten(e.below("response."))
-		raw, m := response.object("raw"), llamaIndexMessage(response.object("message"))
-		m["role"], m["text"], m["finish_reason"] = "assistant", response["text"], raw.value("stop_reason", "done_reason")
+		raw := response.object("raw")
+		m := llamaIndexMessage(response.object("message"))
+		m["role"] = "assistant"
+		m["text"] = response["text"]
+		m["finish_reason"] = raw.value("stop_reason", "done_reason")
 		if choices := asList(raw.decoded("choices")); len(choices) > 0 {
 			m["finish_reason"] = asObject(choices[0])["finish_reason"]
 		}

@@ -90,7 +90,8 @@ func openInferenceMessage(o object, fallback message.Role) map[string]any {
 		parts = append(parts, map[string]any{"type": "text", "text": text})
 	}
 	for _, c := range o.indexed("message.tool_calls.") {
-		name, arguments := c.text("tool_call.function.name"), c["tool_call.function.arguments"]
+		name := c.text("tool_call.function.name")
+		arguments := c["tool_call.function.arguments"]
 		if arguments == nil && slices.Contains(hostedCalls, name) {
 			parts = append(parts, map[string]any{"type": name, "id": c["tool_call.id"], "status": "completed"})
 		} else {

@@ -27,7 +27,8 @@ var vercel = convention{
 
 func (s *span) vercelOutput() []message.Message {
 	a := s.attributes
-	text, calls := a.value("ai.response.text", "ai.response.object"), s.decodeAttribute("ai.response.toolCalls")
+	text := a.value("ai.response.text", "ai.response.object")
+	calls := s.decodeAttribute("ai.response.toolCalls")
 	if text == nil && calls == nil {
 		return nil
 	}

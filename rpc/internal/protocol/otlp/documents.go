@@ -79,7 +79,9 @@ func (s *span) document(item any) *pb.Document {
 	d.Score = s.score(firstValue(outer.value("score"), o.value("score"), metadata.value("score", "relevance_score")))
 	if max(len(d.Id), len(d.Source)) > recorded.MaxDocumentNameBytes || len(d.Text) > recorded.MaxPartBytes {
 		s.warn(cutByServer, "a document has an id, a source or a text that is too long")
-		d.Id, d.Source, d.Text = clip(d.Id, recorded.MaxDocumentNameBytes), clip(d.Source, recorded.MaxDocumentNameBytes), clip(d.Text, recorded.MaxPartBytes)
+		d.Id = clip(d.Id, recorded.MaxDocumentNameBytes)
+		d.Source = clip(d.Source, recorded.MaxDocumentNameBytes)
+		d.Text = clip(d.Text, recorded.MaxPartBytes)
 	}
 	return d
 }

@@ -91,7 +91,8 @@ func eventTarget(a object, otherwise *pb.Score) *pb.Score {
 
 // eventFields returns the attributes of an event under OpenInference's names. The others become its metadata.
 func eventFields(a object) object {
-	fields, others := object{"error": a["error.type"]}, maps.Clone(a)
+	fields := object{"error": a["error.type"]}
+	others := maps.Clone(a)
 	for field, key := range map[string]string{"name": "name", "score": "score.value", "label": "score.label", "explanation": "explanation"} {
 		fields[field] = a["gen_ai.evaluation."+key]
 		delete(others, "gen_ai.evaluation."+key)
@@ -108,7 +109,8 @@ func eventFields(a object) object {
 
 // addEvaluation completes a score that has its target.
 func (r *Request) addEvaluation(s *span, fields object, to *pb.Score, items int) {
-	to.Name, to.Comment = fields.text("name"), fields.text("explanation")
+	to.Name = fields.text("name")
+	to.Comment = fields.text("explanation")
 	to.Source = cmp.Or(strings.ToLower(fields.text("annotator_kind")), "eval")
 	to.Environment = s.labels(true).Stored().GetEnvironment()
 	if !s.end.IsZero() {
@@ -124,7 +126,9 @@ func (r *Request) addEvaluation(s *span, fields object, to *pb.Score, items int)
 	case label != "":
 		value = label
 	case fields.value("explanation", "error") != nil:
-		value, to.Comment, to.DataType = fields.text("explanation", "error"), "", score.Text
+		value = fields.text("explanation", "error")
+		to.Comment = ""
+		to.DataType = score.Text
 	}
 	to.Value, _ = structpb.NewValue(value) // a score without a value is refused
 	metadata := fields.decoded("metadata")

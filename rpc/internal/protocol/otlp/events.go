@@ -33,7 +33,8 @@ func parseEvent(name string, body object) ([]message.Message, error) {
 	if inner := body.object("gen_ai.event.content"); inner != nil {
 		body = inner
 	}
-	m, role := object{}, eventRoles[name]
+	m := object{}
+	role := eventRoles[name]
 	maps.Copy(m, body)
 	if name == choiceEvent {
 		inner := asObject(body["message"])
@@ -60,13 +61,16 @@ func parseEvent(name string, body object) ([]message.Message, error) {
 	if role == message.System && m["role"] == "developer" {
 		role = message.Developer
 	}
-	m["role"], m["content"], m["tool_calls"] = string(role), blocksOrText(m["content"]), m.decoded("tool_calls")
+	m["role"] = string(role)
+	m["content"] = blocksOrText(m["content"])
+	m["tool_calls"] = m.decoded("tool_calls")
 	return message.Parse(map[string]any(m), "")
 }
 
 // eventMessages returns the input or the output in the span's events, or in the attribute in which Logfire lists them.
 func (s *span) eventMessages(output bool) (all []message.Message) {
-	events, hasChoices := slices.Clone(s.events), false
+	events := slices.Clone(s.events)
+	hasChoices := false
 	for _, item := range asList(s.attributes.decoded("events")) {
 		events = append(events, event{asObject(item).text("event.name"), asObject(item)})
 	}

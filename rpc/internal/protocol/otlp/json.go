@@ -29,9 +29,12 @@ func DecodeJSON(body []byte, req proto.Message) error {
 		for _, resource := range req.ResourceSpans {
 			for _, scope := range resource.GetScopeSpans() {
 				for _, s := range scope.GetSpans() {
-					s.TraceId, s.SpanId, s.ParentSpanId = fromHex(s.TraceId, traceIDBytes), fromHex(s.SpanId, spanIDBytes), fromHex(s.ParentSpanId, spanIDBytes)
+					s.TraceId = fromHex(s.TraceId, traceIDBytes)
+					s.SpanId = fromHex(s.SpanId, spanIDBytes)
+					s.ParentSpanId = fromHex(s.ParentSpanId, spanIDBytes)
 					for _, l := range s.GetLinks() {
-						l.TraceId, l.SpanId = fromHex(l.TraceId, traceIDBytes), fromHex(l.SpanId, spanIDBytes)
+						l.TraceId = fromHex(l.TraceId, traceIDBytes)
+						l.SpanId = fromHex(l.SpanId, spanIDBytes)
 					}
 				}
 			}
@@ -40,7 +43,8 @@ func DecodeJSON(body []byte, req proto.Message) error {
 		for _, resource := range req.ResourceLogs {
 			for _, scope := range resource.GetScopeLogs() {
 				for _, r := range scope.GetLogRecords() {
-					r.TraceId, r.SpanId = fromHex(r.TraceId, traceIDBytes), fromHex(r.SpanId, spanIDBytes)
+					r.TraceId = fromHex(r.TraceId, traceIDBytes)
+					r.SpanId = fromHex(r.SpanId, spanIDBytes)
 				}
 			}
 		}

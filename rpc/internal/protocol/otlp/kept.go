@@ -136,7 +136,8 @@ func (s *span) countCall(kept *pb.StoredSpan) {
 		"langfuse.observation.model.name", "gen_ai.request.model", "ai.model.id")
 	input, counted := a.count("ai.usage.tokens", "gen_ai.usage.total_tokens", "llm.token_count.total", "llm.usage.total_tokens")
 	if u := s.usage(reply{}); u != nil && u.Prompt > 0 {
-		input, counted = u.Prompt, true
+		input = u.Prompt
+		counted = true
 	}
 	// OpenInference gives the kind to every method of an embedding model, and the results only to the outer one.
 	hasResults := len(a.indexed("embedding.embeddings.")) > 0

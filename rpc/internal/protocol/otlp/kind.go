@@ -127,8 +127,10 @@ func (s *span) kindByShape(stated label) kind {
 	e := s.gather(true)
 	s.found = e
 	model := cmp.Or(s.attributes.text(modelKeys...), e.model)
-	hasModel, hasUsage := model != "", e.usage != nil || s.value(resultEvidence) != nil
-	hasInput, hasAnswer := e.input != nil || e.prompt != "", e.answer != nil || e.answerText != ""
+	hasModel := model != ""
+	hasUsage := e.usage != nil || s.value(resultEvidence) != nil
+	hasInput := e.input != nil || e.prompt != ""
+	hasAnswer := e.answer != nil || e.answerText != ""
 	named := labelOf(s.name)
 	switch {
 	case containsAny(model, "embed", "rerank"):
@@ -179,7 +181,8 @@ func (s *span) hasOnlyBaggage() bool {
 // baggage copies it to every span of a request.
 func (s *span) showsCall(hasOperation bool) bool {
 	a := s.attributes
-	model, hasResult := a.text(modelKeys...), a.value(keysOf[resultEvidence]...) != nil
+	model := a.text(modelKeys...)
+	hasResult := a.value(keysOf[resultEvidence]...) != nil
 	switch {
 	case s.hasInput(): // OpenLIT gives any decorated function an output message
 		// LangChain's span of a prompt template has the messages that it formatted.

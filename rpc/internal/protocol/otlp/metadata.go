@@ -72,14 +72,16 @@ var metadataSources = []string{
 
 // metadata returns the provider, and what the application attached by the means of its convention.
 func (s *span) metadata() map[string]string {
-	a, kept := s.attributes, map[string]string{}
+	a := s.attributes
+	kept := map[string]string{}
 	if provider := a.name(keysOf[providerName]...); provider != "" {
 		kept["provider"] = provider
 	}
 	for _, source := range metadataSources {
 		own := s.metadataOf(source)
 		for _, key := range slices.Sorted(maps.Keys(own)) {
-			value, attribute := own.text(key), source+"."+key
+			value := own.text(key)
+			attribute := source + "." + key
 			switch _, replaces := kept[key]; {
 			case slices.Contains(sessionKeys, attribute), slices.Contains(userKeys, attribute):
 			case key == stored.NameMetadata, key == stored.ErrorMetadata, graph.CheckMetadata("", map[string]string{key: ""}) != nil:
@@ -95,7 +97,8 @@ func (s *span) metadata() map[string]string {
 }
 
 func (s *span) metadataOf(source string) object {
-	own, isLangfuse := object{}, strings.HasPrefix(source, "langfuse.")
+	own := object{}
+	isLangfuse := strings.HasPrefix(source, "langfuse.")
 	maps.Copy(own, s.attributes.object(source))
 	if source != "metadata" { // LiteLLM has the state of its proxy below that key
 		for key, v := range s.attributes.below(source + ".") {

@@ -111,7 +111,9 @@ func (p *partial) add(raw *tracepb.Span) {
 func (r *Request) readPartial(p *partial, resource object) reading {
 	p.span.Attributes = slices.Collect(maps.Values(p.attributes))
 	s := newSpan(p.span, resource)
-	s.traceID, s.id, s.partial = p.traceID, p.id, true
+	s.traceID = p.traceID
+	s.id = p.id
+	s.partial = true
 	update := &request.Update{Times: p.times, RootID: legacy.RootID(p.traceID), FirstToken: s.attributes.text(firstTokenKey)}
 	if p.id != update.RootID {
 		s.parentID = cmp.Or(p.parentID, update.RootID)
@@ -120,7 +122,9 @@ func (r *Request) readPartial(p *partial, resource object) reading {
 		s.attributes[tagsKey] = message.JSONText(p.tags)
 	}
 	got := r.translate(s, p.span)
-	got.kept.Update, got.kept.NoContent, got.link.NoContent = update, false, false
+	got.kept.Update = update
+	got.kept.NoContent = false
+	got.link.NoContent = false
 	if len(p.tags) <= recorded.MaxTags {
 		delete(got.kept.Attributes, tagsKey) // its labels have the tags of all updates
 	}

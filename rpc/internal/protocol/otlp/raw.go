@@ -30,7 +30,8 @@ func (s *span) withRaw(messages []message.Message, body any, fallback message.Ro
 			return p.Kind == message.Other && strings.HasPrefix(p.Text, `{"cachePoint":`) // it moves with every call
 		})
 	}
-	own, raw := withoutInstructions(messages), withoutInstructions(raw)
+	own := withoutInstructions(messages)
+	raw = withoutInstructions(raw)
 	if !slices.EqualFunc(own, raw, func(a, b message.Message) bool { return a.Role == b.Role }) {
 		s.unaligned = s.unaligned || fallback == message.User
 		if !hasMore(raw, own) {
@@ -40,7 +41,9 @@ func (s *span) withRaw(messages []message.Message, body any, fallback message.Ro
 	}
 	for i := range own {
 		if hasMore(raw[i:i+1], own[i:i+1]) {
-			own[i].Parts, own[i].ToolCalls, replaced = raw[i].Parts, raw[i].ToolCalls, true
+			own[i].Parts = raw[i].Parts
+			own[i].ToolCalls = raw[i].ToolCalls
+			replaced = true
 		}
 	}
 	return messages, replaced

@@ -133,7 +133,8 @@ var errIDs = errors.New("a trace id must have 16 bytes and a span id 8, not all 
 
 // FromTraces translates spans. recognizer may be nil. The error refuses the whole request.
 func FromTraces(req *tracecollector.ExportTraceServiceRequest, options Options, recognizer *request.Recognizer) (*Request, error) {
-	r, items := &Request{options: options, recognizer: recognizer}, 0
+	r := &Request{options: options, recognizer: recognizer}
+	items := 0
 	for _, resource := range req.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
 			items += len(scope.GetSpans())
@@ -199,7 +200,10 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 		s.definitions = r.definitions
 		s.recognizer = r.recognizer
 		c := s.call()
-		got.call, l.Call, l.Model, l.NoContent = c, true, c.Model, len(c.Input)+len(c.Output) == 0
+		got.call = c
+		l.Call = true
+		l.Model = c.Model
+		l.NoContent = len(c.Input)+len(c.Output) == 0
 		l.Scope = l.Or(s.own)
 		s.checkSearch(c)
 		s.checkAnswer(c)
@@ -217,14 +221,16 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 	got.ofCall = len(s.warnings)
 	got.kept = s.kept(l, got.call, raw, !r.options.WithoutContent)
 	if c := got.call; c != nil {
-		got.kept.InputForm, got.kept.OutputForm = s.formOf(legacy.Observation+"input", c.Input), s.formOf(legacy.Observation+"output", c.Output)
+		got.kept.InputForm = s.formOf(legacy.Observation+"input", c.Input)
+		got.kept.OutputForm = s.formOf(legacy.Observation+"output", c.Output)
 	}
 	return got
 }
 
 func (r *Request) addSpan(got reading) {
 	r.counter.addSpan(got)
-	s, l := got.span, got.link
+	s := got.span
+	l := got.link
 	if got.call != nil {
 		got.call.Reporter = "scope " + cmp.Or(r.counter.sender.Instrumentation, s.attributes.text("otel.scope.name", "otel.library.name"))
 		r.batch.AddCall(got.call)
@@ -248,7 +254,8 @@ func (r *Request) addSpan(got reading) {
 
 // FromLogs translates log records. It rejects those that are events of neither GenAI nor a coding client.
 func FromLogs(req *logscollector.ExportLogsServiceRequest, options Options) (*Request, error) {
-	r, items := &Request{options: options}, 0
+	r := &Request{options: options}
+	items := 0
 	for _, resource := range req.GetResourceLogs() {
 		for _, scope := range resource.GetScopeLogs() {
 			items += len(scope.GetLogRecords())

@@ -106,7 +106,8 @@ func (r *Request) recognize(raw *tracepb.Span) *resentSpan {
 
 // add takes in an attribute if it holds the input or tool definitions.
 func (v *resentSpan) add(kv *commonpb.KeyValue) {
-	key, text := kv.GetKey(), kv.GetValue().GetStringValue()
+	key := kv.GetKey()
+	text := kv.GetValue().GetStringValue()
 	if prefix, index, field := flattenedKey(key); prefix != "" {
 		v.addFlattened(prefix, index, field, kv.GetValue())
 		return
@@ -156,7 +157,8 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 		return
 	}
 	for len(f.hashes) <= index {
-		f.hashes, f.roles = append(f.hashes, request.Hash{}), append(f.roles, "")
+		f.hashes = append(f.hashes, request.Hash{})
+		f.roles = append(f.roles, "")
 	}
 	f.hashes[index] = f.hashes[index].ThenAttribute(field, text.StringValue)
 	if field == "message.role" || field == "role" {
@@ -185,7 +187,8 @@ func (v *resentSpan) turns() (turns []request.Hash, form string) {
 			f.instructions++
 		}
 		v.comparable = v.comparable && !slices.Contains(f.hashes, request.Hash{})
-		copies, form = append(copies, f.hashes[f.instructions:]), form+f.prefix
+		copies = append(copies, f.hashes[f.instructions:])
+		form = form + f.prefix
 	}
 	turns = copies[0]
 	for _, other := range copies[1:] {
@@ -202,7 +205,8 @@ func (v *resentSpan) skipsTools() bool { return v.comparable && v.tools != nil &
 
 // shorter returns the span without what is known of it.
 func (v *resentSpan) shorter() *tracepb.Span {
-	raw, known := v.raw, v.history.Known
+	raw := v.raw
+	known := v.history.Known
 	var attributes []*commonpb.KeyValue
 	for _, kv := range raw.Attributes {
 		if prefix, index, _ := flattenedKey(kv.GetKey()); prefix != "" {

@@ -177,7 +177,8 @@ func (t *textSet) prune(name string, v any, depth int) (rest any, hasText bool) 
 		for key, member := range v {
 			rest, has := t.prune(key, member, depth+1)
 			if _, isString := member.(string); has || isString && slices.Contains(structural, key) || isScalar(member) {
-				members[key], hasText = firstValue(rest, member), hasText || has
+				members[key] = firstValue(rest, member)
+				hasText = hasText || has
 			}
 		}
 		return members, hasText

@@ -73,7 +73,8 @@ type position struct {
 
 func (p position) below(name string, parent object) position {
 	p.path += clip(name, graph.MaxNameBytes) + "."
-	p.words, p.parent = wordsOf(name), parent
+	p.words = wordsOf(name)
+	p.parent = parent
 	p.depth++
 	for _, word := range p.words {
 		if in, out := slices.Contains(inputWords, word), slices.Contains(outputWords, word); in || out {
@@ -193,7 +194,9 @@ func (e *evidence) addText(text string, at position) {
 		e.prompt = text
 		e.addPath(at)
 		if e.input == nil && at.parent["model"] != nil && endsWith(at.path, "input", "prompt") {
-			e.request, e.isWhole = at.parent, true // a request of the Responses API or of a completion
+			// A request of the Responses API or of a completion.
+			e.request = at.parent
+			e.isWhole = true
 		}
 	case at.isOutput && (hasAny(last, outputWords...) || hasAny(last, textWords...)) && len(text) > len(e.answerText):
 		e.answerText = text
@@ -225,7 +228,8 @@ func (e *evidence) addMessages(list []any, at position) bool {
 	switch isWhole := !endsWithReply && !hasAny(at.words, partialWords...); {
 	case endsWithReply && (at.isOutput || !hasPrompt && !at.isInput):
 		if !e.isReplyBody && fullness(messages[last:]) > fullness(e.answer) {
-			e.answer, e.isState = messages[last:], hasPrompt
+			e.answer = messages[last:]
+			e.isState = hasPrompt
 			e.visitMetadata(list, at)
 		}
 	case !hasPrompt:
@@ -318,8 +322,10 @@ func (e *evidence) addAnswer(messages []message.Message, r reply, at position) b
 	}
 	e.addPath(at)
 	if !e.isReplyBody || cmp.Or(fullness(messages)-fullness(e.answer), len(r.id)-len(e.reply.id)) > 0 {
-		e.answer, e.reply = messages, r
-		e.isReplyBody, e.isState = true, false
+		e.answer = messages
+		e.reply = r
+		e.isReplyBody = true
+		e.isState = false
 	}
 	if len(r.usage) > 0 {
 		e.usage = r.usage
@@ -329,7 +335,8 @@ func (e *evidence) addAnswer(messages []message.Message, r reply, at position) b
 
 // addUsage takes in the token counts among the members of an object.
 func (e *evidence) addUsage(o object, at position) {
-	isUsage, counts := hasAny(at.words, "usage", "tokens", "token"), object{}
+	isUsage := hasAny(at.words, "usage", "tokens", "token")
+	counts := object{}
 	for name, v := range o {
 		if isUsage || containsAny(name, "token", "eval_count") {
 			counts[name] = v

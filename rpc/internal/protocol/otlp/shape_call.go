@@ -15,7 +15,8 @@ import (
 // readContent sets the input and the output of a call, and what else only the shape of its values shows.
 func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	c.Output = s.output(c, r)
-	warnings, wasIncomplete := len(s.warnings), s.incomplete
+	warnings := len(s.warnings)
+	wasIncomplete := s.incomplete
 	c.Input = s.input(c, request, r)
 	needsInput := c.Input == nil || ingest.HasReason(s.warnings[warnings:], unreadable)
 	needsOutput := !s.failed && lacksOutput(c.Output, c.FinishReason) || s.isRawText(c.Output)
@@ -34,7 +35,8 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	}
 	if c.Input == nil && (e.input != nil || e.prompt != "" && !s.partial) || e.isWhole && e.input != nil && (needsInput || e.extends(c.Input)) {
 		if c.Input != nil && !s.truncated { // the warnings are those of the reading that is replaced
-			s.warnings, s.incomplete = s.warnings[:warnings], wasIncomplete
+			s.warnings = s.warnings[:warnings]
+			s.incomplete = wasIncomplete
 		}
 		s.useFoundInput(c)
 	}

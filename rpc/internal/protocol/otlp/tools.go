@@ -25,7 +25,8 @@ func (s *span) execution() *request.Execution {
 	}
 	e.Name = cmp.Or(e.Name, clip(strings.TrimPrefix(s.name, "execute_tool "), graph.MaxNameBytes))
 	e.ToolCallID = cmp.Or(e.ToolCallID, a.object("metadata").name("lc_tool_call_id"))
-	arguments, result := s.value(toolArguments), s.value(toolResult)
+	arguments := s.value(toolArguments)
+	result := s.value(toolResult)
 	if result == nil && a["traceloop.entity.output"] != nil { // it is always encoded as JSON, even a string
 		result = a["traceloop.entity.output"]
 		if v, err := decodeJSON(a.text("traceloop.entity.output")); err == nil {
@@ -44,10 +45,13 @@ func (s *span) execution() *request.Execution {
 		arguments = o["kwargs"]
 	}
 	if data := toolMessage(asObject(decoded(result))); data["tool_call_id"] != nil {
-		result, e.ToolCallID, e.Failed = data["content"], cmp.Or(e.ToolCallID, data.name("tool_call_id")), e.Failed || data["status"] == "error"
+		result = data["content"]
+		e.ToolCallID = cmp.Or(e.ToolCallID, data.name("tool_call_id"))
+		e.Failed = e.Failed || data["status"] == "error"
 	}
 	if o := asObject(decoded(result)); o["tool_name"] != nil && o["raw_input"] != nil { // a ToolOutput of LlamaIndex
-		result, e.Failed = o.value("blocks", "content", "raw_output"), e.Failed || o["is_error"] == true
+		result = o.value("blocks", "content", "raw_output")
+		e.Failed = e.Failed || o["is_error"] == true
 	}
 	e.Arguments = message.JSONText(arguments)
 	if text, _ := result.(string); isCutOff(e.Arguments) || isCutOff(text) {

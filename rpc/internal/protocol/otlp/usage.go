@@ -21,7 +21,8 @@ var usagePrefixes = []string{"llm.usage.", "ai.usage.", "llm.token_count.", "gen
 // usage returns the token counts of a span, or nil. Libraries copy only some of a provider's counts into attributes, so
 // it reads every object that has them, and keeps the highest of each.
 func (s *span) usage(r reply) *message.Usage {
-	a, own := s.attributes, map[string]any{}
+	a := s.attributes
+	own := map[string]any{}
 	for _, prefix := range usagePrefixes {
 		maps.Copy(own, a.below(prefix))
 	}
@@ -43,15 +44,19 @@ func (s *span) usage(r reply) *message.Usage {
 	for _, c := range all {
 		if v := c.Usage; v != nil {
 			u = cmp.Or(u, &message.Usage{})
-			u.Prompt, u.Completion, u.Reasoning = max(u.Prompt, v.Prompt), max(u.Completion, v.Completion), max(u.Reasoning, v.Reasoning)
-			u.Cached, u.CacheCreation = max(u.Cached, v.Cached), max(u.CacheCreation, v.CacheCreation)
+			u.Prompt = max(u.Prompt, v.Prompt)
+			u.Completion = max(u.Completion, v.Completion)
+			u.Reasoning = max(u.Reasoning, v.Reasoning)
+			u.Cached = max(u.Cached, v.Cached)
+			u.CacheCreation = max(u.CacheCreation, v.CacheCreation)
 		}
 	}
 	for _, c := range all {
 		if u == nil && c.Total > 0 && s.kind() != modelSpan { // an embedding has only input
 			u = &message.Usage{Prompt: c.Total}
 		}
-		c.Usage, c.Unbalanced = u, c.Unbalanced && (u == nil || u.Prompt+u.Completion != c.Total)
+		c.Usage = u
+		c.Unbalanced = c.Unbalanced && (u == nil || u.Prompt+u.Completion != c.Total)
 		if problem := c.Problem(); problem != "" {
 			s.warn(tokens, "%s", problem)
 		}
@@ -170,10 +175,12 @@ func (s *span) cost(r reply) *float64 {
 		if n, ok := details.amount("total"); ok {
 			return &n
 		}
-		sum, found := 0.0, false
+		sum := 0.0
+		found := false
 		for _, key := range slices.Sorted(maps.Keys(details)) {
 			if n, ok := details.amount(key); ok && !strings.Contains(key, ".") {
-				sum, found = sum+n, true
+				sum = sum + n
+				found = true
 			}
 		}
 		if found {

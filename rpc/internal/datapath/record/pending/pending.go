@@ -273,7 +273,8 @@ func Screen(t *txn.Txn, messages []*message.Message, executions []*request.Execu
 		screen := func(text *string) {
 			before := *text
 			if !screening.For(d, &request.Notes{}).Text(owner, "pending", "pending", text) {
-				*text, refused = "", true
+				*text = ""
+				refused = true
 			}
 			changed = changed || *text != before
 		}

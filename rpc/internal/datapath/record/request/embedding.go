@@ -19,7 +19,8 @@ func EmbeddingSpan(c *Call) (*Span, error) {
 	if others > 0 || c.SessionID != "" {
 		v.fail("embedding", "takes no input, output, documents, memory_ids, tool_executions, metadata or session_id")
 	}
-	c.TraceID, c.SpanID = cmp.Or(c.TraceID, randomHex(16)), cmp.Or(c.SpanID, randomHex(8))
+	c.TraceID = cmp.Or(c.TraceID, randomHex(16))
+	c.SpanID = cmp.Or(c.SpanID, randomHex(8))
 	if err := cmp.Or(v.Err, c.Validate(time.Now())); err != nil {
 		return nil, err
 	}

@@ -27,7 +27,8 @@ func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
 		return false
 	}
 	for _, key := range subject.UserKeys() {
-		kept, sent := d.Node(sessionID).GetSession().GetMetadata()[key], c.SessionMetadata[key]
+		kept := d.Node(sessionID).GetSession().GetMetadata()[key]
+		sent := c.SessionMetadata[key]
 		bothStated := kept != "" && sent != ""
 		if bothStated && (kept == sent || d.HasNoDigests(sessionID)) {
 			return kept != sent

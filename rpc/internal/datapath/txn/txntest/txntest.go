@@ -48,7 +48,8 @@ func NewOn(t testing.TB, rows *store.Store, consumers ...derived.Consumer) *Grap
 	t.Helper()
 	g := &Graph{Now: time.Date(2026, 3, 1, 12, 0, 1, 0, time.UTC), t: t}
 	g.Engine = Must(txn.OpenOn(t.Context(), rows, g.clock))(t)
-	g.Log, g.Indexer = log{g.Log, g}, derived.New(rows, g.Logger, consumers...)
+	g.Log = log{g.Log, g}
+	g.Indexer = derived.New(rows, g.Logger, consumers...)
 
 	var indexing sync.WaitGroup
 	indexing.Go(func() { g.Indexer.Run(g.Stop, g.Machine.Changed) })
