@@ -119,7 +119,8 @@ func auditOutcome(err error) (outcome, reason string, refused bool) {
 		}
 	}
 	c := code.Code(st.Code())
-	refused = c == code.Code_UNAUTHENTICATED || c == code.Code_PERMISSION_DENIED || strings.HasPrefix(reason, "QUOTA_") || reason == graph.ReasonHeld
+	denied := c == code.Code_UNAUTHENTICATED || c == code.Code_PERMISSION_DENIED
+	refused = denied || strings.HasPrefix(reason, "QUOTA_") || reason == graph.ReasonHeld
 	return c.String(), reason, refused
 }
 

@@ -83,15 +83,13 @@ func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
 		return s.auditUnaryRead(ctx, c, next)
 	}
 	a := s.newAuditedCall(ctx, c, mode)
-	var err error
 	if c.stream != nil {
 		c.stream.ServerStream = &auditedStream{ServerStream: c.stream.ServerStream, audit: a}
-	} else {
-		err = a.observe(c.unary.request)
+	} else if err := a.observe(c.unary.request); err != nil {
+		a.finish(txn.WithCancelCause(ctx, err))
+		return err
 	}
-	if err == nil {
-		err = s.recoverPanics(ctx, c, next)
-	}
+	err := s.recoverPanics(ctx, c, next)
 	a.finish(txn.WithCancelCause(ctx, err))
 	return err
 }
@@ -122,9 +120,11 @@ func (s *Server) auditRestore(ctx context.Context, sessionID string, restore fun
 	c.Tenant, c.TenantName = caller.Tenant, caller.TenantName
 	a := s.newAuditedCall(ctx, c, auditAct)
 	err := a.observe(&pb.RestoreSessionRequest{SessionId: sessionID})
-	if err == nil {
-		err = restore()
+	if err != nil {
+		a.finish(err)
+		return err
 	}
+	err = restore()
 	a.finish(err)
 	return err
 }

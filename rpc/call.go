@@ -73,8 +73,8 @@ const ownServices = "/llm.memory.graph.v1."
 
 // isLoad reports whether a method counts in metrics and quotas. Health checks and reflection do not.
 func isLoad(fullMethod string) bool {
-	return strings.HasPrefix(fullMethod, ownServices) || fullMethod == exportTraces || fullMethod == exportLogs ||
-		fullMethod == exportMetrics
+	isOTLP := fullMethod == exportTraces || fullMethod == exportLogs || fullMethod == exportMetrics
+	return isOTLP || strings.HasPrefix(fullMethod, ownServices)
 }
 
 const clusterCalls = ownServices + "ClusterService/"
@@ -91,12 +91,16 @@ func shortName(fullMethod string) string {
 	}
 	last := strings.LastIndexByte(fullMethod, '/') + 1
 	service, own := strings.CutPrefix(fullMethod[:last], ownServices)
-	if !own || service == "MemoryGraphService/" || service == "GraphTransferService/" || service == "CallService/" ||
-		service == "ProvenanceService/" || service == "UsageService/" || service == "TraceService/" || service == "SenderService/" ||
-		fullMethod[last:] == "Search" {
+	if !own || slices.Contains(unprefixedServices, service) || fullMethod[last:] == "Search" {
 		return fullMethod[last:]
 	}
 	return strings.TrimSuffix(service, "Service/") + fullMethod[last:]
+}
+
+// unprefixedServices are the services whose methods have short names without the service's name.
+var unprefixedServices = []string{
+	"MemoryGraphService/", "GraphTransferService/", "CallService/", "ProvenanceService/", "UsageService/",
+	"TraceService/", "SenderService/",
 }
 
 // isRead reports whether a unary call changes nothing, so that its reply may be refused.
@@ -106,13 +110,20 @@ func (c *call) isRead() bool {
 
 // holdsSnapshot reports whether a stream keeps a store snapshot open while it sends.
 func (c *call) holdsSnapshot() bool {
-	return c.Method == "StreamQuery" || c.Method == "Export" || c.Method == "SessionRead" || c.Method == "BackupCreate"
+	switch c.Method {
+	case "StreamQuery", "Export", "SessionRead", "BackupCreate":
+		return true
+	}
+	return false
 }
 
 // needsState reports whether a method reads or writes the graph. The others report on the node and the cluster.
 func needsState(fullMethod string) bool {
-	return isLoad(fullMethod) && fullMethod != graphgrpc.MemoryGraphService_Health_FullMethodName &&
-		fullMethod != graphgrpc.KeyService_WhoAmI_FullMethodName && !strings.HasPrefix(fullMethod, clusterCalls)
+	switch fullMethod {
+	case graphgrpc.MemoryGraphService_Health_FullMethodName, graphgrpc.KeyService_WhoAmI_FullMethodName:
+		return false
+	}
+	return isLoad(fullMethod) && !strings.HasPrefix(fullMethod, clusterCalls)
 }
 
 // isSubscription reports whether a method streams new commits for as long as its caller wants.
@@ -150,19 +161,22 @@ func singleValue(md metadata.MD, key string) (value string, given bool, err erro
 
 func (c *call) readKey(md metadata.MD) error {
 	key, given, err := singleValue(md, keyIdempotency)
-	if err == nil && given && (key == "" || len(key) > graph.MaxIdempotencyKey) {
-		err = graph.Invalidf(keyIdempotency, "is %d bytes, must be 1 to %d", len(key), graph.MaxIdempotencyKey)
-	}
 	c.IdempotencyKey = key
 	if err != nil {
 		return err
 	}
-	life, given, err := singleValue(md, keyLife)
-	if err == nil && given && life != "retry" && life != "day" {
-		err = graph.Invalidf(keyLife, "%q is neither retry nor day", txn.ClipField(life))
+	if given && (key == "" || len(key) > graph.MaxIdempotencyKey) {
+		return graph.Invalidf(keyIdempotency, "is %d bytes, must be 1 to %d", len(key), graph.MaxIdempotencyKey)
 	}
+	life, given, err := singleValue(md, keyLife)
 	c.ShortLived = life == "retry"
-	return err
+	if err != nil {
+		return err
+	}
+	if given && life != "retry" && life != "day" {
+		return graph.Invalidf(keyLife, "%q is neither retry nor day", txn.ClipField(life))
+	}
+	return nil
 }
 
 func (c *call) readConsistency(md metadata.MD) error {

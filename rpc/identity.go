@@ -48,15 +48,18 @@ func (c Credentials) oidc() auth.OIDCConfig {
 }
 
 func (c Credentials) validate() error {
-	var err error
-	if c.StaticKeys != nil {
-		var keys []string
-		keys, err = c.StaticKeys()
-		if err == nil {
-			err = auth.CheckStaticKeys(keys)
-		}
+	return errors.Join(c.validateStaticKeys(), c.oidc().Validate())
+}
+
+func (c Credentials) validateStaticKeys() error {
+	if c.StaticKeys == nil {
+		return nil
 	}
-	return errors.Join(err, c.oidc().Validate())
+	keys, err := c.StaticKeys()
+	if err != nil {
+		return err
+	}
+	return auth.CheckStaticKeys(keys)
 }
 
 func (s *Server) newAuthenticator() (*auth.Authenticator, error) {

@@ -28,16 +28,15 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	switch {
 	case !isLoad(c.fullMethod): // reflection is not load
 	case c.stream == nil:
-		err = t.Admit(ctx, c.Caller(), time.Now())
-	default:
-		var done func()
-		done, err = t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel)
-		if err == nil {
-			defer done()
+		if err := t.Admit(ctx, c.Caller(), time.Now()); err != nil {
+			return err
 		}
-	}
-	if err != nil {
-		return err
+	default:
+		done, err := t.AdmitStream(c.Caller(), time.Now(), c.stream.cancel)
+		if err != nil {
+			return err
+		}
+		defer done()
 	}
 	return next.run(ctx, c)
 }

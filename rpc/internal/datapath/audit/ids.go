@@ -148,7 +148,8 @@ func Parameters(request any) (list []string) {
 			switch f.Kind() {
 			case protoreflect.BytesKind:
 			case protoreflect.StringKind:
-				if (name == "role" || name == "label" || name == "level" || name == "on_error") && len(v.String()) <= maxChoiceBytes {
+				isChoice := slices.Contains([]string{"role", "label", "level", "on_error"}, name)
+				if isChoice && len(v.String()) <= maxChoiceBytes {
 					list = append(list, name+"="+v.String())
 				}
 			case protoreflect.MessageKind:

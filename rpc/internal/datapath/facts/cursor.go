@@ -18,7 +18,8 @@ const CrossedWarning = "rows that tie with the end of the previous page may be m
 // MayHaveCrossed reports whether a row may have changed sides of a cursor since newest was the last position of the graph.
 // Archived rows sort above live ones, so a restored row cannot cross the cursor of a live row.
 func MayHaveCrossed(row, cursor graph.Place, newest graph.Position) bool {
-	return row.Time == cursor.Time && StoredAt(row.Position) > newest && (IsArchived(row.Position) || IsArchived(cursor.Position))
+	eitherArchived := IsArchived(row.Position) || IsArchived(cursor.Position)
+	return eitherArchived && row.Time == cursor.Time && StoredAt(row.Position) > newest
 }
 
 // A Cursor resumes a list of live and archived rows.

@@ -42,7 +42,8 @@ func (s *Scratch) Add(nodes []*pb.Node, edges []*pb.Edge) error {
 		if err := graph.CheckImport("node", n); err != nil { // it also fills the fields that an export leaves out
 			return err
 		}
-		if n.SessionId == s.sessionID && (slices.Contains(Types, n.Type) || n.Type == stored.SessionType || n.Type == stored.ChunkType) {
+		isNeeded := slices.Contains(Types, n.Type) || n.Type == stored.SessionType || n.Type == stored.ChunkType
+		if isNeeded && n.SessionId == s.sessionID {
 			s.sessions[n.Id] = s.position(s.sessionID)
 			tx.PutNode(graph.NodeRecord{Position: s.position(n.Id), Session: s.sessions[n.Id]}, n)
 		}

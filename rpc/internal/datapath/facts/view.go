@@ -253,7 +253,12 @@ func (w *edgeWalk) run() error {
 func (w *edgeWalk) visit(b *block) (more bool) {
 	for _, e := range b.edges[w.id] {
 		key := edgeKey{e.Type, e.FromNodeId, e.ToNodeId}
-		if w.Type != 0 && e.Type != w.Type || w.Incoming && key.to != w.id || !w.Incoming && key.from != w.id || w.seen[key] {
+		nearEnd := key.from
+		if w.Incoming {
+			nearEnd = key.to
+		}
+		hasOtherType := w.Type != 0 && e.Type != w.Type
+		if hasOtherType || nearEnd != w.id || w.seen[key] {
 			continue
 		}
 		w.seen[key] = true
@@ -261,7 +266,8 @@ func (w *edgeWalk) visit(b *block) (more bool) {
 		rec := graph.EdgeRecord{
 			Type: e.Type, From: from.Position, To: to.Position, FromSession: from.Session, ToSession: to.Session, Wire: graph.Encode(e),
 		}
-		if w.err != nil || rec.From != 0 && rec.To != 0 && !w.yield(rec, nil) {
+		hasBothEnds := rec.From != 0 && rec.To != 0
+		if w.err != nil || hasBothEnds && !w.yield(rec, nil) {
 			return false
 		}
 	}

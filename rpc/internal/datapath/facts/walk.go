@@ -125,7 +125,12 @@ func (m *merger) start(r blockRange) graph.Place {
 
 // excludes reports whether the walk has nothing between two times and up to a place.
 func (m *merger) excludes(from, to int64, last graph.Place) bool {
-	return m.After != nil && to < *m.After || m.Before != nil && from > *m.Before || m.From != nil && m.compare(last, *m.From) <= 0
+	tooEarly := m.After != nil && to < *m.After
+	tooLate := m.Before != nil && from > *m.Before
+	if tooEarly || tooLate {
+		return true
+	}
+	return m.From != nil && m.compare(last, *m.From) <= 0
 }
 
 func (m *merger) run() error {
@@ -178,7 +183,10 @@ func (m *merger) flush(until *graph.Place) (more bool, err error) {
 func (m *merger) add(b *block, t pb.NodeType) {
 	for i, n := range b.nodes {
 		place := graph.Place{Time: graph.Time(n), Position: b.position(i)}
-		if n.Type == t && !m.excludes(place.Time, place.Time, place) && (m.term == 0 || m.term == timeTerm(t, place.Time)) {
+		if n.Type != t || m.excludes(place.Time, place.Time, place) {
+			continue
+		}
+		if m.term == 0 || m.term == timeTerm(t, place.Time) {
 			m.pending = append(m.pending, graph.Entry{Place: place, Type: t})
 		}
 	}

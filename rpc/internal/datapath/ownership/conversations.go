@@ -27,7 +27,8 @@ func (s *Subject) addUnnamedSessions(key string, successors map[string][]string)
 		from := f.session(queue[0])
 		for _, id := range f.adjacent(from, successors) {
 			other := f.session(id)
-			if seen[id] || other.GetSession() == nil || f.hasAnyKey(other, keys) || !isSplitByServer(from, other) {
+			isNewSession := !seen[id] && other.GetSession() != nil
+			if !isNewSession || f.hasAnyKey(other, keys) || !isSplitByServer(from, other) {
 				continue
 			}
 			seen[id] = true

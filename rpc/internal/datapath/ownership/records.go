@@ -59,7 +59,8 @@ func (f *finder) decide(n stored.Node) {
 	found := Finding{ID: n.Id, Type: n.Type, Action: Erase}
 	existed := !f.isLater(n.Record.Created)
 	source := slices.IndexFunc(o.SourceIds, func(id string) bool {
-		return f.erases(id) && f.ByID[id].Type != stored.SessionType || existed && f.Marks[string(RecordMark(id))]
+		isErasedRecord := f.erases(id) && f.ByID[id].Type != stored.SessionType
+		return isErasedRecord || existed && f.Marks[string(RecordMark(id))]
 	})
 	switch {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
@@ -114,9 +115,11 @@ func (f *finder) isDerived(n stored.Node, o *pb.Origin) bool {
 	if slices.ContainsFunc(o.SessionIds, f.erases) || f.erases(n.Recording.GetDatasetItem().GetSourceResponseId()) {
 		return true
 	}
+	if f.isLater(n.Record.Created) {
+		return false
+	}
 	isOwnCall := func(id string) bool { return f.Marks[string(recorded.CallMark(id))] }
-	return !f.isLater(n.Record.Created) &&
-		(f.isOwnTrace(o.TraceId) || slices.ContainsFunc(o.CallIds, isOwnCall) || f.isNamed(nil, f.digestsOf(n.Node)...))
+	return f.isOwnTrace(o.TraceId) || slices.ContainsFunc(o.CallIds, isOwnCall) || f.isNamed(nil, f.digestsOf(n.Node)...)
 }
 
 // findingOfSpan returns the finding about the one span that a record names as its source, or nil if there is no such span.

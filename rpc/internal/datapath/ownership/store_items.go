@@ -30,12 +30,16 @@ func (f *finder) isShared(n *pb.Node) bool {
 		return knowsUser && !slices.ContainsFunc(slices.Collect(maps.Keys(marks)), f.isOwn)
 	}
 	isOther := func(digest string) bool { return !f.isOwn(digest) }
-	if n.Recording.Ownership.GetShared() || len(m.SessionIds) == 0 || (knowsUser || len(users) > 1) && slices.ContainsFunc(users, isOther) {
+	if n.Recording.Ownership.GetShared() || len(m.SessionIds) == 0 {
+		return true
+	}
+	if (knowsUser || len(users) > 1) && slices.ContainsFunc(users, isOther) {
 		return true
 	}
 	// Below feature level 4, only its age shows that an item was first written outside the subject's runs.
-	if len(threads) > 0 && !slices.ContainsFunc(threads, isOther) && f.session(m.SessionIds[0]).Node.Node != nil &&
-		len(n.Recording.Ownership.GetUsers()) == 0 && m.CreatedAt.AsTime().Before(f.firstWrite) {
+	onlyOwnThreads := len(threads) > 0 && !slices.ContainsFunc(threads, isOther)
+	hasOwnSource := onlyOwnThreads && f.session(m.SessionIds[0]).Node.Node != nil
+	if hasOwnSource && len(n.Recording.Ownership.GetUsers()) == 0 && m.CreatedAt.AsTime().Before(f.firstWrite) {
 		return true
 	}
 	for _, id := range f.sessionsOfThreads(threads) {

@@ -76,8 +76,10 @@ func (f *finder) loadArchivedTasks(s *session) {
 
 // isWork reports whether a member is a span, or a call of the application.
 func isWork(n *pb.Node) bool {
-	return n.Type == stored.SpanType ||
-		n.Type == stored.ResponseType && !n.Recording.GetInferred() && stored.Call(n).GetService() != stored.ExtractionService
+	if n.Type == stored.ResponseType {
+		return !n.Recording.GetInferred() && stored.Call(n).GetService() != stored.ExtractionService
+	}
+	return n.Type == stored.SpanType
 }
 
 func (f *finder) searchTasks() {

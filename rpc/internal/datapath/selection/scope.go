@@ -129,10 +129,11 @@ func (s *Scope) Walk(w graph.Walk) iter.Seq2[graph.Entry, error] {
 	}
 	return func(yield func(graph.Entry, error) bool) {
 		for e, err := range entries {
-			ok := false
-			if err == nil {
-				ok, err = s.admits(e, w.Attribute)
+			if err != nil {
+				yield(e, err)
+				return
 			}
+			ok, err := s.admits(e, w.Attribute)
 			if err != nil {
 				yield(e, err)
 				return

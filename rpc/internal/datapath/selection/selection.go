@@ -211,8 +211,9 @@ func (l Labels) Match(environment, release string, tags []string) bool {
 			return false
 		}
 	}
-	return (l.Environment == nil || stored.InEnvironment(environment, *l.Environment)) &&
-		(l.Release == nil || *l.Release == release)
+	inEnvironment := l.Environment == nil || stored.InEnvironment(environment, *l.Environment)
+	inRelease := l.Release == nil || *l.Release == release
+	return inEnvironment && inRelease
 }
 
 // MatchResponse is Match for the call of a response. Any other node matches unless a condition needs a call.

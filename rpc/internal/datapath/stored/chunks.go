@@ -97,7 +97,8 @@ func (read Source) Attachment(n *pb.Node, field string) (string, error) {
 	var whole strings.Builder
 	for _, id := range ChunkIDs(n, field) {
 		chunk, err := read(id)
-		if err != nil || chunk.GetType() != ChunkType || chunk.SessionId != n.SessionId || whole.Len() > maxAttachmentBytes {
+		isOwnChunk := chunk.GetType() == ChunkType && chunk.SessionId == n.SessionId
+		if err != nil || !isOwnChunk || whole.Len() > maxAttachmentBytes {
 			return "", err
 		}
 		whole.WriteString(chunk.Recording.GetText())

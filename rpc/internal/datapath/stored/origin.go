@@ -55,8 +55,13 @@ func EditOwnership(n *pb.Node) *pb.Ownership {
 // sources of an item say which run wrote it, and not whose it is.
 func IsStoreItem(n *pb.Node) bool {
 	m := Memory(n)
-	return strings.HasPrefix(m.GetJson(), "{") && len(m.Namespace) > 0 && m.Key != m.Id && m.Supersedes+m.SupersededBy == "" &&
-		len(m.SessionIds) <= 1 && !n.Recording.Ownership.GetDerived()
+	if !strings.HasPrefix(m.GetJson(), "{") {
+		return false
+	}
+	hasAddress := len(m.Namespace) > 0 && m.Key != m.Id
+	hasVersions := m.Supersedes != "" || m.SupersededBy != ""
+	isDerived := len(m.SessionIds) > 1 || n.Recording.Ownership.GetDerived()
+	return hasAddress && !hasVersions && !isDerived
 }
 
 // EvaluatorsSuffix and the trace id of a result form the trace in which the SDKs record the calls of its evaluators.

@@ -50,7 +50,8 @@ func TemplateVersion(n *pb.Node) string {
 	version := n.GetTemplate().GetVersion()
 	declared := n.GetTemplate().GetMetadata()[VersionMetadata]
 	// Releases up to 0.3.0 stored the default for every such version. Any other value comes from an update.
-	if declared != "" && len(n.GetRecording().GetKeys()) > 0 && (version == defaultVersion || version == SemanticVersion(declared)) {
+	declaredByCall := declared != "" && len(n.GetRecording().GetKeys()) > 0
+	if declaredByCall && (version == defaultVersion || version == SemanticVersion(declared)) {
 		return declared
 	}
 	return version

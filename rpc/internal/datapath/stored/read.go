@@ -38,7 +38,11 @@ func Walk(v graph.View, w graph.Walk) iter.Seq2[Node, error] {
 			if err == nil {
 				n, err = Decode(v.NodeAt(e.Position))
 			}
-			if (n.Node != nil || err != nil) && (!yield(n, err) || err != nil) {
+			if err != nil {
+				yield(n, err)
+				return
+			}
+			if n.Node != nil && !yield(n, nil) {
 				return
 			}
 		}
@@ -56,7 +60,11 @@ func At(v graph.View, positions iter.Seq2[graph.Position, error]) iter.Seq2[Node
 			if err == nil {
 				n, err = Decode(v.NodeAt(at))
 			}
-			if (n.Node != nil || err != nil) && (!yield(n, err) || err != nil) {
+			if err != nil {
+				yield(n, err)
+				return
+			}
+			if n.Node != nil && !yield(n, nil) {
 				return
 			}
 		}
@@ -79,10 +87,10 @@ func Get(v graph.View, resource, label, id string) (*pb.Node, graph.NodeRecord, 
 // GetSession is Get for a session.
 func GetSession(v graph.View, id string) (*pb.Session, graph.NodeRecord, error) {
 	n, rec, err := Get(v, "session", "Session", id)
-	if err == nil && n.GetSession() == nil {
-		err = NotFound("session", "Session", id)
+	if err != nil || n.GetSession() != nil {
+		return n.GetSession(), rec, err
 	}
-	return n.GetSession(), rec, err
+	return nil, rec, NotFound("session", "Session", id)
 }
 
 // NotFound returns the error for an unknown id.

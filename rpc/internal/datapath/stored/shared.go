@@ -139,8 +139,11 @@ func (r *SpanReader) Text(n *pb.Node) (text SpanText, whole bool, err error) {
 			break
 		}
 		next, err = r.Read(baseID)
-		if err != nil || Span(next) == nil || next.SessionId != n.SessionId || len(chain) > MaxSharedDepth {
+		if err != nil {
 			return rest, false, err
+		}
+		if Span(next) == nil || next.SessionId != n.SessionId || len(chain) > MaxSharedDepth {
+			return rest, false, nil
 		}
 	}
 	text, whole = restore(text, chain)

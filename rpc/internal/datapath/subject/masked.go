@@ -284,5 +284,6 @@ func (d Digester) Sought(key, value string) []string {
 func (d Digester) HasSeveral(metadata Resolved, digests, key string) bool {
 	value, _, masked := Split(metadata[key])
 	others := len(d.candidates(slices.Collect(Each(digests)), key, value))
-	return others > 1 || others == 1 && !masked && value != ""
+	hasPlainValue := !masked && value != ""
+	return others > 1 || others == 1 && hasPlainValue
 }

@@ -78,7 +78,10 @@ func (m *Matcher) matches(metadata map[string]string, digests []string, mayBeMas
 		key := keyOf(wanted)
 		known := hasKey(digests, key)
 		lost := slices.Contains(digests, lostMark(key)) || slices.Contains(digests, lostMark(anyKey))
-		undecided = undecided || lost || !known && (mayBeMasked || mask.In(metadata[name]))
+		undecided = undecided || lost
+		if !undecided && !known {
+			undecided = mayBeMasked || mask.In(metadata[name])
+		}
 	}
 	if undecided {
 		m.Unmatched++

@@ -52,10 +52,10 @@ func (w *Write) propose(ctx context.Context, encoded []byte) (fsm.Result, error)
 		return result, err
 	}
 	result, applied, err := e.Machine.Recall(w.tenant, w.id, w.fingerprint, e.Clock().UnixNano())
-	if err == nil && !applied {
-		err = errDeposed
+	if err != nil || applied {
+		return result, err
 	}
-	return result, err
+	return result, errDeposed
 }
 
 func (t *Txn) unconfirmedBarrier() (term uint64) {

@@ -49,10 +49,12 @@ func (e *Engine) defersWrites() bool { return e.Cluster != nil && e.FeatureLevel
 // to fail, so that the caller gets the error.
 func (t *Txn) commitLater(p *Plan) bool {
 	e := t.engine
-	if p.DeferAs == "" || len(p.Steps) == 0 || !t.current || !e.defersWrites() {
+	isDeferrable := p.DeferAs != "" && len(p.Steps) > 0 && t.current
+	if !isDeferrable || !e.defersWrites() {
 		return false
 	}
-	if e.Stop.Err() != nil || e.Log.Ready() != nil || e.Limit != nil && e.Limit() != nil {
+	isUnavailable := e.Stop.Err() != nil || e.Log.Ready() != nil
+	if isUnavailable || e.Limit != nil && e.Limit() != nil {
 		return false
 	}
 	d := &e.deferred

@@ -255,7 +255,8 @@ func PublicHeaders(ctx context.Context) (public []sdk.Field) {
 // isPrivateHeader reports whether a header is withheld from plugins: anything that may be a credential, and transport
 // headers.
 func isPrivateHeader(name string) bool {
-	if strings.HasPrefix(name, ":") || strings.HasPrefix(name, "grpc-") || name == "content-type" || strings.HasSuffix(name, "-bin") {
+	isTransport := strings.HasPrefix(name, ":") || strings.HasPrefix(name, "grpc-") || name == "content-type"
+	if isTransport || strings.HasSuffix(name, "-bin") {
 		return true
 	}
 	return slices.ContainsFunc([]string{"auth", "cookie", "token", "secret", "password", "key", "credential", "cert", "signature"},
@@ -294,7 +295,10 @@ func RenameField(err error, from, to string) error {
 // EncodeBindings encodes the values that a template was rendered with as a JSON object.
 func EncodeBindings(bindings map[string]string) (string, error) {
 	values, err := json.Marshal(bindings)
-	if err == nil && len(values) > graph.MaxContentBytes {
+	if err != nil {
+		return "", err
+	}
+	if len(values) > graph.MaxContentBytes {
 		err = graph.Invalidf("variable_values", "are %d bytes as JSON, at most %d", len(values), graph.MaxContentBytes)
 	}
 	return string(values), err

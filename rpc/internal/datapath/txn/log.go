@@ -95,6 +95,7 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 		notProposed = notProposed && log.NotProposed
 		// The leader may report that the deadline has passed before it passes on this node.
 		timedOut = timedOut || log.Kind == Interrupted && log.NotProposed
+		slowAttemptInLog := isSlow && !notProposed
 		switch {
 		case ctx.Err() != nil && log.Kind == Interrupted && errors.Is(log.Err, ctx.Err()):
 			return &LogError{Kind: Interrupted, NotProposed: notProposed, Err: log.Err}
@@ -107,7 +108,7 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 			return e.noLeaderError(notProposed)
 		case log.Kind == NoLeader:
 			sleep(ctx, leaderRetryDelay)
-		case log.Kind == Overloaded && log.NotProposed && isSlow && !notProposed:
+		case log.Kind == Overloaded && log.NotProposed && slowAttemptInLog:
 			sleep(ctx, leaderRetryDelay) // the slow attempt is still in the log, so a refusal would be untrue
 		default:
 			return &LogError{Kind: log.Kind, NotProposed: notProposed, RetryAfter: log.RetryAfter, Err: log.Err}

@@ -29,9 +29,10 @@ func OpenOn(ctx context.Context, rows *store.Store, clock func() time.Time) (*En
 	e.Log = memoryLog{e}
 	boot := &logpb.Bootstrap{ClusterId: NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: fsm.FeatureLevel}
 	command, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})
-	if err == nil {
-		_, err = e.Log.Propose(ctx, command)
+	if err != nil {
+		return e, err
 	}
+	_, err = e.Log.Propose(ctx, command)
 	return e, err
 }
 

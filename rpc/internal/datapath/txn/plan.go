@@ -144,7 +144,9 @@ func (p *Plan) fill(command *logpb.WriteRecords, steps []*Step) []*Step {
 	for i, s := range steps {
 		full := size >= commandBytes || i >= commandSteps
 		size += graph.EncodedSize(s.RecordWrite) + EntryOverhead
-		if i > 0 && !p.Atomic && (full && !s.Continued || size > MaxCommandBytes) {
+		maySplit := i > 0 && !p.Atomic
+		shouldSplit := full && !s.Continued || size > MaxCommandBytes
+		if maySplit && shouldSplit {
 			return steps[:i]
 		}
 		command.Writes = append(command.Writes, s.RecordWrite)

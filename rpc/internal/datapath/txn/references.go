@@ -184,7 +184,8 @@ func (w *Write) findMissing(c *logpb.Command) (graph.Revision, error) {
 func (e *Engine) purgeLateWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, r fsm.Result) {
 	var refusal *graph.Error
 	tenantDeleted := errors.As(r.Err, &refusal) && refusal.Reason == tenancy.ReasonDeleting
-	if r.Replayed || !tenantDeleted && (!errors.Is(r.Err, graph.NotFound) || !hasReferences(c)) {
+	nodeDeleted := errors.Is(r.Err, graph.NotFound) && hasReferences(c)
+	if r.Replayed || !tenantDeleted && !nodeDeleted {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.LeaderTimeout)
@@ -206,7 +207,8 @@ const lateWriteWarning = "a write to an erased session may remain in the Raft lo
 func (w *Write) purgeAbandonedWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, cause error) {
 	e := w.engine
 	failure, ok := errors.AsType[*LogError](cause)
-	if !ok || failure.Kind != Interrupted || failure.NotProposed || !hasReferences(c) || !e.AtLevel2() {
+	mayCommit := ok && failure.Kind == Interrupted && !failure.NotProposed
+	if !mayCommit || !hasReferences(c) || !e.AtLevel2() {
 		return
 	}
 	overlaps := func(one *logpb.Erasure) bool {

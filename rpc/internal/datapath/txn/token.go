@@ -175,10 +175,10 @@ func (t Tokens) Index(token string, most int) (int, error) {
 		return 0, nil
 	}
 	n, _, err := t.Verify(token)
-	if err == nil && n > uint64(most) {
-		err = graph.Invalidf(t.Field, "belongs to another request")
+	if err != nil || n <= uint64(most) {
+		return int(n), err
 	}
-	return int(n), err
+	return int(n), graph.Invalidf(t.Field, "belongs to another request")
 }
 
 func FormatLineage(l uint32) string { return hex.EncodeToString(binary.BigEndian.AppendUint32(nil, l)) }

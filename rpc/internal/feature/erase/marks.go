@@ -120,8 +120,11 @@ func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func
 		return false, err
 	}
 	for n, err := range stored.Walk(st.Graph, graph.Walk{Session: found.Record.Session, Type: stored.ResponseType}) {
-		if err != nil || found.Type != stored.ResponseType || recorded.SpanMark(n.Node) != nil && !isErased(n.Node) {
+		if err != nil || found.Type != stored.ResponseType {
 			return false, err
+		}
+		if recorded.SpanMark(n.Node) != nil && !isErased(n.Node) {
+			return false, nil
 		}
 	}
 	metadata, digests, err := subject.Entries(st.Graph, session.Node)
@@ -145,8 +148,12 @@ func (p replayPlan) addMerged(st *txn.Snapshot) error {
 			if err != nil {
 				return err
 			}
+			createdLater := uint64(n.Record.Created) > p.receipt.Began()
+			if erased[n.SessionId] || createdLater {
+				continue
+			}
 			isCall := n.Type == stored.ResponseType
-			if erased[n.SessionId] || uint64(n.Record.Created) > p.receipt.Began() || isCall && !isErased(n.Node) {
+			if isCall && !isErased(n.Node) {
 				continue
 			}
 			merged, err := p.wasMerged(st, n, isErased)

@@ -191,8 +191,11 @@ func (p *planner) repeatsOf(n *pb.Node) (keys [][]byte) {
 	for _, id := range p.sessionsAround(m) {
 		session, err := stored.Decode(p.Snap.Graph.NodeByID(id))
 		sessionUsers, otherErr := usersOf(p.Snap, session.Node)
+		if !p.OK(cmp.Or(err, otherErr)) || session.Node == nil {
+			continue
+		}
 		isOrigin := slices.Contains(m.SessionIds, id)
-		if !p.OK(cmp.Or(err, otherErr)) || session.Node == nil || !isOrigin && users.Differ(sessionUsers) {
+		if !isOrigin && users.Differ(sessionUsers) {
 			continue
 		}
 		needed := 0.5
@@ -268,5 +271,7 @@ func marks(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 	session, err := stored.Decode(st.Graph.NodeByID(turn.SessionId))
 	speakers, sessionErr := usersOf(st, session.Node)
 	owners, tombstoneErr := usersOf(st, tombstone)
-	return !owners.Differ(speakers) && (resent || len(owners) > 0 && len(speakers) > 0), cmp.Or(err, sessionErr, tombstoneErr)
+	bothKnown := len(owners) > 0 && len(speakers) > 0
+	applies := !owners.Differ(speakers) && (resent || bothKnown)
+	return applies, cmp.Or(err, sessionErr, tombstoneErr)
 }

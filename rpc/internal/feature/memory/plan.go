@@ -229,8 +229,12 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.inherit(n, current.Node)
 		p.noteWriter(n, current.Node)
 	}
-	if put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n) && keepsOwnership(p.Snap) && !(inPlace && wasWrittenByRun(current.Node)) {
-		stored.EditOwnership(n).Derived = true
+	resemblesRunItem := put.single && len(m.SourceIds) > 0 && stored.IsStoreItem(n)
+	if resemblesRunItem && keepsOwnership(p.Snap) {
+		editsRunItem := inPlace && wasWrittenByRun(current.Node)
+		if !editsRunItem {
+			stored.EditOwnership(n).Derived = true
+		}
 	}
 	n.Recording.SourceDigests = p.sourceDigests(n, current.GetRecording().GetSourceDigests())
 	p.setSaidAt(m, put.SaidAt)
@@ -356,7 +360,9 @@ func (p *Put) isSaidAfter(m *pb.Memory) bool {
 func (p *Put) isCoveredBy(n *pb.Node, lookup *subject.Lookup) bool {
 	metadata := lookup.ResolveMemory(n)
 	for key, value := range p.sent {
-		if kept, has := p.Metadata[key]; has && (kept == value || mask.In(kept)) && !lookup.Has(metadata, map[string]string{key: value}) {
+		kept, has := p.Metadata[key]
+		isFromCaller := has && (kept == value || mask.In(kept))
+		if isFromCaller && !lookup.Has(metadata, map[string]string{key: value}) {
 			return false
 		}
 	}

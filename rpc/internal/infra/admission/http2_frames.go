@@ -24,7 +24,8 @@ type frame struct {
 // endsStream reports whether the frame ends its stream, in this direction or in both. last is true once the frame is
 // complete.
 func (f *frame) endsStream(last bool) bool {
-	return last && (f.kind == frameReset || f.flags&flagEndStream != 0 && (f.kind == frameData || f.kind == frameHeaders))
+	hasEndFlag := f.flags&flagEndStream != 0 && (f.kind == frameData || f.kind == frameHeaders)
+	return last && (f.kind == frameReset || hasEndFlag)
 }
 
 // A frameScanner splits one direction of a connection into frames. Whatever the input, it keeps only its position in

@@ -102,12 +102,13 @@ func (a *Authenticator) Authenticate(ctx context.Context, header []string, cert 
 	if !a.config.Required && !hasOtherSource && !strings.HasPrefix(secret, keyPrefix) {
 		header = nil
 	}
+	onlyCertificates := a.config.Required && !hasOtherSource
 	switch {
 	case len(header) > 1:
 		return Credential{}, &Error{Cause: "the authorization header was given more than once"}
 	case len(header) == 1:
 		return a.bySecret(ctx, secret)
-	case cert != nil && (certificateRole(cert) != None || a.config.Required && !hasOtherSource):
+	case cert != nil && (certificateRole(cert) != None || onlyCertificates):
 		return a.byCertificate(cert)
 	case !a.config.Required:
 		return Credential{Identity: Anonymous()}, nil

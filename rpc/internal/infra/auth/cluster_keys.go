@@ -72,12 +72,7 @@ func KeyState(k *logpb.APIKey, now time.Time) string {
 // byClusterKey does the same work, and returns the same error, for an unknown id and for a wrong secret.
 func (a *Authenticator) byClusterKey(ctx context.Context, id, key string) (Credential, error) {
 	hash := sha256.Sum256([]byte(key))
-	row, err := a.matchingKey(id, hash)
-	if err == nil && row == nil { // this node may not have applied its creation yet
-		if err = a.config.Keys.Sync(ctx); err == nil {
-			row, err = a.matchingKey(id, hash)
-		}
-	}
+	row, err := a.findKey(ctx, id, hash)
 	if err != nil {
 		return Credential{}, err
 	}
@@ -96,6 +91,18 @@ func (a *Authenticator) byClusterKey(ctx context.Context, id, key string) (Crede
 		return Credential{Identity: Identity{CredentialID: id, TenantID: c.TenantID}}, err // for the audit log
 	}
 	return c, nil
+}
+
+// findKey is matchingKey, and tries again after a read index: this node may not have applied the key's creation yet.
+func (a *Authenticator) findKey(ctx context.Context, id string, hash [sha256.Size]byte) (*logpb.APIKey, error) {
+	row, err := a.matchingKey(id, hash)
+	if err != nil || row != nil {
+		return row, err
+	}
+	if err := a.config.Keys.Sync(ctx); err != nil {
+		return nil, err
+	}
+	return a.matchingKey(id, hash)
 }
 
 // matchingKey returns the row with this id and hash, or nil.

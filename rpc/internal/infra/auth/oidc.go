@@ -38,7 +38,7 @@ func (c OIDCConfig) Validate() error {
 		return nil
 	}
 	u, err := url.Parse(c.Issuer)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || !isIssuerURL(u) {
 		return errors.New("the OIDC issuer must be a URL of the form https://host/path, as in the claim `iss` of its tokens")
 	}
 	if c.Audience == "" {
@@ -46,6 +46,12 @@ func (c OIDCConfig) Validate() error {
 	}
 	_, err = newRoleMap(c)
 	return err
+}
+
+func isIssuerURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	hasOtherParts := u.User != nil || u.RawQuery != "" || u.Fragment != ""
+	return isHTTP && u.Host != "" && !hasOtherParts
 }
 
 const (

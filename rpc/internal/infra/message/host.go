@@ -61,8 +61,8 @@ func Provider(host string) string {
 		_, domain, _ = strings.Cut(domain, ".")
 	}
 	address, _ := netip.ParseAddr(host) // the zero address is none of these
-	if address.IsLoopback() || address.IsPrivate() || address.IsUnspecified() ||
-		slices.Contains([]string{"localhost", "local", "internal", "svc"}, domain) {
+	isLocalAddress := address.IsLoopback() || address.IsPrivate() || address.IsUnspecified()
+	if isLocalAddress || slices.Contains([]string{"localhost", "local", "internal", "svc"}, domain) {
 		return LocalHost
 	}
 	return host

@@ -72,13 +72,15 @@ func hostedRun(o object) (run HostedRun, ok bool) {
 		}
 		run.Failed = o["error"] != nil || status == "failed"
 		// A call with a call_id waits for its output, whatever its status.
-		if result != nil || run.Failed || status == "completed" && o["call_id"] == nil {
+		isComplete := status == "completed" && o["call_id"] == nil
+		if result != nil || run.Failed || isComplete {
 			run.Result = new(cmp.Or(o.object("error").text("message"), JSONText(o["error"]), JSONText(result)))
 		}
 	case strings.HasSuffix(kind, "_tool_result"), strings.HasSuffix(kind, "_call_output"), kind == "server_tool_call_response":
 		inner, _ := asObject(result)
 		run.Result = new(JSONText(result))
-		run.Failed = o.isTrue("is_error") || status == "failed" || status == "error" || strings.HasSuffix(inner.text("type"), "_error")
+		hasErrorStatus := status == "failed" || status == "error"
+		run.Failed = o.isTrue("is_error") || hasErrorStatus || strings.HasSuffix(inner.text("type"), "_error")
 	default:
 		return run, false
 	}

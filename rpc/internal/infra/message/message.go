@@ -182,7 +182,10 @@ func Merge(messages []Message) []Message {
 }
 
 func continues(a, b Message) bool {
-	if a.Role != Assistant || b.Role != Assistant || a.FinishReason != "" && b.FinishReason != "" || a.Name != b.Name && b.Name != "" {
+	bothReplies := a.Role == Assistant && b.Role == Assistant
+	bothFinished := a.FinishReason != "" && b.FinishReason != ""
+	otherSpeaker := b.Name != "" && b.Name != a.Name
+	if !bothReplies || bothFinished || otherSpeaker {
 		return false
 	}
 	return len(a.ToolCalls)+len(b.ToolCalls) > 0 || !b.Has(Text) || !a.Has(Text)

@@ -165,12 +165,14 @@ func parseObject(o object, fallback Role) ([]Message, *Error) {
 	kind := o.text("type")
 	role, known := ParseRole(cmp.Or(name, kind))
 	hasContent := o.value("content", "parts", "tool_calls", "function_call", "finish_reason", "finishReason") != nil
+	hasOwnRole := name != "" && !known
+	hasItemType := kind != "" && kind != "message"
 	switch {
-	case name != "" && !known && (!hasContent || len(name) > maxNameBytes):
+	case hasOwnRole && (!hasContent || len(name) > maxNameBytes):
 		return nil, errorf(".role", "%.40q is not a role; use system, developer, user, assistant or tool", name)
-	case name != "" && !known:
+	case hasOwnRole:
 		return parseOwnRole(o, name, fallback)
-	case name == "" && !known && kind != "" && kind != "message":
+	case name == "" && !known && hasItemType:
 		return parseItem(o, kind, fallback)
 	case !known && (fallback == "" || !hasContent):
 		return nil, errorf("", "is not a message: it has no role")
@@ -222,7 +224,9 @@ func unreadText(o object) string {
 func parseItem(o object, kind string, fallback Role) ([]Message, *Error) {
 	r := reader{message: Message{Role: Assistant}}
 	err := r.part(o)
-	isOwn := len(r.message.ToolCalls) > 0 || kind == "reasoning" || kind == "thinking" || kind == "output_text" || strings.HasSuffix(kind, "_call")
+	callsTool := len(r.message.ToolCalls) > 0 || strings.HasSuffix(kind, "_call")
+	isModelText := kind == "reasoning" || kind == "thinking" || kind == "output_text"
+	isOwn := callsTool || isModelText
 	if !isOwn && fallback != "" {
 		r.message.Role = fallback
 	}
@@ -232,7 +236,9 @@ func parseItem(o object, kind string, fallback Role) ([]Message, *Error) {
 // body reads the content and the tool calls of a message object.
 func (r *reader) body(o object) *Error {
 	key := "content"
-	if _, isText := o[key].(string); o["parts"] != nil && (o[key] == nil || isText && len(o.objects("parts")) > 0) {
+	_, isText := o[key].(string)
+	hasOnlyParts := o["parts"] != nil && o[key] == nil
+	if hasOnlyParts || isText && len(o.objects("parts")) > 0 {
 		key = "parts" // the Vercel AI SDK repeats their text in content
 	}
 	if r.message.Role == Tool && !holdsResults(o[key]) {

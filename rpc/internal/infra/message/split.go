@@ -89,7 +89,8 @@ func (s *Split) LastReply() int {
 	isReply := func(i int) bool {
 		name, kind := roleAndType(s.Turns[i])
 		role, _ := ParseRole(cmp.Or(name, kind))
-		return role == Assistant || name == "" && role == "" && kind != "" && !strings.HasSuffix(kind, "_output")
+		isItem := name == "" && role == "" && kind != ""
+		return role == Assistant || isItem && !strings.HasSuffix(kind, "_output")
 	}
 	i := len(s.Turns)
 	for i > 0 && !isReply(i-1) {

@@ -11,10 +11,16 @@ import (
 func IsChunk(v any) bool {
 	o, _ := asObject(v)
 	kind := o.text("type")
-	return slices.ContainsFunc(o.objects("choices"), func(c object) bool { return c["delta"] != nil && c["message"] == nil }) ||
-		o["object"] == "chat.completion.chunk" || o["done"] == false && o["model"] != nil ||
-		strings.HasPrefix(kind, "response.") || strings.HasPrefix(kind, "content_block_") || strings.HasPrefix(kind, "message_") ||
-		o.value("messageStart", "contentBlockStart", "contentBlockDelta", "contentBlockStop", "messageStop") != nil
+	hasDelta := func(choice object) bool { return choice["delta"] != nil && choice["message"] == nil }
+	switch {
+	case slices.ContainsFunc(o.objects("choices"), hasDelta), o["object"] == "chat.completion.chunk", // OpenAI chat
+		o["done"] == false && o["model"] != nil,                                        // Ollama
+		strings.HasPrefix(kind, "response."),                                           // Responses API
+		strings.HasPrefix(kind, "content_block_"), strings.HasPrefix(kind, "message_"): // Anthropic
+		return true
+	}
+	// Bedrock Converse
+	return o.value("messageStart", "contentBlockStart", "contentBlockDelta", "contentBlockStop", "messageStop") != nil
 }
 
 // Assemble joins the events of a streamed response: of OpenAI chat and completions, the Responses API, Anthropic, Gemini,
@@ -23,7 +29,8 @@ func Assemble(events []any) (r Response, ok bool) {
 	s := &stream{choices: map[float64]*streamedChoice{}, usage: object{}}
 	for _, v := range events {
 		o, _ := asObject(v)
-		ok = ok || IsChunk(map[string]any(o)) || len(events) > 1 && o.value("candidates", "choices") != nil
+		isPartialReply := len(events) > 1 && o.value("candidates", "choices") != nil
+		ok = ok || IsChunk(map[string]any(o)) || isPartialReply
 		if whole := o.object("response"); len(whole.objects("output")) > 0 {
 			if r, err := ParseResponse(map[string]any(whole)); err == nil {
 				return r, true
@@ -166,7 +173,8 @@ func (c *streamedChoice) addBlockEvent(o object) {
 func (c *streamedChoice) call(index any, id, name string) *streamedCall {
 	n, _ := number(index)
 	call := c.open[n]
-	if call == nil || id != "" && call.ID != "" && id != call.ID {
+	bothHaveIDs := call != nil && call.ID != "" && id != ""
+	if call == nil || bothHaveIDs && id != call.ID {
 		call = &streamedCall{}
 		c.open[n] = call
 		c.calls = append(c.calls, call)

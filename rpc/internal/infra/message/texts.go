@@ -57,7 +57,8 @@ func editData(data *string, mediaType string, edit Editor) (binary bool) {
 		*data = form.EncodeToString(edited)
 	}
 	// "4111111111111111" is base64 too, of bytes that are not UTF-8.
-	if *data == before && !wasUTF8 && (isText || spaced || len(*data) <= maxWordBytes) {
+	mayBePlainText := isText || spaced || len(*data) <= maxWordBytes
+	if *data == before && !wasUTF8 && mayBePlainText {
 		edit(data)
 	}
 	return !isText && *data == before
@@ -199,7 +200,8 @@ func EditEmbedded(text *string, edit Editor) (binary bool) {
 // or be long.
 func editMember(value *string, edit Editor) (binary bool) {
 	decoded, form := decodeBase64(*value)
-	if form == nil || strings.Contains(*value, " ") || !utf8.Valid(decoded) && len(*value) < minFileBytes {
+	isBase64 := form != nil && !strings.Contains(*value, " ")
+	if !isBase64 || !utf8.Valid(decoded) && len(*value) < minFileBytes {
 		return false
 	}
 	edited, isText := editBytes(decoded, "", edit)

@@ -24,8 +24,9 @@ func partNamed(o object, name *regexp.Regexp) object {
 	if name.MatchString(o.text("type", "kind", "part_kind")) {
 		return o
 	}
+	hasOneMember := len(o) == 1 || len(o) == 2 && o["metadata"] != nil
 	for key := range o {
-		if (len(o) == 1 || len(o) == 2 && o["metadata"] != nil) && name.MatchString(key) {
+		if hasOneMember && name.MatchString(key) {
 			return o.object(key)
 		}
 	}

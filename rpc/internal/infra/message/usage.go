@@ -202,7 +202,8 @@ func (t *tally) add(path string, v any) {
 	m, known := t.meaningOf(name, tier)
 	f, isNumber := number(v)
 	n := int64(f)
-	if !isNumber || f < 0 || f > MaxTokens || f != math.Trunc(f) {
+	outOfRange := f < 0 || f > MaxTokens
+	if !isNumber || outOfRange || f != math.Trunc(f) {
 		if _, listed := usageFields[name]; listed && m.field < totalField && t.err == nil {
 			t.err = errorf("."+path, "must be a whole number from 0 to %d", int64(MaxTokens))
 		}
@@ -232,8 +233,8 @@ func (t *tally) add(path string, v any) {
 
 func (t *tally) meaningOf(name, tier string) (m meaning, known bool) {
 	m, known = usageFields[name]
-	isOwn := t.subtracted && !strings.Contains(name, ".") && !strings.Contains(name, "cost") &&
-		(strings.HasPrefix(name, "input_") || strings.HasPrefix(name, "output_"))
+	isSubtractedCount := t.subtracted && !strings.Contains(name, ".") && !strings.Contains(name, "cost")
+	isOwn := isSubtractedCount && (strings.HasPrefix(name, "input_") || strings.HasPrefix(name, "output_"))
 	switch _, leaf, nested := strings.Cut(name, "details."); {
 	case tier != "" && (name == "input" || name == "output"):
 		m.field = tierField
@@ -262,14 +263,16 @@ func (t *tally) countsTokens(name string) bool {
 			return false
 		}
 	}
-	return strings.Contains(name, "tok") || (t.subtracted || t.included) && !strings.Contains(name, ".")
+	allowsAnyName := t.subtracted || t.included
+	return strings.Contains(name, "tok") || allowsAnyName && !strings.Contains(name, ".")
 }
 
 func (t *tally) addDetail(m meaning, name string, n int64) {
 	t.ranks[m.field] = 0
 	d := &t.details[m.field]
 	into := &d.input
-	if m.field == reasoningField || m.field >= audioField && (strings.Contains(name, "output") || strings.HasPrefix(name, "completion")) {
+	namesOutput := strings.Contains(name, "output") || strings.HasPrefix(name, "completion")
+	if m.field == reasoningField || m.field >= audioField && namesOutput {
 		into = &d.output
 	}
 	if m.field == extraField {
@@ -312,14 +315,17 @@ func (t *tally) balance(isInspect bool) {
 	}
 	// The counts of Inspect include cached tokens or not, by version and provider, and its total may have others too.
 	cache := read.input + write.input
-	if hasInput && !read.beside && !write.beside && cache > t.Input || isInspect && t.Input+cache+t.Output <= t.Total {
+	cacheInInput := hasInput && !read.beside && !write.beside
+	inspectAddsCache := isInspect && t.Input+cache+t.Output <= t.Total
+	if cacheInInput && cache > t.Input || inspectAddsCache {
 		read.beside, write.beside = true, true
 	}
 	reasoning.beside = reasoning.beside || hasOutput && reasoning.output > t.Output
 	best := -1
 	for flips := 0; flips < 1<<len(t.details) && t.Total > 0 && best != 0; flips++ {
 		input, output, ok := t.sum(flips)
-		if ok && input+output == t.Total && flips&fixed == 0 && (best < 0 || bits.OnesCount(uint(flips)) < bits.OnesCount(uint(best))) {
+		addsUp := ok && input+output == t.Total && flips&fixed == 0
+		if addsUp && (best < 0 || bits.OnesCount(uint(flips)) < bits.OnesCount(uint(best))) {
 			best = flips
 		}
 	}

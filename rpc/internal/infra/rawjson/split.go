@@ -47,7 +47,8 @@ func SplitObject(raw []byte) (members []Member, ok bool) {
 		key, rest := cutValue(text)
 		name, isString := String(key)
 		rest, hasColon := bytes.CutPrefix(rest, []byte{':'})
-		if !isString || !hasColon || len(members) == maxMembers || Find(members, name).Value != nil {
+		isMember := isString && hasColon
+		if !isMember || len(members) == maxMembers || Find(members, name).Value != nil {
 			return nil
 		}
 		m := Member{Name: name, Key: key}

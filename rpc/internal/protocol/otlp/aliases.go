@@ -198,7 +198,8 @@ func (a *aliasSearch) addAll(prefix string, members object, depth int) {
 		if a.own != nil || endsWith(name, aliasEndings...) || name == "id" {
 			a.add(prefix+name, v)
 		}
-		if depth < maxMetadataDepth && (endsWith(name, metadataNames...) || name == "user" || name == "session") && a.mayName(v) {
+		mayHoldAliases := endsWith(name, metadataNames...) || name == "user" || name == "session"
+		if depth < maxMetadataDepth && mayHoldAliases && a.mayName(v) {
 			a.addAll(prefix+name+".", asObject(structured(v)), depth+1)
 		}
 	}
@@ -222,7 +223,10 @@ func (a *aliasSearch) add(key string, v any) {
 	for _, table := range [][]alias{a.own, a.builtIn} {
 		for i, row := range table {
 			column := slices.IndexFunc(row.names, isKey)
-			if column < 0 || !a.hasLevel(row.level) || row.rank > statedRank && (a.onlyStated || isForeign(key, words, v)) {
+			if column < 0 || !a.hasLevel(row.level) {
+				continue
+			}
+			if row.rank > statedRank && (a.onlyStated || isForeign(key, words, v)) {
 				continue
 			}
 			c := candidate{key: key, value: row.identifier(v), rank: row.rankOf(words), row: i, column: column}
@@ -238,8 +242,10 @@ func (a *aliasSearch) add(key string, v any) {
 func isForeign(key string, words []string, v any) bool {
 	_, isNumber := v.(int64)
 	isIndex := func(word string) bool { return strings.Trim(word, "0123456789") == "" }
-	return hasAny(words, foreignWords...) || slices.Contains(foreignKeys, key) || slices.ContainsFunc(words, isIndex) ||
-		isNumber && hasAny(words, "thread") && !hasAny(words, metadataNames...)
+	if hasAny(words, foreignWords...) || slices.Contains(foreignKeys, key) || slices.ContainsFunc(words, isIndex) {
+		return true
+	}
+	return isNumber && hasAny(words, "thread") && !hasAny(words, metadataNames...)
 }
 
 // rankOf returns the rank of a key that the row matches.

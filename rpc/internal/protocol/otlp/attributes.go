@@ -271,8 +271,10 @@ func structured(v any) any {
 func wordsOf(name string) []string {
 	var b strings.Builder
 	letters := []rune(name[max(0, len(name)-graph.MaxNameBytes):])
+	isLower := func(i int) bool { return i < len(letters) && unicode.IsLower(letters[i]) }
 	for i, c := range letters {
-		if i > 0 && unicode.IsUpper(c) && (unicode.IsLower(letters[i-1]) || i+1 < len(letters) && unicode.IsLower(letters[i+1])) {
+		isInnerCapital := i > 0 && unicode.IsUpper(c)
+		if isInnerCapital && (isLower(i-1) || isLower(i+1)) {
 			b.WriteByte(' ')
 		}
 		b.WriteRune(unicode.ToLower(c))

@@ -38,10 +38,14 @@ func readRequest(v any) requestBody {
 		return requestBody{messages: plainMessages(v)}
 	}
 	// A decorator reports the arguments of the function that calls the model.
-	if kwargs := asObject(o["kwargs"]); len(o) <= 2 && isMessageList(kwargs["messages"]) && len(asList(o["args"])) == 0 {
-		o = kwargs
-	} else if args := asList(o["args"]); len(o) <= 2 && len(args) == 1 && isMessageList(args[0]) && len(kwargs) == 0 {
-		return requestBody{messages: args[0]}
+	if len(o) <= 2 {
+		args := asList(o["args"])
+		kwargs := asObject(o["kwargs"])
+		if isMessageList(kwargs["messages"]) && len(args) == 0 {
+			o = kwargs
+		} else if len(args) == 1 && isMessageList(args[0]) && len(kwargs) == 0 {
+			return requestBody{messages: args[0]}
+		}
 	}
 	if isData(o) {
 		return requestBody{isData: true, whole: o}
@@ -71,13 +75,16 @@ var requestMembers = []string{"input", "prompt", "system", "instructions", "syst
 func isData(o object) bool {
 	input := o.value("messages", "input", "contents", "prompt")
 	if input == nil {
-		return len(o) > 0 && o.value(modelMembers...) == nil && o["config"] == nil && message.Referenced(o) == ""
+		hasSettings := o.value(modelMembers...) != nil || o["config"] != nil
+		return len(o) > 0 && !hasSettings && message.Referenced(o) == ""
 	}
 	if _, isText := input.(string); !isText || o.value(modelMembers...) != nil || o["previous_response_id"] != nil {
 		return false
 	}
 	for key, v := range o {
-		if text, _ := v.(string); text != input && (text != "" || len(asList(v)) > 0) && !slices.Contains(requestMembers, key) {
+		text, _ := v.(string)
+		isOtherContent := text != input && (text != "" || len(asList(v)) > 0)
+		if isOtherContent && !slices.Contains(requestMembers, key) {
 			return true
 		}
 	}
@@ -213,6 +220,9 @@ func isMessageList(v any) bool {
 // isItem reports whether an object is an item of the Responses API that calls a tool, or lists those of an MCP server.
 func isItem(o object) bool {
 	kind := o.text("type")
-	return kind == "function_call" || o["id"] != nil && (strings.HasPrefix(kind, "mcp_") ||
-		strings.HasSuffix(kind, "_call") && o.value("status", "call_id") != nil)
+	if kind == "function_call" {
+		return true
+	}
+	isHostedCall := strings.HasSuffix(kind, "_call") && o.value("status", "call_id") != nil
+	return o["id"] != nil && (strings.HasPrefix(kind, "mcp_") || isHostedCall)
 }

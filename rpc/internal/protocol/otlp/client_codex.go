@@ -51,7 +51,8 @@ func classifyCodex(e *clientEvent) {
 		input, hasTokens := a.count("input_token_count")
 		output, _ := a.count("output_token_count")
 		isWarmUp := input > 0 && output == 0 // the first request of a WebSocket generates nothing
-		if a["event.kind"] == "response.completed" && (e.failed || hasTokens && !isWarmUp) {
+		hasOutcome := e.failed || hasTokens && !isWarmUp
+		if a["event.kind"] == "response.completed" && hasOutcome {
 			e.step = callStep
 		}
 	case "api_request": // one that succeeds only opens a stream

@@ -81,8 +81,10 @@ func (l *timeline) followsUnendedCall(sent time.Time) bool {
 	previous := l.requestBefore(sent)
 	call, _ := slices.BinarySearchFunc(l.callEnds, previous, time.Time.Compare)
 	tool := sort.Search(len(l.toolEnds), func(i int) bool { return l.toolEnds[i].After(previous) })
-	mayHaveEnded := l.isCut && call == 0 || call < len(l.callEnds) && !l.callEnds[call].After(sent)
-	return !previous.IsZero() && !mayHaveEnded && tool < len(l.toolEnds) && l.toolEnds[tool].Before(sent)
+	hasEnded := call < len(l.callEnds) && !l.callEnds[call].After(sent)
+	mayHaveEnded := hasEnded || l.isCut && call == 0
+	ranTools := tool < len(l.toolEnds) && l.toolEnds[tool].Before(sent)
+	return !previous.IsZero() && !mayHaveEnded && ranTools
 }
 
 // addClientSpans adds the events of coding clients as spans.
@@ -94,7 +96,9 @@ func (r *Request) addClientSpans(store *txn.Txn) error {
 	for _, e := range r.clientEvents {
 		l := cmp.Or(byTrace[e.traceID], &timeline{})
 		byTrace[e.traceID] = l
-		l.needsSteps = l.needsSteps || e.overlapsCall || e.step == requestStep || e.host != ""
+		if e.overlapsCall || e.step == requestStep || e.host != "" {
+			l.needsSteps = true
+		}
 		switch e.step {
 		case promptStep:
 			// Later requests read the prompt as plugins left it in its span, and only equal texts are one prompt.

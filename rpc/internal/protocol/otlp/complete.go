@@ -49,7 +49,11 @@ func lacksRole(item any) bool {
 	if o == nil {
 		return true
 	}
-	return o["role"] == nil && o.value("content", "parts") != nil && !statesRole(o) && o["type"] != "reasoning" && o["type"] != "tool"
+	typeImpliesRole := o["type"] == "reasoning" || o["type"] == "tool"
+	if o["role"] != nil || typeImpliesRole {
+		return false
+	}
+	return o.value("content", "parts") != nil && !statesRole(o)
 }
 
 // doubt marks the input as incomplete, with a warning that only the span keeps.
@@ -105,8 +109,8 @@ func wrapsMessages(input []message.Message) bool {
 		return false
 	}
 	text := input[0].Text()
-	return isSerialized(text) && printedMessage.MatchString(text[:min(len(text), maxPrintedBytes)]) &&
-		containsAny(text, "content", "parts") && !isCutOff(text)
+	beginsWithMessage := isSerialized(text) && printedMessage.MatchString(text[:min(len(text), maxPrintedBytes)])
+	return beginsWithMessage && containsAny(text, "content", "parts") && !isCutOff(text)
 }
 
 // checkInput marks an input that shows that something is missing from it.

@@ -24,7 +24,8 @@ var adkNativeModel = regexp.MustCompile(`^(apigee/(.*/)?)?(gemini|gemma|claude)[
 // checkADKReasoning warns about an output count to which ADK has added the reasoning tokens that it already included.
 // The count stays, because most of ADK's reports have no total that could confirm a correction. u may be nil.
 func (s *span) checkADKReasoning(u *message.Usage) {
-	if u == nil || u.Reasoning == 0 || u.Completion < 2*u.Reasoning || s.attributes["gcp.vertex.agent.invocation_id"] == nil {
+	mayCountTwice := u != nil && u.Reasoning != 0 && u.Completion >= 2*u.Reasoning
+	if !mayCountTwice || s.attributes["gcp.vertex.agent.invocation_id"] == nil {
 		return
 	}
 	if model := s.text(requestModel); model != "" && !adkNativeModel.MatchString(model) {

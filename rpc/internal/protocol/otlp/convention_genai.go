@@ -77,10 +77,13 @@ func (s *span) choices(callID string) []message.Message {
 	}
 	messages, err := message.ParseChoices(v)
 	isItem := func(m message.Message) bool {
-		return m.Role != message.Assistant || m.Has(message.Reasoning) && len(m.Parts) == 1 && m.ToolCalls == nil
+		isOnlyReasoning := m.Has(message.Reasoning) && len(m.Parts) == 1 && m.ToolCalls == nil
+		return m.Role != message.Assistant || isOnlyReasoning
 	}
-	if count, _ := s.attributes.count("gen_ai.request.choice.count"); err != nil ||
-		count < 2 && (count == 1 || len(reasons) == 1 || strings.HasPrefix(callID, "resp_") || slices.ContainsFunc(messages, isItem)) {
+	count, _ := s.attributes.count("gen_ai.request.choice.count")
+	statesOneChoice := count == 1 || len(reasons) == 1 || strings.HasPrefix(callID, "resp_")
+	isOneReply := count < 2 && (statesOneChoice || slices.ContainsFunc(messages, isItem))
+	if err != nil || isOneReply {
 		return s.parse(key, v, message.Assistant)
 	}
 	for i := range min(len(messages), len(reasons)) {

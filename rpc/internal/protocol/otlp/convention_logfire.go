@@ -23,14 +23,19 @@ var logfire = convention{
 // for a span that has begun, or a request that opened a stream: that has no reply, and its sibling repeats the input.
 func (s *span) isPreliminary() bool {
 	a := s.attributes
-	return a["logfire.span_type"] == "pending_span" || a["logfire.span_type"] == "span" && a["request_data"] != nil && !s.failed &&
+	if a["logfire.span_type"] == "pending_span" {
+		return true
+	}
+	sentRequest := a["logfire.span_type"] == "span" && a["request_data"] != nil && !s.failed
+	return sentRequest &&
 		a.value("response_data", "events", "gen_ai.output.messages", "gen_ai.response.id", "gen_ai.usage.input_tokens") == nil
 }
 
 // restoreStreamStart corrects the start of a streamed reply, which Logfire reports when it ends, in a span of no length.
 func (s *span) restoreStreamStart() {
 	seconds, _ := s.attributes["duration"].(float64)
-	if s.attributes["logfire.span_type"] == "log" && seconds > 0 && seconds < maxStreamSeconds && !s.end.IsZero() {
+	hasDuration := seconds > 0 && seconds < maxStreamSeconds
+	if s.attributes["logfire.span_type"] == "log" && hasDuration && !s.end.IsZero() {
 		s.start = s.end.Add(-time.Duration(seconds * float64(time.Second)))
 	}
 }

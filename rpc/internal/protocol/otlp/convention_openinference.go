@@ -48,9 +48,9 @@ var openInference = convention{
 // LlamaIndex's OpenAI.predict. Its input and output values are those of the method. The call, if any, is a span below it.
 func (s *span) isWrapper() bool {
 	a := s.attributes
-	return strings.Contains(a.text("llm.invocation_parameters"), `"is_chat_model"`) && strings.Contains(s.name, ".") &&
-		!strings.HasSuffix(s.name, "chat") && !strings.HasSuffix(s.name, "complete") &&
-		a.value("llm.token_count.prompt", "llm.output_messages.0.message.role") == nil
+	isModelMethod := strings.Contains(a.text("llm.invocation_parameters"), `"is_chat_model"`) && strings.Contains(s.name, ".")
+	callsProvider := strings.HasSuffix(s.name, "chat") || strings.HasSuffix(s.name, "complete")
+	return isModelMethod && !callsProvider && a.value("llm.token_count.prompt", "llm.output_messages.0.message.role") == nil
 }
 
 // hostedCalls are the items of the Responses API that OpenInference flattens into a tool call with only their type and id.

@@ -78,7 +78,7 @@ func (s *span) dropCredentials(a object, isCall bool) object {
 			a[key] = urlCredential.ReplaceAllString(text, "$1$2")
 			dropped = a[key] != text
 		} else {
-			dropped = dropCredential(a, key, false, isCall && (slices.Contains(keysOf[rawRequest], key) || looksLikeJSON(text) && !isCarrier(key)))
+			dropped = dropCredential(a, key, false, isCall && mayBeRawRequest(key, text))
 		}
 		if dropped {
 			changed = append(changed, key)
@@ -89,6 +89,11 @@ func (s *span) dropCredentials(a object, isCall bool) object {
 		s.warn(credential, "a credential in %.100s was not stored; keep it out of the span", key)
 	}
 	return a
+}
+
+// mayBeRawRequest reports whether an attribute of a call may hold the request as it was sent to the provider.
+func mayBeRawRequest(key, text string) bool {
+	return slices.Contains(keysOf[rawRequest], key) || looksLikeJSON(text) && !isCarrier(key)
 }
 
 // dropCredential removes a member that is a credential, or the credentials in one that holds settings, and reports

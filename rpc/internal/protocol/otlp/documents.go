@@ -31,7 +31,10 @@ func (s *span) documents() (all []*pb.Document) {
 		}
 		v := s.attributes.decoded(key)
 		items = asList(firstValue(asObject(v).decoded("documents", "outputs", "output", "results", "nodes", "matches"), v))
-		if text, isText := v.(string); isText && looksLikeJSON(text) || items == nil && len(asObject(v)) > 0 {
+		text, isText := v.(string)
+		isUndecodedJSON := isText && looksLikeJSON(text)
+		lacksList := items == nil && len(asObject(v)) > 0
+		if isUndecodedJSON || lacksList {
 			s.leaveOut("the list of documents in "+key, whyNot(v, errNoList))
 		}
 	}

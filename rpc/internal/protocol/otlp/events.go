@@ -75,7 +75,9 @@ func (s *span) eventMessages(output bool) (all []message.Message) {
 		events = append(events, event{asObject(item).text("event.name"), asObject(item)})
 	}
 	for _, e := range events {
-		if output && e.name == choiceEvent || !output && eventRoles[e.name] != "" {
+		isWantedOutput := output && e.name == choiceEvent
+		isWantedInput := !output && eventRoles[e.name] != ""
+		if isWantedOutput || isWantedInput {
 			messages, err := parseEvent(e.name, e.body)
 			if err != nil {
 				s.warn(unreadable, "%s was not understood, and is kept as JSON", e.name)

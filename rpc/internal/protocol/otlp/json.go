@@ -64,7 +64,10 @@ func checkEnvelope(body []byte, req proto.Message) error {
 	m := req.ProtoReflect()
 	field := m.Descriptor().Fields().ByNumber(1)
 	var members map[string]json.RawMessage
-	if m.Has(field) || json.Unmarshal(body, &members) != nil || members[field.JSONName()] != nil || members[field.TextName()] != nil {
+	if m.Has(field) || json.Unmarshal(body, &members) != nil {
+		return nil
+	}
+	if members[field.JSONName()] != nil || members[field.TextName()] != nil {
 		return nil
 	}
 	for _, name := range telemetryMembers {

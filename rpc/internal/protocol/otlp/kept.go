@@ -45,12 +45,13 @@ func (s *span) keptKind(k kind) string {
 			return known
 		}
 	}
+	statesOperation := a["gen_ai.operation.name"] != nil && !s.isInfrastructure()
 	switch operation := a.text("ai.operationId"); {
 	case strings.HasSuffix(operation, ".doEmbed"):
 		return "embedding"
 	case strings.HasSuffix(operation, ".doRerank"):
 		return "reranker"
-	case s.isEmbedding() && (s.statedKind() == modelSpan || a["gen_ai.operation.name"] != nil && !s.isInfrastructure()):
+	case s.isEmbedding() && (s.statedKind() == modelSpan || statesOperation):
 		if containsAny(a.text("gen_ai.operation.name")+a.text(modelKeys...), "rerank") {
 			return "reranker"
 		}
@@ -141,7 +142,8 @@ func (s *span) countCall(kept *pb.StoredSpan) {
 	}
 	// OpenInference gives the kind to every method of an embedding model, and the results only to the outer one.
 	hasResults := len(a.indexed("embedding.embeddings.")) > 0
-	if counted || hasResults || kept.Kind == "reranker" || s.failed || a["openinference.span.kind"] == nil {
+	hasOutcome := counted || hasResults || s.failed
+	if hasOutcome || kept.Kind == "reranker" || a["openinference.span.kind"] == nil {
 		kept.TokenUsage = &pb.TokenUsage{PromptTokens: input, TotalTokens: input}
 		kept.Host = s.host(nil)
 	}

@@ -36,7 +36,8 @@ func containsAny(name string, words ...string) bool {
 
 func (s *span) kind() kind {
 	k := s.statedKind()
-	if (k == modelSpan || k == suspectSpan) && (s.isEmbedding() || s.hasOnlyBaggage()) {
+	mayBeCall := k == modelSpan || k == suspectSpan
+	if mayBeCall && (s.isEmbedding() || s.hasOnlyBaggage()) {
 		return otherSpan
 	}
 	return k
@@ -63,10 +64,11 @@ func (s *span) statedKind() kind {
 		return toolSpan
 	}
 	label := s.ownLabel()
+	isStated := hasOperation || label == modelLabel
 	switch {
 	case label == stepLabel:
 		return otherSpan
-	case s.showsCall(hasOperation) && (hasOperation || label == modelLabel || !containsAny(s.name, "embed", "rerank", "agent")):
+	case s.showsCall(hasOperation) && (isStated || !containsAny(s.name, "embed", "rerank", "agent")):
 		return modelSpan
 	case s.isInfrastructure() && label != modelLabel:
 		return otherSpan
@@ -89,12 +91,13 @@ const (
 func labelOf(name string) (l label) {
 	for _, word := range wordsOf(name) {
 		begins := func(prefix string) bool { return strings.HasPrefix(word, prefix) }
+		isChatWord := word == "chat" || word == "inference" || word == "model"
 		switch {
 		case word == "llm", word == "generation", word == "model" && l == chatLabel:
 			l = modelLabel
 		case slices.ContainsFunc(stepWords, begins), begins("embed"), begins("rerank"), begins("pipeline"), begins("pars"), begins("rout"):
 			l = stepLabel
-		case l == noLabel && (word == "chat" || word == "inference" || word == "model" || begins("completion")):
+		case l == noLabel && (isChatWord || begins("completion")):
 			l = chatLabel
 		}
 	}
@@ -111,8 +114,7 @@ func (s *span) ownLabel() (l label) {
 	for key, v := range s.attributes {
 		if endsWith(key, "spanattributes") {
 			v = asObject(decoded(v)).value("type", "kind")
-		} else if !endsWith(key, typeEndings...) &&
-			(!endsWith(key, "type", "kind") || len(wordsOf(key)) > 2 || labelOf(key) != noLabel || key == "error.type") {
+		} else if !statesSpanType(key) {
 			continue
 		}
 		text, _ := v.(string)
@@ -121,40 +123,117 @@ func (s *span) ownLabel() (l label) {
 	return l
 }
 
+// statesSpanType reports whether a key names the type of its span, and not that of a model, a step or an error.
+func statesSpanType(key string) bool {
+	if endsWith(key, typeEndings...) {
+		return true
+	}
+	isShortTypeKey := endsWith(key, "type", "kind") && len(wordsOf(key)) <= 2
+	return isShortTypeKey && labelOf(key) == noLabel && key != "error.type"
+}
+
 // kindByShape decides about a span that no convention explains. A function around a call has some of its values too, so
 // a span that does not state its type needs both a request and what only a provider returns.
 func (s *span) kindByShape(stated label) kind {
 	e := s.gather(true)
 	s.found = e
 	model := cmp.Or(s.attributes.text(modelKeys...), e.model)
-	hasModel := model != ""
-	hasUsage := e.usage != nil || s.value(resultEvidence) != nil
-	hasInput := e.input != nil || e.prompt != ""
-	hasAnswer := e.answer != nil || e.answerText != ""
-	named := labelOf(s.name)
+	c := callSigns{
+		evidence:  e,
+		stated:    stated,
+		named:     labelOf(s.name),
+		hasModel:  model != "",
+		hasUsage:  e.usage != nil || s.value(resultEvidence) != nil,
+		hasInput:  e.input != nil || e.prompt != "",
+		hasAnswer: e.answer != nil || e.answerText != "",
+		failed:    s.failed,
+	}
 	switch {
 	case containsAny(model, "embed", "rerank"):
 		return otherSpan
-	case stated == modelLabel && (hasUsage || e.isReplyBody || e.input != nil && (hasAnswer || s.failed) || hasModel && (hasInput || s.failed)),
-		stated == chatLabel && hasModel && hasUsage:
+	case c.confirmsStatedType():
 		return modelSpan
 	case stated == modelLabel:
 		return suspectSpan
-	case named == stepLabel, e.isState:
+	case c.named == stepLabel, e.isState:
 		return otherSpan
-	case e.isWhole && (e.isReplyBody || hasModel && (hasUsage || s.failed || e.answer != nil) || hasUsage && hasAnswer),
-		e.isWhole && s.failed && (stated == chatLabel || e.inputLabel == modelLabel), // only a reply would have named the model
-		hasModel && hasUsage && hasInput && hasAnswer && !e.isReplyBody:
+	case c.provesCall():
 		return modelSpan
-	case e.isReplyBody, e.usage != nil && (hasModel || hasInput || hasAnswer),
-		hasModel && (e.input != nil || e.unread != "" || hasInput && hasAnswer),
-		named != noLabel && (hasModel && (hasInput || hasAnswer) || e.usage != nil || e.isWhole && (e.answer != nil || s.failed)),
-		stated == chatLabel && hasModel && (s.failed || hasInput || hasAnswer),
-		e.isCut && (named == modelLabel || e.isWhole || hasModel && (named == chatLabel || s.hasForeignMessages())),
-		named == modelLabel && (hasInput && hasAnswer || e.unread != ""):
+	case c.valuesSuggestCall(), e.isCut && c.limitMayHideCall(s), c.labelsSuggestCall():
 		return suspectSpan
 	}
 	return otherSpan
+}
+
+// callSigns says which parts of a model call a span has.
+type callSigns struct {
+	*evidence
+	// stated is the label of the span's type, and named that of its name.
+	stated, named label
+
+	hasModel, hasUsage, hasInput, hasAnswer, failed bool
+}
+
+func (c callSigns) hasContent() bool  { return c.hasInput || c.hasAnswer }
+func (c callSigns) hasExchange() bool { return c.hasInput && c.hasAnswer }
+
+// hasOutcome reports whether the span has an assistant's message or an error.
+func (c callSigns) hasOutcome() bool { return c.answer != nil || c.failed }
+
+// confirmsStatedType reports whether the type of the span suggests a model call, and its values agree.
+func (c callSigns) confirmsStatedType() bool {
+	if c.stated != modelLabel {
+		return c.stated == chatLabel && c.hasModel && c.hasUsage
+	}
+	providerReplied := c.hasUsage || c.isReplyBody
+	sentMessages := c.input != nil && (c.hasAnswer || c.failed)
+	askedModel := c.hasModel && (c.hasInput || c.failed)
+	return providerReplied || sentMessages || askedModel
+}
+
+// provesCall reports whether the span has both a request and what only a provider returns.
+func (c callSigns) provesCall() bool {
+	if !c.isWhole {
+		hasAllParts := c.hasModel && c.hasUsage && c.hasExchange()
+		return hasAllParts && !c.isReplyBody
+	}
+	providerReplied := c.isReplyBody || c.hasUsage && c.hasAnswer
+	modelRan := c.hasModel && (c.hasUsage || c.hasOutcome())
+	// Only a reply would have named the model.
+	callFailed := c.failed && (c.stated == chatLabel || c.inputLabel == modelLabel)
+	return providerReplied || modelRan || callFailed
+}
+
+// valuesSuggestCall reports whether the span resembles a model call, whatever its name and type.
+func (c callSigns) valuesSuggestCall() bool {
+	countsTokens := c.usage != nil && (c.hasModel || c.hasContent())
+	hasMessages := c.input != nil || c.unread != "" || c.hasExchange()
+	askedModel := c.hasModel && hasMessages
+	return c.isReplyBody || countsTokens || askedModel
+}
+
+// labelsSuggestCall reports whether the name or the type of the span suggests a model call, and some value supports that.
+func (c callSigns) labelsSuggestCall() bool {
+	askedModel := c.hasModel && c.hasContent()
+	modelFailed := c.hasModel && c.failed
+	requestEnded := c.isWhole && c.hasOutcome()
+	switch {
+	case c.stated == chatLabel && (askedModel || modelFailed):
+		return true
+	case c.named == modelLabel && (c.hasExchange() || c.unread != ""):
+		return true
+	case c.named == noLabel:
+		return false
+	}
+	return askedModel || c.usage != nil || requestEnded
+}
+
+// limitMayHideCall reports whether a search that reached a limit may have missed the rest of a call.
+func (c callSigns) limitMayHideCall(s *span) bool {
+	if c.named == modelLabel || c.isWhole {
+		return true
+	}
+	return c.hasModel && (c.named == chatLabel || s.hasForeignMessages())
 }
 
 // modelEndpoint matches the paths at which providers serve models.
@@ -163,7 +242,10 @@ var modelEndpoint = regexp.MustCompile(`(?i)(/completions|/v1/messages|/response
 // hasOnlyBaggage reports whether an HTTP or database span states an operation only because baggage copied it there. A
 // provider's SDK has HTTP attributes too, but does not name its span after the method as HTTP instrumentations do.
 func (s *span) hasOnlyBaggage() bool {
-	if !s.isInfrastructure() || s.hasMessages() || s.value(resultEvidence) != nil || s.value(rawRequest) != nil || s.found != nil {
+	if !s.isInfrastructure() || s.found != nil {
+		return false
+	}
+	if s.hasMessages() || s.value(resultEvidence) != nil || s.value(rawRequest) != nil {
 		return false
 	}
 	a := s.attributes
@@ -186,17 +268,25 @@ func (s *span) showsCall(hasOperation bool) bool {
 	switch {
 	case s.hasInput(): // OpenLIT gives any decorated function an output message
 		// LangChain's span of a prompt template has the messages that it formatted.
-		return model != "" || hasResult || !hasOperation && (a["llm.prompt_template.template"] == nil || s.hasOutput())
+		isTemplate := a["llm.prompt_template.template"] != nil && !s.hasOutput()
+		inputSuffices := !hasOperation && !isTemplate
+		return model != "" || hasResult || inputSuffices
 	case hasResult:
 		return model != "" || hasOperation
+	case model == "":
+		return false
 	}
 	// A call without content that failed, or whose content is in log records.
-	hasProvider := a.value("gen_ai.provider.name", "gen_ai.system") != nil
 	operation, namesModel := strings.CutSuffix(s.name, " "+model)
 	if hasOperation {
-		return model != "" && (s.failed || s.hasOutput() || namesModel && labelOf(operation) != stepLabel)
+		hasOutcome := s.failed || s.hasOutput()
+		return hasOutcome || namesModel && labelOf(operation) != stepLabel
 	}
-	return model != "" && hasProvider && !s.isInfrastructure() && (s.failed || namesModel && genAI.kinds[0].values[operation] == modelSpan)
+	hasProvider := a.value("gen_ai.provider.name", "gen_ai.system") != nil
+	if !hasProvider || s.isInfrastructure() {
+		return false
+	}
+	return s.failed || namesModel && genAI.kinds[0].values[operation] == modelSpan
 }
 
 func (s *span) hasMessages() bool { return s.hasInput() || s.hasOutput() }

@@ -116,8 +116,9 @@ func (s *span) metadataOf(source string) object {
 
 // isInternal reports whether LangChain or LangGraph adds a key to the metadata of every call.
 func isInternal(key string) bool {
-	return strings.HasPrefix(key, "ls_") || strings.HasPrefix(key, "lc_") || key == "checkpoint_ns" || key == "tags" ||
-		strings.HasPrefix(key, "langgraph_") && key != "langgraph_node"
+	fromLangChain := strings.HasPrefix(key, "ls_") || strings.HasPrefix(key, "lc_") || key == "tags"
+	fromLangGraph := key == "checkpoint_ns" || strings.HasPrefix(key, "langgraph_") && key != "langgraph_node"
+	return fromLangChain || fromLangGraph
 }
 
 // unquote decodes text that is a JSON string, and returns any other as it is.

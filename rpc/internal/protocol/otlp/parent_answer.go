@@ -14,7 +14,8 @@ func (s *span) mayAnswer() bool {
 	if s.failed || s.partial || s.isInfrastructure() {
 		return false
 	}
-	return s.hasOutput() || s.value(spanOutput) != nil || s.value(rawReply) != nil || s.hasForeignMessages()
+	hasKnownOutput := s.hasOutput() || s.value(spanOutput) != nil || s.value(rawReply) != nil
+	return hasKnownOutput || s.hasForeignMessages()
 }
 
 // answer returns the model's reply that a span has. Bare text counts only on an agent: a chain may have rewritten it.

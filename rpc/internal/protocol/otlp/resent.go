@@ -71,7 +71,8 @@ func (r *Request) readSpan(raw *tracepb.Span, resource object) reading {
 		return got
 	}
 	plain := v.isPlain(got)
-	if v.tools != nil && !v.tools.Known && plain && got.span.toolTexts != nil && got.span.unread.object(v.body.key)["tools"] == nil {
+	hasNewTools := v.tools != nil && !v.tools.Known && got.span.toolTexts != nil
+	if plain && hasNewTools && got.span.unread.object(v.body.key)["tools"] == nil {
 		v.tools.Learn()
 	}
 	whole := sync.OnceValues(func() (*request.Call, error) { return r.read(raw, resource).call, nil })
@@ -116,7 +117,8 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 	case isBody, slices.Contains(keysOf[messageList], key):
 		text := textCopy{key, message.SplitRequest([]byte(text))}
 		isSecond := slices.ContainsFunc(v.texts, func(other textCopy) bool { return other.key == key }) || isBody && v.body.Split != nil
-		if text.Split == nil || isSecond || !isBody && text.List != "" {
+		hasExpectedForm := text.Split != nil && (isBody || text.List == "")
+		if !hasExpectedForm || isSecond {
 			v.comparable = false
 			return
 		}
@@ -133,7 +135,7 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 func flattenedKey(key string) (prefix string, index int, field string) {
 	for _, prefix := range flattenedPrefixes {
 		rest, ok := strings.CutPrefix(key, prefix)
-		if !ok || rest == "" || rest[0] < '0' || rest[0] > '9' {
+		if !ok || !startsWithDigit(rest) {
 			continue
 		}
 		number, field, _ := strings.Cut(rest, ".")
@@ -152,7 +154,8 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 	}
 	f := v.flattened
 	text, isText := value.GetValue().(*commonpb.AnyValue_StringValue)
-	if !isText || prefix != f.prefix || index < 0 || index >= len(v.raw.Attributes) {
+	inRange := index >= 0 && index < len(v.raw.Attributes)
+	if !isText || prefix != f.prefix || !inRange {
 		v.comparable = false
 		return
 	}
@@ -234,12 +237,18 @@ func (v *resentSpan) shorter() *tracepb.Span {
 // isPlain reports whether a reading of the span is a call that holds its turns whole, each read without regard to the others.
 func (v *resentSpan) isPlain(got reading) bool {
 	s := got.span
-	if !v.comparable || got.call == nil || len(s.warnings) > 0 || s.incomplete || s.unaligned {
+	if !v.comparable || got.call == nil {
+		return false
+	}
+	if len(s.warnings) > 0 || s.incomplete || s.unaligned {
 		return false
 	}
 	for _, text := range v.texts {
 		rest := s.unread[text.key]
-		if rest != nil && (text.List == "" || asObject(rest) == nil || asObject(rest)[text.List] != nil) {
+		if rest == nil {
+			continue
+		}
+		if text.List == "" || asObject(rest) == nil || asObject(rest)[text.List] != nil {
 			return false
 		}
 	}

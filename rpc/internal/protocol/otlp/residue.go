@@ -94,9 +94,11 @@ func (s *span) residue(raw *tracepb.Span, c *request.Call, documents []*pb.Docum
 func isCarrier(key string) bool {
 	return slices.Contains(carriers, key) || slices.ContainsFunc(keysOf[flattenedContent], func(prefix string) bool {
 		rest, ok := strings.CutPrefix(key, prefix)
-		return ok && rest != "" && '0' <= rest[0] && rest[0] <= '9'
+		return ok && startsWithDigit(rest)
 	})
 }
+
+func startsWithDigit(s string) bool { return s != "" && '0' <= s[0] && s[0] <= '9' }
 
 // A textSet is the texts that nodes hold.
 type textSet struct {
@@ -154,7 +156,8 @@ func (t *textSet) prune(name string, v any, depth int) (rest any, hasText bool) 
 	case string:
 		_, data, isDataURL := strings.Cut(v[:min(len(v), 200)], ";base64,")
 		isStructural := (slices.Contains(structural, name) || slices.Contains(structural, name[strings.LastIndexByte(name, '.')+1:])) && word.MatchString(v)
-		if v == "" || t.texts[v] || isStructural || isDataURL && t.has(v[min(len(v), 200)-len(data):]) {
+		isRedundant := v == "" || t.texts[v] || isStructural
+		if isRedundant || isDataURL && t.has(v[min(len(v), 200)-len(data):]) {
 			return nil, false
 		}
 		if inner := decoded(v); depth < maxDepth && (asList(inner) != nil || asObject(inner) != nil) {
@@ -176,7 +179,9 @@ func (t *textSet) prune(name string, v any, depth int) (rest any, hasText bool) 
 		members := map[string]any{}
 		for key, member := range v {
 			rest, has := t.prune(key, member, depth+1)
-			if _, isString := member.(string); has || isString && slices.Contains(structural, key) || isScalar(member) {
+			_, isString := member.(string)
+			describesText := isString && slices.Contains(structural, key)
+			if has || describesText || isScalar(member) {
 				members[key] = firstValue(rest, member)
 				hasText = hasText || has
 			}
@@ -188,5 +193,6 @@ func (t *textSet) prune(name string, v any, depth int) (rest any, hasText bool) 
 
 func isScalar(v any) bool {
 	_, isString := v.(string)
-	return v != nil && !isString && asList(v) == nil && asObject(v) == nil
+	isContainer := asList(v) != nil || asObject(v) != nil
+	return v != nil && !isString && !isContainer
 }

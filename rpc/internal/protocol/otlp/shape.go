@@ -91,7 +91,10 @@ func (s *span) gather(withRequest bool) *evidence {
 		text, _ := v.(string)
 		isBody := slices.Contains(bodyKeys, key) && (withRequest || !slices.Contains(keysOf[rawRequest], key))
 		isProvider := strings.HasSuffix(key, ".system") && !strings.Contains(text, " ")
-		if !isAbsent(v) && !isProvider && (isBody || !isCarrier(key)) {
+		if isAbsent(v) || isProvider {
+			continue
+		}
+		if isBody || !isCarrier(key) {
 			flat[key] = v
 		}
 	}
@@ -180,9 +183,11 @@ var contentMembers = []string{"content", "parts", "text", "tool_calls", "toolCal
 
 func (e *evidence) addText(text string, at position) {
 	last := at.words[max(0, len(at.words)-1):]
+	namesText := func(words []string) bool { return hasAny(last, words...) || hasAny(last, textWords...) }
 	switch {
 	case endsWith(at.path, "model", "modelname", "modelid", "modelversion"):
-		if len(text) <= graph.MaxNameBytes && !isSerialized(text) && (e.model == "" || at.isOutput) {
+		isName := len(text) <= graph.MaxNameBytes && !isSerialized(text)
+		if isName && (e.model == "" || at.isOutput) {
 			e.model = text
 		}
 	case endsWith(at.path, "responseid", "completionid") && !at.isInput && !containsAny(at.path, "previous"):
@@ -190,7 +195,7 @@ func (e *evidence) addText(text string, at position) {
 	case containsAny(at.path, "token", "usage", "count.", "length"): // a number as text
 	case printedMessage.MatchString(text[:min(len(text), maxPrintedBytes)]) && isSerialized(text):
 		e.unread = cmp.Or(e.unread, at.path)
-	case at.isInput && (hasAny(last, inputWords...) || hasAny(last, textWords...)) && len(text) > len(e.prompt):
+	case at.isInput && namesText(inputWords) && len(text) > len(e.prompt):
 		e.prompt = text
 		e.addPath(at)
 		if e.input == nil && at.parent["model"] != nil && endsWith(at.path, "input", "prompt") {
@@ -198,7 +203,7 @@ func (e *evidence) addText(text string, at position) {
 			e.request = at.parent
 			e.isWhole = true
 		}
-	case at.isOutput && (hasAny(last, outputWords...) || hasAny(last, textWords...)) && len(text) > len(e.answerText):
+	case at.isOutput && namesText(outputWords) && len(text) > len(e.answerText):
 		e.answerText = text
 		e.addPath(at)
 	}
@@ -216,7 +221,8 @@ func (e *evidence) addMessages(list []any, at position) bool {
 	}
 	messages, err := message.Parse(list, "")
 	if err != nil || !slices.ContainsFunc(messages, message.HasSubstance) {
-		if err != nil && (at.isInput || at.isOutput || len(list) > 1) {
+		mayBeContent := at.isInput || at.isOutput || len(list) > 1
+		if err != nil && mayBeContent {
 			e.unread = cmp.Or(e.unread, at.path)
 		}
 		return len(list) > 1
@@ -225,8 +231,9 @@ func (e *evidence) addMessages(list []any, at position) bool {
 	last := len(messages) - 1
 	hasPrompt := slices.ContainsFunc(messages, func(m message.Message) bool { return m.Role != message.Assistant })
 	endsWithReply := messages[last].Role == message.Assistant
+	mayBeOutput := at.isOutput || !hasPrompt && !at.isInput
 	switch isWhole := !endsWithReply && !hasAny(at.words, partialWords...); {
-	case endsWithReply && (at.isOutput || !hasPrompt && !at.isInput):
+	case endsWithReply && mayBeOutput:
 		if !e.isReplyBody && fullness(messages[last:]) > fullness(e.answer) {
 			e.answer = messages[last:]
 			e.isState = hasPrompt
@@ -273,7 +280,8 @@ func (e *evidence) addReply(o object, at position) bool {
 	r := readReply(map[string]any(o), nil)
 	r.finishReason = cmp.Or(r.finishReason, o.name("finish_reason", "finishReason", "stop_reason", "stopReason", "done_reason"))
 	isBody := r.finishReason != "" || o.value("usage", "usage_metadata", "usageMetadata", "choices", "candidates", "generations") != nil
-	if r.messages == nil && at.isOutput && (isBody || asList(o.value("tool_calls", "toolCalls")) != nil) {
+	isResult := isBody || asList(o.value("tool_calls", "toolCalls")) != nil
+	if r.messages == nil && at.isOutput && isResult {
 		content := firstValue(decodedParts(o["content"]), o["text"])
 		r.messages = map[string]any{"role": "assistant", "content": content, "tool_calls": o.value("tool_calls", "toolCalls")}
 		r.usage = o.object("usage")
@@ -352,7 +360,9 @@ func (e *evidence) addUsage(o object, at position) {
 // hasForeignMessages reports whether an attribute outside the conventions may have messages, without decoding any.
 func (s *span) hasForeignMessages() bool {
 	for key, v := range s.attributes {
-		if text, _ := v.(string); looksLikeJSON(text) && !isCarrier(key) && (strings.Contains(text, `"role"`) || strings.Contains(text, "'role'")) {
+		text, _ := v.(string)
+		isForeignJSON := looksLikeJSON(text) && !isCarrier(key)
+		if isForeignJSON && (strings.Contains(text, `"role"`) || strings.Contains(text, "'role'")) {
 			return true
 		}
 	}

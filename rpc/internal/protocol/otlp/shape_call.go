@@ -21,7 +21,9 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	needsInput := c.Input == nil || ingest.HasReason(s.warnings[warnings:], unreadable)
 	needsOutput := !s.failed && lacksOutput(c.Output, c.FinishReason) || s.isRawText(c.Output)
 	hasMore := s.hasForeignMessages()
-	if !needsInput && !needsOutput && !hasMore && c.Model != "" && (c.Usage != nil || s.failed) {
+	hasAllContent := !needsInput && !needsOutput && !hasMore
+	hasAllFacts := c.Model != "" && (c.Usage != nil || s.failed)
+	if hasAllContent && hasAllFacts {
 		return
 	}
 	if s.found == nil {
@@ -33,7 +35,10 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	if s.hidesContent() {
 		return
 	}
-	if c.Input == nil && (e.input != nil || e.prompt != "" && !s.partial) || e.isWhole && e.input != nil && (needsInput || e.extends(c.Input)) {
+	foundRequest := e.isWhole && e.input != nil
+	foundInput := e.input != nil || e.prompt != "" && !s.partial
+	improvesInput := foundRequest && (needsInput || e.extends(c.Input))
+	if c.Input == nil && foundInput || improvesInput {
 		if c.Input != nil && !s.truncated { // the warnings are those of the reading that is replaced
 			s.warnings = s.warnings[:warnings]
 			s.incomplete = wasIncomplete
@@ -43,7 +48,8 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	if needsOutput {
 		s.useFoundOutput(c)
 	}
-	if e.unread != "" && (c.Input == nil || len(c.Output) == 0 && !s.failed) && !ingest.HasReason(s.warnings, cutBySender) {
+	lacksContent := c.Input == nil || len(c.Output) == 0 && !s.failed
+	if e.unread != "" && lacksContent && !ingest.HasReason(s.warnings, cutBySender) {
 		s.warn(unreadable, "%.100s has messages that could not be parsed; send them as JSON with role and content", e.unread)
 	}
 }
@@ -110,12 +116,13 @@ func (s *span) useFoundInput(c *request.Call) {
 
 func (s *span) useFoundOutput(c *request.Call) {
 	e := s.found
+	hasOnlyInput := c.Input != nil && len(c.Output) == 0
 	switch isRaw := s.isRawText(c.Output); {
 	case isRaw && e.answer != nil && !e.isState:
 		c.Output = e.answer
 	case !isRaw && e.answer != nil:
 		c.Output = fuller(c.Output, e.answer)
-	case len(c.Output) == 0 && e.answerText != "" && c.Input != nil && !s.partial:
+	case hasOnlyInput && e.answerText != "" && !s.partial:
 		c.Output = []message.Message{message.NewText(message.Assistant, e.answerText)}
 	}
 	if len(c.Output) == 1 && e.answer == nil && (printedObject.MatchString(strings.ReplaceAll(clip(c.Output[0].Text(), maxPrintedBytes), `\n`, ""))) {
@@ -134,13 +141,17 @@ func isOpaque(m message.Message) bool {
 
 // checkAnswer warns about a call that succeeded, and whose span has its input but not its output.
 func (s *span) checkAnswer(c *request.Call) {
-	if len(c.Output) > 0 || c.Input == nil || s.partial || s.failed || s.hidesContent() {
+	hasOnlyInput := c.Input != nil && len(c.Output) == 0
+	expectsOutput := !s.partial && !s.failed
+	if !hasOnlyInput || !expectsOutput || s.hidesContent() {
 		return
 	}
+	replyBegan := c.CallID != "" || c.FirstToken != 0
+	replyEnded := s.succeeded || c.Usage != nil || c.FinishReason != ""
 	switch {
 	case message.NormalizeFinishReason(c.FinishReason) == "tool_calls":
 		s.warn(unreadable, "the model called tools, but the span has no tool call that could be read")
-	case !s.succeeded && c.Usage == nil && c.CallID == "" && c.FinishReason == "" && c.FirstToken == 0:
+	case !replyBegan && !replyEnded:
 		s.note(noAnswer, ingest.NoReplyWarning)
 	default:
 		s.note(noAnswer, "the span has no output; the call takes the answer of the parent span, if that has one")
@@ -149,8 +160,14 @@ func (s *span) checkAnswer(c *request.Call) {
 
 // checkSearch warns if the search by shape reached a limit before it found all of a call. c is nil if it found none.
 func (s *span) checkSearch(c *request.Call) {
-	if s.found == nil || !s.found.isCut || s.partial || c != nil && c.Input != nil && (s.failed || len(c.Output) > 0 && c.Usage != nil) {
+	if s.found == nil || !s.found.isCut || s.partial {
 		return
+	}
+	if c != nil && c.Input != nil {
+		hasOutcome := s.failed || len(c.Output) > 0 && c.Usage != nil
+		if hasOutcome {
+			return
+		}
 	}
 	s.warn(cutByServer, "only %d levels, %d values and %d events were searched for the parts of a call; send them as GenAI attributes",
 		maxShapeDepth, maxShapeValues, maxShapeEvents)

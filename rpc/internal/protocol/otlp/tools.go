@@ -41,7 +41,7 @@ func (s *span) execution() *request.Execution {
 		}
 	}
 	// Decorators report the arguments of the Python function, and LangChain the message that it made of the result.
-	if o := asObject(decoded(arguments)); asObject(o["kwargs"]) != nil && (len(o) == 1 || len(o) == 2 && o["args"] != nil && len(asList(o["args"])) == 0) {
+	if o := asObject(decoded(arguments)); hasOnlyKwargs(o) {
 		arguments = o["kwargs"]
 	}
 	if data := toolMessage(asObject(decoded(result))); data["tool_call_id"] != nil {
@@ -66,6 +66,12 @@ func (s *span) execution() *request.Execution {
 	return e
 }
 
+// hasOnlyKwargs reports whether an object holds the arguments of a Python call that has no positional ones.
+func hasOnlyKwargs(o object) bool {
+	hasEmptyArgs := len(o) == 2 && o["args"] != nil && len(asList(o["args"])) == 0
+	return asObject(o["kwargs"]) != nil && (len(o) == 1 || hasEmptyArgs)
+}
+
 // toolMessage returns the members of a message in any serialization of LangChain, or nil.
 func toolMessage(o object) object {
 	if o["type"] != "tool" && o["type"] != "constructor" && o["role"] != "tool" {
@@ -83,7 +89,8 @@ func resultText(result any) string {
 	for _, item := range asList(decoded(result)) {
 		o := asObject(item)
 		text, ok := o["text"].(string)
-		if !ok || len(o) > 2 || len(o) == 2 && o.value("type", "block_type") != "text" {
+		hasMoreThanText := len(o) > 2 || len(o) == 2 && o.value("type", "block_type") != "text"
+		if !ok || hasMoreThanText {
 			return message.JSONText(result)
 		}
 		texts = append(texts, text)

@@ -86,7 +86,14 @@ func (s *span) checkCallValues() {
 // isAbsent reports whether a value is none, also in the words of a library that serializes or masks it.
 func isAbsent(v any) bool {
 	text, isText := v.(string)
-	return v == nil || isText && (text == "" || text == "null" || text == "None" || text == message.Redacted || strings.HasPrefix(text, "[Scrubbed due to "))
+	if !isText {
+		return v == nil
+	}
+	switch text {
+	case "", "null", "None", message.Redacted:
+		return true
+	}
+	return strings.HasPrefix(text, "[Scrubbed due to ")
 }
 
 func (s *span) checkAmount(what string, o object, key string) {
@@ -97,7 +104,8 @@ func (s *span) checkAmount(what string, o object, key string) {
 
 // checkObject warns about a value that is neither an object nor the JSON of one.
 func (s *span) checkObject(what string, v any) {
-	if text, isText := v.(string); isText && strings.HasPrefix(text, "{") && checkShape(text) == nil && json.Valid([]byte(text)) {
+	text, _ := v.(string)
+	if strings.HasPrefix(text, "{") && checkShape(text) == nil && json.Valid([]byte(text)) {
 		return // without the cost of decoding it
 	}
 	if !isAbsent(v) && asObject(decoded(v)) == nil {

@@ -4,6 +4,7 @@ package txntest
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -86,7 +87,7 @@ func (g *Graph) Count(of pb.NodeType) (n int) {
 func (g *Graph) WantRefusal(err error, kind graph.Kind, detail string) {
 	g.t.Helper()
 	got, ok := errors.AsType[*graph.Error](err)
-	if !ok || got.Kind != kind || detail != "" && detail != got.Reason && detail != got.Field {
+	if !ok || got.Kind != kind || !slices.Contains([]string{"", got.Reason, got.Field}, detail) {
 		g.t.Errorf("got %#v, want %v %s", err, kind, detail)
 	}
 }
