@@ -274,7 +274,7 @@ func (s *Server) fenced(fullMethod string) error {
 	return s.cfg.Unfit()
 }
 
-// errNoLeaderContact ends subscriptions that could stay silent for ever, so that their clients move to another node.
+// errNoLeaderContact ends subscriptions that could stay silent forever, so that their clients move to another node.
 var errNoLeaderContact error = &LogError{
 	Kind: NoLeader, NotProposed: true, Err: errors.New("no leader: this node cannot deliver events; try another node"),
 }

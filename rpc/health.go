@@ -92,7 +92,7 @@ func (s *Server) ready() error {
 
 // serveBalancerProbe answers 204 if this node can serve every kind of request, and otherwise 503, or 403 if the query asks
 // for it: on a 403 nginx tries the next node without taking this one out of service. The probe bypasses admission, because
-// load is no fault, and gives no cause, because it needs no credential.
+// load is not a fault, and gives no cause, because it needs no credential.
 func (s *Server) serveBalancerProbe(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	switch unready := r.URL.Query().Get("unready"); {

@@ -25,7 +25,7 @@ const http2ReceiveBuffer = 256 << 10
 
 // HTTPConfig configures HTTP/JSON on the API port. The zero value refuses requests from web pages of other origins.
 type HTTPConfig struct {
-	// AllowedHosts are the names under which a server without credentials may be called, beside IP addresses and
+	// AllowedHosts are the names under which a server without credentials may be called, besides IP addresses and
 	// localhost: `name`, `*.domain` or `*`.
 	AllowedHosts []string
 	// CORSOrigins are the web origins that may call the server: `scheme://host[:port]` or `*`.

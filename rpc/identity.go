@@ -93,7 +93,7 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 		return next.run(ctx, c)
 	}
 	c.stream.checkCredential = credential.Check
-	ctx, stop := cancelOnLapse(ctx, credential.Check)
+	ctx, stop := cancelOnExpiry(ctx, credential.Check)
 	defer stop()
 	return txn.WithCancelCause(ctx, next.run(ctx, c))
 }
@@ -115,7 +115,7 @@ func (s *Server) authenticate(ctx context.Context, c *call) (credential auth.Cre
 }
 
 // refuseUnauthenticated refuses a unary gRPC call without a valid credential before its request is read. The stage
-// "identity" checks the other calls again, because a credential may lapse while the request arrives. It also checks
+// "identity" checks the other calls again, because a credential may expire while the request arrives. It also checks
 // their role, because the audit record of that refusal names what was asked for.
 func (s *Server) refuseUnauthenticated(ctx context.Context, fullMethod string) error {
 	if requiredRole(fullMethod) == auth.None {
@@ -140,15 +140,15 @@ func clientCertificate(ctx context.Context) *x509.Certificate {
 	return nil
 }
 
-// lapseInterval is how often the credential of an idle stream is checked. It is also checked for every message.
-const lapseInterval = 250 * time.Millisecond
+// credentialCheckInterval is how often the credential of an idle stream is checked. It is also checked for every message.
+const credentialCheckInterval = 250 * time.Millisecond
 
-// cancelOnLapse returns a context that is cancelled with the first error of check. stop must be called.
-func cancelOnLapse(parent context.Context, check func() error) (ctx context.Context, stop func()) {
+// cancelOnExpiry returns a context that is cancelled with the first error of check. stop must be called.
+func cancelOnExpiry(parent context.Context, check func() error) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		ticker := time.NewTicker(lapseInterval)
+		ticker := time.NewTicker(credentialCheckInterval)
 		defer ticker.Stop()
 		for {
 			select {

@@ -215,7 +215,7 @@ func (r *Recorder) dequeueBatch() {
 		r.queued[record.Chain]--
 	}
 	r.queue = slices.Delete(r.queue, 0, r.batch)
-	r.committed = r.committed + r.batch
+	r.committed += r.batch
 	r.commit = nil
 }
 

@@ -109,7 +109,7 @@ func (m *merger) compare(a, b graph.Place) int {
 	return txn.ComparePlaces(b, a)
 }
 
-// bounds returns the first and the last place that a range can have in the walk.
+// bounds returns the first and the last sort key that a range can have in the walk.
 func (m *merger) bounds(r blockRange) (first, last graph.Place) {
 	low, high := graph.Place{Time: r.First}, graph.Place{Time: r.Last, Position: math.MaxInt64}
 	if m.OldestFirst {
@@ -123,7 +123,7 @@ func (m *merger) start(r blockRange) graph.Place {
 	return first
 }
 
-// excludes reports whether the walk has nothing between two times and up to a place.
+// excludes reports whether the walk has nothing between two times and up to a sort key.
 func (m *merger) excludes(from, to int64, last graph.Place) bool {
 	tooEarly := m.After != nil && to < *m.After
 	tooLate := m.Before != nil && from > *m.Before
@@ -161,7 +161,7 @@ func (m *merger) run() error {
 	return err
 }
 
-// flush yields the archived entries before a place, or all if that is nil.
+// flush yields the archived entries before a sort key, or all if that is nil.
 func (m *merger) flush(until *graph.Place) (more bool, err error) {
 	for err == nil {
 		switch isEmpty := len(m.pending) == 0; {

@@ -35,7 +35,7 @@ func (t *trace) findOuterCalls(d *txn.Draft) {
 	})
 }
 
-// balance settles the model spans that have calls below them.
+// balance deduplicates the tokens of the model spans that have calls below them.
 func (r *round) balance() error {
 	type outerCall struct{ traceID, spanID string }
 	var all []outerCall
@@ -48,7 +48,7 @@ func (r *round) balance() error {
 	for some := range slices.Chunk(all, spansAtOnce) {
 		err := txn.RunDraft(r.txn, func(d *txn.Draft) {
 			for _, c := range some {
-				settle(d, dedup.BalanceOf(d, c.traceID, c.spanID))
+				countOnce(d, dedup.BalanceOf(d, c.traceID, c.spanID))
 			}
 		})
 		if err != nil {
@@ -58,12 +58,12 @@ func (r *round) balance() error {
 	return nil
 }
 
-// settle also gives the call that counts the tool runs that were joined with its wrapper. b may be nil.
-func settle(d *txn.Draft, b *dedup.Balance) {
+// countOnce also gives the call that counts the tool runs that were joined with its wrapper. b may be nil.
+func countOnce(d *txn.Draft, b *dedup.Balance) {
 	if b == nil {
 		return
 	}
-	if repeated := b.Settle(); repeated != nil {
+	if repeated := b.CountOnce(); repeated != nil {
 		toolcalls.CarryExecutions(d, repeated, b.Response)
 	}
 }

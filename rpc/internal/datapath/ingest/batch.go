@@ -47,7 +47,7 @@ type Results struct {
 	RunRefusal error
 }
 
-// AddSpan adds a span: its place in the trace, and what is kept of it.
+// AddSpan adds a span: its position in the trace, and what is kept of it.
 func (b *Batch) AddSpan(l *Link, kept *request.Span) {
 	t := b.trace(kept.TraceId)
 	t.spans = append(t.spans, kept)

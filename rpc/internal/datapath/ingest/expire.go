@@ -1,6 +1,6 @@
 package ingest
 
-// This file stores what it can of the parts that have waited in vain, and deletes them.
+// This file stores what it can of the waiting parts that have expired, and deletes them.
 
 import (
 	"context"

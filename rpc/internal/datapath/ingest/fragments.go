@@ -50,16 +50,16 @@ func assemble(fragments []*Fragment, hasEnded bool) *request.Call {
 	c.Input = message.WithoutRepeatedResults(message.Merge(c.Input))
 	c.Incomplete = c.Incomplete || !message.PairsTools(c.Input, false)
 	c.Output = message.AsOutput(message.Merge(c.Output))
-	if !mayBeWhole(c.Input) {
+	if !mayBeComplete(c.Input) {
 		c.Input = nil
 	}
 	c.MarkHandoffs(nil, true)
 	return c
 }
 
-// mayBeWhole reports whether a provider could have accepted an input: it has content beside system prompts, and no tool
+// mayBeComplete reports whether a provider could have accepted an input: it has content besides system prompts, and no tool
 // result comes before the first reply.
-func mayBeWhole(input []message.Message) bool {
+func mayBeComplete(input []message.Message) bool {
 	for _, m := range input {
 		if m.Role == message.Tool {
 			return false

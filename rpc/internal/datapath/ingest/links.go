@@ -22,7 +22,7 @@ const maxCallsWithoutContent = 16
 // loadLinks adds the kept spans that the request's parts inherit from, and those that inherit from its spans.
 func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 	visited := map[string]bool{"": true}
-	for _, id := range t.concerned() {
+	for _, id := range t.affectedSpans() {
 		if err := t.loadAncestors(kept, id, visited); err != nil {
 			return err
 		}
@@ -30,13 +30,13 @@ func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 	now := t.treeOf(t.links)
 	for id := range t.own {
 		stated, _ := now.statedScope(id)
-		if err := t.loadHeirs(kept, id, stated, maxAncestors); err != nil {
+		if err := t.loadDescendants(kept, id, stated, maxAncestors); err != nil {
 			return err
 		}
 	}
 	// The first key of a trace reaches every span whose ancestors have none. This walk starts one level above the roots.
 	if t.bringsScope() && now.guess.session == "" { // otherwise loadAcrossGaps adds them
-		if err := t.loadHeirs(kept, "", Scope{Session: now.only}, maxAncestors+1); err != nil {
+		if err := t.loadDescendants(kept, "", Scope{Session: now.only}, maxAncestors+1); err != nil {
 			return err
 		}
 	}
@@ -58,8 +58,8 @@ func (t *trace) loadLinks(kept recorded.Trace, read AnswerReader) error {
 	return t.addKept(kept.CallsWithoutContent(), maxCallsWithoutContent, nil)
 }
 
-// concerned returns the spans whose scope the next round may need.
-func (t *trace) concerned() []string {
+// affectedSpans returns the spans whose scope the next round may need.
+func (t *trace) affectedSpans() []string {
 	ids := slices.Collect(maps.Keys(t.own))
 	for _, c := range t.calls {
 		ids = append(ids, c.SpanID)
@@ -98,8 +98,8 @@ func (t *trace) loadAncestors(kept recorded.Trace, id string, visited map[string
 	return nil
 }
 
-// loadHeirs adds the spans below one, as far as they lack a part of its scope.
-func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited Scope, depth int) error {
+// loadDescendants adds the spans below one, as far as they lack a part of its scope.
+func (t *trace) loadDescendants(kept recorded.Trace, id string, inherited Scope, depth int) error {
 	if inherited.Equal(Scope{}) || depth == 0 {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (t *trace) loadHeirs(kept recorded.Trace, id string, inherited Scope, depth
 		if t.own[l.Span] && id != "" { // the walk starts there too
 			continue
 		}
-		if err := t.loadHeirs(kept, l.Span, inherited.without(l.Scope), depth-1); err != nil {
+		if err := t.loadDescendants(kept, l.Span, inherited.without(l.Scope), depth-1); err != nil {
 			return err
 		}
 	}
@@ -225,7 +225,7 @@ func (t *trace) moves(now tree) (spans []*request.Span) {
 	return spans
 }
 
-// mayShareSpans reports whether a request can have changed whose the spans of a trace with several users are. Deciding
+// mayShareSpans reports whether a request can have changed who owns the spans of a trace with several users. Deciding
 // that reads the whole trace, so beyond a few users it waits for a root, or until their number has doubled.
 func (t *trace) mayShareSpans(now tree) bool {
 	const fewUsers = 32

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// loadWaiting takes in the parts that wait, and the kept spans that the batch can affect.
+// loadWaiting loads the parts that wait, and the kept spans that the batch can affect.
 func (r *round) loadWaiting() error {
 	if len(r.batch.order)+len(r.batch.grown) == 0 {
 		return nil

@@ -93,7 +93,7 @@ func (p parts) entry(traceID string) *pending.Entry {
 	return entry
 }
 
-// partsOf decodes an entry. One that is no part of a trace, such as a receipt, has none.
+// partsOf decodes an entry. One that is not part of a trace, such as a receipt, has none.
 func partsOf(entry *pending.Entry) (p parts) {
 	if json.Unmarshal(entry.Data, &p) != nil {
 		return parts{}

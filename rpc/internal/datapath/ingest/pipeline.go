@@ -34,7 +34,7 @@ var stages = []func(*round) error{
 	(*round).storeRuns,
 }
 
-// maxRounds bounds how often a batch takes in parts that other requests stored meanwhile. Two suffice unless log
+// maxRounds bounds how often a batch loads parts that other requests stored meanwhile. Two suffice unless log
 // records of one call are being recorded on several nodes at once.
 const maxRounds = 8
 

@@ -146,7 +146,7 @@ func (b *Batch) warnOfArchivedCalls(snap *txn.Snapshot) error {
 }
 
 // warnOfDepth warns about the request's calls that have too many ancestors, or else about one other such span. When a
-// late ancestor has a scope to pass down, loadHeirs has added the first spans beyond its reach.
+// late ancestor has a scope to pass down, loadDescendants has added the first spans beyond its reach.
 func (b *Batch) warnOfDepth(t *trace, now tree) {
 	warn := func(spanID string) {
 		text := fmt.Sprintf("the session, user and labels come from only the nearest %d ancestors", maxAncestors)

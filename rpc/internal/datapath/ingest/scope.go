@@ -16,7 +16,7 @@ import (
 // maxAncestors bounds the walk from a span to its root, which may be a cycle.
 const maxAncestors = 256
 
-// A Rank says how surely an attribute names the end user or the conversation. A lower one outranks a higher one, also from
+// A Rank says how reliably an attribute names the end user or the conversation. A lower one outranks a higher one, also from
 // a span further up.
 type Rank int
 

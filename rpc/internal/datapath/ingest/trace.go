@@ -70,7 +70,7 @@ func (t *trace) addLink(l *Link) {
 	}
 }
 
-// add takes in links and fragments, and marks the spans of those that are new.
+// add adds links and fragments, and marks the spans of those that are new.
 func (t *trace) add(p parts) {
 	for _, l := range slices.Concat(p.Links, p.Scopes) {
 		t.addLink(l)
@@ -84,7 +84,7 @@ func (t *trace) add(p parts) {
 	}
 }
 
-// addStored takes in what waits.
+// addStored adds the waiting parts.
 func (t *trace) addStored(p parts, from *pending.Entry) {
 	t.add(p)
 	t.scopes = append(t.scopes, p.Scopes...)
@@ -110,7 +110,7 @@ func (t *trace) addStored(p parts, from *pending.Entry) {
 	}
 }
 
-// begin takes in the request's own parts, after those that waited. Other requests answer for the effect of those. Its
+// begin adds the request's own parts, after those that waited. Other requests record the effect of those. Its
 // own count as new even if they are stored, because an earlier attempt may have failed halfway.
 func (t *trace) begin() {
 	t.before = maps.Clone(t.links)

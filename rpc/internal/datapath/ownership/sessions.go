@@ -189,7 +189,7 @@ func (f *finder) mark(n *pb.Node, marks [][]byte) {
 }
 
 // eachMember visits at least the responses, tool invocations and spans of a session, in the graph or in its archive. It
-// reports whether it could. A corrupt archive is no error, because it must still be erased.
+// reports whether it could. A corrupt archive is not an error, because it must still be erased.
 func (f *finder) eachMember(s *session, visit func(stored.Node)) (complete bool) {
 	if stored.IsEvicted(s.archive) {
 		complete = f.ReadArchive != nil && f.ReadArchive(s.archive, func(n *pb.Node) { visit(stored.Node{Node: n}) }) == nil

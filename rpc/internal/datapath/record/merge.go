@@ -114,7 +114,7 @@ func (m *merger) version(n *pb.Node) *pb.Node {
 	return m.edited[n.Id]
 }
 
-// matchPath matches one conversation of the session that goes, as the input of a call is matched.
+// matchPath matches one conversation of the session that is removed, as the input of a call is matched.
 func (m *merger) matchPath(path []*pb.Node) {
 	turns := make([]*request.Message, len(path))
 	for i, n := range path {
@@ -171,30 +171,30 @@ func (m *merger) unifyResponses(inferred, kept *pb.Node) {
 	m.successor[inferred.Id] = kept.Id
 	m.version(kept)
 	for i, id := range inferred.Recording.ToolInvocationIds {
-		goes := m.draft.Node(m.resolve(id))
-		if goes == nil {
+		duplicate := m.draft.Node(m.resolve(id))
+		if duplicate == nil {
 			continue
 		}
-		m.version(goes)
+		m.version(duplicate)
 		ids := kept.GetRecording().GetToolInvocationIds()
-		if i >= len(ids) || m.draft.Node(m.resolve(ids[i])) == nil || m.resolve(ids[i]) == goes.Id {
+		if i >= len(ids) || m.draft.Node(m.resolve(ids[i])) == nil || m.resolve(ids[i]) == duplicate.Id {
 			continue
 		}
-		stays := m.draft.Node(m.resolve(ids[i]))
-		if stays.SessionId != m.into.ID {
-			goes, stays = stays, goes
+		survivor := m.draft.Node(m.resolve(ids[i]))
+		if survivor.SessionId != m.into.ID {
+			duplicate, survivor = survivor, duplicate
 		}
-		switch had, has := goes.GetRecording().GetResultDigest(), stays.GetRecording().GetResultDigest(); {
+		switch had, has := duplicate.GetRecording().GetResultDigest(), survivor.GetRecording().GetResultDigest(); {
 		case had != nil && has == nil:
-			goes, stays = stays, goes
+			duplicate, survivor = survivor, duplicate
 		case had != nil && !slices.Equal(had, has):
 			continue
 		}
-		m.successor[goes.Id] = stays.Id
+		m.successor[duplicate.Id] = survivor.Id
 		// The duplicate may have received its execution earlier in this merge.
-		toolcalls.CopyExecution(m.draft, m.version(stays), m.version(goes))
+		toolcalls.CopyExecution(m.draft, m.version(survivor), m.version(duplicate))
 		if !kept.GetRecording().GetInferred() { // see isOfEarlierDay
-			m.version(stays).Recording.Inferred = false
+			m.version(survivor).Recording.Inferred = false
 		}
 	}
 }

@@ -108,7 +108,7 @@ func fingerprints(d *keyed.Digester, passages ...string) (all []fingerprint) {
 	return all
 }
 
-// findPassages yields the digest and the place of each passage in a text, in one pass. Of two that overlap it takes the
+// findPassages yields the digest and the offset of each passage in a text, in one pass. Of two that overlap it takes the
 // earlier, and then the longer.
 func findPassages(d *keyed.Digester, f foldedText, wanted []fingerprint) iter.Seq2[string, recorded.ByteRange] {
 	lengths := map[uint32][]int{}

@@ -33,7 +33,7 @@ type receipt struct {
 type readItem struct {
 	ID      string
 	Version int64 `json:",omitempty"`
-	// Text is its place in the folded block. An item of another read has Fingerprints instead.
+	// Text is its position in the folded block. An item of another read has Fingerprints instead.
 	Text         recorded.ByteRange `json:",omitzero"`
 	Fingerprints []fingerprint      `json:",omitempty"`
 }

@@ -48,7 +48,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if addsOutput {
 		modelCall.OutputDigest = c.OutputDigest
 	}
-	// The output gets its place in the tree once both it and the input are known.
+	// The output gets its position in the tree once both it and the input are known.
 	fitsTree := len(modelCall.Context) > 0 && modelCall.OutputDigest != nil && !c.Aside
 	needsEntry := (addsInput || addsOutput) && fitsTree
 	implied := false

@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// planSpan plans a span. The result has no node if the span is no AI span and its trace has no session yet.
+// planSpan plans a span. The result has no node if the span is not an AI span and its trace has no session yet.
 func planSpan(d *txn.Draft, s *request.Span, result *Result) error {
 	c := scopeOfSpan(d, s)
 	known := d.Newest(recorded.SpanKey(s.TraceId, s.SpanId))

@@ -203,7 +203,7 @@ func Unescaped(text string) iter.Seq2[rune, ByteRange] {
 			if wasEscaped && r == 'u' && i+4 <= len(text) {
 				if unit, err := strconv.ParseUint(text[i:i+4], 16, 16); err == nil {
 					r = rune(unit)
-					i = i + 4
+					i += 4
 				}
 			}
 			switch {

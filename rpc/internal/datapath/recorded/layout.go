@@ -21,7 +21,7 @@ type layoutPart struct {
 	Length int `json:"length,omitempty"`
 }
 
-// A handoff is a tool call without an invocation. Index is its place among the message's tool calls.
+// A handoff is a tool call without an invocation. Index is its position among the message's tool calls.
 type handoff struct {
 	message.ToolCall
 	Index int `json:"index"`

@@ -157,7 +157,7 @@ func locateCut(input string, texts []string, found []location) {
 	}
 }
 
-// commonRuns reads the input once, and takes the longest run at each place.
+// commonRuns reads the input once, and takes the longest run at each position.
 func commonRuns(input string, texts []string) (runs []run) {
 	blocks := map[string][]run{}
 	for i, text := range texts {

@@ -1,6 +1,6 @@
 package recorded
 
-// This file decides whose the spans of a trace are.
+// This file decides which user owns each span of a trace.
 
 import (
 	"cmp"

@@ -37,7 +37,7 @@ func (t Trace) Spans(id string) iter.Seq2[stored.Node, error] {
 	return stored.Lookup(t.View, SpanKey(t.ID, id))
 }
 
-// SpansByStart yields the spans of a trace by their start and then their arrival, after a place unless that is nil. A
+// SpansByStart yields the spans of a trace by their start and then their arrival, after a sort key unless that is nil. A
 // span that was sent again while its session was archived is stored twice, and yielded once.
 func SpansByStart(v *store.View, traceID string, after *graph.Place) iter.Seq2[stored.Node, error] {
 	prefix := startKey(traceID, 0)[:startPrefixBytes]
@@ -210,7 +210,7 @@ func (t Trace) Incomplete() (bool, error) {
 // MaxTraceResponses bounds the responses of a trace that are searched, newest first.
 const MaxTraceResponses = 1000
 
-// StartsAfter reports whether a span started well after another ended, and so is no part of it even if it is below it.
+// StartsAfter reports whether a span started well after another ended, and so is not part of it even if it is below it.
 // Either time may be zero.
 func StartsAfter(start, end time.Time) bool {
 	const clockSkew = time.Second

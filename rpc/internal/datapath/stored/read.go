@@ -21,7 +21,7 @@ type Node struct {
 	Record graph.NodeRecord
 }
 
-// Decode takes the results of View.NodeAt or View.NodeByID. An absent node is no error.
+// Decode takes the results of View.NodeAt or View.NodeByID. An absent node is not an error.
 func Decode(rec graph.NodeRecord, found bool, err error) (Node, error) {
 	if err != nil || !found {
 		return Node{}, err

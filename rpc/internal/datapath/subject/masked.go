@@ -101,7 +101,7 @@ func (d Digester) candidates(digests []string, key, masked string) (found []stri
 }
 
 // The subject digests of a memory have no order, and include those of its sources and earlier versions. So one more
-// element repeats those of its present metadata: this tag, and then the stored form. It is no field of its own because
+// element repeats those of its present metadata: this tag, and then the stored form. It is not a field of its own because
 // nodes of release 0.2.0 would not store that.
 const originalsTag = "\xff\xff\xff\xff\xff\xff\xff\xff"
 
@@ -280,7 +280,7 @@ func (d Digester) Sought(key, value string) []string {
 }
 
 // HasSeveral reports whether a session was sent more than one value under a key. digests is their stored form. A
-// value that a plugin replaced by anything but a known placeholder cannot be told from a second one, and counts as such.
+// value that a plugin replaced by anything but a known placeholder cannot be distinguished from a second one, and counts as such.
 func (d Digester) HasSeveral(metadata Resolved, digests, key string) bool {
 	value, _, masked := Split(metadata[key])
 	others := len(d.candidates(slices.Collect(Each(digests)), key, value))

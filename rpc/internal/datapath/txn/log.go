@@ -116,7 +116,7 @@ func (e *Engine) RetryUntilLeader(ctx context.Context, op func(context.Context) 
 	}
 }
 
-// noLeaderError returns the error for a call that waited in vain for a leader. If this node is not ready for another
+// noLeaderError returns the error for a call that timed out waiting for a leader. If this node is not ready for another
 // reason, it returns that. Otherwise it appends Config.Limit, which may be the cause.
 func (e *Engine) noLeaderError(notProposed bool) error {
 	var notReady *LogError

@@ -190,7 +190,7 @@ func (e *Engine) AwaitBootstrap(ctx context.Context) error {
 // ErrStopping ends calls when the server shuts down.
 var ErrStopping error = &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("this node is shutting down")}
 
-// ErrErasureReplay refuses a call that waited in vain for the replay of erasures.
+// ErrErasureReplay refuses a call that timed out waiting for the replay of erasures.
 var ErrErasureReplay = errors.New("this cluster was restored from a backup and serves once it has applied the erasure receipts at --backup-to; " +
 	"if that takes long, see the leader's log")
 

@@ -51,7 +51,7 @@ type StreamCursor struct {
 	place  graph.Place
 }
 
-// Advance records the place of a record that was sent, and the codec of its token. A nil cursor ignores it.
+// Advance records the sort key of a record that was sent, and the codec of its token. A nil cursor ignores it.
 func (c *StreamCursor) Advance(tokens *Tokens, place graph.Place) {
 	if c == nil {
 		return

@@ -247,7 +247,7 @@ func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
 			if err != nil {
 				return false, err
 			}
-			if marked, err := marks(st, tombstone.Node, turn); marked || err != nil {
+			if marked, err := appliesTo(st, tombstone.Node, turn); marked || err != nil {
 				return marked, err
 			}
 		}
@@ -259,8 +259,8 @@ func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
 	return IsForgotten(st, prompt.Node)
 }
 
-// marks reports whether a tombstone applies to a turn with one of its keys: not if the user said it anew, or another user did.
-func marks(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
+// appliesTo reports whether a tombstone applies to a turn with one of its keys: not if the user said it again, or another user did.
+func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 	resent := turn.GetRecording().GetInferred()
 	if !resent && min(graph.Time(turn), turn.CreatedAt.AsTime().UnixNano()) > graph.Time(tombstone) {
 		return false, nil

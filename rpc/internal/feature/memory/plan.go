@@ -91,8 +91,8 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 }
 
 func (p *planner) spend(bytes, rows int) {
-	p.bytes = p.bytes + bytes
-	p.rows = p.rows + rows
+	p.bytes += bytes
+	p.rows += rows
 	if p.bytes > maxPlanBytes || p.rows > maxPlanRows {
 		p.OK(&graph.Error{Kind: graph.Exhausted, Reason: "REQUEST_TOO_LARGE", Message: fmt.Sprintf(
 			"the request reads more than %d MiB or changes more than %d rows: split it, or delete superseded memories by id first", maxPlanBytes>>20, maxPlanRows)})

@@ -46,7 +46,7 @@ type frameScanner struct {
 // other than DATA. last is true for the last piece of a frame.
 func (s *frameScanner) scan(b []byte, visit func(f *frame, data []byte, last bool)) {
 	n := min(s.skip, len(b))
-	s.skip = s.skip - n
+	s.skip -= n
 	b = b[n:]
 	for len(b) > 0 {
 		if s.have < frameHeader {
@@ -82,10 +82,10 @@ func (s *frameScanner) payload(b []byte, visit func(f *frame, data []byte, last 
 	}
 	n := min(s.data, len(b))
 	data := b[:n]
-	s.data = s.data - n
+	s.data -= n
 	b = b[n:]
 	n = min(s.padding, len(b))
-	s.padding = s.padding - n
+	s.padding -= n
 	b = b[n:]
 	last := s.data == 0 && s.padding == 0
 	if last {

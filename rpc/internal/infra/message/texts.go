@@ -169,7 +169,7 @@ func EditEmbedded(text *string, edit Editor) (binary bool) {
 	var edited strings.Builder
 	tokens := json.NewDecoder(strings.NewReader(*text))
 	name := ""
-	written := int64(0)
+	var written int64
 	tokens.UseNumber()
 	for {
 		start := tokens.InputOffset()

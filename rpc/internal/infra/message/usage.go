@@ -74,7 +74,7 @@ const (
 	shareField
 )
 
-// A meaning is a row of [usageFields]. rank is the place of the name in its row: the first that an object has is used.
+// A meaning is a row of [usageFields]. rank is the position of the name in its row: the first that an object has is used.
 type meaning struct {
 	field  field
 	beside bool
@@ -196,7 +196,7 @@ func (t *tally) addMembers(o object, prefix string, depth int) {
 	}
 }
 
-// add takes in one member.
+// add adds one member.
 func (t *tally) add(path string, v any) {
 	name, tier := cutTier(snakeCase(path))
 	m, known := t.meaningOf(name, tier)

@@ -144,8 +144,8 @@ func Shape[T string | []byte](text T) (deepest, values int) {
 			i++
 		case inString:
 		case c == '{' || c == '[':
-			depth = depth + 1
-			values = values + 1
+			depth++
+			values++
 			deepest = max(deepest, depth)
 		case c == '}' || c == ']':
 			depth--

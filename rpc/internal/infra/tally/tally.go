@@ -24,7 +24,7 @@ const (
 	MetricPoints    = "metric_points"
 	// OtherSpans are no model calls.
 	OtherSpans = "other_spans"
-	// StatedTotal is a span that states tokens and is no call.
+	// StatedTotal is a span that states tokens and is not a call.
 	StatedTotal = "stated_total"
 	// Tokens is also the reason of a warning.
 	Tokens = "tokens"

@@ -75,7 +75,7 @@ func (f Files) loadKeyPair(usage x509.ExtKeyUsage) (*tls.Certificate, error) {
 	}
 	cert, certErr := readPEM("TLS certificate", f.Cert)
 	key := cert
-	keyErr := error(nil)
+	var keyErr error
 	if f.Key != f.Cert {
 		key, keyErr = readPEM("TLS key", f.Key)
 	}

@@ -114,7 +114,7 @@ func newAliases(level uint32, own *logpb.TenantAliases) aliases {
 
 func (a aliases) hasLevel(level uint32) bool { return a.level == 0 || a.level >= level }
 
-// aliasEndings are the last letters of the names in aliasTable. They spare nearly all keys a closer look.
+// aliasEndings are the last letters of the names in aliasTable. They rule out nearly all keys cheaply.
 var aliasEndings = func() (all []string) {
 	for _, row := range aliasTable {
 		for _, name := range row.names {
@@ -144,7 +144,7 @@ func matches(name, key string, words []string) bool {
 	return name == key
 }
 
-// A candidate is a value that an alias matched. row and column are the place of the name in its table.
+// A candidate is a value that an alias matched. row and column are the position of the name in its table.
 type candidate struct {
 	key, value  string
 	rank        ingest.Rank
@@ -261,7 +261,7 @@ func (row alias) rankOf(words []string) ingest.Rank {
 	return row.rank
 }
 
-// identifier returns a value as an id, or "" if it is none. Logfire masks every attribute with "session" in its name by
+// identifier returns a value as an id, or "" if it is not one. Logfire masks every attribute with "session" in its name by
 // default, and as a key the mask would join all conversations.
 func (row alias) identifier(v any) string {
 	id := message.JSONText(v)

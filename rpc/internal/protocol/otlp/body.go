@@ -71,7 +71,7 @@ func systemOf(request object) any {
 var requestMembers = []string{"input", "prompt", "system", "instructions", "system_instruction", "tools", "functions", "stop", "tool_choice"}
 
 // isData reports whether an object is the application's own, such as the variables of a prompt, and not a request: it has
-// no messages, or more content beside a text.
+// no messages, or more content besides a text.
 func isData(o object) bool {
 	input := o.value("messages", "input", "contents", "prompt")
 	if input == nil {

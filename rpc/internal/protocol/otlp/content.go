@@ -31,7 +31,7 @@ func (s *span) parse(what string, v any, fallback message.Role) []message.Messag
 		if err != nil {
 			role, _ := message.ParseRole(asObject(item).text("role"))
 			some = []message.Message{message.NewText(cmp.Or(role, fallback), message.JSONText(item))}
-			failures = failures + 1
+			failures++
 		}
 		for _, m := range some {
 			m.Index = i

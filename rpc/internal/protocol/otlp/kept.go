@@ -34,7 +34,7 @@ var otherKinds = map[string]string{
 	"reranker": "reranker", "rerank": "reranker", "arerank": "reranker", "guardrail": "guardrail", "evaluator": "evaluator",
 }
 
-// keptKind returns the kind of a span as it is stored, or "" if it is no AI span.
+// keptKind returns the kind of a span as it is stored, or "" if it is not an AI span.
 func (s *span) keptKind(k kind) string {
 	a := s.attributes
 	if k != otherSpan {

@@ -87,7 +87,7 @@ const (
 	stepLabel
 )
 
-// labelOf goes by the last word that says anything: "agent.llm" is a model call, and "LLMChain" is not.
+// labelOf uses the last significant word: "agent.llm" is a model call, and "LLMChain" is not.
 func labelOf(name string) (l label) {
 	for _, word := range wordsOf(name) {
 		begins := func(prefix string) bool { return strings.HasPrefix(word, prefix) }
@@ -259,7 +259,7 @@ func (s *span) hasOnlyBaggage() bool {
 	return a.value(modelKeys...) == nil
 }
 
-// showsCall reports whether a span of no known kind has the evidence of a model call. The name of a model is none:
+// showsCall reports whether a span of no known kind has the evidence of a model call. The name of a model is not evidence:
 // baggage copies it to every span of a request.
 func (s *span) showsCall(hasOperation bool) bool {
 	a := s.attributes

@@ -1,6 +1,6 @@
 package otlp
 
-// This file reads the answer in a span that is no call. Package ingest gives it to a call below that has none.
+// This file reads the answer in a span that is not a call. Package ingest gives it to a call below that has none.
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// mayAnswer reports whether a span that is no call may have the answer of one, without decoding anything.
+// mayAnswer reports whether a span that is not a call may have the answer of one, without decoding anything.
 func (s *span) mayAnswer() bool {
 	if s.failed || s.partial || s.isInfrastructure() {
 		return false

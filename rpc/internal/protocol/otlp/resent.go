@@ -42,7 +42,7 @@ type resentSpan struct {
 	flattened *flattenedCopy
 	// body is the one of texts that is the raw request. Its Split is nil if there is none.
 	body textCopy
-	// comparable is false if the input is also in a form whose turns cannot be told apart, or if its copies differ in length.
+	// comparable is false if the input is also in a form whose turns cannot be distinguished, or if its copies differ in length.
 	comparable bool
 	// definitions is the hash of the tool definitions outside the body.
 	definitions request.Hash
@@ -105,7 +105,7 @@ func (r *Request) recognize(raw *tracepb.Span) *resentSpan {
 	return v
 }
 
-// add takes in an attribute if it holds the input or tool definitions.
+// add adds an attribute if it holds the input or tool definitions.
 func (v *resentSpan) add(kv *commonpb.KeyValue) {
 	key := kv.GetKey()
 	text := kv.GetValue().GetStringValue()
@@ -131,7 +131,7 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 	}
 }
 
-// flattenedKey splits the key of a flattened input message. prefix is empty for any other key, and index -1 if it is no number.
+// flattenedKey splits the key of a flattened input message. prefix is empty for any other key, and index -1 if it is not a number.
 func flattenedKey(key string) (prefix string, index int, field string) {
 	for _, prefix := range flattenedPrefixes {
 		rest, ok := strings.CutPrefix(key, prefix)
@@ -191,7 +191,7 @@ func (v *resentSpan) turns() (turns []request.Hash, form string) {
 		}
 		v.comparable = v.comparable && !slices.Contains(f.hashes, request.Hash{})
 		copies = append(copies, f.hashes[f.instructions:])
-		form = form + f.prefix
+		form += f.prefix
 	}
 	turns = copies[0]
 	for _, other := range copies[1:] {

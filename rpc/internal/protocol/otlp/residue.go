@@ -29,7 +29,7 @@ var (
 	bodyKeys = slices.Concat(keysOf[spanInput], keysOf[spanOutput], keysOf[rawRequest], keysOf[rawReply])
 	carriers = slices.Concat(bodyKeys, keysOf[messageList], keysOf[toolList], keysOf[otherContent], []string{eventsKey})
 
-	// structural are the members whose value, if it is a short word, describes a message and is no text of it.
+	// structural are the members whose value, if it is a short word, describes a message and is not its text.
 	structural = []string{"role", "type", "block_type", "object", "finish_reason", "modality", "mime_type", "media_type", "event.name", "gen_ai.system"}
 	word       = regexp.MustCompile(`^[A-Za-z_./-]{1,40}$`)
 )

@@ -94,7 +94,7 @@ func (r *Request) ignoreLog() {
 	r.counter.tally.Add(r.counter.sender, tally.IgnoredLogs, 1, nil)
 }
 
-// reportIgnoredLogs adds the ignored log records to the reply. They are no warning for the operator.
+// reportIgnoredLogs adds the ignored log records to the reply. The operator gets no warning.
 func (r *Request) reportIgnoredLogs() {
 	if r.ignoredLogs > 0 {
 		r.Rejected += r.ignoredLogs

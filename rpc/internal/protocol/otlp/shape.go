@@ -18,7 +18,7 @@ const (
 	maxShapeDepth  = 10
 	maxShapeValues = 4096
 	maxShapeEvents = 16
-	// maxShapeItems bounds the items that are searched in a list which is no list of messages, such as a function's arguments.
+	// maxShapeItems bounds the items that are searched in a list which is not a list of messages, such as a function's arguments.
 	maxShapeItems = 4
 )
 
@@ -178,7 +178,7 @@ func (e *evidence) visitObject(o object, at position) {
 	}
 }
 
-// contentMembers hold what the model or the user wrote, in a message or a reply. That is no evidence.
+// contentMembers hold what the model or the user wrote, in a message or a reply. That is not evidence.
 var contentMembers = []string{"content", "parts", "text", "tool_calls", "toolCalls", "message", "choices", "candidates", "output", "generations"}
 
 func (e *evidence) addText(text string, at position) {
@@ -209,7 +209,7 @@ func (e *evidence) addText(text string, at position) {
 	}
 }
 
-// addMessages takes in a list of messages, and reports whether it is one.
+// addMessages adds a list of messages, and reports whether it is one.
 func (e *evidence) addMessages(list []any, at position) bool {
 	list = slices.Clone(list)
 	for i := range list {
@@ -271,7 +271,7 @@ func fullness(messages []message.Message) int {
 	return n
 }
 
-// addReply takes in a provider's reply body, or a library's result object, and reports whether the object is one.
+// addReply adds a provider's reply body, or a library's result object, and reports whether the object is one.
 func (e *evidence) addReply(o object, at position) bool {
 	o = maps.Clone(o)
 	for _, name := range []string{"choices", "candidates", "output", "message", "tool_calls", "toolCalls"} {
@@ -308,7 +308,7 @@ func decodedParts(content any) any {
 	return parts
 }
 
-// addStream takes in the events of a streamed reply, and reports whether a list has those.
+// addStream adds the events of a streamed reply, and reports whether a list has those.
 func (e *evidence) addStream(list []any, at position) bool {
 	if len(list) == 0 || !message.IsChunk(list[0]) && asObject(list[0])["candidates"] == nil {
 		return false
@@ -341,7 +341,7 @@ func (e *evidence) addAnswer(messages []message.Message, r reply, at position) b
 	return true
 }
 
-// addUsage takes in the token counts among the members of an object.
+// addUsage adds the token counts among the members of an object.
 func (e *evidence) addUsage(o object, at position) {
 	isUsage := hasAny(at.words, "usage", "tokens", "token")
 	counts := object{}

@@ -54,7 +54,7 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	}
 }
 
-// hidesContent reports whether the application told its instrumentation to hide a part of the call.
+// hidesContent reports whether the application configured its instrumentation to hide a part of the call.
 func (s *span) hidesContent() bool {
 	for key, v := range s.attributes {
 		if v == message.Redacted && isCarrier(key) {

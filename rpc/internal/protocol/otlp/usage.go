@@ -179,7 +179,7 @@ func (s *span) cost(r reply) *float64 {
 		found := false
 		for _, key := range slices.Sorted(maps.Keys(details)) {
 			if n, ok := details.amount(key); ok && !strings.Contains(key, ".") {
-				sum = sum + n
+				sum += n
 				found = true
 			}
 		}

@@ -83,7 +83,7 @@ func (s *span) checkCallValues() {
 	}
 }
 
-// isAbsent reports whether a value is none, also in the words of a library that serializes or masks it.
+// isAbsent reports whether a value is empty, or a library's text for a null or masked value.
 func isAbsent(v any) bool {
 	text, isText := v.(string)
 	if !isText {

@@ -106,9 +106,9 @@ func (b *Balance) steps() []innerCall {
 	return slices.DeleteFunc(slices.Clone(b.calls), func(c innerCall) bool { return !c.isStep })
 }
 
-// Settle plans that the tokens of a model span count once. If the span only wraps or adds up other calls, its response
-// keeps its texts and is no call any more. Settle then returns the response that it repeats, if there is one.
-func (b *Balance) Settle() (repeated *pb.Node) {
+// CountOnce plans that the tokens of a model span count once. If the span only wraps or adds up other calls, its response
+// keeps its texts and is no longer a call. CountOnce then returns the response that it repeats, if there is one.
+func (b *Balance) CountOnce() (repeated *pb.Node) {
 	steps := b.steps()
 	if stored.Call(b.Response) == nil || len(steps) == 0 {
 		return nil
@@ -209,7 +209,7 @@ func (b *Balance) isOfEarlierTurns(tokens int64) bool {
 	return tokens == 0
 }
 
-// isCountedElsewhere reports whether a span that is no call has the tokens of the model span above it, of a call beside it,
+// isCountedElsewhere reports whether a span that is not a call has the tokens of the model span above it, of a call beside it,
 // or of the calls that ended while it ran. The spans between it and those may be missing.
 func (b *Balance) isCountedElsewhere() bool {
 	d := b.draft
@@ -234,7 +234,7 @@ func areTotalAndStep(d *txn.Draft, c *request.Prepared, response *pb.Node) bool 
 	if !d.Balances() || c.SpanID == "" {
 		return false
 	}
-	if response.Recording.Inferred { // a settled total takes no further report from below
+	if response.Recording.Inferred { // a balanced total takes no further report from below
 		call := stored.Call(response)
 		hasSpansBelow := d.IsIndexed(recorded.BelowKey(c.TraceID, call.GetSpanId()))
 		return hasSpansBelow && !stored.HasKey(response, ChildKey(c, c.SpanID))

@@ -34,7 +34,7 @@ const (
 	maxTraceCandidates = 8
 	// maxUntimedCandidates bounds those of a lane without a time bucket.
 	maxUntimedCandidates = 4
-	// A lane with more than maxGuardedLane responses is no condition of a plan, which might otherwise never commit.
+	// A lane with more than maxGuardedLane responses is not a condition of a plan, which might otherwise never commit.
 	maxGuardedLane = 16
 )
 
@@ -81,7 +81,7 @@ func lanesOf(d *txn.Draft, digest []byte, reporter uint32) (key []byte, lanes []
 }
 
 // untimedCandidates returns the newest responses of other reporters with the question and the answer of a report, and
-// adds that evidence key to the call. They are no condition of the plan.
+// adds that evidence key to the call. They are not a condition of the plan.
 func (r *Report) untimedCandidates(d *txn.Draft, s side) (found []*pb.Node) {
 	if s.Question == nil || s.Answer == nil {
 		return nil

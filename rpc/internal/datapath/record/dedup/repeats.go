@@ -18,7 +18,7 @@ import (
 )
 
 // DiscountRepeats finds the calls of a restored session that were recorded again after the revision archivedAt, when
-// they could not be recognized. One of each pair becomes an inferred response, which is no call. It keeps its text,
+// they could not be recognized. One of each pair becomes an inferred response, which is not a call. It keeps its text,
 // because later calls of its session may have seen it.
 func DiscountRepeats(t *txn.Txn, sessionID string, archivedAt graph.Revision) error {
 	return txn.RunDraft(t, func(d *txn.Draft) {

@@ -33,7 +33,7 @@ type Report struct {
 	LikelyDuplicateOf string
 	// Merged is set by [Report.AddTo] if the response had only the reports of other reporters.
 	Merged bool
-	// Unguarded is true if some of the evidence is no condition of the plan. [Report.FindRacing] must follow the commit.
+	// Unguarded is true if some of the evidence is not a condition of the plan. [Report.FindRacing] must follow the commit.
 	Unguarded bool
 
 	call        *request.Prepared

@@ -35,7 +35,7 @@ func Digests(snap *txn.Snapshot, session graph.Position) ([]*logpb.RecordWrite, 
 				return nil, err
 			}
 			kept := identify(d, n.Node).kept
-			isCopy := n.GetRecording().GetFolded() && isAnyStored(d, kept) // or a nightly import would add digests for ever
+			isCopy := n.GetRecording().GetFolded() && isAnyStored(d, kept) // or a nightly import would add digests forever
 			if !isCopy && !n.GetRecording().GetInferred() {
 				digests = append(digests, kept...)
 			}

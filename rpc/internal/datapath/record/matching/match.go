@@ -80,7 +80,7 @@ func (m *Matcher) mayBeRetracted(i int, entry *pb.Node) bool {
 func (m *Matcher) Run(i int, first *pb.Node) (run []*pb.Node) {
 	for e := first; e != nil && !m.Used[e.Id]; e = m.tree.Child(e.Id, m.turns[i].Digest) {
 		run = append(run, e)
-		i = i + 1
+		i++
 		if i == len(m.turns) {
 			break
 		}

@@ -108,7 +108,7 @@ func (e *earlierEntries) digestOf(entry *pb.ContextEntry) string {
 }
 
 // find returns the entry of the last of some turns, or nil. next is the entry of the turn after it, or nil. Applications
-// shorten prompts and tool results in a history, so those match by their place.
+// shorten prompts and tool results in a history, so those match by their position.
 func (e *earlierEntries) find(turns []*request.Message, next *pb.ContextEntry) *pb.ContextEntry {
 	turn := turns[len(turns)-1]
 	key := digestPair{own: shortDigest(turn.Digest)}

@@ -32,7 +32,7 @@ type Call struct {
 	Amendment bool
 	// Update, if not nil, lets the report replace what earlier ones said. The batch must have its span too.
 	Update *Update
-	// Aside marks a call about recorded data, which needs a CallID. It is no part of the conversation, and its response has no
+	// Aside marks a call about recorded data, which needs a CallID. It is not part of the conversation, and its response has no
 	// prompt. The server's own has a SessionID, and its input is stored as hidden messages. A client's has no messages, and
 	// About is as in RecordAsideRequest.
 	Aside bool

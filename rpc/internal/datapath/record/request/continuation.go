@@ -186,7 +186,7 @@ func knownInput(d *txn.Draft, r *Recognizer, before *pb.ModelCall, useCache bool
 			n := min(len(path.messages), end-start)
 			copy(messages[end-n:end], path.messages[len(path.messages)-n:])
 			id = string(path.content)
-			end = end - n
+			end -= n
 		}
 	}
 	digests := make([][]byte, length)
@@ -197,7 +197,7 @@ func knownInput(d *txn.Draft, r *Recognizer, before *pb.ModelCall, useCache bool
 		m.reasoning = recorded.SawReasoning(before, i)
 		if m.role == message.Assistant && named > 0 { // only their number is stored, and used
 			m.named = true
-			named = named - 1
+			named--
 		}
 	}
 	if !bytes.Equal(d.Digests().Input(digests), before.InputDigest) {

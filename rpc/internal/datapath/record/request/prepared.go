@@ -20,7 +20,7 @@ type Prepared struct {
 	// Messages is all of the input, and Turns the part of it that is in the tree: everything but system messages.
 	Messages, Turns []*Message
 	InputDigest     []byte
-	// Reply is nil if the report has none. Choice is its place among the call's alternative outputs.
+	// Reply is nil if the report has none. Choice is its index among the call's alternative outputs.
 	Reply        *message.Message
 	OutputDigest []byte
 	Choice       int

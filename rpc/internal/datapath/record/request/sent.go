@@ -124,7 +124,7 @@ var (
 	ttlMember        = regexp.MustCompile(`"ttl"\s*:\s*"(\d{1,5}[smh])"`)
 )
 
-// maxBreakpointBytes bounds the text that is examined at each place.
+// maxBreakpointBytes bounds the text that is examined at each position.
 const maxBreakpointBytes = 256
 
 // withoutBreakpoints returns JSON text without Anthropic's cache_control members and Bedrock's cachePoint blocks, which

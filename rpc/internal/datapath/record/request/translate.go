@@ -121,7 +121,7 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 }
 
 // misspelledCount returns an unknown member that counts tokens, if the input or the output count is missing. Providers
-// add members of their own, so an unknown member beside both counts is no error.
+// add members of their own, so an unknown member beside both counts is not an error.
 func misspelledCount(counts map[string]any, usage *message.Usage) (found string) {
 	if usage == nil || usage.Prompt > 0 && usage.Completion > 0 {
 		return ""

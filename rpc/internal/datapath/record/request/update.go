@@ -25,7 +25,7 @@ type Update struct {
 	InputTokens int64
 }
 
-// The fields of an [Update] that are no attributes.
+// The fields of an [Update] that are not attributes.
 const (
 	UpdatedName   = "name"
 	UpdatedParent = "parent"

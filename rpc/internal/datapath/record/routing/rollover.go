@@ -24,7 +24,7 @@ const maxAnonymousDays = 400
 // DateOf returns the day of a time in UTC.
 func DateOf(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 
-// RolloverOf returns the place of a session in its series, or nil.
+// RolloverOf returns the position of a session in its series, or nil.
 func RolloverOf(d *txn.Draft, id string) *pb.Rollover { return d.Node(id).GetRecording().GetRollover() }
 
 // SeriesOf returns the id of a session's series, or its own if it is in none.

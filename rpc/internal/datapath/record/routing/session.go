@@ -24,7 +24,7 @@ func Create(d *txn.Draft, c *request.Prepared, previous *txn.Session) (*txn.Sess
 	return CreateInSeries(d, c, previous, &pb.Rollover{Day: dayOfCall(d, c, nil)})
 }
 
-// CreateInSeries is Create with a given place in a series, which may be nil.
+// CreateInSeries is Create with a given position in a series, which may be nil.
 func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, rollover *pb.Rollover) (*txn.Session, error) {
 	id := txn.NewID()
 	data := &pb.Session{Id: id, Metadata: map[string]string{}}
@@ -49,7 +49,7 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 	if err := screenSession(d, s, data); err != nil {
 		return nil, err
 	}
-	if previous != nil { // after its own, because a filter goes by the first digest of a key
+	if previous != nil { // after its own, because a filter uses the first digest of a key
 		s.Subjects = subject.Join(s.Subjects, inheritedSubjects(d, previous, c))
 	}
 	setSessionKeys(n, c)

@@ -32,7 +32,7 @@ func ResponsesOf(d *txn.Draft, id string) iter.Seq[*pb.Node] {
 				continue
 			}
 			n = d.Node(e.NodeId)
-			seen = seen + 1
+			seen++
 			if n != nil && !yield(n) {
 				return
 			}
