@@ -85,10 +85,7 @@ func observatoryPage(t *testing.T, binary string) {
 			t.Skip(err)
 		}
 	}
-	page, err := os.ReadFile("../../docs/operate/integrations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := integrationsSection(t, "Observatory")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) != 4 {
 		t.Fatalf("%d blocks of commands: the first is for a collector, the others for three terminals", len(blocks))

@@ -126,6 +126,21 @@ func registrySurvives(t *testing.T, binary string) {
 	}
 }
 
+// integrationsSection returns the text under a second-level heading of docs/operate/integrations.md.
+func integrationsSection(t *testing.T, heading string) []byte {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/operate/integrations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, found := strings.Cut(string(page), "\n## "+heading+"\n")
+	if !found {
+		t.Fatalf("the page has no section %q", heading)
+	}
+	section, _, _ = strings.Cut(section, "\n## ")
+	return []byte(section)
+}
+
 // registryPage runs the commands of docs/operate/integrations.md as they stand there, but for the address.
 func registryPage(t *testing.T, binary string) {
 	bash, err := exec.LookPath("bash")
@@ -135,10 +150,7 @@ func registryPage(t *testing.T, binary string) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/operate/integrations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := integrationsSection(t, "Model registry")
 	r := startRegistry(t, binary, t.TempDir())
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) != 4 {
