@@ -1,4 +1,4 @@
-"""A scripted chat endpoint for tutorial.md. It is no model: two rules compute each reply from the request.
+"""A scripted chat endpoint for tutorial.md. It is not a model: two rules compute each reply from the request.
 
 Usage: python3 stand_in.py PORT
 """
