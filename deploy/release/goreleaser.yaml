@@ -23,7 +23,7 @@ archives:
     files:
       - src: "{LICENSE,README.md,CHANGELOG.md,SECURITY.md}"
         info: &file { owner: root, group: root, mode: 0644, mtime: "{{ .Env.RELEASE_DATE }}" }
-      - { src: docs/*.md, info: *file }
+      - { src: docs/**, info: *file }
 
 nfpms:
   - formats: [deb]
@@ -42,7 +42,8 @@ nfpms:
         file_info: &installed { mode: 0644, mtime: "{{ .Env.RELEASE_DATE }}" }
       - { src: deploy/release/config.yaml, dst: /etc/memory-graph/config.yaml, type: config|noreplace, file_info: *installed }
       - { src: LICENSE, dst: /usr/share/doc/memory-graph/copyright, file_info: *installed }
-      - { src: docs/*.md, dst: /usr/share/doc/memory-graph/, file_info: *installed }
+      # Without a slash at the end of dst, the files keep their folders.
+      - { src: docs/**, dst: /usr/share/doc/memory-graph, file_info: *installed }
       - { src: deploy/prometheus/alerts.yaml, dst: /usr/share/memory-graph/alerts.yaml, file_info: *installed }
       - { src: deploy/grafana/dashboards/*.json, dst: /usr/share/memory-graph/dashboards/, file_info: *installed }
     scripts:

@@ -55,6 +55,7 @@ func TestRelease(t *testing.T) {
 		must(tool(t, "tar", "-xf", filepath.Join(dir, archive), "-C", unpacked))(t)
 		wantAll(t, must(tool(t, unpacked+"/memory-graph", "version"))(t), releaseVersion, "0123456789abcdef")
 		wantAll(t, readFile(t, unpacked, "LICENSE")+readFile(t, unpacked, "docs/start/install.md"), "Apache", "# Install")
+		wantManual(t, unpacked+"/docs")
 	})
 	t.Run("package", func(t *testing.T) {
 		if _, err := exec.LookPath("dpkg-deb"); err != nil {
@@ -63,10 +64,23 @@ func TestRelease(t *testing.T) {
 		root := t.TempDir()
 		must(tool(t, "dpkg-deb", "--raw-extract", filepath.Join(dir, deb), root))(t)
 		wantAll(t, readFile(t, root, "DEBIAN/conffiles"), "/etc/memory-graph/config.yaml")
+		wantManual(t, root+"/usr/share/doc/memory-graph")
 		unit := readFile(t, root, "lib/systemd/system/memory-graph.service")
 		unitServes(t, root, unit)
 		unitIsHardened(t, root, unit)
 	})
+}
+
+// wantManual requires that dir has every file of docs, in its folder.
+func wantManual(t *testing.T, dir string) {
+	t.Helper()
+	names := must(tool(t, "git", "-C", filepath.Join(repository, "docs"), "ls-files"))(t)
+	wantAll(t, names, "README.md", "images/")
+	for name := range strings.FieldsSeq(names) {
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 func wantAll(t *testing.T, text string, parts ...string) {
