@@ -42,6 +42,8 @@ tests:
       - { series: 'memory_graph_health_check{job="mg",instance="a",check="jobs"}', values: 1x40 }
       - { series: 'memory_graph_health_check{job="mg",instance="b",check="indexes"}', values: 0x40 }
       - { series: 'memory_graph_health_check{job="mg",instance="c",check="jobs"}', values: 0x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="b",check="join"}', values: 0x40 }
+      - { series: 'memory_graph_health_check{job="mg",instance="c",check="join"}', values: 1x40 }
       - { series: 'memory_graph_cluster_leader_known{job="leaderless",instance="d"}', values: 0x40 }
       - { series: 'memory_graph_health_check{job="leaderless",instance="d",check="read"}', values: 0x40 }
     promql_expr_test:
@@ -51,6 +53,7 @@ tests:
           - { labels: '{alertname="MemoryGraphNodeCannotServe",instance="a"}', value: 1 }
           - { labels: '{alertname="MemoryGraphIndexNotReady",instance="b"}', value: 1 }
           - { labels: '{alertname="MemoryGraphJobNotConfigured",instance="c"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphJoinReachesOtherCluster",instance="b"}', value: 1 }
           - { labels: '{alertname="MemoryGraphHasNoLeader"}', value: 1 }
 
   - name: all nodes are gone

@@ -58,6 +58,14 @@ groups:
           summary: "{{ $labels.instance }} lacks the settings of a job that another voter has."
           description: The job stops while this node is the leader. `memory-graph cluster health` names the setting.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
+      - alert: MemoryGraphJoinReachesOtherCluster
+        expr: min by (job, namespace, instance) (memory_graph_health_check{check="join"}) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} finds another cluster at one of its --join addresses."
+          description: Clients may be writing to two separate clusters. `memory-graph cluster health` gives the details.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-health-check-fails
       - alert: MemoryGraphVotersMissing
         # Only the leader's view counts: a removed node that still runs has an old one.
         expr: >-
