@@ -45,6 +45,13 @@ components:
       in: header
       description: The consistency level of a read; linearizable by default.
       schema: {type: string, enum: [linearizable, bounded, local]}
+    memory-graph-failover:
+      name: memory-graph-failover
+      in: header
+      description: >-
+        Set it if you have another node to try. A read that needs an index which this node is rebuilding then fails at
+        once with INDEX_BUILDING, instead of waiting.
+      schema: {type: boolean}
     memory-graph-tenant:
       name: memory-graph-tenant
       in: header

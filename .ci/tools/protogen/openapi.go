@@ -71,7 +71,7 @@ func writeOpenAPI(root string, files linker.Files) error {
 			adaptResponses(op, method)
 			renamed := adaptParameters(op, method, path)
 			addTimeZone(op, doc.Components)
-			addHeaders(op, method, verb)
+			addHeaders(op, method, verb, classes[key])
 			doc.AddOperation(renamed, verb, op)
 		}
 	}
@@ -199,7 +199,7 @@ func adaptParameters(op *openapi3.Operation, method protoreflect.MethodDescripto
 }
 
 // addHeaders lists the request headers of common.yaml that matter to a call.
-func addHeaders(op *openapi3.Operation, method protoreflect.MethodDescriptor, verb string) {
+func addHeaders(op *openapi3.Operation, method protoreflect.MethodDescriptor, verb, retryClass string) {
 	names := []string{"Idempotency-Key"}
 	if verb == http.MethodGet {
 		names = []string{"memory-graph-consistency"}
@@ -210,7 +210,11 @@ func addHeaders(op *openapi3.Operation, method protoreflect.MethodDescriptor, ve
 	if method.Name() == "DeleteNode" {
 		names = append(names, "memory-graph-cascade")
 	}
-	for _, name := range append(names, "memory-graph-tenant") {
+	names = append(names, "memory-graph-tenant")
+	if retryClass == "read" { // last, so that the other arguments of generated clients keep their positions
+		names = append(names, "memory-graph-failover")
+	}
+	for _, name := range names {
 		op.Parameters = append(op.Parameters, &openapi3.ParameterRef{Ref: "#/components/parameters/" + name})
 	}
 }
