@@ -330,9 +330,10 @@ metamorphic: ## compare the state machine with a model and across batch sizes, s
 	$(GO) test -count=1 -timeout 4h -v -run '^(TestMachineAgreesWithTheModel|TestEveryWayEndsAlike)$$' ./fsm -rapid.checks=$(CHECKS)
 	MEMORY_GRAPH_SIM_LISTS=$(LISTS) $(GO) test -count=1 -timeout 4h -v -run '^TestEveryShapeAnswersAlike$$' ./jepsen/sim
 
-gen: ## regenerate code after changing a .proto file
+gen: ## regenerate code and the command reference, after changing a .proto file or a command
 	find proto -name '*.pb.go' -delete
 	$(GO) -C $(TOOLS) run ./protogen -root ../../proto -descriptor ../../$(CONTRACT)
+	$(GO) test -vet=off -run '^TestCommandReference$$' ./cmd/program -update
 
 clean: ## remove build output and installed tools
 	rm -rf $(BIN) cover.out cover.html

@@ -77,7 +77,12 @@ func (f *fakeServer) mustRead(t *testing.T, stdin string, args ...string) string
 // golden compares a text with a file in testdata.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
-	path := filepath.Join("testdata", name)
+	goldenFile(t, filepath.Join("testdata", name), got)
+}
+
+// goldenFile compares a text with a file, which -update rewrites.
+func goldenFile(t *testing.T, path, got string) {
+	t.Helper()
 	if *update {
 		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
@@ -88,7 +93,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s: run with -update to accept (-want +got):\n%s", name, diff)
+		t.Errorf("%s: run with -update to accept (-want +got):\n%s", path, diff)
 	}
 }
 
