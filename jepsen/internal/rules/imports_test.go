@@ -272,6 +272,7 @@ var layers = []layer{
 		dir: "jepsen/sim", dirs: []string{"jepsen", "cluster", "fsm", "rpc", "proto"},
 		modules: []string{protobuf, grpcModule, googleRPC, raft, hclog},
 	},
+	{dir: "jepsen/internal/rules", modules: []string{"github.com/yuin/goldmark"}},
 	{dir: "jepsen/sim/replay", modules: []string{wazero}},
 	// A leaf package that every layer may import.
 	{dir: textfile, forbidden: impure},

@@ -1,5 +1,6 @@
 // Package rules enforces the repository's conventions: which package may import which, which modules each layer
-// may use, the size of files and functions, and what no file may contain. It parses the source and runs none of it.
+// may use, the size of files and functions, what no file may contain, and that links resolve. It parses the source and
+// runs none of it.
 package rules
 
 import (
@@ -83,11 +84,17 @@ func (f *goFile) position(n ast.Node) string {
 // inside reports whether the file is in the directory or below it.
 func (f *goFile) inside(dir string) bool { return f.dir == dir || strings.HasPrefix(f.dir, dir+"/") }
 
-// skipped lists the directories that hold none of the project's source.
-var skipped = []string{".git", "bin", "data", "testdata", "vendor", "node_modules"}
+// notCommitted lists the directories that tools and servers create in a checkout.
+var notCommitted = []string{".git", ".mypy_cache", ".venv", "bin", "data", "dist", "vendor", "node_modules"}
 
 // walk visits every file of the repository that is the project's source.
 func walk(t *testing.T, visit func(name string)) {
+	t.Helper()
+	walkExcept(t, append([]string{"testdata"}, notCommitted...), visit)
+}
+
+// walkExcept visits the files outside the directories with the given names.
+func walkExcept(t *testing.T, skipped []string, visit func(name string)) {
 	t.Helper()
 	err := fs.WalkDir(repository, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {

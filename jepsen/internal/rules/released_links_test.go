@@ -1,0 +1,43 @@
+package rules
+
+import (
+	"path"
+	"slices"
+	"testing"
+)
+
+// pointerPages are the former pages of docs that releases 0.1.0 to 0.4.0 name: in help, errors, OpenAPI, the SDKs,
+// alerts and the files of deploy. Each links to its successor. Never remove one.
+var pointerPages = []string{
+	"ACCESS.md", "API.md", "ARCHIVES.md", "AUDIT.md", "BACKUP.md", "CHECK.md", "CLUSTER.md", "CONFIGURATION.md",
+	"DISK.md", "ENCRYPTION.md", "ERRORS.md", "EXTRACTION.md", "INSTALL.md", "LANGFUSE.md", "MEMORY.md", "METRICS.md",
+	"NPM.md", "OTLP.md", "PROXY.md", "REGISTRY.md", "TLS.md", "TUTORIAL.md", "VAULT.md",
+}
+
+// releasedRunbookAnchors are the sections that the alerts of those releases link to. Never remove one.
+var releasedRunbookAnchors = []string{
+	"a-health-check-fails", "a-member-is-down-or-lags", "a-plugin-a-job-or-the-vault-fails", "all-nodes-are-down",
+	"an-erasure-request", "calls-fail", "certificates", "clock-skew", "corruption-and-quarantine", "full-disk",
+	"no-leader-or-lost-quorum", "slow-disk", "stale-backup",
+}
+
+func isPointerPage(name string) bool {
+	return path.Dir(name) == "docs" && slices.Contains(pointerPages, path.Base(name))
+}
+
+func TestReleasedLinksKeepWorking(t *testing.T) {
+	c := newLinkChecker(t)
+	for _, name := range pointerPages {
+		links := c.relativeLinks("docs/" + name)
+		if len(links) != 1 {
+			t.Errorf("docs/%s has %d links, want one to its successor", name, len(links))
+		} else if err := c.check(links[0]); err != nil {
+			t.Errorf("docs/%s: %v", name, err)
+		}
+	}
+	for _, anchor := range releasedRunbookAnchors {
+		if err := c.check(link{file: "docs/DEPLOYMENT_RUNBOOK.md", anchor: anchor}); err != nil {
+			t.Errorf("released alerts link to the runbook, but %v", err)
+		}
+	}
+}
