@@ -75,6 +75,8 @@ type traceListing struct {
 	// required has, for each filter on steps or scores, the traces that meet it.
 	required []map[traceKey]bool
 	unscored unscoredFilter
+	// lowest, unless it is nil, is the lowest rank that can still be on the page.
+	lowest *graph.Place
 }
 
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
