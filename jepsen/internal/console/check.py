@@ -5,7 +5,6 @@ wider than the window or a violation of WCAG 2.2 AA fails the run.
 """
 
 import argparse
-import io
 import json
 import re
 import secrets
@@ -15,9 +14,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from PIL import Image
-from playwright.sync_api import Page, expect, sync_playwright
-from tour import WAIT_MS, Server, Tour, server
+from playwright.sync_api import expect, sync_playwright
+from screenshots import take_screenshots
+from tour import WAIT_MS, Tour, server
 from workflow import work_through_the_week
 
 # The URLs name a closed loopback port, and the run fails if the browser asks for one.
@@ -198,21 +197,13 @@ def rate_and_quarantine(tour: Tour) -> None:
     tour.inspect("quarantines", PAYLOADS[1])
 
 
-def take_screenshot(page: Page, site: Server, path: Path) -> None:
-    page.goto(site.url)
-    expect(page.get_by_label("What changed")).to_contain_text("More low scores")
-    page.mouse.move(0, 0)
-    picture = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
-    picture.quantize(method=Image.Quantize.MAXCOVERAGE, kmeans=2).save(path, optimize=True)  # a third of the size
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", type=Path, required=True, help="the memory-graph program")
     task = parser.add_mutually_exclusive_group(required=True)
     task.add_argument("--axe", type=Path, help="axe.min.js of axe-core")
     task.add_argument("--short", action="store_true", help="only the main pages and forms, in one view")
-    task.add_argument("--screenshot", type=Path, help="only write the README's picture to this file")
+    task.add_argument("--screenshot", type=Path, help="only write the manual's pictures to this directory")
     parser.add_argument("--pictures", type=Path, help="a directory for a picture of every page in every view")
     args = parser.parse_args()
     chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
@@ -227,7 +218,7 @@ def main() -> None:
         playwright.chromium.launch(executable_path=chromium, args=flags) as browser,
     ):
         if args.screenshot:
-            take_screenshot(browser.new_page(viewport={"width": 1360, "height": 820}), site, args.screenshot)
+            take_screenshots(browser, site, args.screenshot)
             return
         tour = Tour(browser, site, args.axe, args.pictures)
         try:

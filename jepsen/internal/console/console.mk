@@ -20,8 +20,8 @@ $(GLEWLWYD_DIR)/usr/bin/glewlwyd:
 		apt-get download glewlwyd $$(apt-get install -s --no-install-recommends glewlwyd | awk '/^Inst (lib|glewlwyd-)/ {print $$2}') && \
 		for package in *.deb; do dpkg-deb -x $$package . && rm $$package || exit; done
 
-screenshot: build $(CONSOLE_TOOLS)/installed ## remake docs/images/console.png, the picture in the README (best with the font Inter installed)
-	$(CONSOLE_CHECK) --screenshot docs/images/console.png
+screenshot: build $(CONSOLE_TOOLS)/installed ## remake the pictures in docs/images (best with the font Inter installed)
+	$(CONSOLE_CHECK) --screenshot docs/images
 
 bench-console: build ## measure how long each page of the console takes (NODES=1000000)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 2h -run '^$$' -bench Scale/console -benchtime 1x ./jepsen/internal/search -args -nodes $(NODES)
