@@ -18,19 +18,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// What Main was told, and nothing changes afterwards.
+// Main sets these once, before any command runs.
 var (
 	version = "dev"
-	// compiledIn are the plugins that come with the program.
+	// compiledIn holds the constructors of the built-in plugins.
 	compiledIn = examples.All()
 )
 
-// Main is the main function of a program of this version, with plugins of its own beside those that it always has. It does not return.
+// Main runs the command line and exits the process. v is the version to report, and plugins are added to the bundled
+// ones.
 func Main(v string, plugins ...func() sdk.Plugin) {
-	version, compiledIn = v, append(compiledIn, plugins...)
+	version = v
+	compiledIn = append(compiledIn, plugins...)
 	signals, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	ctx, stop := context.WithCancel(context.Background())
-	// The first signal asks to stop. Whoever hears of it may be sure that a second one ends the process at once.
+	// The first signal starts a graceful shutdown. The handler is removed before ctx is canceled, so that a second
+	// signal always ends the process immediately.
 	context.AfterFunc(signals, func() {
 		release()
 		stop()

@@ -13,7 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// All returns what makes each of them, in the order in which they run.
+// All returns the constructors of the bundled plugins, in the order in which the plugins run.
 func All() []func() sdk.Plugin {
 	return []func() sdk.Plugin{contentvalidator.New, secretguard.New, piiredactor.New, metadataenricher.New, usagetagger.New}
 }

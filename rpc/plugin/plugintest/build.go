@@ -13,8 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
 
-// Build makes a module of the program in a folder and the plugin.json beside it, with the go tool of this machine. It takes seconds: a
-// test that needs one module often keeps it in a [sync.OnceValues].
+// Build compiles the program in a directory with the local go tool, and combines it with the directory's plugin.json
+// into a module. It takes seconds, so tests that share a module should cache it with [sync.OnceValues].
 func Build(folder string) (*module.Module, error) {
 	out, err := os.MkdirTemp("", "plugin")
 	if err != nil {
@@ -26,8 +26,8 @@ func Build(folder string) (*module.Module, error) {
 	build := exec.Command("go", "build", "-buildmode=c-shared", "-ldflags=-s -w", "-o", file, ".")
 	build.Dir = folder
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
-	if said, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("plugin %s: %w\n%s", folder, err, said)
+	if output, err := build.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("plugin %s: %w\n%s", folder, err, output)
 	}
 	code, err := os.ReadFile(file)
 	if err != nil {

@@ -20,38 +20,38 @@ import (
 const (
 	noiseCalls   = 300
 	noiseWorkers = 3
-	// slowest is how much longer a text of 32 times the length may take: 32 times when the time grows with the length, 1024 when it grows
-	// with its square.
-	slowest = 300
-	// budget is what a text of 1 KiB may take of the processor. A good plugin takes a hundredth of it.
+	// maxSlowdown limits how much longer a text of 32 times the length may take. Linear time gives 32, and quadratic
+	// time 1024.
+	maxSlowdown = 300
+	// budget limits the CPU time for 1 KiB of text. An efficient plugin needs about 1 % of it.
 	budget = 10 * time.Millisecond
 )
 
-// Check tries what holds for all plugins, whatever they are for, and returns all that does not:
+// Check tests the requirements that apply to every plugin, and reports all violations:
 //
-//   - what a module says of itself is what its plugin.json says;
-//   - odd records, at once from several sides, pass or are refused: nothing fails, no fixed field is changed, nothing is changed afterwards,
-//     and no reason repeats what it was given;
-//   - a text of 1 KiB takes no more than 10 ms of the processor, in each hook;
-//   - the time for a text grows with its length, not with its square.
+//   - the metadata that a module reports matches its plugin.json;
+//   - unusual records, sent concurrently, are accepted or refused: no hook fails, changes a fixed field or quotes its
+//     input in a refusal, and after-hooks change nothing;
+//   - each hook handles 1 KiB of text in at most 10 ms of CPU time;
+//   - run time is linear in the length of the text.
 //
-// It measures what the whole process takes of the processor: run it beside no other test.
+// It measures the CPU time of the whole process, so do not run it in parallel with other tests.
 func Check(ctx context.Context, source plugin.Source, config json.RawMessage) error {
 	if err := plugin.CheckMetadata(source.Metadata()); err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
-	return with(ctx, source, config, func(p sdk.Plugin) error {
-		wrong := []error{checkOwn(ctx, p), checkNoise(ctx, p)}
+	return withPlugin(ctx, source, config, func(p sdk.Plugin) error {
+		problems := []error{checkReportedMetadata(ctx, p), checkNoise(ctx, p)}
 		for _, hook := range p.Metadata().Hooks {
 			if err := checkTime(ctx, p, hook); err != nil {
-				wrong = append(wrong, fmt.Errorf("%s: %w", hook, err))
+				problems = append(problems, fmt.Errorf("%s: %w", hook, err))
 			}
 		}
-		return errors.Join(wrong...)
+		return errors.Join(problems...)
 	})
 }
 
-func checkOwn(ctx context.Context, p sdk.Plugin) error {
+func checkReportedMetadata(ctx context.Context, p sdk.Plugin) error {
 	m, ok := p.(interface {
 		Own(context.Context) (*sdk.Metadata, error)
 	})
@@ -62,14 +62,14 @@ func checkOwn(ctx context.Context, p sdk.Plugin) error {
 	if err != nil || own == nil {
 		return err
 	}
-	if said := p.Metadata(); !reflect.DeepEqual(normal(*own), normal(said)) {
-		return fmt.Errorf("the module reports %+v, but plugin.json has %+v", *own, said)
+	if declared := p.Metadata(); !reflect.DeepEqual(normalized(*own), normalized(declared)) {
+		return fmt.Errorf("the module reports %+v, but plugin.json has %+v", *own, declared)
 	}
 	return nil
 }
 
-// normal is m with its schema in one way of writing.
-func normal(m sdk.Metadata) any {
+// normalized returns m with its schema parsed, so that comparisons ignore JSON formatting.
+func normalized(m sdk.Metadata) any {
 	var schema any
 	if len(m.ConfigSchema) > 0 && json.Unmarshal(m.ConfigSchema, &schema) != nil {
 		return m
@@ -80,9 +80,9 @@ func normal(m sdk.Metadata) any {
 
 func checkNoise(ctx context.Context, p sdk.Plugin) error {
 	var (
-		workers sync.WaitGroup
-		mu      sync.Mutex
-		wrong   error
+		workers  sync.WaitGroup
+		mu       sync.Mutex
+		problems error
 	)
 	for seed := range uint64(noiseWorkers) {
 		workers.Go(func() {
@@ -91,7 +91,7 @@ func checkNoise(ctx context.Context, p sdk.Plugin) error {
 				call := noise(random, p.Metadata().Hooks)
 				if err := checkCall(ctx, p, call); err != nil {
 					mu.Lock()
-					wrong = errors.Join(wrong, fmt.Errorf("noise %d of %d, %s: %w", n, seed, call.Hook, err))
+					problems = errors.Join(problems, fmt.Errorf("noise %d of %d, %s: %w", n, seed, call.Hook, err))
 					mu.Unlock()
 					return
 				}
@@ -99,7 +99,7 @@ func checkNoise(ctx context.Context, p sdk.Plugin) error {
 		})
 	}
 	workers.Wait()
-	return wrong
+	return problems
 }
 
 func checkCall(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
@@ -133,7 +133,7 @@ func checkCall(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
 	return nil
 }
 
-// noise is a record that nobody would write, but somebody might send.
+// noise returns a call with random, unusual field values.
 func noise(random *rand.Rand, hooks []sdk.Hook) *sdk.Call {
 	call := &sdk.Call{Hook: hooks[random.IntN(len(hooks))], Tenant: "default", Node: "n1", ID: "r1"}
 	types := []string{
@@ -159,7 +159,7 @@ func oddText(random *rand.Rand) string {
 	return b.String()
 }
 
-// typeOf is what a hook is about; nodes are mostly prompts.
+// typeOf returns a typical record type for a hook.
 func typeOf(hook sdk.Hook) string {
 	operation := hook.Operation()
 	about := operation[strings.LastIndexByte(operation, '_')+1:]
@@ -169,8 +169,8 @@ func typeOf(hook sdk.Hook) string {
 	return about
 }
 
-// checkTime compares the time of the processor for a long text with that for a short one, each at its best of several times: what else the
-// machine does is in neither.
+// checkTime compares the CPU time for a long text with that for a short one. It uses the best of several runs, to
+// exclude other load on the machine.
 func checkTime(ctx context.Context, p sdk.Plugin, hook sdk.Hook) error {
 	const short = 8 << 10
 	best := func(size int) (time.Duration, error) {
@@ -178,12 +178,12 @@ func checkTime(ctx context.Context, p sdk.Plugin, hook sdk.Hook) error {
 		least := time.Duration(1<<63 - 1)
 		for range 5 {
 			call := &sdk.Call{Hook: hook, Type: typeOf(hook), Fields: []sdk.Field{{Name: "content", Value: text}}}
-			start := worked()
+			start := cpuTime()
 			var refusal *sdk.Refusal
 			if err := Hook(ctx, p, call); err != nil && !errors.As(err, &refusal) {
 				return 0, fmt.Errorf("a text of %d bytes: %w", size, err)
 			}
-			least = min(least, worked()-start)
+			least = min(least, cpuTime()-start)
 		}
 		return max(least, 50*time.Microsecond), nil
 	}
@@ -194,16 +194,16 @@ func checkTime(ctx context.Context, p sdk.Plugin, hook sdk.Hook) error {
 	if usual > budget {
 		return fmt.Errorf("a text of 1 KiB takes %v of CPU time, at most %v: every call waits for it", usual, budget)
 	}
-	few, err := best(short)
+	shortTime, err := best(short)
 	if err != nil {
 		return err
 	}
-	many, err := best(32 * short)
+	longTime, err := best(32 * short)
 	if err != nil {
 		return err
 	}
-	if many > slowest*few {
-		return fmt.Errorf("a text of %d bytes takes %s, one 32 times as long %s: the time grows quadratically", short, few, many)
+	if longTime > maxSlowdown*shortTime {
+		return fmt.Errorf("a text of %d bytes takes %s, one 32 times as long %s: the time grows quadratically", short, shortTime, longTime)
 	}
 	return nil
 }

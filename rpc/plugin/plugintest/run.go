@@ -13,37 +13,37 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A Case is one call and what becomes of it.
+// A Case is one call and its expected result.
 type Case struct {
 	Name string `json:"name"`
-	// Config is the plugin's configuration, none when it is empty.
+	// Config is the plugin's configuration. It is optional.
 	Config json.RawMessage `json:"config,omitempty"`
-	// Hook is [UsualHook] when it is empty, Type a prompt.
+	// Hook defaults to [UsualHook], and Type to [sdk.TypePrompt].
 	Hook sdk.Hook `json:"hook,omitempty"`
 	Type string   `json:"type,omitempty"`
-	// Fields are those of the record that people and programs wrote, Fixed the others.
+	// Fields holds the record's editable fields, and Fixed its read-only ones.
 	Fields map[string]string `json:"fields,omitempty"`
 	Fixed  map[string]string `json:"fixed,omitempty"`
-	// Record is the whole record, for plugins that want it.
+	// Record is the encoded record, for plugins that use [sdk.FormJSON] or [sdk.FormProtobuf].
 	Record []byte `json:"record,omitempty"`
 
-	// Refused is a part of the reason why the call does not pass, or the field that it names; Fails a part of an error that is no refusal.
-	// When both are empty the call passes.
+	// Refused is a substring of the expected refusal's field or reason. Fails is a substring of an expected error that
+	// is not a refusal. If both are empty, the call must succeed.
 	Refused string `json:"refused,omitempty"`
 	Fails   string `json:"fails,omitempty"`
-	// Changed are all fields that are not what they were, with their new values; an empty one was removed.
+	// Changed holds the expected value of every changed field; "" means removed.
 	Changed map[string]string `json:"changed,omitempty"`
 }
 
-// T is what is needed of a [testing.T]. A command that is no test has its own.
+// T is the subset of [testing.T] that [Run] needs, so that programs other than tests can implement it.
 type T interface {
 	Helper()
 	Context() context.Context
 	Errorf(format string, args ...any)
 }
 
-// Run runs the cases, and then [Check] with the configuration of the first. What is compiled in is tested as plugin.BuiltIn(New), a module
-// as the Source that a module.Sandbox makes of it.
+// Run runs the cases, and then [Check] with the first case's configuration. The source is plugin.BuiltIn(New) for a
+// compiled-in plugin, or comes from a module.Sandbox for a module.
 func Run(t T, source plugin.Source, cases ...Case) {
 	t.Helper()
 	for _, c := range cases {
@@ -60,8 +60,8 @@ func Run(t T, source plugin.Source, cases ...Case) {
 	}
 }
 
-// with runs f on a plugin that was started, and shuts it down.
-func with(ctx context.Context, source plugin.Source, config json.RawMessage, f func(sdk.Plugin) error) error {
+// withPlugin starts a plugin, calls f and shuts the plugin down.
+func withPlugin(ctx context.Context, source plugin.Source, config json.RawMessage, f func(sdk.Plugin) error) error {
 	if err := plugin.CheckConfig(source.Metadata(), config); err != nil {
 		return err
 	}
@@ -75,12 +75,11 @@ func with(ctx context.Context, source plugin.Source, config json.RawMessage, f f
 	return errors.Join(f(p), p.Shutdown(ctx))
 }
 
-// leniency is how many times longer than on a server a plugin may take here before it counts as one that never ends: authors have slow machines,
-// and do other things on them.
-const leniency = 5
+// timeoutFactor multiplies the server's timeouts, because a development machine may be slow or busy.
+const timeoutFactor = 5
 
 // StartTime is how long a plugin may take to start.
-const StartTime = leniency * plugin.DefaultStartTimeout
+const StartTime = timeoutFactor * plugin.DefaultStartTimeout
 
 // Start opens and initializes a plugin within [StartTime]. The caller shuts it down.
 func Start(ctx context.Context, source plugin.Source, config json.RawMessage) (sdk.Plugin, error) {
@@ -96,7 +95,7 @@ func Start(ctx context.Context, source plugin.Source, config json.RawMessage) (s
 	return p, nil
 }
 
-// Hook calls a plugin, and gives up one that never ends: not at the first call that takes too long, which the whole machine may have done.
+// Hook calls a plugin with a timeout. It retries once after a timeout, in case the machine stalled.
 func Hook(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
 	err := hook(ctx, p, call)
 	if errors.Is(err, plugin.ErrTimeout) && ctx.Err() == nil {
@@ -106,13 +105,13 @@ func Hook(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
 }
 
 func hook(ctx context.Context, p sdk.Plugin, call *sdk.Call) error {
-	limited, cancel := context.WithTimeout(ctx, leniency*plugin.TimeFor(call))
+	limited, cancel := context.WithTimeout(ctx, timeoutFactor*plugin.TimeFor(call))
 	defer cancel()
 	return p.Hook(limited, call)
 }
 
 func (c Case) run(ctx context.Context, source plugin.Source) error {
-	return with(ctx, source, c.Config, func(p sdk.Plugin) error {
+	return withPlugin(ctx, source, c.Config, func(p sdk.Plugin) error {
 		call := c.call(source.Metadata())
 		err := Hook(ctx, p, call)
 		var refusal *sdk.Refusal
@@ -138,7 +137,8 @@ func (c Case) run(ctx context.Context, source plugin.Source) error {
 	})
 }
 
-// UsualHook is the one that most calls pass: before_create_node, or the first of a plugin that does not want that.
+// UsualHook returns the default hook for test cases: before_create_node, or the plugin's first hook if it lists only
+// others.
 func UsualHook(m sdk.Metadata) sdk.Hook {
 	if len(m.Hooks) == 0 || slices.Contains(m.Hooks, sdk.BeforeCreateNode) {
 		return sdk.BeforeCreateNode
@@ -163,9 +163,10 @@ func (c Case) call(m sdk.Metadata) *sdk.Call {
 	return call
 }
 
-// changed compares the fields of a call with those that it had.
+// changed returns the fields of call that differ from the case's input.
 func (c Case) changed(call *sdk.Call) map[string]string {
-	changed, before := map[string]string{}, maps.Clone(c.Fields)
+	changed := map[string]string{}
+	before := maps.Clone(c.Fields)
 	if before == nil {
 		before = map[string]string{}
 	}

@@ -17,18 +17,19 @@ const (
 // A Call is one operation on one record, as a plugin sees it. It is valid until Hook returns.
 type Call struct {
 	Hook Hook
-	// Tenant is the name of the tenant; Caller the address that the call came from, without its port: that of a proxy where there is one.
+	// Tenant is the tenant's name. Caller is the peer's address without its port; behind a proxy, it is the proxy's.
 	Tenant, Caller string
 	// Node is the id of the node that received the call.
 	Node string
-	// Type is what the record is: [TypePrompt]. It is empty for a deletion, and before a session is closed: only ID is known.
+	// Type is the record's type, such as [TypePrompt]. It is empty for a deletion and before a session is closed, when
+	// only ID is known.
 	Type string
-	// ID is the record's, Session that of the session it belongs to when the request says it.
+	// ID identifies the record. Session identifies its session, if the request names one.
 	ID, Session string
-	// Metadata are the headers of the call, without credentials.
+	// Metadata holds the request's headers, without credentials.
 	Metadata []Field
-	// Fields are those of the record that are not empty, in the order of the API. In other forms than [FormFields] only what stands
-	// beside the record: `variable_bindings.NAME`, the values that a template was rendered with, and `nodes_returned`, after a query.
+	// Fields holds the record's non-empty fields in API order. In forms other than [FormFields], it holds only values
+	// that are not part of the record: a template's `variable_bindings.NAME` and, after a query, `nodes_returned`.
 	Fields []Field
 	// Record is the whole record when the form is [FormJSON] or [FormProtobuf]: a Session, Node, Edge or QueryRequest.
 	Record []byte
@@ -39,17 +40,17 @@ type Call struct {
 // A Field is one value of a record. Its name is its path: `content`, `metadata.custom.team`, `capabilities[0]`.
 type Field struct {
 	Name, Value string
-	// Fixed fields are ids, references, types, numbers and times: they are for reading. The others are texts, which may be changed.
+	// Fixed marks a read-only field: an id, reference, type, number or time. All other fields are editable text.
 	Fixed bool
 }
 
-// A Change is what a plugin made of a record: a field that it set or removed or, without a name, the whole record.
+// A Change is one edit by a plugin. It sets or removes a field or, if Name is empty, replaces the whole record.
 type Change struct {
 	Name, Value string
 	Removed     bool
 }
 
-// Value returns a field, empty when the record has none of that name.
+// Value returns the value of the named field, or "" if the record has no such field.
 func (c *Call) Value(name string) string {
 	for i := range c.Fields {
 		if c.Fields[i].Name == name {
@@ -59,7 +60,7 @@ func (c *Call) Value(name string) string {
 	return ""
 }
 
-// Texts are the names and values of the fields that people and programs wrote. [Call.Set] may be called on each while they are walked.
+// Texts iterates over the names and values of the editable fields. It is safe to call [Call.Set] during iteration.
 func (c *Call) Texts() iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for _, f := range c.Fields {
@@ -70,8 +71,8 @@ func (c *Call) Texts() iter.Seq2[string, string] {
 	}
 }
 
-// Set gives a field another value, or adds it: an entry of a map such as `metadata.custom.team`, or a field that was empty. What the
-// server then finds invalid is a failure of the plugin.
+// Set changes a field, or adds one: a map entry such as `metadata.custom.team`, or a field that was empty. If the
+// result fails the server's validation, the plugin has failed.
 func (c *Call) Set(name, value string) {
 	c.changes = append(c.changes, Change{Name: name, Value: value})
 	for i := range c.Fields {
@@ -83,7 +84,7 @@ func (c *Call) Set(name, value string) {
 	c.Fields = append(c.Fields, Field{Name: name, Value: value})
 }
 
-// Remove empties a field, or takes an entry out of a map.
+// Remove clears a field or deletes a map entry.
 func (c *Call) Remove(name string) {
 	c.changes = append(c.changes, Change{Name: name, Removed: true})
 	for i := range c.Fields {
@@ -94,11 +95,11 @@ func (c *Call) Remove(name string) {
 	}
 }
 
-// Replace gives the whole record another content, in the form in which it came.
+// Replace replaces the whole record. The new record must use the plugin's [Form].
 func (c *Call) Replace(record []byte) {
 	c.Record = record
 	c.changes = append(c.changes, Change{Value: string(record)})
 }
 
-// Changes are what was changed so far, in order.
+// Changes returns the edits made so far, in order.
 func (c *Call) Changes() []Change { return c.changes }

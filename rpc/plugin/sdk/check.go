@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Bounds of what a plugin says of itself.
+// Limits on a plugin's [Metadata].
 const (
 	MaxNameBytes         = 64
 	MaxDescriptionBytes  = 1024
@@ -16,12 +16,12 @@ const (
 	MaxConfigSchemaBytes = 64 << 10
 )
 
-// Check returns all that is wrong with what a plugin says of itself. No host takes a plugin that has any of it.
+// Check validates the metadata and reports every problem. A host rejects a plugin whose metadata is invalid.
 func (m Metadata) Check() error {
-	var wrong []error
+	var problems []error
 	refuse := func(bad bool, format string, args ...any) {
 		if bad {
-			wrong = append(wrong, fmt.Errorf(format, args...))
+			problems = append(problems, fmt.Errorf(format, args...))
 		}
 	}
 	refuse(!isName(m.Name), "name %.80q: 1 to %d of a-z, 0-9, - and _", m.Name, MaxNameBytes)
@@ -42,19 +42,25 @@ func (m Metadata) Check() error {
 	refuse(!slices.Contains([]OnError{"", OnErrorRefuse, OnErrorAllow}, m.OnError), "on_error %.80q: refuse or allow", m.OnError)
 	refuse(len(m.ConfigSchema) > MaxConfigSchemaBytes, "config_schema: at most %d bytes", MaxConfigSchemaBytes)
 	refuse(len(m.ConfigSchema) > 0 && !isObject(m.ConfigSchema), "config_schema: not a JSON object")
-	return errors.Join(wrong...)
+	return errors.Join(problems...)
 }
 
 func isName(s string) bool {
 	return s != "" && len(s) <= MaxNameBytes && !strings.ContainsFunc(s, func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-' && r != '_'
+		letter := 'a' <= r && r <= 'z'
+		punctuation := r == '-' || r == '_'
+		return !letter && !isDigit(r) && !punctuation
 	})
 }
+
+func isDigit(r rune) bool { return '0' <= r && r <= '9' }
 
 func isVersion(s string) bool {
 	parts := strings.Split(s, ".")
 	return len(s) <= MaxNameBytes && len(parts) == 3 && !slices.ContainsFunc(parts, func(part string) bool {
-		return part == "" || strings.ContainsFunc(part, func(r rune) bool { return r < '0' || r > '9' }) || len(part) > 1 && part[0] == '0'
+		hasNonDigit := strings.ContainsFunc(part, func(r rune) bool { return !isDigit(r) })
+		leadingZero := len(part) > 1 && part[0] == '0'
+		return part == "" || hasNonDigit || leadingZero
 	})
 }
 

@@ -15,57 +15,58 @@ import (
 // APIVersion is the version of this interface. A plugin that names another major version is refused.
 const APIVersion = "1.0.0"
 
-// A Plugin checks, changes or watches what enters the graph. Calls of Hook may come at once from many goroutines when the plugin is
-// compiled in; a module is called by one at a time, and there are several of it, each with its own memory.
+// A Plugin validates, modifies or observes operations on the graph. A compiled-in plugin must allow concurrent calls of
+// Hook. A module runs as several instances, each with its own memory, that handle one call at a time.
 type Plugin interface {
-	// Metadata says what the plugin is and which hooks it wants. The answer never changes.
+	// Metadata describes the plugin and lists its hooks. It must always return the same value.
 	Metadata() Metadata
-	// Init comes once, before the first hook, with the configuration that the operator gave: a JSON object that satisfies
-	// Metadata.ConfigSchema, `{}` when there is none. An error keeps the plugin from being enabled.
+	// Init is called once, before the first hook, with the operator's configuration: a JSON object that satisfies
+	// Metadata.ConfigSchema, or `{}` if there is none. An error prevents the plugin from being enabled.
 	Init(ctx context.Context, config json.RawMessage) error
-	// Hook is called for each operation that Metadata.Hooks names. Before an operation it may change the call, or refuse it with
-	// [Refuse]; afterwards it may only look. Any other error is a failure of the plugin: see Metadata.OnError. It is logged, so it must
-	// not repeat what the record says. Hook must return when ctx ends.
+	// Hook is called for each hook in Metadata.Hooks. A before-hook may modify the call or reject it with [Refuse]; an
+	// after-hook may only read it. Any other error is a plugin failure (see Metadata.OnError). Errors are logged, so
+	// they must not quote the record. Hook must return when ctx is done.
 	Hook(ctx context.Context, call *Call) error
-	// Shutdown comes once, after the last hook has returned.
+	// Shutdown is called once, after the last hook has returned.
 	Shutdown(ctx context.Context) error
 }
 
-// Metadata is what a plugin says of itself, and what `plugin.json` says of a module.
+// Metadata describes a plugin. A module's `plugin.json` holds it as JSON.
 type Metadata struct {
-	// Name is 1 to 64 of a–z, 0–9, - and _.
+	// Name has 1 to 64 characters from a–z, 0–9, - and _.
 	Name string `json:"name"`
-	// Version is the plugin's own, as major.minor.patch.
+	// Version is the plugin's version, as major.minor.patch.
 	Version     string `json:"version"`
 	Author      string `json:"author,omitempty"`
 	Description string `json:"description,omitempty"`
-	// APIVersion is that of the package it was written against, [APIVersion].
+	// APIVersion is the [APIVersion] that the plugin was written against.
 	APIVersion string `json:"api_version"`
-	// Capabilities are words for people: `validation`, `enrichment`.
+	// Capabilities are informational labels, such as `validation` or `enrichment`.
 	Capabilities []string `json:"capabilities,omitempty"`
-	// Hooks are the ones that it is called for. No other is.
+	// Hooks lists the hooks that the plugin is called for.
 	Hooks []Hook `json:"hooks"`
-	// Form is how it gets records; the zero value is [FormFields].
+	// Form is the encoding in which the plugin receives records; the zero value means [FormFields].
 	Form Form `json:"form,omitempty"`
-	// Priority orders plugins, lowest first, before their names do: a number of 32 bits. An operator may set another.
+	// Priority orders plugins, lowest first, with ties broken by name. It must fit in an int32. An operator can
+	// override it.
 	Priority int `json:"priority,omitempty"`
-	// OnError is what becomes of a call whose hook fails, runs out of time or crashes; the zero value is [OnErrorRefuse].
+	// OnError is the policy for a hook that fails, times out or crashes; the zero value means [OnErrorRefuse].
 	OnError OnError `json:"on_error,omitempty"`
-	// ConfigSchema is a JSON Schema of the configuration, without $ref; none takes any object.
+	// ConfigSchema is a JSON Schema for the configuration, without $ref. If it is empty, any object is accepted.
 	ConfigSchema json.RawMessage `json:"config_schema,omitempty"`
 }
 
-// Form is how a plugin gets the record of a call.
+// Form is the encoding in which a plugin receives records.
 type Form string
 
-// Forms. Fields are cheap; the others hold the whole record, as the API has it.
+// Values of Form. FormFields is the cheapest; the others carry the complete API message.
 const (
 	FormFields   Form = "fields"
 	FormJSON     Form = "json"
 	FormProtobuf Form = "protobuf"
 )
 
-// OnError is what becomes of a call when a plugin fails before it.
+// OnError determines whether an operation proceeds when a before-hook fails.
 type OnError string
 
 // Values of OnError.
@@ -74,10 +75,10 @@ const (
 	OnErrorAllow  OnError = "allow"
 )
 
-// A Hook is a moment of an operation: `before_create_node`.
+// A Hook is a point in an operation at which plugins run, such as `before_create_node`.
 type Hook string
 
-// Hooks. Each operation has one before it is proposed and one after it was committed, or answered.
+// Each operation has two hooks: one before it is proposed, and one after it is committed or, for a query, answered.
 const (
 	BeforeCreateSession  Hook = "before_create_session"
 	AfterCreateSession   Hook = "after_create_session"
@@ -111,18 +112,18 @@ func Hooks() []Hook {
 	}
 }
 
-// Writes returns the hooks before all operations that bring text into the graph: what guards it must see them all.
+// Writes returns the before-hooks of all operations that store text. A plugin that filters content needs all of them.
 func Writes() []Hook {
 	return []Hook{BeforeCreateSession, BeforeCreateNode, BeforeUpdateNode, BeforeCreateEdge, BeforeCreateTemplate}
 }
 
-// Known reports whether there is such a hook.
+// Known reports whether h is one of [Hooks].
 func (h Hook) Known() bool { return slices.Contains(Hooks(), h) }
 
-// Before reports whether the operation has not happened yet.
+// Before reports whether h runs before its operation.
 func (h Hook) Before() bool { return strings.HasPrefix(string(h), "before_") }
 
-// Operation is the hook without its moment: `create_node`.
+// Operation returns h without its before_ or after_ prefix, such as `create_node`.
 func (h Hook) Operation() string {
 	_, operation, _ := strings.Cut(string(h), "_")
 	return operation

@@ -2,12 +2,12 @@ package sdk
 
 import "fmt"
 
-// A Refusal is a plugin's no to a call. The caller reads its reason.
+// A Refusal is the error with which a plugin rejects a call. Its reason is returned to the client.
 type Refusal struct {
-	// Field is what the reason is about, as the record names it; empty for the whole record. With a field the caller is told that the
-	// request is invalid, without one that the operation is not allowed.
+	// Field names the offending field, or is empty for the whole record. With a field, the client's error says that the
+	// request is invalid; without one, that the operation is not allowed.
 	Field string
-	// Reason is for the caller. It must not repeat what the record says: it ends in logs.
+	// Reason explains the refusal to the client. It is also logged, so it must not quote the record.
 	Reason string
 }
 
@@ -18,7 +18,7 @@ func (r *Refusal) Error() string {
 	return r.Field + ": " + r.Reason
 }
 
-// Refuse makes a refusal. Return it from Hook.
+// Refuse creates a [Refusal] for Hook to return.
 func Refuse(field, format string, args ...any) error {
 	return &Refusal{Field: field, Reason: fmt.Sprintf(format, args...)}
 }

@@ -6,24 +6,25 @@ import (
 	"fmt"
 )
 
-// What a module and its host tell each other: a list of entries, each a kind (1 byte), the lengths of a name and of a value (4 bytes each,
-// little endian), the name, the value. Small enough to write by hand in any language. Unknown kinds are passed over.
+// A message between a module and its host is a list of entries. Each has a kind (1 byte), the lengths of its name and
+// value (4 bytes each, little endian), the name and the value. The format needs no library in any language. Readers
+// skip unknown kinds.
 const (
-	// Of a call. Attributes have the names hook, tenant, caller, node, type, id and session.
+	// Entries of a call. The attributes are hook, tenant, caller, node, type, id and session.
 	entryAttribute = 1
 	entryMetadata  = 2
 	entryField     = 3
 	entryFixed     = 4
 	entryRecord    = 5
-	// Of a reply; one without entries lets the call pass as it is.
+	// Entries of a reply. An empty reply accepts the call unchanged.
 	entryRefusal = 16 // the name is the field, the value the reason
-	entryFailure = 17 // the value is what went wrong
+	entryFailure = 17 // the value is the error message
 	entrySet     = 18
 	entryRemove  = 19
 	entryReplace = 20
 )
 
-const entryHead = 9
+const entryHeaderBytes = 9
 
 func appendEntry[V string | []byte](b []byte, kind byte, name string, value V) []byte {
 	b = append(b, kind)
@@ -34,15 +35,15 @@ func appendEntry[V string | []byte](b []byte, kind byte, name string, value V) [
 
 func eachEntry(s string, yield func(kind byte, name, value string) error) error {
 	for len(s) > 0 {
-		if len(s) < entryHead {
+		if len(s) < entryHeaderBytes {
 			return fmt.Errorf("%d bytes behind the last entry", len(s))
 		}
-		head := []byte(s[:entryHead])
+		head := []byte(s[:entryHeaderBytes])
 		name, value := uint64(binary.LittleEndian.Uint32(head[1:])), uint64(binary.LittleEndian.Uint32(head[5:]))
-		if name+value > uint64(len(s)-entryHead) {
-			return fmt.Errorf("an entry of %d bytes where %d are left", name+value, len(s)-entryHead)
+		if name+value > uint64(len(s)-entryHeaderBytes) {
+			return fmt.Errorf("an entry of %d bytes where %d are left", name+value, len(s)-entryHeaderBytes)
 		}
-		s = s[entryHead:]
+		s = s[entryHeaderBytes:]
 		if err := yield(head[0], s[:name], s[name:name+value]); err != nil {
 			return err
 		}
@@ -86,7 +87,7 @@ func DecodeCall(b []byte) (*Call, error) {
 	return c, nil
 }
 
-// Decode makes c what [AppendCall] has encoded. It takes the room of the call that c was.
+// Decode overwrites c with a call that [AppendCall] encoded. It reuses c's slices.
 func (c *Call) Decode(b []byte) error {
 	*c = Call{Metadata: c.Metadata[:0], Fields: c.Fields[:0], changes: c.changes[:0]}
 	err := eachEntry(string(b), func(kind byte, name, value string) error {
@@ -127,7 +128,7 @@ func (c *Call) attribute(name, value string) {
 	}
 }
 
-// AppendReply appends what a hook made of a call: its changes or, when it did not let the call pass, its error alone.
+// AppendReply appends the encoding of a hook's result to b: err if it is not nil, and otherwise the changes to c.
 func AppendReply(b []byte, c *Call, err error) []byte {
 	var refusal *Refusal
 	switch {
@@ -149,15 +150,15 @@ func AppendReply(b []byte, c *Call, err error) []byte {
 	return b
 }
 
-// MaxChanges is how many changes a reply may make. A host looks for the field of each.
+// MaxChanges limits the changes in one reply, because each costs the host a field lookup.
 const MaxChanges = 4096
 
-// ErrMalformed is the kind of errors about replies that do not decode, or make more than [MaxChanges].
+// ErrMalformed is wrapped by the error for a reply that cannot be decoded or exceeds [MaxChanges].
 var ErrMalformed = errors.New("malformed reply")
 
-// ReadReply makes the changes of a reply to c, as the hook did, and returns its refusal or failure.
+// ReadReply applies the changes in a reply to c, and returns the hook's refusal or failure, if any.
 func ReadReply(b []byte, c *Call) error {
-	var verdict error
+	var hookErr error
 	changes := 0
 	err := eachEntry(string(b), func(kind byte, name, value string) error {
 		changes++
@@ -166,9 +167,9 @@ func ReadReply(b []byte, c *Call) error {
 		}
 		switch kind {
 		case entryRefusal:
-			verdict = &Refusal{Field: name, Reason: value}
+			hookErr = &Refusal{Field: name, Reason: value}
 		case entryFailure:
-			verdict = errors.New(value)
+			hookErr = errors.New(value)
 		case entrySet, entryRemove:
 			if name == "" {
 				return errors.New("a change of a field without a name")
@@ -186,5 +187,5 @@ func ReadReply(b []byte, c *Call) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	return verdict
+	return hookErr
 }

@@ -10,19 +10,25 @@ import (
 
 // isBasic reports whether a character is a letter or digit of any script, white space or basic punctuation.
 func isBasic(r rune) bool {
-	return unicode.IsLetter(r) || unicode.IsMark(r) || unicode.IsDigit(r) || unicode.IsSpace(r) || strings.ContainsRune(basicPunctuation, r)
+	if unicode.IsLetter(r) || unicode.IsMark(r) || unicode.IsDigit(r) {
+		return true
+	}
+	return unicode.IsSpace(r) || strings.ContainsRune(basicPunctuation, r)
 }
 
 const basicPunctuation = `.,;:!?'"()-`
 
-// hiddenAt is where text begins that people do not see and models read, or -1: characters of the block Tags that are no part of a flag, and
-// long rows of variation selectors or of characters without width. Scripts and emoji use a few of those at a time.
+// hiddenAt returns the offset of text that models read but people cannot see, or -1. That is a Unicode tag character
+// outside a flag emoji, or a long run of variation selectors or zero-width characters. Scripts and emoji use short
+// runs.
 func hiddenAt(text string) int {
-	const most = 8
-	row, from, flag := 0, 0, false
+	const maxRun = 8
+	runLength := 0
+	from := 0
+	flag := false
 	for i := 0; i < len(text); i++ {
 		if text[i] < utf8.RuneSelf {
-			row, flag = 0, false
+			runLength, flag = 0, false
 			i = record.Next(text, i, record.Foreign, func(c byte) bool { return c >= utf8.RuneSelf }) - 1
 			continue
 		}
@@ -33,15 +39,15 @@ func hiddenAt(text string) int {
 				return i
 			}
 		case isInvisible(r):
-			if row == 0 {
+			if runLength == 0 {
 				from = i
 			}
-			row++
-			if row > most {
+			runLength++
+			if runLength > maxRun {
 				return from
 			}
 		default:
-			row, flag = 0, r == 0x1F3F4 // the black flag that those of England, Scotland and Wales begin with
+			runLength, flag = 0, r == 0x1F3F4 // the black flag that those of England, Scotland and Wales begin with
 		}
 		i += size - 1
 	}
@@ -49,5 +55,11 @@ func hiddenAt(text string) int {
 }
 
 func isInvisible(r rune) bool {
-	return 0xFE00 <= r && r <= 0xFE0F || 0xE0100 <= r && r <= 0xE01EF || 0x200B <= r && r <= 0x200D || 0x2060 <= r && r <= 0x2064 || r == 0xFEFF
+	switch {
+	case 0xFE00 <= r && r <= 0xFE0F, 0xE0100 <= r && r <= 0xE01EF: // variation selectors
+		return true
+	case 0x200B <= r && r <= 0x200D, 0x2060 <= r && r <= 0x2064, r == 0xFEFF: // zero-width characters
+		return true
+	}
+	return false
 }

@@ -33,10 +33,10 @@ const schema = `{
 }`
 
 type settings struct {
-	Preset     string            `json:"preset"`
-	Most       int               `json:"max_characters"`
-	Characters string            `json:"characters"`
-	Deny       map[string]string `json:"deny"`
+	Preset        string            `json:"preset"`
+	MaxCharacters int               `json:"max_characters"`
+	Characters    string            `json:"characters"`
+	Deny          map[string]string `json:"deny"`
 }
 
 type rule struct {
@@ -49,7 +49,7 @@ type validator struct {
 	rules []rule
 }
 
-// New makes the plugin.
+// New returns an instance of the plugin.
 func New() sdk.Plugin { return &validator{} }
 
 func (*validator) Metadata() sdk.Metadata {
@@ -72,16 +72,16 @@ func (v *validator) Init(_ context.Context, config json.RawMessage) error {
 	}
 	switch chosen.Preset {
 	case "", "default":
-		v.settings = settings{Most: 500_000, Characters: "visible"}
+		v.settings = settings{MaxCharacters: 500_000, Characters: "visible"}
 	case "strict":
-		v.settings = settings{Most: 10_000, Characters: "basic"}
+		v.settings = settings{MaxCharacters: 10_000, Characters: "basic"}
 	default:
 		return fmt.Errorf("configuration: there is no preset %q", chosen.Preset)
 	}
 	if err := record.Settings(config, &v.settings); err != nil {
 		return err
 	}
-	if !slices.Contains([]string{"any", "visible", "basic"}, v.Characters) || v.Most < 1 {
+	if !slices.Contains([]string{"any", "visible", "basic"}, v.Characters) || v.MaxCharacters < 1 {
 		return fmt.Errorf("configuration: characters are any, visible or basic, max_characters at least 1")
 	}
 	v.rules = nil
@@ -99,11 +99,11 @@ func (v *validator) Hook(_ context.Context, call *sdk.Call) error {
 	notes := record.Notes(call.Type)
 	for name, value := range call.Texts() {
 		if notes != "" && strings.HasPrefix(name, notes) {
-			if err := v.everywhere(strings.TrimSuffix(notes, "."), name[len(notes):]); err != nil {
+			if err := v.checkText(strings.TrimSuffix(notes, "."), name[len(notes):]); err != nil {
 				return err
 			}
 		}
-		if err := v.everywhere(name, value); err != nil {
+		if err := v.checkText(name, value); err != nil {
 			return err
 		}
 		if name == "content" || name == "template_text" {
@@ -117,8 +117,8 @@ func (v *validator) Hook(_ context.Context, call *sdk.Call) error {
 
 func (*validator) Shutdown(context.Context) error { return nil }
 
-// everywhere checks what holds for all texts.
-func (v *validator) everywhere(name, value string) error {
+// checkText applies the rules that cover every text field.
+func (v *validator) checkText(name, value string) error {
 	if v.Characters != "any" {
 		if i := hiddenAt(value); i >= 0 {
 			return sdk.Refuse(name, "hides text from people, from byte %d on", i)
@@ -133,9 +133,9 @@ func (v *validator) everywhere(name, value string) error {
 }
 
 func (v *validator) content(name, value string) error {
-	if len(value) > v.Most {
-		if n := utf8.RuneCountInString(value); n > v.Most {
-			return sdk.Refuse(name, "has %d characters, at most %d", n, v.Most)
+	if len(value) > v.MaxCharacters {
+		if n := utf8.RuneCountInString(value); n > v.MaxCharacters {
+			return sdk.Refuse(name, "has %d characters, at most %d", n, v.MaxCharacters)
 		}
 	}
 	if v.Characters == "basic" && name == "content" {

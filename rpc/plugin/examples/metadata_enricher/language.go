@@ -7,8 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// A guesser tells languages apart: by their script, and those of Latin script by the small words that every text has. It never changes once
-// it is made.
+// A guesser detects a text's language from its script and, for Latin script, from its stop words. It is immutable.
 type guesser struct {
 	languages []string
 	// words has a bit for each language that uses the word.
@@ -17,7 +16,7 @@ type guesser struct {
 
 func newGuesser() *guesser {
 	g := &guesser{words: map[string]uint32{}}
-	for i, line := range strings.Split(strings.TrimSpace(smallWords), "\n") {
+	for i, line := range strings.Split(strings.TrimSpace(stopWords), "\n") {
 		language, words, _ := strings.Cut(line, " ")
 		g.languages = append(g.languages, language)
 		for _, w := range strings.Fields(words) {
@@ -27,7 +26,7 @@ func newGuesser() *guesser {
 	return g
 }
 
-const smallWords = `
+const stopWords = `
 en the of and to in is that it for you with on are this be have not what how can from your please do we was my which there would should
 de der die das und ist nicht ich ein eine zu mit für auf sie es den dem von wie sich auch wir bitte kann wird sind oder wenn was im bei
 fr le la les des et est une un je vous dans pour que qui pas sur avec ce il du au nous plus sont être comment mon cette mais ou à
@@ -48,10 +47,10 @@ id yang dan di ini itu untuk dengan tidak dari saya apa ada adalah ke bisa akan 
 vi và là của có không một cho tôi được trong với các những này bạn để khi như thế nào người đã từ
 `
 
-// sampleBytes is how much of a text is looked at: enough for eighty words.
+// sampleBytes is the length of the prefix that is examined, about eighty words.
 const sampleBytes = 512
 
-// guess is the ISO 639-1 code of the language that a text is mostly in, or empty when that cannot be told.
+// guess returns the ISO 639-1 code of a text's main language, or "" if it is unclear.
 func (g *guesser) guess(text string) string {
 	if len(text) > sampleBytes {
 		text = text[:sampleBytes]
@@ -106,12 +105,14 @@ func lower(r rune) rune {
 	return unicode.ToLower(r)
 }
 
-// best is the language with most small words: at least three of them, and more than any other.
+// best returns the language with the most stop words, or "" if there is a tie or it has fewer than three.
 func (g *guesser) best(hits []int) string {
 	most, second, at := 0, 0, 0
 	for l, n := range hits {
 		if n > most {
-			most, second, at = n, most, l
+			second = most
+			most = n
+			at = l
 		} else if n > second {
 			second = n
 		}
@@ -122,14 +123,14 @@ func (g *guesser) best(hits []int) string {
 	return g.languages[at]
 }
 
-// scripts counts the letters of a text by what their script says about its language.
+// scripts counts a text's letters by script, and the letters that are specific to a language.
 type scripts struct {
 	latin, kana, han, hangul, cyrillic, ukrainian, russian, arabic, persian, urdu int
-	// others are the scripts that one language alone writes much in, by their code.
+	// others counts the letters in each of blocks.
 	others [16]int
 }
 
-// block is a range of characters that says the language.
+// block is a Unicode range that mainly one language uses.
 type block struct {
 	from, to rune
 	language string
@@ -165,9 +166,9 @@ func (s *scripts) count(r rune) {
 		}
 	case 0x3040 <= r && r <= 0x30FF:
 		s.kana++
-	case 0x3400 <= r && r <= 0x9FFF || 0x20000 <= r && r <= 0x323AF:
+	case 0x3400 <= r && r <= 0x9FFF, 0x20000 <= r && r <= 0x323AF:
 		s.han++
-	case 0xAC00 <= r && r <= 0xD7AF || 0x1100 <= r && r <= 0x11FF:
+	case 0xAC00 <= r && r <= 0xD7AF, 0x1100 <= r && r <= 0x11FF:
 		s.hangul++
 	default:
 		for i, b := range blocks() {
@@ -178,8 +179,8 @@ func (s *scripts) count(r rune) {
 	}
 }
 
-// language is what the scripts say, empty when most of the text is Latin or nothing. A character of Chinese, Japanese or Korean says as much as
-// three letters.
+// language returns the language of the dominant script, or "" if that is Latin or there are no letters. A Chinese,
+// Japanese or Korean character counts as three letters.
 func (s *scripts) language() string {
 	language, most := "", s.latin
 	choose := func(l string, n int) {
@@ -187,7 +188,7 @@ func (s *scripts) language() string {
 			language, most = l, n
 		}
 	}
-	choose(s.eastern(), 3*(s.han+s.kana+s.hangul))
+	choose(s.cjkLanguage(), 3*(s.han+s.kana+s.hangul))
 	switch {
 	case s.ukrainian > s.russian:
 		choose("uk", s.cyrillic)
@@ -208,7 +209,7 @@ func (s *scripts) language() string {
 	return language
 }
 
-func (s *scripts) eastern() string {
+func (s *scripts) cjkLanguage() string {
 	switch {
 	case s.hangul > s.han+s.kana:
 		return "ko"

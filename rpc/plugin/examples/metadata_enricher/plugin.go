@@ -18,7 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// What it may write. The names are those of the entries.
+// The metadata keys that the plugin can write.
 const (
 	contentHash     = "content_sha256"
 	language        = "language"
@@ -48,7 +48,7 @@ type enricher struct {
 	guesser *guesser
 }
 
-// New makes the plugin.
+// New returns an instance of the plugin.
 func New() sdk.Plugin { return &enricher{} }
 
 func (*enricher) Metadata() sdk.Metadata {
@@ -76,8 +76,8 @@ func (p *enricher) Init(_ context.Context, config json.RawMessage) error {
 	return nil
 }
 
-// Hook notes what it finds out about the text. A language that the caller named stays, and so does, in an update, the node that first took the
-// record.
+// Hook adds the configured metadata. It keeps a language that the caller supplied and, in an update, the original
+// ingestion node.
 func (p *enricher) Hook(_ context.Context, call *sdk.Call) error {
 	text := content(call)
 	for _, w := range p.Write {
@@ -105,7 +105,7 @@ func (p *enricher) Hook(_ context.Context, call *sdk.Call) error {
 
 func (*enricher) Shutdown(context.Context) error { return nil }
 
-// content is what a record mostly says: of a tool invocation its parameters, so that equal calls have equal hashes.
+// content returns a record's main text. For a tool invocation that is its parameters, so equal calls get equal hashes.
 func content(call *sdk.Call) string {
 	switch call.Type {
 	case sdk.TypePrompt, sdk.TypeResponse:

@@ -2,12 +2,19 @@ package metadataenricher
 
 import "unicode/utf8"
 
-// tokens estimates how many tokens a text is to a current model. Against the vocabulary o200k of OpenAI the estimates for English, code, tool
-// output and Chinese are off by 5 to 13 % in the middle, where a quarter of the characters is off by 10 to 200 %.
+// tokens estimates a text's token count. Against OpenAI's o200k vocabulary, the typical error for English, code, tool
+// output and Chinese is 5 to 13 %, compared with 10 to 200 % for one token per four characters.
 func tokens(text string) int {
-	// In hundredths of a token: a word, each of its letters after the sixth, each letter that is not ASCII, three digits, a sign, a line
-	// break, a character of a script without spaces.
-	const word, long, foreign, number, sign, line, character = 100, 15, 30, 100, 60, 50, 80
+	// Costs, in hundredths of a token.
+	const (
+		word      = 100
+		long      = 15  // each letter after a word's sixth
+		foreign   = 30  // each non-ASCII letter
+		number    = 100 // three digits
+		sign      = 60
+		line      = 50
+		character = 80 // in a script without spaces
+	)
 	total, letters, digits := 0, 0, 0
 	for i := 0; i < len(text); {
 		c := text[i]
@@ -16,7 +23,8 @@ func tokens(text string) int {
 			i += size
 			digits = 0
 			if r >= 0x2E80 {
-				total, letters = total+character, 0
+				total += character
+				letters = 0
 				continue
 			}
 			if letters == 0 {

@@ -1,6 +1,6 @@
 package piiredactor
 
-// ibanLength is how long the account numbers of a country are (ISO 13616, registry of 2025), 0 for none.
+// ibanLength returns the length of a country's IBANs (ISO 13616, registry of 2025), or 0 if it has none.
 func ibanLength(country string) int {
 	switch country {
 	case "NO":
@@ -43,12 +43,14 @@ func ibanLength(country string) int {
 	return 0
 }
 
-// account finds an IBAN whose check digits begin at i: of the length of its country, in one piece or in groups of four, with a remainder of
-// one by 97.
+// account matches an IBAN whose check digits begin at i. It must have its country's length, be unbroken or in groups of
+// four, and pass the mod-97 check.
 func account(text string, i int) (hit, bool) {
 	start := i - 2
-	if start < 0 || !isLetter(text[i-2]) || !isLetter(text[i-1]) || i+1 >= len(text) || !isDigit(text[i+1]) ||
-		start > 0 && (isLetter(text[start-1]) || isDigit(text[start-1]) || text[start-1] == '_') {
+	hasCountry := start >= 0 && isLetter(text[i-2]) && isLetter(text[i-1])
+	hasCheckDigits := i+1 < len(text) && isDigit(text[i+1])
+	insideWord := start > 0 && isWordByte(text[start-1])
+	if !hasCountry || !hasCheckDigits || insideWord {
 		return hit{}, false
 	}
 	n := ibanLength(string([]byte{text[start] &^ 0x20, text[start+1] &^ 0x20}))
@@ -69,13 +71,14 @@ func account(text string, i int) (hit, bool) {
 			k++
 		default:
 			sign, next := separator(text, at)
-			if sign != ' ' && sign != '-' || k%4 != 0 || next == len(text) || !isDigit(text[next]) && !isLetter(text[next]) {
+			endsGroup := (sign == ' ' || sign == '-') && k%4 == 0
+			if !endsGroup || next == len(text) || !isAlnum(text[next]) {
 				return hit{}, false
 			}
 			at = next - 1
 		}
 	}
-	if at < len(text) && (isLetter(text[at]) || isDigit(text[at]) || text[at] == '_') {
+	if at < len(text) && isWordByte(text[at]) {
 		return hit{}, false
 	}
 	rest := 0

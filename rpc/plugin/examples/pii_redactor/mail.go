@@ -8,28 +8,29 @@ import (
 
 const (
 	maxLocal  = 64  // bytes before the @ (RFC 5321)
-	maxDomain = 253 // bytes behind it
+	maxDomain = 253 // bytes after it
 )
 
-// address finds the mail address around an @ that stands from at to behind. It begins no earlier than done.
-func address(text string, at, behind, done int) (hit, bool) {
+// address matches the email address whose @, which may be escaped, is text[at:after]. The match starts at done or
+// later.
+func address(text string, at, after, done int) (hit, bool) {
 	start := localStart(text, at, max(done, at-maxLocal))
-	end := domainEnd(text, behind)
+	end := domainEnd(text, after)
 	if start == at || end == 0 || isLogin(text, start, at, end) {
 		return hit{}, false
 	}
 	return hit{start, end, mail}, true
 }
 
-// localStart walks back over the name of an address. Names mix Latin letters, digits and signs, or are written in one other script: where no
-// spaces are written, what stands before an address is no part of it.
+// localStart scans backwards for the start of the local part. That uses either Latin letters and digits or another
+// script, so a change of script ends it in languages that are written without spaces.
 func localStart(text string, at, least int) int {
 	start := at
 	latin := true
 	for start > least {
 		r, size := utf8.DecodeLastRuneInString(text[least:start])
 		switch {
-		case r < 0x80 && (isLetter(byte(r)) || isDigit(byte(r))) || r >= 0xC0 && r < 0x250:
+		case r < 0x80 && isAlnum(byte(r)), r >= 0xC0 && r < 0x250:
 			if !latin {
 				return start
 			}
@@ -50,7 +51,7 @@ func localStart(text string, at, least int) int {
 	return trimmed(text, start, at)
 }
 
-// trimmed leaves out signs that no name begins with, and the letter of an escape: \n as people and programs copy it.
+// trimmed advances start past the letter of an escape such as \n, and past leading punctuation.
 func trimmed(text string, start, at int) int {
 	if start > 0 && start < at && text[start-1] == '\\' {
 		start++
@@ -61,13 +62,14 @@ func trimmed(text string, start, at int) int {
 	return start
 }
 
-// domainEnd is where the domain ends that begins at i, or 0 if there is none: labels with dots between them, the last one a word.
+// domainEnd returns the end of the domain that begins at i, or 0 if there is none. A domain is dot-separated labels
+// that end in a top-level domain.
 func domainEnd(text string, i int) int {
 	end, label := 0, i
 	latin := true
 	for at := i; ; {
 		r, size := utf8.DecodeRuneInString(text[at:])
-		inLabel := size > 0 && at-i < maxDomain && (r < 0x80 && (isLetter(byte(r)) || isDigit(byte(r)) || r == '-') || r >= 0xC0 && r != utf8.RuneError && unicode.IsLetter(r))
+		inLabel := size > 0 && at-i < maxDomain && isLabelRune(r)
 		if inLabel && at == label {
 			latin = r < 0x250
 		}
@@ -89,7 +91,15 @@ func domainEnd(text string, i int) int {
 	}
 }
 
-// isTopLevel reports whether a label may end a domain of the internet. Names of files and packages have other ends: logo@2x.png.
+// isLabelRune reports whether r can be part of a domain label.
+func isLabelRune(r rune) bool {
+	if r < 0x80 {
+		return isAlnum(byte(r)) || r == '-'
+	}
+	return r >= 0xC0 && r != utf8.RuneError && unicode.IsLetter(r)
+}
+
+// isTopLevel reports whether a label can be a public top-level domain. It excludes file extensions, as in logo@2x.png.
 func isTopLevel(label string) bool {
 	if len(label) < 2 || len(label) > 24 {
 		return false
@@ -106,7 +116,7 @@ func isTopLevel(label string) bool {
 	return true
 }
 
-// isLogin reports whether the @ divides a user from a host and no person has an address there: git@github.com:a/b, https://a:b@host.
+// isLogin reports whether the @ belongs to a login, such as git@github.com:a/b or https://a:b@host.
 func isLogin(text string, start, at, end int) bool {
 	if text[start:at] == "git" || strings.HasPrefix(text[end:], ":~") {
 		return true

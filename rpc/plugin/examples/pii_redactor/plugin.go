@@ -40,7 +40,7 @@ type settings struct {
 
 type redactor struct{ settings }
 
-// New makes the plugin.
+// New returns an instance of the plugin.
 func New() sdk.Plugin { return &redactor{} }
 
 func (*redactor) Metadata() sdk.Metadata {
@@ -74,7 +74,7 @@ func (p *redactor) Init(_ context.Context, config json.RawMessage) error {
 	return nil
 }
 
-// Hook changes what is written. Of queries it changes those that look for what has become a token, so that they find it.
+// Hook redacts writes. In token mode it also tokenizes queries, so that they match the stored tokens.
 func (p *redactor) Hook(_ context.Context, call *sdk.Call) error {
 	if err := p.checkID(call); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (p *redactor) masks(label, text string, put func(record.Piece)) {
 }
 
 func (p *redactor) tokens(label, text string, put func(record.Piece)) {
-	var mac hash.Hash // one for all hits, and none for a text without
+	var mac hash.Hash // created at the first hit, then reused
 	p.scan(label, text, func(h hit) {
 		if mac == nil {
 			mac = hmac.New(sha256.New, []byte(p.Key))
@@ -131,11 +131,11 @@ func (p *redactor) allowed(address string) bool {
 	return slices.Contains(p.Allow, address) || slices.Contains(p.Allow, address[strings.IndexByte(address, '@'):])
 }
 
-// token is 64 bits of a keyed hash, in letters: no scanner takes them for a number.
+// token returns 64 bits of a keyed hash, encoded as letters so that no scanner mistakes it for a number.
 func token(mac hash.Hash, k kind, value string) string {
 	const size = 8
 	mac.Reset()
-	mac.Write([]byte(string(k) + ":" + plain(k, value)))
+	mac.Write([]byte(string(k) + ":" + canonical(k, value)))
 	letters := make([]byte, 0, 2*size)
 	for _, b := range mac.Sum(nil)[:size] {
 		letters = append(letters, 'a'+b>>4, 'a'+b&15)
@@ -143,13 +143,13 @@ func token(mac hash.Hash, k kind, value string) string {
 	return string(letters)
 }
 
-// plain is what the ways to write the same thing have in common: +1 (212) 555-0123 is 212.555.0123.
-func plain(k kind, value string) string {
+// canonical normalizes a value, so that +1 (212) 555-0123 and 212.555.0123 get the same token.
+func canonical(k kind, value string) string {
 	if k == mail {
 		return strings.ToLower(strings.Replace(value, "%40", "@", 1))
 	}
 	bare := strings.ToUpper(strings.Map(func(r rune) rune {
-		if r < 0x80 && (isDigit(byte(r)) || isLetter(byte(r))) {
+		if r < 0x80 && isAlnum(byte(r)) {
 			return r
 		}
 		return -1

@@ -25,7 +25,8 @@ type hit struct {
 	kind       kind
 }
 
-// scan finds the personal data of a text, in order. The label is what the text is called: a number called phone is one.
+// scan yields the personal data in a text, in order. label is the field's name; one such as "phone" marks its numbers
+// as phone numbers.
 func scan(label, text string, yield func(hit)) {
 	l := &name{text: label}
 	next := cursor{text: text, digit: -1, at: -1, escaped: -1}
@@ -53,16 +54,16 @@ func scan(label, text string, yield func(hit)) {
 	}
 }
 
-// escapedAt is an @ in an address of the web.
+// escapedAt is a URL-encoded @.
 const escapedAt = "%40"
 
-// A cursor knows where the next bytes are that may be in personal data.
+// A cursor caches the offsets of the next digit, @ and escaped @, which are the candidates for a match.
 type cursor struct {
 	text               string
 	digit, at, escaped int
 }
 
-// from is where the next of them is, from i on, or the length of the text.
+// from returns the offset of the first candidate at or after i, or the length of the text.
 func (c *cursor) from(i int) int {
 	if i >= len(c.text) {
 		return len(c.text)
@@ -86,15 +87,17 @@ func index(text, part string, from int) int {
 	return len(text)
 }
 
-func isDigit(c byte) bool  { return '0' <= c && c <= '9' }
-func isLetter(c byte) bool { return 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isDigit(c byte) bool    { return '0' <= c && c <= '9' }
+func isLetter(c byte) bool   { return 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isAlnum(c byte) bool    { return isLetter(c) || isDigit(c) }
+func isWordByte(c byte) bool { return isAlnum(c) || c == '_' }
 
 // number finds an account, a card or a telephone number whose first digits begin at i.
 func number(l *name, text string, i, done int) (hit, bool) {
 	if h, ok := account(text, i); ok && h.start >= done {
 		return h, true
 	}
-	if i > 0 && (isLetter(text[i-1]) || text[i-1] == '_' || text[i-1] >= 0x80 && !isSpaced(text[:i])) {
+	if i > 0 && endsInWord(text[:i]) {
 		return hit{}, false
 	}
 	g := groupsOf(text, i)
@@ -107,19 +110,22 @@ func number(l *name, text string, i, done int) (hit, bool) {
 	return hit{}, false
 }
 
-// isSpaced reports whether the last character of a text may stand before a number without being part of it. Scripts that are written
-// without spaces may; letters of others are parts of names and codes.
-func isSpaced(before string) bool {
+// endsInWord reports whether a digit after the non-empty text would be part of a name or code. That is never assumed
+// for scripts that are written without spaces.
+func endsInWord(before string) bool {
+	if c := before[len(before)-1]; c < 0x80 {
+		return isLetter(c) || c == '_'
+	}
 	last, _ := utf8.DecodeLastRuneInString(before)
-	return last >= 0x0E00 || last == 0xA0
+	return last < 0x0E00 && last != 0xA0
 }
 
-// groups are digits with what people put between them: 4111 1111 1111 1111, (212) 555-0123.
+// groups holds the digit groups of a number and their separators: 4111 1111 1111 1111, (212) 555-0123.
 type groups struct {
 	n    int
 	from [maxGroups]int
 	to   [maxGroups]int
-	// between is the separator before each group, 0 for one that is none of its own kind.
+	// between is the separator before each group, or 0 for the first.
 	between [maxGroups]byte
 }
 
@@ -137,7 +143,8 @@ func groupsOf(text string, i int) groups {
 			end++
 		}
 		digits += end - i
-		if end == i || digits > maxDigits || end < len(text) && (isLetter(text[end]) || text[end] == '_' || text[end] == '@') {
+		startsWord := end < len(text) && (isLetter(text[end]) || strings.IndexByte("_@", text[end]) >= 0)
+		if end == i || digits > maxDigits || startsWord {
 			return g
 		}
 		g.from[g.n], g.to[g.n] = i, end
@@ -152,14 +159,14 @@ func groupsOf(text string, i int) groups {
 	return g
 }
 
-// separator reads what may stand between two groups of a number and returns where the next one would begin.
+// separator reads the separator at i, if any, and returns the offset at which the next group would begin.
 func separator(text string, i int) (sign byte, next int) {
 	if i == len(text) {
 		return 0, i
 	}
 	rest := text[i:]
 	switch c := rest[0]; {
-	case c == ')' && len(rest) > 1 && (rest[1] == ' ' || rest[1] == '-'):
+	case strings.HasPrefix(rest, ") "), strings.HasPrefix(rest, ")-"):
 		return c, i + 2
 	case strings.HasPrefix(rest, " ("):
 		return '(', i + 2
@@ -179,19 +186,22 @@ func separator(text string, i int) (sign byte, next int) {
 	return 0, i
 }
 
-// cardEnd is where a payment card number ends that the groups begin with, or 0: written in one piece or as on the card, of a known issuer,
-// with a check digit that is right.
+// cardEnd returns the end of the payment card number at the start of g, or 0. The number must be unbroken or grouped as
+// on a card, and have a known issuer and a valid check digit.
 func cardEnd(text string, g groups) int {
 	var sizes [maxGroups]int
 	var digits [maxDigits]byte
 	n := 0
 	for i := range g.n {
-		if i > 1 && g.between[i] != g.between[1] || i == 1 && g.between[i] != ' ' && g.between[i] != '-' {
+		mixedSeparators := i > 1 && g.between[i] != g.between[1]
+		invalidSeparator := i == 1 && g.between[i] != ' ' && g.between[i] != '-'
+		if mixedSeparators || invalidSeparator {
 			return 0
 		}
 		sizes[i] = g.to[i] - g.from[i]
 		n += copy(digits[n:], text[g.from[i]:g.to[i]])
-		if n >= 14 && isCardShape(sizes[:i+1]) && isIssuer(digits[:n]) && luhn(digits[:n]) && !isFraction(text, g.from[0], g.to[i]) {
+		plausible := n >= 14 && isCardShape(sizes[:i+1]) && isIssuer(digits[:n])
+		if plausible && luhn(digits[:n]) && !isFraction(text, g.from[0], g.to[i]) {
 			return g.to[i]
 		}
 	}
@@ -205,12 +215,12 @@ func isCardShape(sizes []int) bool {
 	case 3:
 		return sizes[0] == 4 && sizes[1] == 6 && sizes[2] <= 5
 	case 4, 5:
-		return sizes[0] == 4 && sizes[1] == 4 && sizes[2] == 4 && sizes[3] == 4
+		return [4]int(sizes) == [4]int{4, 4, 4, 4}
 	}
 	return false
 }
 
-// isIssuer knows the first digits and lengths that the networks of cards use.
+// isIssuer reports whether a card network uses the prefix and length of d.
 func isIssuer(d []byte) bool {
 	first := 0
 	for _, c := range d[:4] {
@@ -246,5 +256,7 @@ func luhn(d []byte) bool {
 
 // isFraction reports whether the digits are a part of 0.4111111111111111.
 func isFraction(text string, from, to int) bool {
-	return from >= 2 && text[from-1] == '.' && isDigit(text[from-2]) || to+1 < len(text) && text[to] == '.' && isDigit(text[to+1])
+	afterPoint := from >= 2 && text[from-1] == '.' && isDigit(text[from-2])
+	beforePoint := to+1 < len(text) && text[to] == '.' && isDigit(text[to+1])
+	return afterPoint || beforePoint
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// ChosenID is the id of a record that is about to be made, or empty when it is a UUID, as nearly all are: those say nothing. Ids cannot be
-// changed, so a guard that finds something in one refuses the record. Later it would be too late: the id stands in references and events.
+// ChosenID returns the id of a record that is being created, or "" if it is a UUID, which reveals nothing. A plugin
+// that finds sensitive data in an id must refuse the record: ids are immutable, and are copied into references and
+// events.
 func ChosenID(call *sdk.Call) string {
 	if !strings.HasPrefix(string(call.Hook), "before_create_") || isUUID(call.ID) {
 		return ""
@@ -21,12 +22,15 @@ func isUUID(id string) bool {
 		return false
 	}
 	for i := range length {
-		switch c := id[i]; {
-		case i == 8 || i == 13 || i == 18 || i == 23:
+		c := id[i]
+		digit := '0' <= c && c <= '9'
+		hexLetter := 'a' <= c|0x20 && c|0x20 <= 'f'
+		switch {
+		case i == 8, i == 13, i == 18, i == 23:
 			if c != '-' {
 				return false
 			}
-		case (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'f'):
+		case !digit && !hexLetter:
 			return false
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// What the server takes, in bytes unless the name says otherwise. A change beyond it would be a failure of the plugin.
+// The server's limits, in bytes except for maxMapEntries. A change that exceeds one counts as a plugin failure.
 const (
 	maxText       = 1_000_000
 	maxName       = 256
@@ -17,7 +17,8 @@ const (
 	maxMapEntries = 64
 )
 
-// Notes is where a record of this type has room for what plugins say of it, the path of a map with the dot; empty when it has none.
+// Notes returns the path, with a trailing dot, of the map in which plugins can annotate a record type, or "" if the
+// type has none.
 func Notes(recordType string) string {
 	switch recordType {
 	case sdk.TypePrompt, sdk.TypeResponse:
@@ -30,7 +31,7 @@ func Notes(recordType string) string {
 	return ""
 }
 
-// Fits reports whether the server takes the record with this value in this field.
+// Fits reports whether the record stays within the server's limits if the named field is set to value.
 func Fits(call *sdk.Call, name, value string) bool {
 	notes := Notes(call.Type)
 	if notes == "" || !strings.HasPrefix(name, notes) {
@@ -40,7 +41,8 @@ func Fits(call *sdk.Call, name, value string) bool {
 		}
 		return len(value) <= maxName
 	}
-	entries, size := 1, len(name)-len(notes)+len(value)
+	entries := 1
+	size := len(name) - len(notes) + len(value)
 	for _, f := range call.Fields {
 		if f.Name != name && strings.HasPrefix(f.Name, notes) {
 			entries++
@@ -50,7 +52,8 @@ func Fits(call *sdk.Call, name, value string) bool {
 	return entries <= maxMapEntries && size <= maxMap
 }
 
-// Note sets an entry of [Notes], if the record has room for it. What a plugin has to say is no reason to refuse a record.
+// Note sets an entry in the [Notes] map. It skips an entry that does not fit, so an annotation never causes a
+// rejection.
 func Note(call *sdk.Call, key, value string) {
 	notes := Notes(call.Type)
 	if name := notes + key; notes != "" && call.Value(name) != value && Fits(call, name, value) {
@@ -58,16 +61,16 @@ func Note(call *sdk.Call, key, value string) {
 	}
 }
 
-// Change puts the pieces that find finds in their places in all texts of a record, and in the keys of its maps: people name entries after
-// other people. Where the record has no room for them, those of the shorter find are taken.
+// Change applies find's replacements to all text fields of a record and to its map keys, which can also hold personal
+// data. If a result does not fit, it uses shorter instead.
 func Change(call *sdk.Call, find, shorter Find) {
 	for name, value := range call.Texts() {
-		now := Rewrite(find, name, value)
-		if len(now) > len(value) && !Fits(call, name, now) {
-			now = Rewrite(shorter, name, value)
+		rewritten := Rewrite(find, name, value)
+		if len(rewritten) > len(value) && !Fits(call, name, rewritten) {
+			rewritten = Rewrite(shorter, name, value)
 		}
 		to := Name(call, find, name)
-		if to != name && !Fits(call, to, now) {
+		if to != name && !Fits(call, to, rewritten) {
 			to = Name(call, shorter, name)
 		}
 		switch {
@@ -76,14 +79,14 @@ func Change(call *sdk.Call, find, shorter Find) {
 				to += "'"
 			}
 			call.Remove(name)
-			call.Set(to, now)
-		case now != value:
-			call.Set(name, now)
+			call.Set(to, rewritten)
+		case rewritten != value:
+			call.Set(name, rewritten)
 		}
 	}
 }
 
-// Name is the name of a field with the pieces of its key in their places.
+// Name returns a field's name with find's replacements applied to its map key.
 func Name(call *sdk.Call, find Find, name string) string {
 	notes := Notes(call.Type)
 	if notes == "" || !strings.HasPrefix(name, notes) {
@@ -92,7 +95,8 @@ func Name(call *sdk.Call, find Find, name string) string {
 	return notes + patched(find, "", name[len(notes):])
 }
 
-// Settings reads the configuration of a plugin into a struct that holds the defaults. An unknown name is an error: it is a misspelt one.
+// Settings decodes a plugin's configuration into a struct that holds the defaults. It rejects unknown keys, to catch
+// typos.
 func Settings(config json.RawMessage, into any) error {
 	if len(config) == 0 {
 		return nil

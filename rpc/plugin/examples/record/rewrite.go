@@ -10,22 +10,22 @@ import (
 	"strings"
 )
 
-// A Piece is a part of a text, from byte Start to before byte End, and what stands there instead.
+// A Piece replaces the bytes [Start, End) of a text.
 type Piece struct {
 	Start, End int
 	With       string
 }
 
-// Find looks for pieces in a text and puts them into their places, in order, none over another. The label is what the text is called: the name
-// of a field or of the member of a JSON object that it is the value of.
+// Find calls put for each replacement in a text, in order and without overlaps. label is the name of the field or JSON
+// member that holds the text.
 type Find func(label, text string, put func(Piece))
 
-// maxNesting is how deep texts in JSON in texts are looked at as JSON; below that they are texts.
+// maxNesting limits how many levels of JSON inside JSON strings are parsed. Deeper levels are treated as plain text.
 const maxNesting = 4
 
-// Rewrite puts the pieces that find finds in their places. A text that is a JSON object, array or string is read as such: its strings are
-// looked at as they are meant, without escapes, a number with a finding becomes a string. Any other text is also searched without
-// the escapes of JSON and Python.
+// Rewrite applies find's replacements to a text. In a JSON object, array or string, it searches the decoded strings,
+// and turns a number that has a match into a string. Other text is searched both with its JSON and Python escapes
+// decoded and as it is.
 func Rewrite(find Find, label, text string) string { return rewrite(find, label, text, 0) }
 
 func rewrite(find Find, label, text string, depth int) string {
@@ -40,28 +40,28 @@ func isJSON(text string) bool {
 	return begin != "" && strings.IndexByte(`{["`, begin[0]) >= 0 && json.Valid([]byte(text))
 }
 
-// A patch is a text that is written anew as its pieces come: a list of them would take more memory than a module has for a large text. When it
-// is full, it ends there: [Change] then takes the shorter pieces.
+// A patch applies replacements as they are found, because collecting them for a large text could exhaust a module's
+// memory. Its output stops once it is full, and [Change] then uses the shorter replacements.
 type patch struct {
-	text string
-	now  strings.Builder
-	// at is up to where the text was written.
+	text      string
+	rewritten strings.Builder
+	// at is the number of bytes of text consumed.
 	at int
 }
 
 // full reports that the patch is over the content limit and twice as long as its text. The text of a recorded call may
 // exceed that limit, and must not lose its end.
-func (p *patch) full() bool { return p.now.Len() > max(maxText, 2*len(p.text)) }
+func (p *patch) full() bool { return p.rewritten.Len() > max(maxText, 2*len(p.text)) }
 
 func (p *patch) put(piece Piece) {
 	switch {
 	case p.full():
 		return
 	case p.at == 0:
-		p.now.Grow(len(p.text))
+		p.rewritten.Grow(len(p.text))
 	}
-	p.now.WriteString(p.text[p.at:piece.Start])
-	p.now.WriteString(piece.With)
+	p.rewritten.WriteString(p.text[p.at:piece.Start])
+	p.rewritten.WriteString(piece.With)
 	p.at = piece.End
 }
 
@@ -70,12 +70,12 @@ func (p *patch) String() string {
 		return p.text
 	}
 	if !p.full() {
-		p.now.WriteString(p.text[p.at:])
+		p.rewritten.WriteString(p.text[p.at:])
 	}
-	return p.now.String()
+	return p.rewritten.String()
 }
 
-// patched searches a text without its escapes, and then as it is, because a backslash may be only that.
+// patched searches a text with its escapes decoded, and then as it is, because a backslash may be literal.
 func patched(find Find, label, text string) string {
 	p := &patch{text: text}
 	if plain := unescape(text); len(plain) < len(text) {
@@ -98,23 +98,23 @@ func rewriteJSON(find Find, label, text string, depth int) string {
 		switch c := text[i]; {
 		case c == '"':
 			end = stringEnd(text, i)
-			said := spoken(text[i:end])
+			decoded := unquote(text[i:end])
 			key := isKey(text[end:])
 			if key {
-				label = "" // nothing calls it so but the member before it
+				label = "" // the previous member's name does not apply to a key
 			}
-			if now := rewrite(find, label, said, depth+1); now != said {
-				p.put(Piece{i, end, quote(now)})
+			if rewritten := rewrite(find, label, decoded, depth+1); rewritten != decoded {
+				p.put(Piece{i, end, quote(rewritten)})
 			}
 			if key {
-				label = said
+				label = decoded
 			}
 		case c == '-' || '0' <= c && c <= '9':
 			for end < len(text) && strings.IndexByte("0123456789+-.eE", text[end]) >= 0 {
 				end++
 			}
-			if now := patched(find, label, text[i:end]); now != text[i:end] {
-				p.put(Piece{i, end, quote(now)})
+			if rewritten := patched(find, label, text[i:end]); rewritten != text[i:end] {
+				p.put(Piece{i, end, quote(rewritten)})
 			}
 		}
 		i = end
@@ -122,7 +122,7 @@ func rewriteJSON(find Find, label, text string, depth int) string {
 	return p.String()
 }
 
-// stringEnd is behind the quote that ends the string that begins at i.
+// stringEnd returns the offset after the closing quote of the string that begins at i.
 func stringEnd(text string, i int) int {
 	for i++; text[i] != '"'; i++ {
 		if text[i] == '\\' {
@@ -137,8 +137,8 @@ func isKey(rest string) bool {
 	return rest != "" && rest[0] == ':'
 }
 
-// spoken is what a JSON string says.
-func spoken(literal string) string {
+// unquote decodes a JSON string literal.
+func unquote(literal string) string {
 	if strings.IndexByte(literal, '\\') < 0 {
 		return literal[1 : len(literal)-1]
 	}
@@ -149,7 +149,7 @@ func spoken(literal string) string {
 	return s
 }
 
-// quote writes a JSON string and escapes only what must be: the rest of a changed text is to stay as it was.
+// quote encodes a JSON string with minimal escaping, to preserve the unchanged parts of a text.
 func quote(s string) string {
 	const hex = "0123456789abcdef"
 	b := make([]byte, 0, len(s)+2)

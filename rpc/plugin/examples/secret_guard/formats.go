@@ -14,30 +14,30 @@ func classes() *[256]class {
 	var t [256]class
 	for c := range t {
 		switch {
-		case '0' <= c && c <= '9' || 'a' <= c && c <= 'f' || 'A' <= c && c <= 'F':
+		case '0' <= c && c <= '9', 'a' <= c && c <= 'f', 'A' <= c && c <= 'F':
 			t[c] = hex | alnum | word | token
-		case 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z':
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z':
 			t[c] = alnum | word | token
 		case c == '_' || c == '-':
 			t[c] = word | token
-		case c == '.' || c == '~' || c == '+' || c == '/' || c == '=':
+		case c == '.', c == '~', c == '+', c == '/', c == '=':
 			t[c] = token
 		}
 	}
 	return &t
 }
 
-// A format is how one kind of secret looks: a prefix that its maker gave it, then so many characters of a class.
+// A format describes one kind of secret: a vendor's prefix, followed by Min to Max characters of a class.
 type format struct {
 	Kind     string `json:"kind"`
 	Prefix   string `json:"prefix"`
 	Min      int    `json:"min"`
 	Max      int    `json:"max"`
 	of       class
-	together bool // the prefix says little: digits, and letters of both cases or hex, must follow
+	needsMix bool // the prefix is ambiguous, so the rest must have both digits and letters
 }
 
-// formats are those that makers of services document, and that other scanners look for, in 2026. Of several that fit the first one wins.
+// formats returns the formats that vendors document and other scanners detect, as of 2026. The first match wins.
 func formats() []format {
 	return []format{
 		{Kind: "anthropic", Prefix: "sk-ant-", Min: 32, Max: 256, of: word},
@@ -46,7 +46,7 @@ func formats() []format {
 		{Kind: "openai", Prefix: "sk-admin-", Min: 40, Max: 256, of: word},
 		{Kind: "openrouter", Prefix: "sk-or-", Min: 32, Max: 128, of: word},
 		{Kind: "langfuse", Prefix: "sk-lf-", Min: 36, Max: 36, of: word},
-		{Kind: "api-key", Prefix: "sk-", Min: 20, Max: 256, of: word, together: true},
+		{Kind: "api-key", Prefix: "sk-", Min: 20, Max: 256, of: word, needsMix: true},
 		{Kind: "google", Prefix: "AIza", Min: 35, Max: 35, of: word},
 		{Kind: "google", Prefix: "GOCSPX-", Min: 28, Max: 28, of: word},
 		{Kind: "google", Prefix: "ya29.", Min: 40, Max: 2048, of: token},
@@ -72,7 +72,7 @@ func formats() []format {
 		{Kind: "replicate", Prefix: "r8_", Min: 37, Max: 40, of: alnum},
 		{Kind: "pinecone", Prefix: "pcsk_", Min: 50, Max: 100, of: word},
 		{Kind: "langsmith", Prefix: "lsv2_", Min: 35, Max: 80, of: word},
-		{Kind: "tavily", Prefix: "tvly-", Min: 28, Max: 64, of: word, together: true},
+		{Kind: "tavily", Prefix: "tvly-", Min: 28, Max: 64, of: word, needsMix: true},
 		{Kind: "nvidia", Prefix: "nvapi-", Min: 60, Max: 80, of: word},
 		{Kind: "slack", Prefix: "xoxb-", Min: 20, Max: 255, of: word},
 		{Kind: "slack", Prefix: "xoxp-", Min: 20, Max: 255, of: word},
@@ -95,7 +95,7 @@ func formats() []format {
 		{Kind: "pypi", Prefix: "pypi-AgEIcHlwaS5vcmc", Min: 50, Max: 1000, of: word},
 		{Kind: "docker", Prefix: "dckr_pat_", Min: 27, Max: 40, of: word},
 		{Kind: "digitalocean", Prefix: "dop_v1_", Min: 64, Max: 64, of: hex},
-		{Kind: "databricks", Prefix: "dapi", Min: 32, Max: 34, of: word, together: true},
+		{Kind: "databricks", Prefix: "dapi", Min: 32, Max: 34, of: word, needsMix: true},
 		{Kind: "doppler", Prefix: "dp.pt.", Min: 40, Max: 44, of: alnum},
 		{Kind: "vault", Prefix: "hvs.", Min: 24, Max: 255, of: word},
 		{Kind: "atlassian", Prefix: "ATATT3", Min: 100, Max: 255, of: token},
@@ -109,8 +109,8 @@ func formats() []format {
 		{Kind: "age", Prefix: "AGE-SECRET-KEY-1", Min: 58, Max: 58, of: alnum},
 		{Kind: "azure", Prefix: "AccountKey=", Min: 80, Max: 90, of: token},
 		{Kind: "azure", Prefix: "SharedAccessKey=", Min: 40, Max: 90, of: token},
-		{Kind: "bearer", Prefix: "Bearer ", Min: 20, Max: 4096, of: token, together: true},
-		{Kind: "bearer", Prefix: "bearer ", Min: 20, Max: 4096, of: token, together: true},
-		{Kind: "basic", Prefix: "Basic ", Min: 16, Max: 1024, of: token, together: true},
+		{Kind: "bearer", Prefix: "Bearer ", Min: 20, Max: 4096, of: token, needsMix: true},
+		{Kind: "bearer", Prefix: "bearer ", Min: 20, Max: 4096, of: token, needsMix: true},
+		{Kind: "basic", Prefix: "Basic ", Min: 16, Max: 1024, of: token, needsMix: true},
 	}
 }

@@ -5,11 +5,14 @@ import "strings"
 // longestPassword bounds how far one value is read: a long line full of names must not be read again for each of them.
 const longestPassword = 128
 
-// password finds the value of PASSWORD=… and "password": "…". It is called behind the sign that follows the name. Passwords hold any
-// character, so one ends at a space or at its closing quote.
+// password matches the value in PASSWORD=… or "password": "…". i is the offset after the = or colon. A password can
+// contain any character, so it ends at a space or its closing quote.
 func (p *pass) password(name string, i int) (hit, bool) {
 	chosen := func(value string) bool {
-		return isChosen(value) && (mixed(value) || p.isSet(name, i) && !strings.Contains(value, "."))
+		if !isRealPassword(value) {
+			return false
+		}
+		return mixed(value) || p.isSet(name, i) && !strings.Contains(value, ".")
 	}
 	start := i
 	for start < len(p.text) && start < i+4 && strings.IndexByte(" =:", p.text[start]) >= 0 {
@@ -18,34 +21,36 @@ func (p *pass) password(name string, i int) (hit, bool) {
 	if start < len(p.text) && isQuote(p.text[start]) {
 		start++
 		end := p.quotedEnd(start)
-		return hit{start, end, "named"}, chosen(p.text[start:end]) && !isBehind(p.text[start])
+		return hit{start, end, "named"}, chosen(p.text[start:end]) && !followsClosingQuote(p.text[start])
 	}
 	end := p.bareEnd(start)
 	return hit{start, end, "named"}, chosen(p.text[start:end]) && !p.isCode(name, start, end)
 }
 
-// isSetting reports whether a name is in capitals, as those of a program's environment are.
+// isSetting reports whether a name is in upper case, like an environment variable.
 func isSetting(name string) bool { return strings.ToUpper(name) == name }
 
-// isSet reports whether a setting gets the value that begins at i, as in DB_PASSWORD=correct-horse. Elsewhere a word alone may say what belongs there.
+// isSet reports whether the value at i is assigned to a setting, as in DB_PASSWORD=correct-horse. In other contexts, a
+// plain word may be only a description.
 func (p *pass) isSet(name string, i int) bool {
-	return isSetting(name) && p.text[i-1] == '=' && i < len(p.text) && p.text[i] != ' ' && p.text[i] != '='
+	hasValue := i < len(p.text) && p.text[i] != ' ' && p.text[i] != '='
+	return isSetting(name) && p.text[i-1] == '=' && hasValue
 }
 
 func isQuote(c byte) bool { return c == '"' || c == '\'' || c == '`' }
 
-// isBehind reports whether the quote before this byte has ended a text instead of beginning one: print("password:",x).
-func isBehind(c byte) bool { return strings.IndexByte(",;).", c) >= 0 }
+// followsClosingQuote reports whether c suggests that the preceding quote closed a string, as in print("password:",x).
+func followsClosingQuote(c byte) bool { return strings.IndexByte(",;).", c) >= 0 }
 
-// isOver reports whether no password goes on at this byte: at a space, an escape such as \n, or what takes three bytes, which are the signs
-// and characters of languages that are written without spaces.
-func isOver(c byte) bool { return c <= ' ' || c == '\\' || c >= 0xE0 }
+// endsPassword reports whether c is white space, starts an escape such as \n, or starts a character of three or more
+// bytes, as in languages that are written without spaces.
+func endsPassword(c byte) bool { return c <= ' ' || c == '\\' || c >= 0xE0 }
 
-// quotedEnd is where the value ends that begins at start, behind a quote.
+// quotedEnd returns the end of the value that begins at start, after a quote.
 func (p *pass) quotedEnd(start int) int {
 	most := min(len(p.text), start+longestPassword)
 	for at := start; at < most; at++ {
-		if c := p.text[at]; isOver(c) || c == p.text[start-1] {
+		if c := p.text[at]; endsPassword(c) || c == p.text[start-1] {
 			return at
 		}
 	}
@@ -55,19 +60,19 @@ func (p *pass) quotedEnd(start int) int {
 	return p.end(start, token)
 }
 
-// bareEnd is where the value ends that begins at start and has no quotes. What follows in the same address or list is no part of it:
-// password=…&user=….
+// bareEnd returns the end of the unquoted value at start. It stops before the next parameter, as in password=…&user=….
 func (p *pass) bareEnd(start int) int {
-	next := -1 // where the last & ; or , stands, while a name may follow it
+	next := -1 // offset of the last & ; or , that could precede a name
 	at := start
-	for ; at < len(p.text) && !isOver(p.text[at]); at++ {
+	for ; at < len(p.text) && !endsPassword(p.text[at]); at++ {
 		c := p.text[at]
+		afterName := next >= 0 && at > next+1
 		switch {
 		case at == start+longestPassword:
 			return p.end(start, token)
 		case c == '&' || c == ';' || c == ',':
 			next = at
-		case (c == '=' || c == ':') && next >= 0 && at > next+1:
+		case afterName && (c == '=' || c == ':'):
 			return start + len(withoutClosers(p.text[start:next]))
 		case p.class[c]&word == 0:
 			next = -1
@@ -79,7 +84,7 @@ func (p *pass) bareEnd(start int) int {
 	return start + len(withoutClosers(p.text[start:at]))
 }
 
-// withoutClosers leaves out the signs that end a sentence, and brackets that were opened before the value.
+// withoutClosers trims trailing punctuation, and closing brackets that were opened before the value.
 func withoutClosers(value string) string {
 	if strings.ContainsAny(value, "([{<") {
 		return strings.TrimRight(value, ".,;:")
@@ -87,7 +92,7 @@ func withoutClosers(value string) string {
 	return strings.TrimRight(value, ".,;:)]}>")
 }
 
-// isCode reports whether a value without quotes is a piece of a program: os.environ["PASSWORD1"], sha256(x), form.password1.
+// isCode reports whether an unquoted value is source code: os.environ["PASSWORD1"], sha256(x), form.password1.
 func (p *pass) isCode(name string, start, end int) bool {
 	value := p.text[start:end]
 	if value != "" && strings.IndexByte("&(*>@", value[0]) >= 0 { // password: &[u8], password=@given
@@ -97,26 +102,33 @@ func (p *pass) isCode(name string, start, end int) bool {
 	for at < len(value) && (p.class[value[at]]&alnum != 0 || strings.IndexByte("_.-", value[at]) >= 0) {
 		at++
 	}
-	if at == len(value) { // DB_PASSWORD=mysecret1 is no code: settings have names in capitals
-		return 'a' <= value[0] && value[0] <= 'z' && isAboutSecrets(value) && !isSetting(name)
+	if at == len(value) { // an upper-case name, as in DB_PASSWORD=mysecret1, is a setting
+		startsLower := 'a' <= value[0] && value[0] <= 'z'
+		return startsLower && isAboutSecrets(value) && !isSetting(name)
 	}
 	if strings.Contains(value, "=>") || strings.Contains(value, "||") {
 		return true
 	}
 	called := at > 0 && strings.IndexByte("([{<", value[at]) >= 0
-	return called && (strings.ContainsAny(value[at:], ")]}>") || end < len(p.text) && p.text[end] >= ' ')
+	lineContinues := end < len(p.text) && p.text[end] >= ' '
+	return called && (strings.ContainsAny(value[at:], ")]}>") || lineContinues)
 }
 
-// isChosen reports whether a value that is called a password is one that somebody chose, and no word about it: `string`, `<your password>`.
-func isChosen(value string) bool {
+// isRealPassword reports whether a value looks like an actual password, unlike `string` or `<your password>`.
+func isRealPassword(value string) bool {
 	const least = 6
-	return len(value) >= least && strings.IndexByte("$<{%[+", value[0]) < 0 && !isPath(value) && !isDescription(value) && (len(value) > longestPassword || !isPlaceholder(value))
+	if len(value) < least || strings.IndexByte("$<{%[+", value[0]) >= 0 {
+		return false
+	}
+	if isPath(value) || isDescription(value) {
+		return false
+	}
+	return len(value) > longestPassword || !isPlaceholder(value)
 }
 
 func isPath(value string) bool { return value[0] == '/' && strings.IndexByte(value[1:], '/') >= 0 }
 
-// isDescription reports whether a value has something in it that nobody puts into a password: signs in the place of characters, variables,
-// the address of a page, words of programs.
+// isDescription reports whether a value contains masking characters, a variable, a URL or a programming term.
 func isDescription(value string) bool {
 	value = strings.ToLower(value[:min(len(value), longestPassword)])
 	for _, s := range [...]string{
@@ -141,7 +153,7 @@ func isPlaceholder(value string) bool {
 	return true
 }
 
-// placeholderSize is how long the word or sign is that a text begins with, 0 for any other than those of placeholders.
+// placeholderSize returns the length of the placeholder word or punctuation at the start of text, or 0.
 func placeholderSize(text string) int {
 	if strings.IndexByte("_-. *?!:()[]", text[0]) >= 0 {
 		return 1

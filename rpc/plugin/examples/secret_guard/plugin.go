@@ -48,7 +48,7 @@ type guard struct {
 	scanner *scanner
 }
 
-// New makes the plugin.
+// New returns an instance of the plugin.
 func New() sdk.Plugin { return &guard{} }
 
 func (*guard) Metadata() sdk.Metadata {
@@ -70,7 +70,8 @@ func (g *guard) Init(_ context.Context, config json.RawMessage) error {
 	}
 	all := slices.Clone(g.Formats)
 	for i, f := range all {
-		if f.Kind == "" || len(f.Prefix) < 2 || f.Min+len(f.Prefix) < shortest || f.Max < f.Min {
+		invalidLengths := f.Min+len(f.Prefix) < shortest || f.Max < f.Min
+		if f.Kind == "" || len(f.Prefix) < 2 || invalidLengths {
 			return errors.New("configuration: formats need a kind, a prefix of 2 bytes, a min of 13 and a max that is not below it")
 		}
 		all[i].of = word
@@ -103,12 +104,12 @@ func (g *guard) checkID(call *sdk.Call) error {
 
 func (g *guard) refuse(call *sdk.Call) error {
 	kind := ""
-	look := func(label, text string, _ func(record.Piece)) {
+	search := func(label, text string, _ func(record.Piece)) {
 		g.scan(label, text, func(h hit) { kind = h.kind })
 	}
 	for name, value := range call.Texts() {
 		safe := record.Name(call, g.mask, name)
-		record.Rewrite(look, name, value)
+		record.Rewrite(search, name, value)
 		if kind != "" {
 			return sdk.Refuse(safe, "holds a secret (%s)", kind)
 		}
@@ -131,7 +132,7 @@ func (g *guard) mask(label, text string, put func(record.Piece)) {
 	g.scan(label, text, func(h hit) { put(record.Piece{Start: h.start, End: h.end, With: mask(h)}) })
 }
 
-// mask says what stood there, in no more bytes than it had: a record that fits still does.
+// mask returns the replacement for a secret. It is never longer than the secret, so the record stays within its limits.
 func mask(h hit) string {
 	for _, m := range [...]string{"[secret:" + h.kind + "]", "[secret]"} {
 		if len(m) <= h.end-h.start {

@@ -7,25 +7,25 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/record"
 )
 
-// A scanner finds secrets in texts. It never changes once it is made.
+// A scanner finds secrets in texts. It is immutable.
 type scanner struct {
 	class *[256]class
 	// by holds the formats by the first byte of their prefix, second which bytes follow it: bit b&63 for each byte b.
 	by     [256][]format
 	second [256]uint64
-	does   [256]duty
+	roles  [256]byteRole
 	named  bool
 	// logs are the binary logarithms of small numbers.
 	logs [sample + 1]float64
 }
 
-// A duty is what a byte means to the walk over a text.
-type duty uint8
+// A byteRole determines how the scanner handles a byte.
+type byteRole uint8
 
 const (
-	nothing duty = iota
-	begins       // a prefix may begin with it, where a word does
-	sign         // of an assignment, an address, a private key
+	nothing byteRole = iota
+	begins           // can start a prefix, at the start of a word
+	sign             // can mark an assignment, a URL or a private key
 	escape
 )
 
@@ -40,28 +40,29 @@ func newScanner(all []format, named bool) *scanner {
 	}
 	s.begin(object)
 	for _, c := range []byte("-:=") {
-		s.does[c] = sign
+		s.roles[c] = sign
 	}
-	s.does['\\'], s.does['%'] = escape, escape
+	s.roles['\\'] = escape
+	s.roles['%'] = escape
 	return s
 }
 
 func (s *scanner) begin(prefix string) {
-	s.does[prefix[0]] = begins
+	s.roles[prefix[0]] = begins
 	s.second[prefix[0]] |= 1 << (prefix[1] & 63)
 }
 
-// A hit is a secret and what it is.
+// A hit is the position and kind of a secret.
 type hit struct {
 	start, end int
 	kind       string
 }
 
-// A span is where characters of a class were found to stand.
+// A span is a run of characters of one class.
 type span struct{ from, to int }
 
-// A pass is one walk over one text. It remembers where the characters of each class end, and where the next end of a key is, so that no
-// text makes it look at the same bytes again and again.
+// A pass is one scan of one text. It caches the latest run of each class and the next END line of a private key, which
+// keeps the scan linear.
 type pass struct {
 	*scanner
 	text    string
@@ -69,9 +70,10 @@ type pass struct {
 	nextEnd int
 }
 
-// scan finds the secrets of a text in order. The label is what the text is called.
+// scan yields the secrets in a text, in order. label is the name of the field that holds the text.
 func (s *scanner) scan(label, text string, yield func(hit)) {
-	if s.named && isSecretName(label) && !strings.ContainsAny(text, " \t\r\n") && s.isValue(label, text) {
+	secretLabel := s.named && isSecretName(label)
+	if secretLabel && !strings.ContainsAny(text, " \t\r\n") && s.isValue(label, text) {
 		yield(hit{0, len(text), "named"})
 		return
 	}
@@ -90,15 +92,16 @@ func (s *scanner) scan(label, text string, yield func(hit)) {
 				from, to = p.around(i, done)
 			}
 		}
-		done = p.look(max(from, done), to, yield)
+		done = p.search(max(from, done), to, yield)
 		i = max(i, done&^(step-1)-step)
 	}
 }
 
-// shortest is how long the shortest secret is that has a format, prefix included: it fills eight bytes from a multiple of eight on.
+// shortest is the minimum length of a format, including its prefix. Any 15 bytes cover an aligned 8-byte word.
 const shortest = 15
 
-// around is the long word that i stands in, with what may introduce it: `Bearer `. It begins no earlier than done.
+// around returns the bounds of the word that contains i, extended to cover a preceding `Bearer `. They start at done or
+// later.
 func (p *pass) around(i, done int) (from, to int) {
 	const introduction = 7
 	from, to = i, i
@@ -111,16 +114,16 @@ func (p *pass) around(i, done int) (from, to int) {
 	return max(done, from-introduction), to
 }
 
-// look finds secrets that begin from one place on and before another, and returns how far it has looked.
-func (p *pass) look(from, to int, yield func(hit)) int {
-	free := from // where a word may begin behind an escape: \n as people and programs copy it, \u0022, %3D
+// search yields the secrets that begin in [from, to), and returns the offset at which it stopped.
+func (p *pass) search(from, to int, yield func(hit)) int {
+	free := from // a word can begin here, after an escape such as \n, \u0022 or %3D
 	if from > 0 {
 		free = -1
 	}
 	i := from
 	for ; i < to; i++ {
 		c := p.text[i]
-		switch p.does[c] {
+		switch p.roles[c] {
 		case nothing:
 			continue
 		case escape:
@@ -132,7 +135,8 @@ func (p *pass) look(from, to int, yield func(hit)) int {
 			}
 			continue
 		case begins:
-			if i != free && p.class[p.text[i-1]]&alnum != 0 || i+1 == len(p.text) || p.second[c]>>(p.text[i+1]&63)&1 == 0 {
+			insideWord := i != free && p.class[p.text[i-1]]&alnum != 0
+			if insideWord || i+1 == len(p.text) || p.second[c]>>(p.text[i+1]&63)&1 == 0 {
 				continue
 			}
 		}
@@ -144,7 +148,7 @@ func (p *pass) look(from, to int, yield func(hit)) int {
 	return i
 }
 
-// at finds the secret that begins at i, or whose value does behind the sign at i.
+// at matches the secret that begins at i, or that follows the = or colon at i.
 func (p *pass) at(i int) (hit, bool) {
 	switch p.text[i] {
 	case '-':
@@ -161,15 +165,19 @@ func (p *pass) at(i int) (hit, bool) {
 			continue
 		}
 		start := i + len(f.Prefix)
-		if end := p.end(start, f.of); end-start >= f.Min && end-start <= f.Max && (!f.together || mixed(p.text[start:end])) &&
-			p.random(p.text[start:end]) {
+		end := p.end(start, f.of)
+		body := p.text[start:end]
+		if len(body) < f.Min || len(body) > f.Max {
+			continue
+		}
+		if (!f.needsMix || mixed(body)) && p.random(body) {
 			return hit{i, end, f.Kind}, true
 		}
 	}
 	return p.webToken(i)
 }
 
-// end is where the characters of a class end that begin at i, without the dots that end a sentence.
+// end returns the end of the run of a class that begins at i, without trailing periods.
 func (p *pass) end(i int, of class) int {
 	const dots = 3
 	known := &p.spans[of]
@@ -212,7 +220,7 @@ func (p *pass) webToken(i int) (hit, bool) {
 	return hit{i, end, "jwt"}, end-at >= 20 && p.random(p.text[at:end])
 }
 
-// privateKey finds a key between its lines BEGIN and END. Of one that is cut off, all that looks like it.
+// privateKey matches a PEM private key. If the END line is missing, it matches all that looks like key data.
 func (p *pass) privateKey(i int) (hit, bool) {
 	const begin, end = "-----BEGIN ", "-----END "
 	if !strings.HasPrefix(p.text[i:], begin) {
@@ -247,8 +255,8 @@ func (p *pass) privateKey(i int) (hit, bool) {
 	return hit{i, line, "private-key"}, true
 }
 
-// isKey reports whether a text holds a key and no dots in its place. Some part of it must look drawn by lot, not the first: what OpenSSH
-// writes begins with names and lengths, which are the same for all keys.
+// isKey reports whether body is key data rather than a placeholder. Any part may be the random one, because all OpenSSH
+// keys begin with the same header.
 func (p *pass) isKey(body string) bool {
 	letters := 0
 	for i := range len(body) {
@@ -280,7 +288,7 @@ func (p *pass) address(i int) (hit, bool) {
 		case c == ':' && colon < 0:
 			colon = at
 		case c == '@':
-			if colon < 0 || !isChosen(p.text[colon+1:at]) {
+			if colon < 0 || !isRealPassword(p.text[colon+1:at]) {
 				return hit{}, false
 			}
 			return hit{colon + 1, at, "named"}, true
@@ -317,7 +325,8 @@ func (p *pass) assigned(i int) (hit, bool) {
 		start++
 	}
 	end := p.end(start, token)
-	if end < len(p.text) && strings.IndexByte("([{$<%*", p.text[end]) >= 0 || !mixed(p.text[start:end]) || !p.isDrawn(p.text[start:end]) {
+	isExpression := end < len(p.text) && strings.IndexByte("([{$<%*", p.text[end]) >= 0
+	if isExpression || !mixed(p.text[start:end]) || !p.isGenerated(p.text[start:end]) {
 		return hit{}, false
 	}
 	return hit{start, end, "named"}, true
@@ -344,7 +353,7 @@ func isSecretName(name string) bool {
 
 func isPassword(name string) bool { return endsIn(name, "password") || endsIn(name, "passwd") }
 
-// endsIn compares the end of a name with a word in small letters, whatever stands between its parts: api_key, API-Key.
+// endsIn reports whether name ends in a lower-case word, ignoring case and separators: api_key, API-Key.
 func endsIn(name, word string) bool {
 	i := len(name) - 1
 	for j := len(word) - 1; j >= 0; i-- {
@@ -353,7 +362,7 @@ func endsIn(name, word string) bool {
 			return false
 		case name[i]|0x20 == word[j]:
 			j--
-		case name[i] != '_' && name[i] != '-' && name[i] != '.' || j == len(word)-1:
+		case name[i] != '_' && name[i] != '-' && name[i] != '.', j == len(word)-1:
 			return false
 		}
 	}
@@ -363,18 +372,19 @@ func endsIn(name, word string) bool {
 // isValue reports whether a text that has the name of a secret is one.
 func (s *scanner) isValue(name, text string) bool {
 	if isPassword(name) {
-		return isChosen(text)
+		return isRealPassword(text)
 	}
-	return s.isDrawn(text)
+	return s.isGenerated(text)
 }
 
-// isDrawn reports whether a value with the name of a key or token was drawn by lot, and is no word about it: `os.environ`, `<your key>`.
-func (s *scanner) isDrawn(value string) bool {
+// isGenerated reports whether a value looks like a random key or token, unlike `os.environ` or `<your key>`.
+func (s *scanner) isGenerated(value string) bool {
 	const least = 12
-	return len(value) >= least && strings.IndexByte("$<{%", value[0]) < 0 && !isAboutSecrets(value) && s.random(value)
+	candidate := len(value) >= least && strings.IndexByte("$<{%", value[0]) < 0
+	return candidate && !isAboutSecrets(value) && s.random(value)
 }
 
-// isAboutSecrets reports whether a value has a word in it that people write where a secret belongs. Characters drawn by lot make none.
+// isAboutSecrets reports whether a value contains a placeholder word, which is unlikely in random text.
 func isAboutSecrets(value string) bool {
 	value = strings.ToLower(value[:min(len(value), 64)])
 	for _, s := range [...]string{
@@ -399,11 +409,11 @@ func mixed(s string) bool {
 	return digits && letters
 }
 
-// sample is how much of a text is looked at to see whether it was drawn by lot.
+// sample is the number of bytes that the randomness test examines.
 const sample = 64
 
-// random reports whether characters look drawn by lot: at least 3 bits each in a sample, and no alphabet or row of digits, which examples
-// are made of.
+// random reports whether text looks random: a sample has about 3 bits of entropy per character or more, and few
+// sequences such as abc or 123, which are typical of examples.
 func (s *scanner) random(text string) bool {
 	text = text[:min(len(text), sample)]
 	var counts [256]uint8

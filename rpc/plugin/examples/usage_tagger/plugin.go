@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// Entries that it writes.
+// The metadata keys that the plugin writes.
 const (
 	costEntry   = "cost_usd"
 	familyEntry = "model_family"
@@ -55,7 +55,7 @@ type tagger struct {
 	others []price
 }
 
-// New makes the plugin.
+// New returns an instance of the plugin.
 func New() sdk.Plugin { return &tagger{} }
 
 func (*tagger) Metadata() sdk.Metadata {
@@ -74,10 +74,11 @@ func (p *tagger) Init(_ context.Context, config json.RawMessage) error {
 		return err
 	}
 	for i, own := range p.Prices {
-		if own.Model == "" || own.Family == "" || own.Input < 0 || own.Output < 0 {
+		negative := own.Input < 0 || own.Output < 0
+		if own.Model == "" || own.Family == "" || negative {
 			return errors.New("configuration: a price needs a model, a family, and no negative dollars")
 		}
-		p.Prices[i].Model = plain(own.Model)
+		p.Prices[i].Model = normalize(own.Model)
 	}
 	if p.Date == "" {
 		p.Date = "configured"
@@ -91,7 +92,8 @@ func (p *tagger) Init(_ context.Context, config json.RawMessage) error {
 	return err
 }
 
-// Hook tags responses. A cost without a price_date is the caller's: it knows its caches and discounts.
+// Hook tags responses. It keeps a cost without a price_date: that came from the caller, who knows about caching and
+// discounts.
 func (p *tagger) Hook(_ context.Context, call *sdk.Call) error {
 	if call.Type != sdk.TypeResponse {
 		return nil
@@ -99,13 +101,13 @@ func (p *tagger) Hook(_ context.Context, call *sdk.Call) error {
 	date := p.Date
 	found, ok := find(p.Prices, call.Value("metadata.model"))
 	if !ok {
-		date = pricesOf
+		date = defaultPriceDate
 		found, ok = find(p.others, call.Value("metadata.model"))
 	}
 	notes := record.Notes(call.Type)
 	ours := call.Value(notes+dateEntry) != ""
 	if !ok {
-		if ours { // of the model that it had before an update
+		if ours { // the tags are for the model before this update
 			for _, entry := range []string{costEntry, familyEntry, dateEntry} {
 				call.Remove(notes + entry)
 			}
@@ -122,7 +124,7 @@ func (p *tagger) Hook(_ context.Context, call *sdk.Call) error {
 
 func (*tagger) Shutdown(context.Context) error { return nil }
 
-// dollars is what so many tokens cost, to a millionth of a cent below a thousandth.
+// dollars formats the cost of the token counts, with up to nine decimal places.
 func dollars(p price, input, output string) string {
 	const million = 1e6
 	cost := (count(input)*p.Input + count(output)*p.Output) / million
@@ -130,7 +132,7 @@ func dollars(p price, input, output string) string {
 	return strings.TrimSuffix(text, ".")
 }
 
-// count reads a number of tokens; a field that is not there is none.
+// count parses a token count. A missing field counts as 0.
 func count(tokens string) float64 {
 	n, err := strconv.ParseInt(tokens, 10, 64)
 	if err != nil {

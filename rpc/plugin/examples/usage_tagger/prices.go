@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// pricesOf is the day on which the prices below were on the lists of their makers.
-const pricesOf = "2026-10-31"
+// defaultPriceDate is the date of the vendors' price lists that defaultPrices reflects.
+const defaultPriceDate = "2026-10-31"
 
 // defaultPrices are dollars for a million tokens of input and of output, without discounts for caches and batches. Where a price rises with the
 // length of the prompt, it is that of short ones.
@@ -80,9 +80,9 @@ grok-4              grok              3     15
 
 // A price is what a model costs.
 type price struct {
-	// Model is how the names of its versions begin.
+	// Model is the name that the model's versions begin with.
 	Model string `json:"model"`
-	// Family is what it is counted with.
+	// Family groups related models in totals.
 	Family string `json:"family"`
 	// Input and Output are dollars for a million tokens.
 	Input  float64 `json:"input"`
@@ -101,13 +101,13 @@ func defaults() ([]price, error) {
 	return all, nil
 }
 
-// plain is what the ways to write the name of a model have in common.
-func plain(model string) string { return strings.ReplaceAll(strings.ToLower(model), ".", "-") }
+// normalize returns the canonical spelling of a model name.
+func normalize(model string) string { return strings.ReplaceAll(strings.ToLower(model), ".", "-") }
 
-// find returns the price with the longest name that the model's is a version of, whoever serves it: `openai/gpt-4o-2024-08-06` is a gpt-4o,
-// `gpt-5.9` is no gpt-5.
+// find returns the price with the longest name that model is a version of, ignoring the provider:
+// `openai/gpt-4o-2024-08-06` matches gpt-4o, but `gpt-5.9` does not match gpt-5.
 func find(prices []price, model string) (price, bool) {
-	model = plain(model)
+	model = normalize(model)
 	var best price
 	for _, p := range prices {
 		if len(p.Model) > len(best.Model) && isVersion(model, p.Model) {
@@ -130,11 +130,14 @@ func isVersion(model, of string) bool {
 		return false
 	}
 	digits := 0
-	for digits+1 < len(rest) && '0' <= rest[digits+1] && rest[digits+1] <= '9' {
+	for digits+1 < len(rest) && isDigit(rest[digits+1]) {
 		digits++
 	}
-	another := rest[0] == '-' && (digits == 1 || digits == 2) && (digits+1 == len(rest) || !isWord(rest[digits+1]))
-	return !another
+	shortNumber := digits == 1 || digits == 2
+	endsWord := digits+1 == len(rest) || !isWord(rest[digits+1])
+	otherVersion := rest[0] == '-' && shortNumber && endsWord
+	return !otherVersion
 }
 
-func isWord(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'z' }
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+func isWord(c byte) bool  { return isDigit(c) || 'a' <= c && c <= 'z' }

@@ -11,8 +11,8 @@ var served module
 
 func serve(p sdk.Plugin) { served.plugin = p }
 
-// packed says where bytes lie: the address in the upper half, the length in the lower. They stay there until the next call, because
-// served keeps them and memory does not move.
+// packed returns b's address in the upper 32 bits and its length in the lower 32. The address is valid until the next
+// call, because served retains the buffer and Go does not move heap memory.
 func packed(b []byte) uint64 {
 	if len(b) == 0 {
 		return 0

@@ -16,13 +16,13 @@ package guest
 
 import "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 
-// ABIVersion is what a module answers when its host asks which convention of calls it speaks.
+// ABIVersion is the version of the calling convention that a module reports to its host.
 const ABIVersion = 1
 
-// Served is what Run returns: nothing, but something that a variable can be given before main.
+// Served is the empty result of [Run]. It lets a package-level variable declaration call Run.
 type Served struct{}
 
-// Run makes p the plugin of this module. It is called once, when the variables of the program get their values: a module has no main.
+// Run registers p as the module's plugin. Call it once, during package initialization: the host never runs main.
 func Run(p sdk.Plugin) Served {
 	serve(p)
 	return Served{}

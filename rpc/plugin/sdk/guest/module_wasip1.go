@@ -10,10 +10,10 @@ import (
 // module answers the calls of a host, one at a time.
 type module struct {
 	plugin sdk.Plugin
-	// The buffers are kept from call to call: what the host writes a request into, and where it reads the reply.
+	// The host writes to request and reads from reply. Both buffers are reused across calls.
 	request, reply []byte
-	// call is the one that the plugin sees, until Hook returns. Its room is kept, too: ten modules that each allocate anew with every call
-	// drive each other out of the caches of the processor.
+	// call is passed to Hook and is valid until it returns. Its slices are reused too: modules that allocate on every
+	// call evict each other from the CPU caches.
 	call sdk.Call
 }
 

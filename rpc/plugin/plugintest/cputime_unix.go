@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// worked is the time of the processor that this process has used.
-func worked() time.Duration {
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
 	var use syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &use); err != nil {
-		panic(err) // of this process there always is one
+		panic(err) // cannot fail for RUSAGE_SELF
 	}
 	return time.Duration(use.Utime.Nano() + use.Stime.Nano())
 }
