@@ -45,7 +45,7 @@ func ParseAddresses(text string) ([]string, error) {
 		}
 	}
 	var all []string
-	var wrong []error
+	var problems []error
 	for _, a := range strings.Split(text, ",") {
 		a = strings.TrimSpace(a)
 		if a == "" {
@@ -53,15 +53,15 @@ func ParseAddresses(text string) ([]string, error) {
 		}
 		p, err := parsePlace(a)
 		if err != nil {
-			wrong = append(wrong, err)
+			problems = append(problems, err)
 			continue
 		}
 		all = append(all, p.String())
 	}
-	if len(all) == 0 && len(wrong) == 0 {
-		wrong = append(wrong, fmt.Errorf("address %q names no server", text))
+	if len(all) == 0 && len(problems) == 0 {
+		problems = append(problems, fmt.Errorf("address %q names no server", text))
 	}
-	return all, errors.Join(wrong...)
+	return all, errors.Join(problems...)
 }
 
 func (p place) String() string {
@@ -81,7 +81,8 @@ func parseURL(a string) (place, error) {
 		return place{}, errors.New("an address must not have credentials, a query or a fragment")
 	}
 	u, err := url.Parse(a)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Hostname() == "" {
 		return place{}, fmt.Errorf("address %q must be host:port, or an http or https URL", a)
 	}
 	https, port := u.Scheme == "https", "80"
@@ -94,20 +95,20 @@ func parseURL(a string) (place, error) {
 }
 
 // parsePlaces reads the arguments of Dial. It returns at least one place, or an error.
-func parsePlaces(addresses []string) (places []place, wrong error) {
+func parsePlaces(addresses []string) (places []place, problems error) {
 	for _, text := range addresses {
 		list, err := ParseAddresses(text)
-		wrong = errors.Join(wrong, err)
+		problems = errors.Join(problems, err)
 		for _, a := range list {
 			p, err := parsePlace(a)
-			wrong = errors.Join(wrong, err)
+			problems = errors.Join(problems, err)
 			places = append(places, p)
 		}
 	}
-	if wrong == nil && len(places) == 0 {
-		wrong = errors.New("client: no address was given")
+	if problems == nil && len(places) == 0 {
+		problems = errors.New("client: no address was given")
 	}
-	return places, wrong
+	return places, problems
 }
 
 // parsePlace reads one address.
@@ -120,7 +121,8 @@ func parsePlace(a string) (place, error) {
 	}
 	host, port, err := net.SplitHostPort(a)
 	if err != nil {
-		host, port = strings.Trim(a, "[]"), DefaultPort
+		host = strings.Trim(a, "[]")
+		port = DefaultPort
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return place{}, fmt.Errorf("address %q: the port must be 1 to 65535", a)

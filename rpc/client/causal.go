@@ -46,10 +46,13 @@ func (c *Client) CausalAfter(token string) (*Causal, error) {
 	}
 	lineage, revision, ok := strings.Cut(token, "-")
 	at, err := strconv.ParseUint(revision, 16, 64)
-	if !ok || err != nil || len(lineage) != 8 || len(revision) != 16 {
+	hasWrongLength := len(lineage) != 8 || len(revision) != 16
+	if !ok || err != nil || hasWrongLength {
 		return nil, fmt.Errorf("client: %q is not a valid causal token", token)
 	}
-	line.lineage, line.at, line.since = lineage, at, time.Now()
+	line.lineage = lineage
+	line.at = at
+	line.since = time.Now()
 	return line, nil
 }
 
@@ -78,7 +81,7 @@ func (l *Causal) Transfer() graphgrpc.GraphTransferServiceClient {
 func (l *Causal) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
 	if l.doubtful() {
 		// Health waits for no revision, and its reply carries the current lineage.
-		_, _ = l.client.Graph().Health(ctx, &emptypb.Empty{}, option{set: func(s *settings) { s.tell = l }})
+		_, _ = l.client.Graph().Health(ctx, &emptypb.Empty{}, option{set: func(s *settings) { s.observer = l }})
 	}
 	err := l.client.invoke(ctx, method, args, reply, options, l)
 	if status.Code(err) == codes.DeadlineExceeded {
@@ -118,8 +121,8 @@ func (l *Causal) note(header metadata.MD, sent time.Time) {
 	if l == nil {
 		return
 	}
-	text, _ := only(header, headerRevision)
-	lineage, ok := only(header, headerLineage)
+	text, _ := firstValue(header, headerRevision)
+	lineage, ok := firstValue(header, headerLineage)
 	at, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || !ok {
 		return // a reply of gRPC itself, or of another server
@@ -137,6 +140,8 @@ func (l *Causal) saw(lineage string, at uint64, sent time.Time) {
 	case lineage == l.lineage:
 		l.at = max(l.at, at)
 	case at > l.at || sent.After(l.since):
-		l.lineage, l.at, l.since = lineage, at, time.Now()
+		l.lineage = lineage
+		l.at = at
+		l.since = time.Now()
 	}
 }

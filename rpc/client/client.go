@@ -79,9 +79,11 @@ func (c *Client) Ready(ctx context.Context) error {
 	tried := &tries{}
 	for {
 		c.pool.mu.Lock()
-		now, changed, closed := time.Now(), c.pool.changed, c.pool.closed
+		now := time.Now()
+		changed := c.pool.changed
+		closed := c.pool.closed
 		ready := slices.ContainsFunc(c.pool.nodes, func(n *node) bool { return n.good(reads, now) })
-		hopeless := c.cfg.FailFast && c.pool.hopelessLocked()
+		allUnreachable := c.cfg.FailFast && c.pool.allUnreachableLocked()
 		why := c.pool.whyLocked(tried)
 		c.pool.mu.Unlock()
 		switch {
@@ -89,7 +91,7 @@ func (c *Client) Ready(ctx context.Context) error {
 			return nil
 		case closed:
 			return (&Error{Method: "Ready"}).conclude(nil, ErrClosed)
-		case hopeless:
+		case allUnreachable:
 			return (&Error{Method: "Ready", Tried: tried.all}).conclude(nil, why)
 		}
 		// Nothing signals the end of an ejection, so poll for it.

@@ -226,8 +226,8 @@ const (
 	lifeRetry = "retry"
 )
 
-// only returns the value of a header that occurs exactly once.
-func only(md metadata.MD, key string) (value string, ok bool) {
+// firstValue returns the first value of a header.
+func firstValue(md metadata.MD, key string) (value string, ok bool) {
 	if values := md.Get(key); len(values) > 0 {
 		return values[0], true
 	}

@@ -19,8 +19,8 @@ var ErrClosed = errors.New("the client is closed")
 // errSilent cancels the calls on an unresponsive node.
 var errSilent = errors.New("the node does not respond")
 
-// errAside moves streams of events away from a node that no longer serves.
-var errAside = errors.New("the node is no longer serving")
+// errNotServing moves streams of events away from a node that no longer serves.
+var errNotServing = errors.New("the node is no longer serving")
 
 // domain is the ErrorInfo domain of the server's errors.
 const domain = "memory-graph"
@@ -78,7 +78,7 @@ func (e *Error) Unwrap() []error {
 func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s (%s)", e.Method, e.status.Message(), e.status.Code())
-	if !e.toldByStatus() {
+	if !e.statusListsAddresses() {
 		b.WriteString(e.tried())
 	}
 	if e.MayHaveHappened {
@@ -87,8 +87,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// toldByStatus reports whether the status message already lists the addresses.
-func (e *Error) toldByStatus() bool { return e.cause != nil }
+// statusListsAddresses reports whether the status message already lists the addresses.
+func (e *Error) statusListsAddresses() bool { return e.cause != nil }
 
 // tried lists the addresses: ` [10.0.0.1:50051: Unavailable: going down, 2 times; …]`.
 func (e *Error) tried() string {
@@ -97,7 +97,7 @@ func (e *Error) tried() string {
 	}
 	var all []string
 	for _, a := range e.Tried {
-		text := a.Address + ": " + told(a.Err)
+		text := a.Address + ": " + describeError(a.Err)
 		if a.Times > 1 {
 			text += fmt.Sprintf(", %d times", a.Times)
 		}
@@ -106,7 +106,7 @@ func (e *Error) tried() string {
 	return " [" + strings.Join(all, "; ") + "]"
 }
 
-func told(err error) string {
+func describeError(err error) string {
 	if err == nil {
 		return "no answer"
 	}

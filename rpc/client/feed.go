@@ -37,9 +37,11 @@ func newCursor(request any) *cursor {
 func (c *cursor) next() proto.Message {
 	switch r := c.request.(type) {
 	case *pb.StreamEventsRequest:
-		r.AfterEventId, r.FromBeginning = c.after, c.known && c.after == ""
+		r.AfterEventId = c.after
+		r.FromBeginning = c.known && c.after == ""
 	case *pb.SubscribeRequest:
-		r.AfterEventId, r.FromBeginning = c.after, c.known && c.after == ""
+		r.AfterEventId = c.after
+		r.FromBeginning = c.known && c.after == ""
 	}
 	return c.request
 }
@@ -49,7 +51,7 @@ func (c *cursor) began(header metadata.MD) {
 	if c.known {
 		return
 	}
-	c.after, c.known = only(header, headerLastEvent)
+	c.after, c.known = firstValue(header, headerLastEvent)
 }
 
 // deliver advances to an event, and returns false for a duplicate. Ids sort as text within a lineage, and a stream stays
@@ -65,7 +67,8 @@ func (c *cursor) deliver(m any) bool {
 	if e.GetId() <= c.after && e.GetId() != "" {
 		return false
 	}
-	c.after, c.known = e.GetId(), true
+	c.after = e.GetId()
+	c.known = true
 	return true
 }
 
@@ -85,7 +88,7 @@ func (c *cursor) revision() uint64 {
 // atLeast raises the revision that a request asks for.
 func atLeast(ctx context.Context, revision uint64) context.Context {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	if text, ok := only(md, keyMinRevision); ok {
+	if text, ok := firstValue(md, keyMinRevision); ok {
 		if given, err := strconv.ParseUint(text, 10, 64); err != nil || given >= revision {
 			return ctx
 		}

@@ -10,7 +10,8 @@ import (
 type kind int
 
 const (
-	// other calls are unknown, uploads or administrative writes: they are repeated only if they surely did not happen.
+	// other calls are unknown methods, uploads or administrative writes. They are retried only after a definite
+	// failure.
 	other kind = iota
 	// reads change nothing.
 	reads
@@ -21,6 +22,9 @@ const (
 	// readStreams read one snapshot, so they can be restarted but not resumed.
 	readStreams
 )
+
+// isReadOnly reports whether calls of this kind change nothing.
+func (k kind) isReadOnly() bool { return k == reads || k == feeds || k == readStreams }
 
 // kindOf returns the kind of a call by its full name, `/package.Service/Method`. The table of the API's calls is
 // generated from proto/retry.txt.

@@ -20,17 +20,17 @@ type node struct {
 	endpoint
 	pool *pool
 	conn *grpc.ClientConn
-	// heard counts the messages received.
-	heard atomic.Uint64
-	stop  context.CancelFunc
-	done  chan struct{}
+	// messagesReceived counts the messages received.
+	messagesReceived atomic.Uint64
+	stop             context.CancelFunc
+	done             chan struct{}
 
 	// The rest is guarded by pool.mu.
 
 	// connected: the transport is up. serving: the node reports that it is serving. silent: it is unresponsive.
 	connected, serving, silent bool
-	// aside is when the node stopped serving; zero while it serves.
-	aside time.Time
+	// notServingSince is when the node stopped serving; zero while it serves.
+	notServingSince time.Time
 	// settling is the deadline for its first health status; zero once that has arrived.
 	settling time.Time
 	// strikes counts consecutive failures. Until the two times below, the node is a last resort for all calls and for writes,
@@ -43,18 +43,18 @@ type node struct {
 	// failure is why it could not be reached; nil when it could.
 	failure error
 	// calls cancels everything in flight on the node, and feed only the event streams, which can move safely.
-	calls, feed life
+	calls, feed cancelScope
 }
 
-// A life is a context that is replaced by a new one each time it is canceled.
-type life struct {
+// A cancelScope is a context that is replaced by a new one each time it is canceled.
+type cancelScope struct {
 	ctx context.Context
 	end context.CancelCauseFunc
 }
 
-func newLife() life {
+func newCancelScope() cancelScope {
 	ctx, end := context.WithCancelCause(context.Background())
-	return life{ctx, end}
+	return cancelScope{ctx, end}
 }
 
 // hold derives an attempt's context from the caller's. It is also canceled when the client abandons the node.
@@ -82,7 +82,7 @@ func (n *node) run(ctx context.Context) {
 		case connectivity.Idle:
 			n.conn.Connect()
 		case connectivity.Ready:
-			n.stay(ctx)
+			n.monitor(ctx)
 			if ctx.Err() != nil {
 				return
 			}
@@ -108,32 +108,32 @@ func (n *node) why(ctx context.Context) error {
 	return err
 }
 
-// stay monitors an established connection until it breaks.
-func (n *node) stay(ctx context.Context) {
+// monitor monitors an established connection until it breaks.
+func (n *node) monitor(ctx context.Context) {
 	n.pool.reached(n)
 	defer n.pool.unreachable(n, errors.New("the connection was lost"))
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
-	all.Go(func() { n.listen(ctx) })
-	all.Go(func() { n.attend(ctx) })
+	all.Go(func() { n.watchHealth(ctx) })
+	all.Go(func() { n.probeWhileBusy(ctx) })
 	n.conn.WaitForStateChange(ctx, connectivity.Ready)
 	cancel()
 	all.Wait()
 }
 
-// listen watches the node's health status. A node without the health service is assumed to be serving.
-func (n *node) listen(ctx context.Context) {
+// watchHealth watches the node's health status. A node without the health service is assumed to be serving.
+func (n *node) watchHealth(ctx context.Context) {
 	for attempts := 1; ; attempts++ {
 		err := n.watch(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case slices.Contains([]codes.Code{codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied}, status.Code(err)):
-			n.pool.says(n, true)
+			n.pool.setServing(n, true)
 			return
 		}
 		// The watch was rejected, or the node is shutting down and will close the connection.
-		n.pool.says(n, false)
+		n.pool.setServing(n, false)
 		if pause(ctx, jitter(min(firstPause<<min(attempts, 8), lastPause))) != nil {
 			return
 		}
@@ -148,35 +148,35 @@ func (n *node) watch(ctx context.Context) error {
 		return err
 	}
 	for {
-		said, err := stream.Recv()
+		response, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		n.heard.Add(1)
-		n.pool.says(n, said.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVING)
+		n.messagesReceived.Add(1)
+		n.pool.setServing(n, response.GetStatus() == grpc_health_v1.HealthCheckResponse_SERVING)
 	}
 }
 
-// looks is the number of activity checks per Config.Silence.
-const looks = 4
+// checksPerSilence is the number of activity checks per Config.Silence.
+const checksPerSilence = 4
 
-// attend checks that the node responds while calls depend on it.
-func (n *node) attend(ctx context.Context) {
-	ticker := time.NewTicker(max(n.pool.cfg.Silence/looks, time.Millisecond))
+// probeWhileBusy checks that the node responds while calls depend on it.
+func (n *node) probeWhileBusy(ctx context.Context) {
+	ticker := time.NewTicker(max(n.pool.cfg.Silence/checksPerSilence, time.Millisecond))
 	defer ticker.Stop()
-	quiet, before := 0, n.heard.Load()
+	quiet, before := 0, n.messagesReceived.Load()
 	for {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}
-		n.pool.moveAside(n)
+		n.pool.moveEventStreams(n)
 		quiet++
-		if now := n.heard.Load(); now != before {
+		if now := n.messagesReceived.Load(); now != before {
 			quiet, before = 0, now
 		}
-		if quiet < looks || !n.pool.doubtful(n) {
+		if quiet < checksPerSilence || !n.pool.doubtful(n) {
 			continue
 		}
 		quiet = 0
@@ -188,9 +188,9 @@ func (n *node) attend(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case timedOut && err != nil:
-			n.pool.silence(n)
+			n.pool.markUnresponsive(n)
 		default: // any response proves liveness; gRPC detects broken connections
-			n.pool.speaks(n)
+			n.pool.markResponsive(n)
 		}
 	}
 }

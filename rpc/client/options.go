@@ -25,8 +25,8 @@ type settings struct {
 	minRevision  uint64
 	cascade      bool
 	once         bool
-	// tell receives the reply's revision without setting a minimum for the request.
-	tell *Causal
+	// observer receives the reply's revision without setting a minimum for the request.
+	observer *Causal
 }
 
 // IdempotencyKey sets a write's key, 1 to 128 bytes, instead of a generated one. For 24 h, the same request with the same
@@ -81,7 +81,7 @@ func (s settings) outgoing(ctx context.Context, k kind) (_ context.Context, key 
 			pairs = append(pairs, name, value)
 		}
 	}
-	key, has := only(given, keyIdempotency)
+	key, has := firstValue(given, keyIdempotency)
 	switch {
 	case has:
 	case s.key != "":

@@ -10,7 +10,8 @@ import (
 
 // good reports whether the node is healthy for this kind of call. The caller holds pool.mu.
 func (n *node) good(k kind, now time.Time) bool {
-	return n.usable() && n.serving && !now.Before(n.ejected) && (k == reads || k == readStreams || k == feeds || !now.Before(n.noWrites))
+	healthy := n.usable() && n.serving && !now.Before(n.ejected)
+	return healthy && (k.isReadOnly() || !now.Before(n.noWrites))
 }
 
 // usable reports that a call may reach the node.
@@ -78,7 +79,7 @@ func (p *pool) pick(ctx context.Context, k kind, tried *tries, failFast bool) (*
 			best.underway++
 			p.mu.Unlock()
 			return best, nil
-		case best == nil && failFast && p.hopelessLocked():
+		case best == nil && failFast && p.allUnreachableLocked():
 			err := p.whyLocked(tried)
 			p.mu.Unlock()
 			return nil, err
@@ -110,8 +111,8 @@ func await(ctx context.Context, changed <-chan struct{}, wait time.Duration) err
 	}
 }
 
-// hopelessLocked reports whether connecting has failed for every node.
-func (p *pool) hopelessLocked() bool {
+// allUnreachableLocked reports whether connecting has failed for every node.
+func (p *pool) allUnreachableLocked() bool {
 	for _, n := range p.nodes {
 		if n.failure == nil {
 			return false
@@ -254,7 +255,9 @@ func (t *tries) failed(n *node, err error, after time.Duration) {
 		return
 	}
 	now, wait := time.Now(), jitter(after)
-	t.next, t.doubts, t.rests[n] = now.Add(backoff(t.count)), now.Add(min(wait, doubtPause)), now.Add(wait)
+	t.next = now.Add(backoff(t.count))
+	t.doubts = now.Add(min(wait, doubtPause))
+	t.rests[n] = now.Add(wait)
 }
 
 // unreachable notes that a node could not be asked.
@@ -268,9 +271,11 @@ func (t *tries) note(n *node, err error, times int) {
 	i := slices.Index(t.nodes, n)
 	if i < 0 {
 		if len(t.all) == maxTried {
-			t.all, t.nodes = t.all[1:], t.nodes[1:]
+			t.all = t.all[1:]
+			t.nodes = t.nodes[1:]
 		}
-		t.all, t.nodes = append(t.all, Attempts{Address: n.dial}), append(t.nodes, n)
+		t.all = append(t.all, Attempts{Address: n.dial})
+		t.nodes = append(t.nodes, n)
 		i = len(t.all) - 1
 	}
 	t.all[i].Times += times

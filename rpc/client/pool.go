@@ -18,8 +18,8 @@ const (
 	lastEjection  = 10 * time.Second
 	// settleTime is how long a call waits for a new connection when no node is known to be serving.
 	settleTime = time.Second
-	// asideGrace is how long a node may be out of service before its event streams move. It outlasts an election.
-	asideGrace = 3 * time.Second
+	// notServingGrace is how long a node may be out of service before its event streams move. It outlasts an election.
+	notServingGrace = 3 * time.Second
 )
 
 // A pool holds the known nodes and selects one for each attempt.
@@ -98,7 +98,7 @@ func (p *pool) startLocked(e endpoint) (*node, error) {
 		return nil, err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	n := &node{endpoint: e, pool: p, conn: conn, stop: stop, done: make(chan struct{}), settling: time.Now().Add(settleTime), calls: newLife(), feed: newLife()}
+	n := &node{endpoint: e, pool: p, conn: conn, stop: stop, done: make(chan struct{}), settling: time.Now().Add(settleTime), calls: newCancelScope(), feed: newCancelScope()}
 	p.all.Go(func() { n.run(ctx) })
 	return n, nil
 }
@@ -107,7 +107,7 @@ func (p *pool) startLocked(e endpoint) (*node, error) {
 func (p *pool) retireLocked(n *node) {
 	n.gone = true
 	p.leaving = append(p.leaving, n)
-	n.feed.end(errAside)
+	n.feed.end(errNotServing)
 	if n.underway == 0 {
 		p.closeLocked(n)
 	}
@@ -145,7 +145,11 @@ func (p *pool) close() {
 func (p *pool) reached(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.connected, n.serving, n.silent, n.failure, n.aside = true, false, false, nil, time.Time{}
+	n.connected = true
+	n.serving = false
+	n.silent = false
+	n.failure = nil
+	n.notServingSince = time.Time{}
 	n.settling = time.Now().Add(settleTime)
 	p.changeLocked()
 }
@@ -154,7 +158,11 @@ func (p *pool) reached(n *node) {
 func (p *pool) unreachable(n *node, why error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.connected, n.serving, n.silent, n.failure, n.aside = false, false, false, why, time.Time{}
+	n.connected = false
+	n.serving = false
+	n.silent = false
+	n.failure = why
+	n.notServingSince = time.Time{}
 	n.settling = time.Time{}
 	p.changeLocked()
 	select {
@@ -163,15 +171,15 @@ func (p *pool) unreachable(n *node, why error) {
 	}
 }
 
-// says records a node's health status.
-func (p *pool) says(n *node, serving bool) {
+// setServing records a node's health status.
+func (p *pool) setServing(n *node, serving bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !serving && n.aside.IsZero() {
-		n.aside = time.Now()
+	if !serving && n.notServingSince.IsZero() {
+		n.notServingSince = time.Now()
 	}
 	if serving {
-		n.aside = time.Time{}
+		n.notServingSince = time.Time{}
 	}
 	n.settling = time.Time{}
 	n.serving = serving
@@ -187,19 +195,20 @@ func (p *pool) doubtful(n *node) bool {
 	return n.silent || n.underway > 0
 }
 
-// silence cancels the calls of an unresponsive node, which gets no new ones until it responds.
-func (p *pool) silence(n *node) {
+// markUnresponsive cancels the calls of an unresponsive node, which gets no new ones until it responds.
+func (p *pool) markUnresponsive(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n.silent = true
 	n.calls.end(errSilent)
 	n.feed.end(errSilent)
-	n.calls, n.feed = newLife(), newLife()
+	n.calls = newCancelScope()
+	n.feed = newCancelScope()
 	p.changeLocked()
 }
 
-// speaks marks a node as responsive.
-func (p *pool) speaks(n *node) {
+// markResponsive marks a node as responsive.
+func (p *pool) markResponsive(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n.silent {
@@ -208,26 +217,27 @@ func (p *pool) speaks(n *node) {
 	}
 }
 
-// moveAside moves streams of events from a node that has not served for a while to one that does.
-func (p *pool) moveAside(n *node) {
+// moveEventStreams moves streams of events from a node that has not served for a while to one that does.
+func (p *pool) moveEventStreams(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if n.aside.IsZero() || now.Sub(n.aside) < asideGrace || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.good(reads, now) }) {
+	if n.notServingSince.IsZero() || now.Sub(n.notServingSince) < notServingGrace || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.good(reads, now) }) {
 		return
 	}
-	n.feed.end(errAside)
-	n.feed = newLife()
+	n.feed.end(errNotServing)
+	n.feed = newCancelScope()
 }
 
-// judged updates a node's health from a response.
-func (p *pool) judged(n *node, v verdict) {
+// updateHealth updates a node's health from a response.
+func (p *pool) updateHealth(n *node, v verdict) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	switch v.node {
 	case well:
-		n.strikes, n.ejected = 0, time.Time{}
+		n.strikes = 0
+		n.ejected = time.Time{}
 	case failing:
 		if now.Before(n.ejected) {
 			return // calls that began together fail together

@@ -25,7 +25,8 @@ func Events(ctx context.Context, graph graphgrpc.MemoryGraphServiceClient, req *
 		stream, err := graph.StreamEvents(ctx, req, options...)
 		for err == nil {
 			var e *pb.Event
-			if e, err = stream.Recv(); err == nil && !yield(e, nil) {
+			e, err = stream.Recv()
+			if err == nil && !yield(e, nil) {
 				return
 			}
 		}

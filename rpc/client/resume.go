@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errImpatient ends a stream that no node accepted in time.
-var errImpatient = errors.New("no node accepted the stream before the retry timeout")
+// errRetryTimeout ends a stream that no node accepted in time.
+var errRetryTimeout = errors.New("no node accepted the stream before the retry timeout")
 
 // until returns the deadline for finding a node: Config.Patience when reconnecting, otherwise Config.Timeout.
 func (s *stream) until() time.Time {
@@ -26,7 +26,7 @@ func (s *stream) until() time.Time {
 // tryLocked opens the stream on one node and waits for the headers that accept it. On failure it either ends the stream or
 // returns, with no current attempt, when the next one is due.
 func (s *stream) tryLocked() {
-	ctx, cancel := context.WithDeadlineCause(s.ctx, s.until(), errImpatient)
+	ctx, cancel := context.WithDeadlineCause(s.ctx, s.until(), errRetryTimeout)
 	defer cancel()
 	n, err := s.client.pool.pick(ctx, s.call.kind, &s.call.tries, s.client.cfg.FailFast && !s.begun)
 	if err != nil {
@@ -48,7 +48,7 @@ func (s *stream) tryLocked() {
 		return // accepted with the first message
 	}
 	// A rejected stream has no position header, and RecvMsg returns the reason.
-	if _, accepted := only(header, headerLastEvent); !accepted {
+	if _, accepted := firstValue(header, headerLastEvent); !accepted {
 		return
 	}
 	if s.begun {
@@ -64,10 +64,12 @@ func (s *stream) beganLocked() {
 		return
 	}
 	n := s.current.node
-	n.heard.Add(1)
-	n.pool.judged(n, verdict{node: well})
+	n.messagesReceived.Add(1)
+	n.pool.updateHealth(n, verdict{node: well})
 	s.client.budget.succeeded(s.call.tries.count > 0)
-	s.begun, s.lost, s.call.tries = true, time.Time{}, tries{}
+	s.begun = true
+	s.lost = time.Time{}
+	s.call.tries = tries{}
 }
 
 // open asks the node of an attempt for the stream.
@@ -88,10 +90,10 @@ func (a *attempt) open(s *stream) error {
 	if errors.Is(err, io.EOF) {
 		return a.RecvMsg(nil) // returns the actual error
 	}
-	if err == nil {
-		err = a.CloseSend()
+	if err != nil {
+		return err
 	}
-	return err
+	return a.CloseSend()
 }
 
 // hold creates the attempt's context. The node is released when the attempt or the caller's context ends.
@@ -102,7 +104,8 @@ func (a *attempt) hold(ctx context.Context, k kind) {
 		a.node.pool.release(a.node)
 	})
 	detach := context.AfterFunc(ctx, done)
-	a.held, a.release = held, func() {
+	a.held = held
+	a.release = func() {
 		detach()
 		done()
 	}
@@ -116,13 +119,13 @@ func (a *attempt) with(options []grpc.CallOption) []grpc.CallOption {
 func (s *stream) brokenLocked(err error) {
 	a := s.current
 	s.current = nil
-	moved := errors.Is(context.Cause(a.held), errAside)
+	moved := errors.Is(context.Cause(a.held), errNotServing)
 	err = cutOff(s.ctx, a.held, err)
 	a.release()
-	v := s.judge(a, err)
+	v := s.classify(a, err)
 	s.call.tries.failed(a.node, err, v.after)
 	if s.ctx.Err() == nil && !moved {
-		a.node.pool.judged(a.node, v)
+		a.node.pool.updateHealth(a.node, v)
 	}
 	switch {
 	case s.ctx.Err() != nil:
@@ -147,7 +150,7 @@ func (s *stream) brokenLocked(err error) {
 	if moved {
 		return
 	}
-	ctx, cancel := context.WithDeadlineCause(s.ctx, s.until(), errImpatient)
+	ctx, cancel := context.WithDeadlineCause(s.ctx, s.until(), errRetryTimeout)
 	defer cancel()
 	if e := s.client.pool.rest(ctx, s.call.kind, &s.call.tries, time.Time{}); e != nil {
 		s.finishLocked(s.failure(err, e))
@@ -168,23 +171,24 @@ func cutOff(ctx, held context.Context, err error) error {
 	return status.Error(codes.Unavailable, cut.Error())
 }
 
-// judge decides whether the stream can continue after an error.
-func (s *stream) judge(a *attempt, err error) verdict {
-	v := judge(s.call.kind, false, a.from.Addr != nil, err)
+// classify decides whether the stream can continue after an error.
+func (s *stream) classify(a *attempt, err error) verdict {
+	v := classify(s.call.kind, false, a.from.Addr != nil, err)
 	if s.call.kind == readStreams {
 		v.again = v.again && s.delivered == 0
 		return v
 	}
-	if torn(s.ctx, err) && context.Cause(a.held) != ErrClosed {
+	if isInterrupted(s.ctx, err) && context.Cause(a.held) != ErrClosed {
 		v.again, v.node = true, failing
 	}
 	// A stream that has begun can resume only from a known position.
-	v.again = v.again && s.cursor != nil && (s.cursor.known || !s.begun)
+	resumable := s.cursor != nil && (s.cursor.known || !s.begun)
+	v.again = v.again && resumable
 	return v
 }
 
-// torn reports whether a stream was ended by something other than the server or the caller's deadline.
-func torn(ctx context.Context, err error) bool {
+// isInterrupted reports whether a stream was ended by something other than the server or the caller's deadline.
+func isInterrupted(ctx context.Context, err error) bool {
 	st := status.Convert(err)
 	switch st.Code() {
 	case codes.DeadlineExceeded:
@@ -217,8 +221,8 @@ func (s *stream) finishLocked(err error) {
 	s.cancel()
 }
 
-// A passage is a stream that stays on one node: an upload or an unknown method.
-type passage struct {
+// A pinnedStream is a stream that stays on one node: an upload or an unknown method.
+type pinnedStream struct {
 	*attempt
 	call call
 	ctx  context.Context
@@ -236,7 +240,7 @@ func (c *Client) upload(ctx context.Context, desc *grpc.StreamDesc, a call, opti
 		if err != nil {
 			return nil, a.fail(a.lastAnswer(), err)
 		}
-		p := &passage{attempt: &attempt{node: n}, call: a, ctx: ctx, desc: desc}
+		p := &pinnedStream{attempt: &attempt{node: n}, call: a, ctx: ctx, desc: desc}
 		p.hold(ctx, a.kind)
 		p.ClientStream, err = n.conn.NewStream(p.held, desc, a.method, p.with(options)...)
 		if err == nil {
@@ -249,11 +253,11 @@ func (c *Client) upload(ctx context.Context, desc *grpc.StreamDesc, a call, opti
 	}
 }
 
-// RecvMsg receives a message from the node of the passage.
-func (p *passage) RecvMsg(m any) error {
+// RecvMsg receives a message from the stream's node.
+func (p *pinnedStream) RecvMsg(m any) error {
 	err := p.ClientStream.RecvMsg(m)
 	if err == nil {
-		p.node.heard.Add(1)
+		p.node.messagesReceived.Add(1)
 		p.received++
 		if p.desc.ServerStreams {
 			return nil
@@ -265,9 +269,9 @@ func (p *passage) RecvMsg(m any) error {
 		p.call.seen.note(header, time.Time{})
 		return err
 	}
-	said := p.call.failed(p.ctx, p.held, p.node, p.from.Addr != nil, err)
+	response := p.call.failed(p.ctx, p.held, p.node, p.from.Addr != nil, err)
 	var why answer
-	if errors.As(said, &why) {
+	if errors.As(response, &why) {
 		err = why.error
 	}
 	e := p.call.fail(err, nil)

@@ -49,33 +49,37 @@ const (
 	busy
 )
 
-// judge classifies a response. sent means that the request may have reached the node, and keyed that it had an idempotency
+// classify classifies a response. sent means that the request may have reached the node, and keyed that it had an idempotency
 // key.
-func judge(k kind, keyed, sent bool, err error) verdict {
+func classify(k kind, keyed, sent bool, err error) verdict {
 	s := status.Convert(err)
 	info := infoOf(s)
-	proposed, told := info.GetMetadata()["not_proposed"]
-	surelyNot := !sent || told && proposed == "true"
+	notProposed, reported := info.GetMetadata()["not_proposed"]
+	hadNoEffect := !sent || reported && notProposed == "true"
 	after, wait := retryAfter(s)
 	v := verdict{after: after}
-	repeatable := surelyNot || k == reads || k == feeds || k == readStreams || k == writes && keyed
+	idempotent := k.isReadOnly() || k == writes && keyed
+	repeatable := hadNoEffect || idempotent
 	switch s.Code() {
 	case codes.Unavailable:
-		v.again, v.node = repeatable, failing
+		v.again = repeatable
+		v.node = failing
 	case codes.ResourceExhausted:
 		// The request had no effect, unless the server reports an unknown outcome. An error without a reason comes from gRPC, for
 		// an oversized message, which may be the reply.
-		surelyNot = surelyNot || !told && (wait || info != nil)
-		v.again = wait && (repeatable || surelyNot)
+		fromServer := wait || info != nil
+		hadNoEffect = hadNoEffect || !reported && fromServer
+		v.again = wait && (repeatable || hadNoEffect)
 		if wait {
 			v.node = busy
 		}
 	case codes.DeadlineExceeded: // a little before the caller's time is up
-		v.again, v.after = told && surelyNot, spentPause
+		v.again = reported && hadNoEffect
+		v.after = spentPause
 	default:
-		v.again = told && surelyNot
+		v.again = reported && hadNoEffect
 	}
-	v.lost = k != reads && k != feeds && k != readStreams && !surelyNot && unknown(s.Code())
+	v.lost = !k.isReadOnly() && !hadNoEffect && unknown(s.Code())
 	return v
 }
 

@@ -55,7 +55,7 @@ func TestJudge(t *testing.T) {
 		"a change is refused":                     {writes, keyed, sent, make(codes.NotFound, "", false), false, false},
 		"something else":                          {writes, keyed, sent, errors.New("x"), false, true},
 	} {
-		if v := judge(c.kind, c.keyed, c.sent, c.err); v.again != c.again || v.lost != c.lost {
+		if v := classify(c.kind, c.keyed, c.sent, c.err); v.again != c.again || v.lost != c.lost {
 			t.Errorf("%s: again %t, lost %t; want %t, %t", name, v.again, v.lost, c.again, c.lost)
 		}
 	}

@@ -112,13 +112,13 @@ func (s *stream) RecvMsg(m any) error {
 		s.mu.Lock()
 		switch {
 		case err == nil && (s.cursor == nil || s.cursor.deliver(m)):
-			a.node.heard.Add(1)
+			a.node.messagesReceived.Add(1)
 			s.delivered++
 			s.beganLocked()
 			s.mu.Unlock()
 			return nil
 		case err == nil: // delivered before
-			a.node.heard.Add(1)
+			a.node.messagesReceived.Add(1)
 		case errors.Is(err, io.EOF):
 			s.finishLocked(io.EOF)
 		default:

@@ -39,17 +39,17 @@ func (c *Client) invoke(ctx context.Context, method string, args, reply any, opt
 	a := &call{client: c, method: method, kind: kindOf(method), once: s.once, seen: seen, began: time.Now()}
 	s.minRevision = max(s.minRevision, seen.revision())
 	ctx, a.key, a.minted = s.outgoing(ctx, a.kind)
-	if s.tell != nil {
-		a.seen = s.tell
+	if s.observer != nil {
+		a.seen = s.observer
 	}
 	for {
 		n, err := c.pool.pick(ctx, a.kind, &a.tries, c.cfg.FailFast)
 		if err != nil {
 			return a.fail(a.lastAnswer(), err)
 		}
-		if a.forgotten() { // waiting for a node took too long
+		if a.keyMayHaveExpired() { // waiting for a node took too long
 			c.pool.release(n)
-			return a.fail(a.lastAnswer(), errForgotten)
+			return a.fail(a.lastAnswer(), errKeyExpired)
 		}
 		err = a.attempt(ctx, n, args, reply, options)
 		if err == nil {
@@ -79,8 +79,8 @@ func (a *call) attempt(ctx context.Context, n *node, args, reply any, options []
 	err := n.conn.Invoke(held, a.method, args, reply, append(options[:len(options):len(options)], grpc.Header(&header), grpc.Peer(&from))...)
 	a.seen.note(header, start)
 	if err == nil {
-		n.heard.Add(1)
-		n.pool.judged(n, verdict{node: well})
+		n.messagesReceived.Add(1)
+		n.pool.updateHealth(n, verdict{node: well})
 		return nil
 	}
 	return a.failed(ctx, held, n, from.Addr != nil, err)
@@ -100,14 +100,14 @@ func (a answer) Unwrap() error { return a.error }
 // failed classifies an attempt's error and updates the node's health.
 func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) error {
 	err = cutOff(ctx, held, err)
-	v := judge(a.kind, a.key != "", sent, err)
+	v := classify(a.kind, a.key != "", sent, err)
 	a.tries.failed(n, err, v.after)
 	a.lost = a.lost && unknown(status.Code(err)) || v.lost
 	if ctx.Err() == nil {
 		if v.node != failing {
-			n.heard.Add(1)
+			n.messagesReceived.Add(1)
 		}
-		n.pool.judged(n, v)
+		n.pool.updateHealth(n, v)
 	}
 	return answer{err, v}
 }
@@ -116,49 +116,49 @@ func (a *call) failed(ctx, held context.Context, n *node, sent bool, err error) 
 // afterwards.
 const repeatFor = 10 * time.Minute
 
-var errForgotten = fmt.Errorf("it may have taken effect, and is not retried after %v because its generated idempotency key expires; supply your own key, which is kept for a day", repeatFor)
+var errKeyExpired = fmt.Errorf("it may have taken effect, and is not retried after %v because its generated idempotency key expires; supply your own key, which is kept for a day", repeatFor)
 
-// forgotten reports whether nodes may have expired the key of a write with an unknown outcome. It also checks the wall
+// keyMayHaveExpired reports whether nodes may have expired the key of a write with an unknown outcome. It also checks the wall
 // clock, because the monotonic clock stops while the machine is suspended.
-func (a *call) forgotten() bool {
+func (a *call) keyMayHaveExpired() bool {
 	lasted := max(time.Since(a.began), time.Now().Round(0).Sub(a.began.Round(0)))
 	return a.minted && a.lost && lasted > repeatFor
 }
 
-var errTooMany = errors.New("the retry budget is exhausted")
+var errBudgetExhausted = errors.New("the retry budget is exhausted")
 
 // next decides whether there is another attempt, and waits until it is time for it. The error is that of the call.
 func (a *call) next(ctx context.Context, n *node, err error) error {
-	var said answer
-	if !errors.As(err, &said) {
+	var response answer
+	if !errors.As(err, &response) {
 		return a.fail(err, nil)
 	}
 	switch {
 	case ctx.Err() != nil:
-		return a.fail(said.error, context.Cause(ctx))
-	case !said.verdict.again || a.once:
-		return a.fail(said.error, nil)
-	case a.forgotten():
-		return a.fail(said.error, errForgotten)
-	case a.client.cfg.FailFast && a.triedAll() && !isRateLimit(said.error):
-		return a.fail(said.error, errors.New("no node can serve the call"))
+		return a.fail(response.error, context.Cause(ctx))
+	case !response.verdict.again || a.once:
+		return a.fail(response.error, nil)
+	case a.keyMayHaveExpired():
+		return a.fail(response.error, errKeyExpired)
+	case a.client.cfg.FailFast && a.triedAll() && !isRateLimit(response.error):
+		return a.fail(response.error, errors.New("no node can serve the call"))
 	}
 	deadline, _ := ctx.Deadline()
 	if err := a.client.pool.rest(ctx, a.kind, &a.tries, deadline); err != nil {
-		return a.fail(said.error, err)
+		return a.fail(response.error, err)
 	}
-	a.client.cfg.Watch.retry(shortName(a.method), n.dial, said.error)
+	a.client.cfg.Watch.retry(shortName(a.method), n.dial, response.error)
 	if a.tries.declined[n] { // costs no token: it happens at most once per node, which did no work
 		return nil
 	}
-	if said.verdict.node == busy && a.client.pool.allRefuse() { // half of the budget is for attempts that have better prospects
+	if response.verdict.node == busy && a.client.pool.allRefuse() { // half of the budget is for attempts that have better prospects
 		if !a.client.budget.tryAbove(budgetBurst / 2) {
-			return a.fail(said.error, errTooMany)
+			return a.fail(response.error, errBudgetExhausted)
 		}
 		return nil
 	}
 	if err := a.client.budget.take(ctx); err != nil {
-		return a.fail(said.error, fmt.Errorf("%w: %w", errTooMany, err))
+		return a.fail(response.error, fmt.Errorf("%w: %w", errBudgetExhausted, err))
 	}
 	return nil
 }
