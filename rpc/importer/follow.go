@@ -62,8 +62,12 @@ func Follow(ctx context.Context, client graphgrpc.GraphTransferServiceClient, pa
 
 func isTransient(err error) bool {
 	s, ok := status.FromError(err)
-	code := s.Code()
-	return ok && code != codes.PermissionDenied && code != codes.Unauthenticated && code != codes.InvalidArgument && code != codes.Unimplemented
+	switch s.Code() {
+	case codes.PermissionDenied, codes.Unauthenticated, codes.InvalidArgument, codes.Unimplemented:
+		return false
+	default:
+		return ok
+	}
 }
 
 // A follower polls instead of using file notifications, which miss network file systems and container mounts.
@@ -151,7 +155,8 @@ func (f *follower) poll(ctx context.Context) (summary Summary, changed bool, err
 	if len(sources) == 0 {
 		return summary, false, nil
 	}
-	if summary, err = Import(ctx, f.client, sources, f.options); err != nil {
+	summary, err = Import(ctx, f.client, sources, f.options)
+	if err != nil {
 		return summary, true, err
 	}
 	for name, state := range f.files {
@@ -201,7 +206,8 @@ func sameState(a, b os.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == nil && b == nil
 	}
-	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && a.Mode() == b.Mode()
+	sameAttributes := a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && a.Mode() == b.Mode()
+	return os.SameFile(a, b) && sameAttributes
 }
 
 // resume returns the cursor of next: that of the last import if the file has only been appended to since.
@@ -228,7 +234,11 @@ func fingerprint(path string, end int64) (sum [sha256.Size]byte) {
 	defer func() { _ = file.Close() }() // only read
 	size := min(end, fingerprintBytes)
 	text, err := io.ReadAll(io.MultiReader(io.NewSectionReader(file, 0, size), io.NewSectionReader(file, end-size, size)))
-	if err != nil || size < 2 || int64(len(text)) != 2*size || text[0] != '{' && text[0] != '[' || text[1] == 0 {
+	if err != nil || size < 2 || int64(len(text)) != 2*size {
+		return sum
+	}
+	isUTF8JSON := (text[0] == '{' || text[0] == '[') && text[1] != 0
+	if !isUTF8JSON {
 		return sum
 	}
 	return sha256.Sum256(text)

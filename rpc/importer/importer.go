@@ -159,13 +159,7 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
 	run.recorder = &recorder{ctx: ctx, run: run, client: client, preview: preview{run: run}}
-	err = run.sources(ctx, sources)
-	if err == nil {
-		err = run.merger.flush()
-	}
-	if err == nil {
-		err = run.sender.finish()
-	}
+	err = run.sendAll(ctx, sources)
 	err = cmp.Or(err, run.recorder.preview.close(ctx))
 	done := run.sender.abort()
 	if !o.DryRun {
@@ -175,7 +169,9 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 			done.unchanged += run.recorder.preview.records - created
 		}
 	}
-	run.summary.Created, run.summary.Unchanged, run.summary.Updated = done.created, done.unchanged+run.merger.unchanged, run.merger.updated
+	run.summary.Created = done.created
+	run.summary.Unchanged = done.unchanged + run.merger.unchanged
+	run.summary.Updated = run.merger.updated
 	run.summary.Created += run.othersCreated
 	if stopped, ok := errors.AsType[*Stopped](context.Cause(ctx)); ok {
 		err = stopped
@@ -184,6 +180,17 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 		err = fmt.Errorf("import: %w", err)
 	}
 	return run.summary, err
+}
+
+// sendAll imports the sources and sends what is still buffered.
+func (r *importRun) sendAll(ctx context.Context, sources []Source) error {
+	if err := r.sources(ctx, sources); err != nil {
+		return err
+	}
+	if err := r.merger.flush(); err != nil {
+		return err
+	}
+	return r.sender.finish()
 }
 
 // An importRun is what one call of Import keeps between conversations.
@@ -274,7 +281,8 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 	for _, n := range s.omitted {
 		r.note(n)
 	}
-	s.encoding, s.interrupted = r.encoding, ctx.Err
+	s.encoding = r.encoding
+	s.interrupted = ctx.Err
 	s.columns = r.columns
 	if s.Fault != nil {
 		return s.Fault, nil
@@ -317,19 +325,18 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 	}
 	unreadable = read.each(ctx, func(g Graph) error {
 		read.dates.addGraph(g)
-		if err = ctx.Err(); err == nil {
-			err = r.graph(g, s.Name)
+		err = ctx.Err()
+		if err != nil {
+			return err
 		}
+		err = r.graph(g, s.Name)
 		return err
 	})
-	if err == nil {
-		err = ctx.Err()
-	}
-	if failed := new(records.ServerError); err == nil && errors.As(unreadable, failed) {
-		err = failed.Err
-	}
-	if err != nil {
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return nil, err
+	}
+	if failed := new(records.ServerError); errors.As(unreadable, failed) && failed.Err != nil {
+		return nil, failed.Err
 	}
 	if read.legacy.whole || read.misread {
 		r.summary.FilesAlreadyImported++

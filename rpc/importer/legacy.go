@@ -131,7 +131,7 @@ func earlierSessions(s *records.StoredGraph, graphs []Graph) (map[string]*record
 		found, err := s.Sessions(ids)
 		maps.Copy(all, found)
 		maps.DeleteFunc(found, func(id string, _ *records.StoredSession) bool { return !isTraced[id] })
-		if err = cmp.Or(err, s.Load(found)); err != nil {
+		if err := cmp.Or(err, s.Load(found)); err != nil {
 			return nil, err
 		}
 	}
@@ -140,7 +140,9 @@ func earlierSessions(s *records.StoredGraph, graphs []Graph) (map[string]*record
 
 // splitImported separates the events of the traces that earlier sessions have. It calls found for each such session.
 func splitImported(events []records.Event, earlier map[string]*records.StoredSession, found func(id string)) (fresh, known []records.Event) {
-	marks, imported, seen := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	marks := map[string]bool{}
+	imported := map[string]bool{}
+	seen := map[string]bool{}
 	for _, e := range events {
 		for _, id := range e.Earlier {
 			s := earlier[id]
@@ -163,7 +165,8 @@ func splitImported(events []records.Event, earlier map[string]*records.StoredSes
 	calls := map[string]*tracepb.Span{}
 	for _, e := range events {
 		if marks[e.Mark] {
-			imported[e.Trace], calls[otlp.CallID(e.Span)] = true, e.Span
+			imported[e.Trace] = true
+			calls[otlp.CallID(e.Span)] = e.Span
 		}
 	}
 	delete(calls, "")

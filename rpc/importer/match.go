@@ -59,7 +59,9 @@ func newMatcher(c *chain, pairs pairing) *matcher {
 
 // match returns the action for each node of g, by id. It rewrites g to use the ids of the stored nodes.
 func (m *matcher) match(g Graph) map[string]action {
-	m.claimed, m.renamed, m.storedAs = make(map[string]bool), make(map[string]string), make(map[string]bool)
+	m.claimed = make(map[string]bool)
+	m.renamed = make(map[string]string)
+	m.storedAs = make(map[string]bool)
 	for _, n := range g.Nodes {
 		m.claimed[n.Id] = true
 	}
@@ -77,10 +79,13 @@ func (m *matcher) match(g Graph) map[string]action {
 			if stored == nil {
 				continue
 			}
-			m.claimed[stored.ID], m.storedAs[stored.ID], m.renamed[n.Id] = true, true, stored.ID
+			m.claimed[stored.ID] = true
+			m.storedAs[stored.ID] = true
+			m.renamed[n.Id] = stored.ID
 			m.rename(n)
 		}
-		actions[n.Id], last = m.compare(stored, given), i
+		actions[n.Id] = m.compare(stored, given)
+		last = i
 		// An earlier release took a tool result for the prompt of this response. It must not get a second prompt.
 		isKept := actions[n.Id] == actionKeep && stored.ID == given.ID && stored.Session == given.Session
 		if isKept && n.GetResponse() != nil && stored.Parent != given.Parent {
@@ -166,8 +171,10 @@ func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
 		if stored.Evicted {
 			return stored.Parent == given.Parent
 		}
-		return stored.Parent == given.Parent && stored.Digest == given.Digest &&
-			(strings.HasPrefix(given.Text, stored.Text) || strings.HasPrefix(stored.Text, given.Text))
+		if stored.Parent != given.Parent || stored.Digest != given.Digest {
+			return false
+		}
+		return strings.HasPrefix(given.Text, stored.Text) || strings.HasPrefix(stored.Text, given.Text)
 	})
 	if found != nil || !m.Legacy {
 		return found
@@ -185,18 +192,20 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 	isRewritten := stored.ID != given.ID && stored.Origin != "" && stored.Origin == given.Origin
 	extends := strings.HasPrefix(given.Text, stored.Text) ||
 		m.pairs == nil && isRewritten
+	sameParent := stored.Parent == given.Parent
+	gainsTokens := !m.Legacy && given.Tokens > stored.Tokens && given.Text == stored.Text
+	noNewResult := given.Result == "" || given.Result == stored.Result
 	switch {
 	case stored.Evicted:
 		return actionKeep
 	case stored.Kind != given.Kind:
 		return actionSend
-	case stored.Result == "" && given.Result != "" && stored.Parent == given.Parent,
-		extends && len(given.Text) > len(stored.Text) && stored.Parent == given.Parent,
-		!m.Legacy && given.Text == stored.Text && given.Tokens > stored.Tokens && stored.Parent == given.Parent:
+	case sameParent && stored.Result == "" && given.Result != "",
+		sameParent && extends && len(given.Text) > len(stored.Text),
+		sameParent && gainsTokens:
 		return actionUpdate
 	case m.Legacy, stored.ID != given.ID,
-		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) &&
-			(given.Result == "" || given.Result == stored.Result):
+		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) && noNewResult:
 		return actionKeep
 	}
 	return actionSend

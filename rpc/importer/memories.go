@@ -41,8 +41,10 @@ type memoryFormat struct {
 
 func (memoryFormat) Claims(h input.Head) input.Claim {
 	f := h.First().Fields
-	isMemory := f.FirstText("memory") != "" || memoryKey(f) != "" && !conversation.IsMessage(f) &&
-		(f.Present("namespace") || f.Present("key") && (f.Present("text") || f.Present("json")))
+	hasStoreKey := f.Present("key") && (f.Present("text") || f.Present("json"))
+	isStoreItem := f.Present("namespace") || hasStoreKey
+	isStoredMemory := memoryKey(f) != "" && !conversation.IsMessage(f) && isStoreItem
+	isMemory := f.FirstText("memory") != "" || isStoredMemory
 	return input.ClaimIf(knowledgeType(f) != "" || isMemory && conversation.Of(h.First()) == nil)
 }
 
@@ -89,7 +91,8 @@ func (format memoryFormat) Read(it *input.Item, out *records.Builder) error {
 		format.dates.add(m.put.SaidAt, m.put.Metadata)
 	}
 	w.read++
-	w.batch, w.bytes = append(w.batch, m), w.bytes+len(it.Raw)
+	w.batch = append(w.batch, m)
+	w.bytes += len(it.Raw)
 	if len(w.batch) < memoryBatch && w.bytes < memoryBatchBytes {
 		return nil
 	}
@@ -232,11 +235,12 @@ func (w *memoryWriter) flush() error {
 	changed := int64(merged.ChangedEntities + merged.NewRelations)
 	w.created += int64(merged.NewEntities + merged.NewRelations)
 	w.extended += int64(merged.ChangedEntities - merged.NewEntities)
-	if err == nil {
-		w.unchanged += int64(len(knowledge)) - changed
-		err = w.create(slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil }))
-	}
 	if err != nil {
+		return records.ServerError{Err: err}
+	}
+	w.unchanged += int64(len(knowledge)) - changed
+	puts := slices.DeleteFunc(batch, func(m pendingMemory) bool { return m.put == nil })
+	if err := w.create(puts); err != nil {
 		return records.ServerError{Err: err}
 	}
 	return nil
@@ -247,7 +251,8 @@ func (w *memoryWriter) create(batch []pendingMemory) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	client, req := graphgrpc.NewMemoryServiceClient(w.conn), &pb.BatchMemoriesRequest{Imported: true}
+	client := graphgrpc.NewMemoryServiceClient(w.conn)
+	req := &pb.BatchMemoriesRequest{Imported: true}
 	for _, m := range batch {
 		req.Puts = append(req.Puts, m.put)
 	}

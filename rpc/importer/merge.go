@@ -63,12 +63,15 @@ func (m *merger) add(g Graph, source string) error {
 		return m.write(sourcedGraph{g, source}, &chain{}, nil)
 	}
 	// A lookup must see what an earlier file has said about the same session.
-	if from, ok := m.sources[id]; ok && from != source || m.sources == nil || len(m.sources) >= records.MaxSetIDs {
+	from, seen := m.sources[id]
+	inOtherFile := seen && from != source
+	if inOtherFile || m.sources == nil || len(m.sources) >= records.MaxSetIDs {
 		if err := m.sync(); err != nil {
 			return err
 		}
 	}
-	m.sources[id], m.batch = source, append(m.batch, sourcedGraph{g, source})
+	m.sources[id] = source
+	m.batch = append(m.batch, sourcedGraph{g, source})
 	for _, n := range g.Nodes {
 		m.bytes += proto.Size(n)
 	}
@@ -288,12 +291,15 @@ func withoutLegacyLinks(g Graph, stored *matcher, actions map[string]action) Gra
 	for _, n := range g.Nodes {
 		isNew[n.Id] = actions[n.Id] == actionSend
 	}
-	shared, edges, linked := g.Shared, g.Edges, make(map[string]bool)
+	shared := g.Shared
+	edges := g.Edges
+	linked := make(map[string]bool)
 	g.Shared, g.Edges = nil, nil
 	for _, e := range edges {
 		omitted := actions[e.FromNodeId] == actionOmit || actions[e.ToNodeId] == actionOmit
 		if needed := !omitted && (isNew[e.FromNodeId] || isNew[e.ToNodeId]); needed || stored.HasEdge(e) {
-			g.Edges, linked[e.ToNodeId] = append(g.Edges, e), linked[e.ToNodeId] || needed
+			g.Edges = append(g.Edges, e)
+			linked[e.ToNodeId] = linked[e.ToNodeId] || needed
 		}
 	}
 	for _, n := range shared {

@@ -55,13 +55,16 @@ func (p *preview) add(
 		p.restarted = true
 	}
 	if p.engine == nil && err == nil {
-		p.bytes, p.events, p.sources = 0, 0, map[string]string{}
+		p.bytes = 0
+		p.events = 0
+		p.sources = map[string]string{}
 		p.engine, err = txn.OpenMemory(context.WithoutCancel(ctx), time.Now)
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.bytes, p.events = p.bytes+proto.Size(req), p.events+len(events)
+	p.bytes = p.bytes + proto.Size(req)
+	p.events += len(events)
 	for _, e := range events {
 		if e.Call == nil {
 			p.sources[e.Trace] = cmp.Or(p.sources[e.Trace], source)
@@ -85,7 +88,9 @@ func (p *preview) close(ctx context.Context) (err error) {
 		return err
 	}
 	defer st.Close()
-	summary, before, findings := &p.run.summary, p.run.summary.Records(), map[string]*traceFindings{}
+	summary := &p.run.summary
+	before := p.run.summary.Records()
+	findings := map[string]*traceFindings{}
 	for _, source := range p.sources {
 		findings[source] = &traceFindings{timed: map[string][]timedCall{}}
 	}
@@ -103,7 +108,8 @@ func (p *preview) close(ctx context.Context) (err error) {
 			}
 		}
 		if call := stored.Call(n.Node); call.GetTraceId() != "" && p.sources[call.TraceId] != "" {
-			called[call.TraceId], ofSession[n.SessionId] = true, findings[p.sources[call.TraceId]]
+			called[call.TraceId] = true
+			ofSession[n.SessionId] = findings[p.sources[call.TraceId]]
 			if err := findings[p.sources[call.TraceId]].checkCall(st.Graph, n.Node); err != nil {
 				return err
 			}
@@ -152,13 +158,19 @@ type timedCall struct {
 
 // repeats reports whether c lasts throughout inner, and has the same answer or only summarizes it.
 func (c timedCall) repeats(inner timedCall) bool {
-	if c.span == inner.span || !c.start.Before(c.end) || inner.end.After(c.end) || c.id != "" && inner.id != "" && c.id != inner.id {
+	idsDiffer := c.id != "" && inner.id != "" && c.id != inner.id
+	endsTooEarly := !c.start.Before(c.end) || inner.end.After(c.end)
+	if c.span == inner.span || endsTooEarly || idsDiffer {
 		return false
 	}
 	// One report of a tool call may lack its id, so such answers match if their durations are within 1%.
 	coincide := c.end.Sub(c.start)-inner.end.Sub(inner.start) <= c.end.Sub(c.start)/100
-	isSame := c.output != "" && inner.output != "" && (c.output == inner.output || coincide && !c.hasText && !inner.hasText)
-	return isSame || !c.hasModel && !c.hasUsage && inner.hasModel && inner.hasUsage
+	sameToolCall := coincide && !c.hasText && !inner.hasText
+	bothAnswered := c.output != "" && inner.output != ""
+	isSame := bothAnswered && (c.output == inner.output || sameToolCall)
+	isSummary := !c.hasModel && !c.hasUsage
+	innerIsDetailed := inner.hasModel && inner.hasUsage
+	return isSame || isSummary && innerIsDetailed
 }
 
 // doubledCalls counts the calls that repeat another, and describes one. Ingestion merges sibling spans only if
@@ -171,7 +183,8 @@ func (f *traceFindings) doubledCalls() (n int, example string) {
 		for i, outer := range calls {
 			later := calls[i+1 : min(len(calls), i+1+maxCompared)]
 			if at := slices.IndexFunc(later, outer.repeats); at >= 0 {
-				n, example = n+1, fmt.Sprintf("span %s repeats span %s", outer.span, later[at].span)
+				n++
+				example = fmt.Sprintf("span %s repeats span %s", outer.span, later[at].span)
 			}
 		}
 	}
@@ -186,10 +199,12 @@ func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
 	span, err := recorded.Trace{View: view, ID: call.TraceId}.Span(call.SpanId)
 	prompt, failed := stored.In(view)(response.GetResponse().GetPromptId())
 	noInput, noOutput := call.InputCount == 0, call.OutputDigest == nil && !call.Failed
-	attributes, fault := stored.Span(span).GetAttributes(), ""
+	attributes := stored.Span(span).GetAttributes()
+	fault := ""
 	for _, key := range slices.Sorted(maps.Keys(attributes)) {
 		const minSpaces = 3
-		if (noInput || noOutput) && strings.Count(attributes[key], " ") >= minSpaces && len(attributes[key]) > len(attributes[fault]) {
+		incomplete := noInput || noOutput
+		if incomplete && strings.Count(attributes[key], " ") >= minSpaces && len(attributes[key]) > len(attributes[fault]) {
 			fault = key
 		}
 	}
@@ -212,7 +227,8 @@ func (f *traceFindings) checkCall(view stored.View, response *pb.Node) error {
 		})
 	}
 	if fault != "" {
-		f.misread, f.example = f.misread+1, "span "+call.SpanId+" "+fault
+		f.misread++
+		f.example = "span " + call.SpanId + " " + fault
 	}
 	return cmp.Or(err, failed)
 }

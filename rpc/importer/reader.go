@@ -75,7 +75,9 @@ type reader struct {
 
 // each calls yield for every session that is read, in order, and stops at its first error.
 func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
-	r.inventory, r.memories.ctx, r.memories.problem = newInventory(), ctx, r.problem
+	r.inventory = newInventory()
+	r.memories.ctx = ctx
+	r.memories.problem = r.problem
 	defer r.reportFindings()
 	whole := r.source // prepare may skip what was imported before
 	l, err := r.prepare(func(g Graph) error {
@@ -117,14 +119,22 @@ func (r *reader) prepare(yield func(Graph) error) (l input.Layout, err error) {
 	if r.resumed {
 		r.source = r.source.from(r.cursor.end.Bytes)
 		l = input.Layout{Lines: true, JSON: true, CR: r.cursor.cr}
-	} else if l, err = input.Inspect(r.source.input()); err != nil {
-		return l, err
+	} else {
+		l, err = input.Inspect(r.source.input())
+		if err != nil {
+			return l, err
+		}
 	}
 	r.limit = cmp.Or(r.limit, MaxConversationBytes)
 	r.out = records.NewBuilder(r.source.input(), r.problem, func(b records.Batch) error { return yield(graphOf(b)) })
-	r.out.Noted, r.out.Clock, r.out.Index = r.note, cmp.Or(r.clock, &records.Clock{}), r.cursor.index
-	r.out.Identities.Stored, r.out.Identities.Repeats = r.stored, r.cursor.repeats
-	if r.stored == nil || r.resumed || r.cursor.noLegacy || !l.JSON && !l.Lines || l.Export {
+	r.out.Noted = r.note
+	r.out.Clock = cmp.Or(r.clock, &records.Clock{})
+	r.out.Index = r.cursor.index
+	r.out.Identities.Stored = r.stored
+	r.out.Identities.Repeats = r.cursor.repeats
+	skipLegacy := r.stored == nil || r.resumed || r.cursor.noLegacy
+	otherLayout := !l.JSON && !l.Lines || l.Export
+	if skipLegacy || otherLayout {
 		return l, nil
 	}
 	r.legacy, r.out.Digest, err = findLegacyImport(r.stored, r.source.input(), l)
@@ -143,7 +153,8 @@ func (r *reader) prepare(yield func(Graph) error) (l input.Layout, err error) {
 
 func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) error {
 	if r.format == FormatOpenAILines {
-		r.format, l.Lines = FormatOpenAI, true
+		r.format = FormatOpenAI
+		l.Lines = true
 	}
 	if _, err := io.CopyN(io.Discard, text, r.legacy.end.Bytes); err != nil {
 		return err
@@ -159,8 +170,8 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 		return errParquet
 	}
 	for _, row := range append(r.rows(unitStream), r.rows(unitText)...) {
-		if r.format == row.name || (!l.JSON || row.unit == unitStream) &&
-			row.format.Claims(input.Head{Text: begin, Columns: r.source.columns}) == input.ClaimWhole {
+		mayClaim := !l.JSON || row.unit == unitStream
+		if r.format == row.name || mayClaim && row.format.Claims(input.Head{Text: begin, Columns: r.source.columns}) == input.ClaimWhole {
 			return r.read(row, &input.Item{Text: text, Source: r.source.input()})
 		}
 	}
@@ -233,12 +244,12 @@ func (r *reader) values(in *split.Splitter) error {
 			r.advance(in)
 			return r.flush()
 		}
-		if err == nil {
-			r.out.Identities.Top = it
-			r.observe(it)
-			err = r.value(it, 0)
-		}
 		if err != nil {
+			return err
+		}
+		r.out.Identities.Top = it
+		r.observe(it)
+		if err := r.value(it, 0); err != nil {
 			return err
 		}
 		if r.parts == nil && r.open == nil {
@@ -249,10 +260,13 @@ func (r *reader) values(in *split.Splitter) error {
 
 // advance moves the cursor to the end of the file, or to a request at its end whose answer may follow.
 func (r *reader) advance(in *split.Splitter) {
-	r.cursor.end, r.cursor.cr, r.cursor.index, r.cursor.repeats = in.Complete, in.Layout.CR, r.out.Index,
-		r.out.Identities.Repeats
+	r.cursor.end = in.Complete
+	r.cursor.cr = in.Layout.CR
+	r.cursor.index = r.out.Index
+	r.cursor.repeats = r.out.Identities.Repeats
 	if r.open != nil && r.source.cursor != nil {
-		r.cursor.end, r.cursor.repeats = r.open.item.Start, r.cursor.repeats.Clone()
+		r.cursor.end = r.open.item.Start
+		r.cursor.repeats = r.cursor.repeats.Clone()
 	}
 }
 
@@ -294,7 +308,8 @@ func (l *lookahead) peek(limit int) (begin []*input.Item, err error) {
 		if err != nil {
 			return nil, err
 		}
-		begin, size = append(begin, it), size+len(it.Raw)
+		begin = append(begin, it)
+		size += len(it.Raw)
 		l.queue = append(l.queue, func() *input.Item { return it })
 	}
 	return begin, nil

@@ -49,8 +49,10 @@ func (r *reader) value(it *input.Item, depth int) error {
 		return nil
 	}
 	row, c := choose(r.valueRows, it)
-	if c == input.ClaimNone && memoryKey(it.Fields) != "" && r.expectsMemories() && !holdsItems(it, depth) {
-		row, c = memoryRow(), input.ClaimWhole
+	mayBeMemory := c == input.ClaimNone && memoryKey(it.Fields) != "" && r.expectsMemories()
+	if mayBeMemory && !holdsItems(it, depth) {
+		row = memoryRow()
+		c = input.ClaimWhole
 	}
 	switch _, isChat := row.format.(conversation.Format); {
 	case c == input.ClaimPart, isChat && r.hasChatParts() && conversation.IsAnswer(it):
@@ -89,7 +91,8 @@ func (r *reader) value(it *input.Item, depth int) error {
 // expectsMemories reports whether an object with only a text is a memory in this file.
 func (r *reader) expectsMemories() bool {
 	isNamed := strings.Contains(strings.ToLower(filepath.Base(r.source.Name)), "memories")
-	return r.format == FormatMemories || r.memories.read > 0 || isNamed && cmp.Or(r.format, FormatAuto) == FormatAuto
+	impliedByName := isNamed && cmp.Or(r.format, FormatAuto) == FormatAuto
+	return r.format == FormatMemories || r.memories.read > 0 || impliedByName
 }
 
 // respelled returns an item without the encoding around it, or with the keys of a spreadsheet ("User Message") in the usual
@@ -116,8 +119,10 @@ func holdsItems(it *input.Item, depth int) bool {
 	if it.Fields == nil && it.List == nil {
 		return false
 	}
-	if _, c := choose(rowsOf(unitValue), it); c != input.ClaimNone ||
-		depth > maxNesting && it.List != nil && it.Raw[1] == '[' {
+	if _, c := choose(rowsOf(unitValue), it); c != input.ClaimNone {
+		return true
+	}
+	if depth > maxNesting && it.List != nil && it.Raw[1] == '[' {
 		return true
 	}
 	if depth > maxNesting {
@@ -139,7 +144,8 @@ func (r *reader) elements(it *input.Item, depth int) error {
 
 // members reads the members of a wrapper that hold items. Its standalone messages are one conversation.
 func (r *reader) members(it *input.Item, depth int) error {
-	rest, before := it.Fields.Without(), r.inventory.sessions
+	rest := it.Fields.Without()
+	before := r.inventory.sessions
 	for key, raw := range rawjson.Members(it.Raw) {
 		if inner := it.Child(raw, records.CutLong(key)); rest[key] != nil && holdsItems(inner, depth+1) {
 			if err := r.value(inner, depth+1); err != nil {
@@ -149,8 +155,8 @@ func (r *reader) members(it *input.Item, depth int) error {
 		}
 	}
 	if len(rest) == len(it.Fields) {
-		if string(it.Fields["chat_messages"]) == "[]" ||
-			it.Fields.Present("mapping") && it.Fields.Present("create_time") && !bytes.Contains(it.Raw, []byte(`"author"`)) {
+		isChatGPT := it.Fields.Present("mapping") && it.Fields.Present("create_time")
+		if string(it.Fields["chat_messages"]) == "[]" || isChatGPT && !bytes.Contains(it.Raw, []byte(`"author"`)) {
 			r.out.Note(it.Where, "is a conversation without messages") // exports keep those that were opened or deleted
 		} else if slices.ContainsFunc(conversation.ListKeys, func(key string) bool { return string(it.Fields[key]) == "[]" }) {
 			r.problem(it.Where, "is no conversation: its list holds no messages")
@@ -211,7 +217,8 @@ func (r *reader) part(row formatRow, it *input.Item) error {
 	}
 	at := slices.IndexFunc(r.parts, func(p partList) bool { return p.row.name == row.name || isChat && p.isChat() })
 	if at < 0 {
-		at, r.parts = len(r.parts), append(r.parts, partList{row: row})
+		at = len(r.parts)
+		r.parts = append(r.parts, partList{row: row})
 	}
 	r.parts[at].values = append(r.parts[at].values, bytes.Clone(it.Raw))
 	r.partsBytes += len(it.Raw)
@@ -248,7 +255,8 @@ func (r *reader) joinsRequest(it *input.Item) (bool, error) {
 		return false, nil
 	case conversation.IsChunk(it) && open.bytes+len(it.Raw) <= r.limit:
 		event, _ := conversation.ChunkOf(it)
-		open.chunks, open.bytes = append(open.chunks, event), open.bytes+len(it.Raw)
+		open.chunks = append(open.chunks, event)
+		open.bytes += len(it.Raw)
 		if string(it.Fields["done"]) != "true" {
 			return true, nil
 		}

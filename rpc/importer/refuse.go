@@ -56,8 +56,10 @@ func progressOf(err error) (chunks int, done *pb.ImportResponse) {
 			}
 			return n
 		}
-		done.NodesCreated, done.NodesUnchanged = whole("nodes_created"), whole("nodes_unchanged")
-		done.EdgesCreated, done.EdgesUnchanged = whole("edges_created"), whole("edges_unchanged")
+		done.NodesCreated = whole("nodes_created")
+		done.NodesUnchanged = whole("nodes_unchanged")
+		done.EdgesCreated = whole("edges_created")
+		done.EdgesUnchanged = whole("edges_unchanged")
 		chunks = int(whole("chunks"))
 	}
 	return chunks, done
@@ -175,7 +177,8 @@ func (d *delivery) drop(c *chunk) {
 	for i, n := range c.req.Nodes {
 		at := slices.IndexFunc(parents(n), func(id string) bool { return d.lost[id] != "" })
 		if at < 0 {
-			nodes, nodesOf = append(nodes, n), append(nodesOf, c.nodesOf[i])
+			nodes = append(nodes, n)
+			nodesOf = append(nodesOf, c.nodesOf[i])
 			if d.lost[n.Id] == absent {
 				delete(d.lost, n.Id)
 			}
@@ -194,10 +197,14 @@ func (d *delivery) drop(c *chunk) {
 		case d.lost[e.ToNodeId] != "":
 			d.refused(c.edgesOf[i], "ends at "+e.ToNodeId+", "+d.lost[e.ToNodeId])
 		default:
-			edges, edgesOf = append(edges, e), append(edgesOf, c.edgesOf[i])
+			edges = append(edges, e)
+			edgesOf = append(edgesOf, c.edgesOf[i])
 		}
 	}
-	c.req.Nodes, c.nodesOf, c.req.Edges, c.edgesOf = nodes, nodesOf, edges, edgesOf
+	c.req.Nodes = nodes
+	c.nodesOf = nodesOf
+	c.req.Edges = edges
+	c.edgesOf = edgesOf
 }
 
 // parents are the ids that a node refers to.

@@ -173,15 +173,19 @@ func phrasesOf(text string) iter.Seq[uint64] {
 		var first, second, word uint64
 		endWord := func() bool {
 			more := first == 0 || yield((first*31+second)*prime+word)
-			first, second, word = second, word, 0
+			first = second
+			second = word
+			word = 0
 			return more
 		}
 		for _, r := range text {
-			isLetter := 'a' <= r|0x20 && r|0x20 <= 'z' || r > unicode.MaxASCII && unicode.IsLetter(r)
+			isASCIILetter := 'a' <= r|0x20 && r|0x20 <= 'z'
+			isLetter := isASCIILetter || r > unicode.MaxASCII && unicode.IsLetter(r)
 			if isLetter {
 				word = (word ^ uint64(r)) * prime
 			}
-			if word != 0 && (!isLetter || r >= 0x0e00) && !endWord() {
+			atBoundary := !isLetter || r >= 0x0e00
+			if word != 0 && atBoundary && !endWord() {
 				return
 			}
 		}
@@ -194,7 +198,9 @@ func phrasesOf(text string) iter.Seq[uint64] {
 // addRecords marks what the records of a session contain. Of metadata, only reasoning and errors count as stored.
 func (v *inventory) addRecords(g Graph) {
 	var texts []string
-	messages, callers, pending := 0, map[string]bool{}, map[[3]string]bool{}
+	messages := 0
+	callers := map[string]bool{}
+	pending := map[[3]string]bool{}
 	for _, n := range slices.Backward(slices.Concat(g.Shared, g.Nodes)) {
 		switch d := n.NodeData.(type) {
 		case *pb.Node_Session:
@@ -223,10 +229,12 @@ func (v *inventory) addRecords(g Graph) {
 			}
 		case *pb.Node_ToolInvocation:
 			t := d.ToolInvocation
-			texts, callers[t.ResponseId] = append(texts, t.Parameters, t.GetResult(), t.GetError()), true
+			texts = append(texts, t.Parameters, t.GetResult(), t.GetError())
+			callers[t.ResponseId] = true
 			v.calls++
 			if id := t.Metadata["tool_call_id"]; len(id) >= records.MinUniqueIDBytes {
-				call, isPending := [3]string{id, t.ToolName, t.Parameters}, t.Status == records.StatusPending
+				call := [3]string{id, t.ToolName, t.Parameters}
+				isPending := t.Status == records.StatusPending
 				if other, seen := pending[call]; seen && other != isPending {
 					v.repeated = id
 				}

@@ -77,7 +77,8 @@ func newSender(ctx context.Context, client graphgrpc.GraphTransferServiceClient,
 		return s
 	}
 	s.ctx, s.cancel = context.WithCancel(ctx)
-	s.queue, s.done = make(chan *chunk, aheadChunks), make(chan struct{})
+	s.queue = make(chan *chunk, aheadChunks)
+	s.done = make(chan struct{})
 	s.delivery = &delivery{ctx: s.ctx, client: client, refused: refused, lost: make(map[string]string)}
 	go func(queue <-chan *chunk) {
 		defer close(s.done)
@@ -94,7 +95,8 @@ func (s *sender) node(n *pb.Node, o origin) error {
 	if err := s.reserve(size); err != nil {
 		return err
 	}
-	s.now.req.Nodes, s.now.nodesOf = append(s.now.req.Nodes, n), append(s.now.nodesOf, o)
+	s.now.req.Nodes = append(s.now.req.Nodes, n)
+	s.now.nodesOf = append(s.now.nodesOf, o)
 	return nil
 }
 
@@ -102,7 +104,8 @@ func (s *sender) edge(e *pb.Edge, o origin) error {
 	if err := s.reserve(proto.Size(e)); err != nil {
 		return err
 	}
-	s.now.req.Edges, s.now.edgesOf = append(s.now.req.Edges, e), append(s.now.edgesOf, o)
+	s.now.req.Edges = append(s.now.req.Edges, e)
+	s.now.edgesOf = append(s.now.edgesOf, o)
 	return nil
 }
 
@@ -232,7 +235,8 @@ func (d *delivery) send(c *chunk) error {
 		}
 		d.stream = stream
 	}
-	d.window, d.bytes = append(d.window, c), d.bytes+c.size
+	d.window = append(d.window, c)
+	d.bytes += c.size
 	if err := d.stream.Send(&c.req); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	} else if err == nil && len(d.window) < windowChunks && d.bytes < windowBytes {
@@ -247,7 +251,9 @@ func (d *delivery) closeStream() error {
 		return nil
 	}
 	stream, window := d.stream, d.window
-	d.stream, d.window, d.bytes = nil, nil, 0
+	d.stream = nil
+	d.window = nil
+	d.bytes = 0
 	answer, err := stream.CloseAndRecv()
 	if err == nil {
 		d.count(answer)

@@ -95,7 +95,7 @@ func selectFiles(names []string) (wanted, others []string) {
 		switch base := path.Base(name); {
 		case conversations(name):
 			hasConversations[path.Dir(name)] = true
-		case base == "user.json" || base == "users.json" || base == "chat.html" || base == "projects.json":
+		case base == "user.json", base == "users.json", base == "chat.html", base == "projects.json":
 			hasAccount[path.Dir(name)] = true
 		}
 	}
@@ -104,7 +104,8 @@ func selectFiles(names []string) (wanted, others []string) {
 		if path.Base(dir) == "projects" {
 			dir = path.Dir(dir)
 		}
-		side := hasConversations[dir] && hasAccount[dir] && path.Ext(name) == ".json" && !conversations(name)
+		inAccountExport := hasConversations[dir] && hasAccount[dir]
+		side := inAccountExport && path.Ext(name) == ".json" && !conversations(name)
 		if side || !input.HasSuffix(name, suffixes()) || strings.HasPrefix(path.Base(name), "._") { // macOS keeps attributes in ._NAME
 			others = append(others, name)
 		} else {
@@ -146,7 +147,8 @@ func Sources(paths []string, stdin io.Reader) (found []Source, close func() erro
 			return
 		}
 		entries, closeArchive := expand(s, path)
-		found, cleanups = append(found, entries...), append(cleanups, closeArchive)
+		found = append(found, entries...)
+		cleanups = append(cleanups, closeArchive)
 	}
 	for _, p := range paths {
 		if p == Stdin {

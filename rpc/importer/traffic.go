@@ -57,7 +57,8 @@ func (r *recorder) add(g Graph, source string) error {
 			return err
 		}
 	}
-	r.source, r.queue = source, append(r.queue, g)
+	r.source = source
+	r.queue = append(r.queue, g)
 	for _, e := range g.events {
 		r.bytes += eventSize(e)
 	}
@@ -88,7 +89,8 @@ func (r *recorder) flush() error {
 				r.run.note(Note{Source: r.source, Reason: reason})
 			}
 		})
-		fresh, known = append(fresh, slices.DeleteFunc(added, r.postpone)...), append(known, old...)
+		fresh = append(fresh, slices.DeleteFunc(added, r.postpone)...)
+		known = append(known, old...)
 	}
 	if err := r.record(known, r.source, false); err != nil {
 		return err
@@ -114,7 +116,8 @@ func (r *recorder) postpone(e records.Event) bool {
 		r.placeholders = append(r.placeholders, sourcedGraph{source: r.source})
 	}
 	last := &r.placeholders[len(r.placeholders)-1]
-	last.events, r.placeholderBytes = append(last.events, e), r.placeholderBytes+eventSize(e)
+	last.events = append(last.events, e)
+	r.placeholderBytes = r.placeholderBytes + eventSize(e)
 	return true
 }
 
@@ -125,7 +128,8 @@ func (r *recorder) sendPlaceholders() error {
 			return err
 		}
 	}
-	r.placeholders, r.placeholderBytes = nil, 0
+	r.placeholders = nil
+	r.placeholderBytes = 0
 	return nil
 }
 
@@ -155,7 +159,8 @@ func (r *recorder) record(events []records.Event, source string, isNew bool) err
 func nextBatch(events []records.Event) (n, size int) {
 	for _, e := range events {
 		grown := size + eventSize(e)
-		if n > 0 && (e.Request != events[0].Request || n == maxBatchEvents || grown > maxChunkBytes) {
+		full := n == maxBatchEvents || grown > maxChunkBytes
+		if n > 0 && (e.Request != events[0].Request || full) {
 			break
 		}
 		n, size = n+1, grown
@@ -174,7 +179,8 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		return err
 	}
 	if !r.run.options.DryRun {
-		if reply, err = r.send(req); err != nil {
+		reply, err = r.send(req)
+		if err != nil {
 			return err
 		}
 		r.created += reply.NodesCreated + reply.EdgesCreated
@@ -224,17 +230,20 @@ func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
 
 // encodeEvents returns events as one message, and the position of each call.
 func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []string, err error) {
-	t, logs := &pb.ImportTraffic{}, &logspb.LogsData{}
+	t = &pb.ImportTraffic{}
+	logs := &logspb.LogsData{}
 	type sender struct {
 		resource *resourcepb.Resource
 		scope    string
 	}
-	traces, scopes := &tracepb.TracesData{}, map[sender]*tracepb.ScopeSpans{}
+	traces := &tracepb.TracesData{}
+	scopes := map[sender]*tracepb.ScopeSpans{}
 	for _, e := range events {
 		from := sender{e.Resource, e.Scope}
 		switch {
 		case e.Call != nil:
-			t.Calls, positions = append(t.Calls, e.Call), append(positions, e.Where)
+			t.Calls = append(t.Calls, e.Call)
+			positions = append(positions, e.Where)
 		case e.Logs != nil:
 			logs.ResourceLogs = append(logs.ResourceLogs, e.Logs)
 		case scopes[from] == nil:
@@ -246,8 +255,10 @@ func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []stri
 			scopes[from].Spans = append(scopes[from].Spans, e.Span)
 		}
 	}
-	if t.Logs, err = proto.Marshal(logs); err == nil {
-		t.Traces, err = proto.Marshal(traces)
+	t.Logs, err = proto.Marshal(logs)
+	if err != nil {
+		return t, positions, err
 	}
+	t.Traces, err = proto.Marshal(traces)
 	return t, positions, err
 }

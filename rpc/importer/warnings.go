@@ -98,10 +98,12 @@ func (v *inventory) findings() (all []finding) {
 	}
 	unused, calls := map[*keyPath]int{}, map[*keyPath]int{}
 	for _, p := range v.paths {
-		if p.counts == nil && !p.isCall || p.has(dataKeys) || p.has(omitted) {
+		irrelevant := p.counts == nil && !p.isCall
+		if irrelevant || p.has(dataKeys) || p.has(omitted) {
 			continue
 		}
-		if p.isCall && v.calls == 0 && strings.Contains(p.name, "[]") && !p.isDescriptive() {
+		unreadCall := p.isCall && v.calls == 0
+		if unreadCall && strings.Contains(p.name, "[]") && !p.isDescriptive() {
 			calls[p] = -len(p.name)
 		} else if !p.has(callKeys) && v.isUnused(p) {
 			unused[p] = len(p.counts)
@@ -124,7 +126,8 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 	if v.unmatched == 0 && v.blank == 0 && v.usable > 0 {
 		return nil, nil, 0, 0
 	}
-	lost, short = map[*keyPath]int{}, map[*keyPath]int{}
+	lost = map[*keyPath]int{}
+	short = map[*keyPath]int{}
 	for _, t := range v.texts {
 		switch {
 		case v.isStored(t):
@@ -140,7 +143,10 @@ func (v *inventory) lostText(omitted []string) (lost, short map[*keyPath]int, lo
 	maps.DeleteFunc(short, func(p *keyPath, _ int) bool {
 		_, key := jsonvalue.LastKeys(p.name)
 		isID := jsonvalue.ContainsAny(p.name+".", ".id.", "_id.", "Id.", "ID.", "uuid.")
-		return isKnown(p, 0) || isID || conversation.UsualKeys[key] != "" || split.InColumns(key, conversation.RoleKeys) ||
+		if isKnown(p, 0) || isID {
+			return true
+		}
+		return conversation.UsualKeys[key] != "" || split.InColumns(key, conversation.RoleKeys) ||
 			jsonvalue.ContainsAny(key, "object", "status", "reason", "version", "fingerprint", "time", "updated")
 	})
 	for _, weight := range lost {
@@ -167,7 +173,9 @@ func (v *inventory) isUnused(p *keyPath) bool {
 	isIncluded := slices.ContainsFunc(v.totals[1:3], func(stored int64) bool {
 		return all <= float64(stored) && float64(stored) <= 1.25*all
 	})
-	return p.counts[-1] || unused > 0 && 4*unused >= all && !isIncluded && (isMain || v.totals[0] == 0)
+	isMissing := unused > 0 && 4*unused >= all && !isIncluded
+	matters := isMain || v.totals[0] == 0
+	return p.counts[-1] || isMissing && matters
 }
 
 // heaviest names the three paths with the most weight.
@@ -194,7 +202,8 @@ func (r *reader) observe(it *input.Item) {
 func (r *reader) checkItem(where string) {
 	v := r.inventory
 	r.inventory = newInventory()
-	if r.unchecked || v.sessions == 0 || v.usable == 0 && r.source.growing && r.wholeFile {
+	stillBeingWritten := v.usable == 0 && r.source.growing && r.wholeFile
+	if r.unchecked || v.sessions == 0 || stillBeingWritten {
 		return
 	}
 	if v.usable == 0 {

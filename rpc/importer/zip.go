@@ -147,9 +147,9 @@ func (a zipArchive) source(name string) Source {
 // still being written has only the start of its journal.
 func (a zipArchive) inspectHeader() string {
 	const header, start = "header.json", "_journal/start.json"
+	hasLogEntries := a.entries[start] != nil || a.entries["summaries.json"] != nil
 	switch {
-	case a.entries[header] != nil && (a.entries[start] != nil || a.entries["summaries.json"] != nil ||
-		input.HasSuffix(a.name, []string{".eval"})):
+	case a.entries[header] != nil && (hasLogEntries || input.HasSuffix(a.name, []string{".eval"})):
 		return header
 	case a.entries[start] != nil:
 		return start

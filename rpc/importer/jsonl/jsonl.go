@@ -136,22 +136,29 @@ func Decode(line []byte) (Line, error) {
 func complete(n *pb.Node) {
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
-		n.Type, n.SessionId, d.Session.Id = pb.NodeType_NODE_TYPE_SESSION, n.Id, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_SESSION
+		n.SessionId = n.Id
+		d.Session.Id = n.Id
 		if d.Session.CreatedAt == nil {
 			d.Session.CreatedAt = n.CreatedAt
 		}
 		d.Session.WrittenBy = cmp.Or(d.Session.WrittenBy, n.WrittenBy)
 	case *pb.Node_Prompt:
-		n.Type, d.Prompt.Id = pb.NodeType_NODE_TYPE_PROMPT, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_PROMPT
+		d.Prompt.Id = n.Id
 		d.Prompt.SessionId = cmp.Or(d.Prompt.SessionId, n.SessionId)
 	case *pb.Node_Response:
-		n.Type, d.Response.Id = pb.NodeType_NODE_TYPE_RESPONSE, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_RESPONSE
+		d.Response.Id = n.Id
 	case *pb.Node_ToolInvocation:
-		n.Type, d.ToolInvocation.Id = pb.NodeType_NODE_TYPE_TOOL_INVOCATION, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+		d.ToolInvocation.Id = n.Id
 	case *pb.Node_Agent:
-		n.Type, d.Agent.Id = pb.NodeType_NODE_TYPE_AGENT, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_AGENT
+		d.Agent.Id = n.Id
 	case *pb.Node_Template:
-		n.Type, d.Template.Id = pb.NodeType_NODE_TYPE_TEMPLATE, n.Id
+		n.Type = pb.NodeType_NODE_TYPE_TEMPLATE
+		d.Template.Id = n.Id
 	}
 }
 

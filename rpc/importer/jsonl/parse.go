@@ -133,10 +133,11 @@ func (p *parser) escaped() ([]byte, error) {
 			return nil, errShape
 		case c != '\\':
 			j := i + 1
-			for j < len(rest) && rest[j] >= ' ' && rest[j] != '"' && rest[j] != '\\' {
+			for j < len(rest) && isLiteralByte(rest[j]) {
 				j++
 			}
-			text, i = append(text, rest[i:j]...), j
+			text = append(text, rest[i:j]...)
+			i = j
 		default:
 			var n int
 			text, n = appendUnescaped(text, rest[i:])
@@ -148,6 +149,9 @@ func (p *parser) escaped() ([]byte, error) {
 	}
 	return nil, errShape
 }
+
+// isLiteralByte reports whether c stands for itself in a JSON string.
+func isLiteralByte(c byte) bool { return c >= ' ' && c != '"' && c != '\\' }
 
 // appendUnescaped appends what the escape at the start of in stands for, and returns its length; 0 is none. Half of a
 // surrogate pair has no UTF-8 form: it is no escape.

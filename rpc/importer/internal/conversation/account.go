@@ -39,8 +39,9 @@ func accountParts(s *records.Builder, where string, m message.Message) {
 // proseIn returns a text of an object that has several words, or stands under a name that contents have.
 func proseIn(f jsonvalue.Fields, depth int) string {
 	for _, key := range f.Keys() {
-		if text := f.FirstText(key); key != "title" &&
-			(strings.Contains(strings.TrimSpace(text), " ") || text != "" && slices.Contains(ContentKeys, key)) {
+		text := f.FirstText(key)
+		isContentText := text != "" && slices.Contains(ContentKeys, key)
+		if key != "title" && (isContentText || strings.Contains(strings.TrimSpace(text), " ")) {
 			return text
 		}
 		if text := joinLines(jsonvalue.Elements(f[key])); strings.Contains(text, " ") {

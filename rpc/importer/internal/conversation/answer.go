@@ -30,9 +30,13 @@ func IsBody(raw json.RawMessage, depth int) bool {
 		return MessagesIn(jsonvalue.Elements(raw)) != nil || streamOf(raw) != nil
 	}
 	f, _ := jsonvalue.ParseFields(raw)
-	return f != nil && (IsBodyObject(f) || IsMessage(Unwrapped(f)) || f.Object("error") != nil ||
-		f.Object("content").Present("parts") ||
-		slices.ContainsFunc(bodyKeys, func(key string) bool { return IsBody(jsonvalue.Embedded(f[key]), depth+1) }))
+	switch {
+	case f == nil:
+		return false
+	case IsBodyObject(f), IsMessage(Unwrapped(f)), f.Object("error") != nil, f.Object("content").Present("parts"):
+		return true
+	}
+	return slices.ContainsFunc(bodyKeys, func(key string) bool { return IsBody(jsonvalue.Embedded(f[key]), depth+1) })
 }
 
 // streamOf assembles a streamed response from a list of events, server-sent events or JSON lines. It is nil for anything else.
@@ -80,7 +84,8 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 	if r := streamOf(raw); r != nil {
 		list := fromParsed(where, r.Messages)
 		usage := records.UsageFrom(r.Usage)
-		usage.HourWrites, usage.Tier = r.HourWrites, r.ServiceTier
+		usage.HourWrites = r.HourWrites
+		usage.Tier = r.ServiceTier
 		return withDetails(list, Details{Model: r.Model, Usage: usage, failure: r.Error,
 			Time: s.Time(jsonvalue.FirstFields(raw), "created", "created_at")}, where)
 	}
@@ -119,12 +124,12 @@ func readBody(s *records.Builder, f jsonvalue.Fields, where string, depth int) [
 	if jsonvalue.FirstFields(f["answer_details"]).Present("next") {
 		return toolEvalSteps(s, f, where)
 	}
-	if m := Unwrapped(f); IsMessage(m) && !IsBodyObject(f) &&
-		(EnvelopeKey(f) == "" || slices.Contains(wrapperKeys, EnvelopeKey(f))) {
+	if m := Unwrapped(f); IsMessage(m) && !IsBodyObject(f) && !hasUnknownEnvelope(f) {
 		return []*Message{ReadMessage(s, m.Without("index"), where, message.Assistant)}
 	}
 	d := detailsIn(f)
-	d.Time, d.failure = s.Time(f, "created", "created_at", "createTime", "create_time", "timestamp"), ErrorIn(f)
+	d.Time = s.Time(f, "created", "created_at", "createTime", "create_time", "timestamp")
+	d.failure = ErrorIn(f)
 	d.finish = cmp.Or(d.finish, f.Object("incomplete_details").FirstText("reason"))
 	var list []*Message
 	for _, choice := range slices.Concat(jsonvalue.Elements(f["choices"]), jsonvalue.Elements(f["candidates"]), jsonvalue.Elements(f["generations"])) {
@@ -142,8 +147,7 @@ func readBody(s *records.Builder, f jsonvalue.Fields, where string, depth int) [
 		list = []*Message{ReadMessage(s, content, where, message.Assistant)}
 	}
 	for _, key := range bodyKeys {
-		if list == nil && (IsBody(jsonvalue.Embedded(f[key]), depth+1) || f.Object(key) != nil ||
-			f.Filled(key) && streamOf(f[key]) != nil) {
+		if list == nil && holdsAnswer(f, key, depth+1) {
 			list = readAnswer(s, f[key], where, depth+1)
 		}
 	}
@@ -154,20 +158,37 @@ func readBody(s *records.Builder, f jsonvalue.Fields, where string, depth int) [
 		list = []*Message{ReadMessage(s, f, where, message.Assistant)}
 	}
 	// A text under a usual name is the answer if the object has nothing else, or is recognizably a provider's.
-	if text := f.FirstText(textKeys...); list == nil && text != "" &&
-		(len(f) == 1 || d.Model != "" || d.finish != "" || d.Usage.Stated() ||
-			slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.Present)) {
-		list = []*Message{NewMessage(where, message.Assistant, text)}
+	if text := f.FirstText(textKeys...); list == nil && text != "" {
+		hasDetails := d.Model != "" || d.finish != "" || d.Usage.Stated()
+		hasProviderKey := slices.ContainsFunc([]string{"status", "status_code", "index", "type", "done", "id"}, f.Present)
+		if len(f) == 1 || hasDetails || hasProviderKey {
+			list = []*Message{NewMessage(where, message.Assistant, text)}
+		}
 	}
 	if status := cmp.Or(f.Whole("status_code"), f.Whole("status")); status >= 400 &&
 		(len(list) == 0 || list[0].failure == "") {
-		list, d.failure = nil, cmp.Or(d.failure, f.FirstValue("body", "message", "detail", "text"),
+		list = nil
+		d.failure = cmp.Or(d.failure, f.FirstValue("body", "message", "detail", "text"),
 			"HTTP status "+strconv.FormatInt(status, 10))
 	}
 	if list == nil && d.failure == "" && d.finish == "" {
 		return nil
 	}
 	return withDetails(list, d, where)
+}
+
+// hasUnknownEnvelope reports whether f has its message in a member that is not a known wrapper.
+func hasUnknownEnvelope(f jsonvalue.Fields) bool {
+	key := EnvelopeKey(f)
+	return key != "" && !slices.Contains(wrapperKeys, key)
+}
+
+// holdsAnswer reports whether a member is a response body, another object or a stream.
+func holdsAnswer(f jsonvalue.Fields, key string, depth int) bool {
+	if IsBody(jsonvalue.Embedded(f[key]), depth) || f.Object(key) != nil {
+		return true
+	}
+	return f.Filled(key) && streamOf(f[key]) != nil
 }
 
 // withDetails completes the messages of one call. The first that the model wrote gets the tokens, so they count once.
@@ -181,7 +202,8 @@ func withDetails(list []*Message, d Details, where string) []*Message {
 	for _, m := range list {
 		if m.Role == message.Assistant || m.isItem {
 			m.fill(d)
-			d.Usage, d.latencyMs = records.Usage{}, 0
+			d.Usage = records.Usage{}
+			d.latencyMs = 0
 		}
 	}
 	return list
@@ -200,17 +222,24 @@ func MergeItems(list []*Message) []*Message {
 }
 
 func (m *Message) absorb(next *Message) bool {
-	if !m.isItem && !next.isItem || len(m.Parsed) == 0 || len(m.Parsed) > 1 && !m.isItem || len(next.Parsed) == 0 ||
-		m.Usage.Stated() || next.parent != "" && !slices.Contains(m.ids, next.parent) {
+	joinable := m.isItem || next.isItem && len(m.Parsed) == 1
+	if !joinable || len(m.Parsed) == 0 || len(next.Parsed) == 0 {
+		return false
+	}
+	otherBranch := next.parent != "" && !slices.Contains(m.ids, next.parent)
+	if m.Usage.Stated() || otherBranch {
 		return false
 	}
 	joined := message.Merge([]message.Message{m.Parsed[0], next.Parsed[0]})
 	if len(joined) != 1 || m.Parsed[0].Has(message.Text) && next.Parsed[0].Has(message.Text) {
 		return false
 	}
-	m.Parsed, m.ids, m.isItem = slices.Concat(joined, m.Parsed[1:], next.Parsed[1:]), append(m.ids, next.ids...),
-		m.isItem && next.isItem
-	m.custom, m.faults, m.agent = append(m.custom, next.custom...), append(m.faults, next.faults...), cmp.Or(m.agent, next.agent)
+	m.Parsed = slices.Concat(joined, m.Parsed[1:], next.Parsed[1:])
+	m.ids = append(m.ids, next.ids...)
+	m.isItem = m.isItem && next.isItem
+	m.custom = append(m.custom, next.custom...)
+	m.faults = append(m.faults, next.faults...)
+	m.agent = cmp.Or(m.agent, next.agent)
 	if !next.isItem {
 		m.rest = next.rest
 	}

@@ -33,7 +33,10 @@ func anthropicKeys() []string {
 
 // AnthropicResponse says what a response is, from the message that holds its model, usage and the reason of its end.
 func AnthropicResponse(where string, f jsonvalue.Fields, b *Blocks, spec records.ResponseSpec) records.ResponseSpec {
-	spec.Where, spec.Text, spec.Model, spec.FinishReason = where, b.Text(), f.FirstText("model"), f.FirstText("stop_reason")
+	spec.Where = where
+	spec.Text = b.Text()
+	spec.Model = f.FirstText("model")
+	spec.FinishReason = f.FirstText("stop_reason")
 	spec.Usage = records.ReadUsage(f.Object("usage"))
 	spec.LatencyMs = cmp.Or(f.Whole("latency_ms"), f.Whole("duration_ms"))
 	spec.Custom = append(spec.Custom, b.Custom()...)

@@ -157,7 +157,9 @@ func (o *OpenCalls) AddCalls(
 		}
 		one := spec
 		one.Where = fmt.Sprintf("%s, tool call %d", spec.Where, i+1)
-		one.CallID, one.Name, one.Parameters = c.ID, c.Name, c.Parameters
+		one.CallID = c.ID
+		one.Name = c.Name
+		one.Parameters = c.Parameters
 		if spec.Key != nil {
 			one.Key = append(slices.Clone(spec.Key), strconv.Itoa(i), c.Result)
 		}
@@ -178,7 +180,10 @@ func (o *OpenCalls) Find(id, name string) *records.CallRef {
 }
 
 func setResult(c *records.CallRef, id, name string) bool {
-	return id != "" && c.CallID == id || id == "" && (name == "" || c.Node.ToolName == name)
+	if id != "" {
+		return c.CallID == id
+	}
+	return name == "" || c.Node.ToolName == name
 }
 
 // LookBack returns the first matching call of the latest response that has one, or nil.
@@ -228,7 +233,9 @@ func ReportFaults(s *records.Builder, where string, b *Blocks) {
 
 // Add appends the blocks of another part of the same message.
 func (b *Blocks) Add(more *Blocks) {
-	b.Texts, b.Thoughts, b.other = append(b.Texts, more.Texts...), append(b.Thoughts, more.Thoughts...),
-		append(b.other, more.other...)
-	b.Calls, b.Results = append(b.Calls, more.Calls...), append(b.Results, more.Results...)
+	b.Texts = append(b.Texts, more.Texts...)
+	b.Thoughts = append(b.Thoughts, more.Thoughts...)
+	b.other = append(b.other, more.other...)
+	b.Calls = append(b.Calls, more.Calls...)
+	b.Results = append(b.Results, more.Results...)
 }

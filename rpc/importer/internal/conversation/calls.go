@@ -25,12 +25,16 @@ import (
 // isLoggedCall reports whether a conversation is one request to a model with its result. It is not if it is a row of a
 // data set, or has more than a call can keep: messages with their own times, or the steps of an agent as its answer.
 func isLoggedCall(s *records.Builder, c *Conversation, call modelCall) bool {
-	if !slices.Contains([]string{dialectOpenAI, dialectAnthropic, dialectGemini}, s.FormatName) ||
-		c == nil || !c.hasRequest() || len(c.answers) > 1 || len(call.output) == 0 || call.isState {
+	isProvider := slices.Contains([]string{dialectOpenAI, dialectAnthropic, dialectGemini}, s.FormatName)
+	if !isProvider || c == nil || !c.hasRequest() {
+		return false
+	}
+	if len(c.answers) > 1 || len(call.output) == 0 || call.isState {
 		return false
 	}
 	if slices.ContainsFunc(call.input, func(m *Message) bool {
-		return m.problem != nil || m.Time != nil || m.parent != "" || m.Usage.Stated()
+		hasOwnDetails := m.Time != nil || m.parent != "" || m.Usage.Stated()
+		return m.problem != nil || hasOwnDetails
 	}) {
 		return false
 	}
@@ -39,8 +43,8 @@ func isLoggedCall(s *records.Builder, c *Conversation, call modelCall) bool {
 	}
 	body, _ := providerBody(c, call)
 	first := call.output[0]
-	return body != nil || len(call.output) == 1 && first.problem == nil && first.Role == message.Assistant &&
-		call.settings.Model+first.Model != ""
+	isOneAnswer := len(call.output) == 1 && first.problem == nil && first.Role == message.Assistant
+	return body != nil || isOneAnswer && call.settings.Model+first.Model != ""
 }
 
 // logCall adds a call to the events of a session. id identifies the call if its provider gave it no id.
@@ -65,7 +69,9 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		req.OrderJson = strings.ToValidUTF8(string(fields.Without("messages").Without(SystemKeys...).Encode()), "\uFFFD")
 	}
 	// A request on a line of its own may have been imported before its answer was logged, so it keeps the derived id.
-	if given := cmp.Or(call.id, parsed.ID); given != "" && len(given) <= graph.MaxNameBytes && (c.answered == nil || call.id != "") {
+	given := cmp.Or(call.id, parsed.ID)
+	isValidID := given != "" && len(given) <= graph.MaxNameBytes
+	if isValidID && (c.answered == nil || call.id != "") {
 		content := given + records.Sum([]byte(textOfAll(messagesOf(call.input))), []byte(textOfAll(messagesOf(call.output))))
 		if s.CallIDs.Add(given) {
 			s.CallIDs.Add(content)
@@ -101,12 +107,15 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 // logCalls adds the rows of a conversation to the events of its session, if all of them are calls.
 func logCalls(s *records.Session, name string, steps []step) {
 	if !isLoggedCall(s.Builder, steps[0].row.call, steps[0].call) || slices.ContainsFunc(steps, func(st step) bool {
-		return st.row.call == nil || len(st.call.output) > 0 && st.row.call.hasRequest() &&
-			!isLoggedCall(s.Builder, st.row.call, st.call)
+		if st.row.call == nil {
+			return true
+		}
+		return len(st.call.output) > 0 && st.row.call.hasRequest() && !isLoggedCall(s.Builder, st.row.call, st.call)
 	}) {
 		return
 	}
-	key, occurrences := IDIn(steps[0].fields), map[string]int{}
+	key := IDIn(steps[0].fields)
+	occurrences := map[string]int{}
 	if records.IsCounter(key) {
 		key += "@" + s.Record.Id
 	}

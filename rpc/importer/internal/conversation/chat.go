@@ -58,12 +58,14 @@ func dialectOf(it *input.Item) (string, input.Claim) {
 	if IsChunk(it) {
 		s.claim = input.ClaimPart
 	} else if c != nil {
-		s.dialect, s.claim = c.dialect(), input.ClaimWhole
+		s.dialect = c.dialect()
+		s.claim = input.ClaimWhole
 		if c.groupID() != "" {
 			s.claim = input.ClaimPart
 		}
 	} else if m := Unwrapped(it.Fields); IsMessage(m) {
-		s.dialect, s.claim = (&Conversation{messages: []jsonvalue.Fields{m}}).dialect(), input.ClaimPart
+		s.dialect = (&Conversation{messages: []jsonvalue.Fields{m}}).dialect()
+		s.claim = input.ClaimPart
 	} else if updateIn(it.Fields) != nil || isNamed(m) && m.FirstText("speaker", "sender") != "" {
 		s.claim = input.ClaimPart
 	}
@@ -77,6 +79,7 @@ func (c *Conversation) dialect() string {
 	if len(c.answers) > 0 {
 		answer, _ = jsonvalue.ParseFields(c.answers[0].raw)
 	}
+	hasSystemMember := c.key == "messages" && c.request.Present("system")
 	switch {
 	case c.key == "mapping":
 		return dialectChatGPT
@@ -86,7 +89,8 @@ func (c *Conversation) dialect() string {
 		return dialectLibreChat
 	case has("childrenIds"):
 		return dialectOpenWebUI
-	case c.key == "history" && (c.request["trajectory"] != nil || has("action") || has("message_type")):
+	case c.key == "history" && c.request["trajectory"] != nil,
+		c.key == "history" && (has("action") || has("message_type")):
 		return dialectSWEAgent
 	case has("from") && !has("role"):
 		return dialectShareGPT
@@ -95,7 +99,7 @@ func (c *Conversation) dialect() string {
 	case answer.Present("candidates") || some(isContent):
 		return dialectGemini
 	case isAnthropic(answer) || isAnthropic(answer.Object("message")) || some(isAnthropic),
-		c.key == "messages" && c.request.Present("system") && !has("tool_calls") && !some(func(m jsonvalue.Fields) bool { return HasRole(m, message.System) }):
+		hasSystemMember && !has("tool_calls") && !some(func(m jsonvalue.Fields) bool { return HasRole(m, message.System) }):
 		return dialectAnthropic
 	case c.prompt != "" && !IsBodyObject(answer):
 		return dialectPrompts
@@ -131,7 +135,8 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 		Where: name, Created: call.start, Metadata: records.Flatten(c.metadata()), Model: call.settings.Model,
 	}
 	if id := c.exportID(out.FormatName); id != "" {
-		spec.Key, spec.Where = []string{id}, it.Where
+		spec.Key = []string{id}
+		spec.Where = it.Where
 	} else {
 		spec.Conversation.ID = c.id()
 	}
@@ -145,8 +150,9 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	if t.Graph.Conversation.Users == nil {
 		out.NoteLikelyUser(spec.Metadata)
 	}
-	t.Settings, t.countsKeys, t.adoptsResults = call.settings, out.FormatName == dialectGemini,
-		out.FormatName == dialectChatGPT || call.previous != ""
+	t.Settings = call.settings
+	t.countsKeys = out.FormatName == dialectGemini
+	t.adoptsResults = out.FormatName == dialectChatGPT || call.previous != ""
 	if out.FormatName == dialectAnthropic {
 		t.callSuffix = []string{""}
 	}
@@ -190,7 +196,7 @@ func (c *Conversation) exportID(f string) string {
 	if id := c.rest.Object("info").Value("id"); id != "" && c.messages != nil && c.messages[0].Value("sessionID") == id {
 		return id // OpenCode
 	}
-	if f != dialectChatGPT && f != dialectClaudeAI && f != dialectLibreChat && f != dialectOpenWebUI {
+	if !slices.Contains([]string{dialectChatGPT, dialectClaudeAI, dialectLibreChat, dialectOpenWebUI}, f) {
 		return ""
 	}
 	return c.rest.FirstText("conversation_id", "conversationId", "uuid", "id")
@@ -211,7 +217,9 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 	call := modelCall{
 		start: s.Time(c.rest, records.TimeKeys()...), settings: settingsIn(config), input: readInput(s, c, config, name),
 	}
-	call.id, call.previous, call.isState = c.chainID(), c.previousID(), isCheckpoint(c.rest)
+	call.id = c.chainID()
+	call.previous = c.previousID()
+	call.isState = isCheckpoint(c.rest)
 	for _, a := range c.answers {
 		where := name + ", " + a.key
 		for _, m := range withoutRepeats(readMember(s, c, a, where), call.input, call.output) {
@@ -225,7 +233,8 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 	if url := c.rest.FirstText("url"); strings.Contains(url, "://") && strings.Contains(url, "/v1") { // a logged API request
 		d.host = message.Host(url, d.host)
 	}
-	d.Time, d.failure = s.Time(c.rest, "endTime", "end_time", "completed_at", "response_time_utc"), ErrorIn(c.rest)
+	d.Time = s.Time(c.rest, "endTime", "end_time", "completed_at", "response_time_utc")
+	d.failure = ErrorIn(c.rest)
 	d.Time = cmp.Or(d.Time, s.Time(c.answered, records.TimeKeys()...))
 	d.latencyMs = cmp.Or(d.latencyMs, records.Elapsed(call.start, d.Time))
 	for _, m := range call.input {
@@ -260,11 +269,12 @@ func readMember(s *records.Builder, c *Conversation, a member, where string) []*
 	list := readAnswer(s, a.raw, where, 0)
 	only := func(text string) []*Message { return []*Message{NewMessage(where, message.Assistant, text)} }
 	f, _ := jsonvalue.ParseFields(a.raw)
+	failed := max(c.rest.Whole("status"), c.rest.Whole("status_code"), c.rest.Whole("statusCode")) >= 400
+	streamed := len(list) > 1 && (strings.HasSuffix(a.key, "chunks") || string(c.rest["stream"]) == "true")
 	switch texts := jsonvalue.Elements(a.raw); {
-	case max(c.rest.Whole("status"), c.rest.Whole("status_code"), c.rest.Whole("statusCode"))/100 >= 4 &&
-		(list == nil || a.raw[0] == '"' && list[0].failure == ""):
+	case failed && list == nil, failed && a.raw[0] == '"' && list[0].failure == "":
 		return withDetails(nil, Details{failure: jsonvalue.Fields{"": a.raw}.Value("")}, where)
-	case len(list) > 1 && len(texts) > 0 && texts[0][0] == '"' && (strings.HasSuffix(a.key, "chunks") || string(c.rest["stream"]) == "true"):
+	case streamed && len(texts) > 0 && texts[0][0] == '"':
 		return only(joinTexts(texts))
 	case list != nil || ErrorIn(c.rest) != "":
 		return list
@@ -296,7 +306,8 @@ func readInput(s *records.Builder, c *Conversation, config jsonvalue.Fields, nam
 			fallback = []message.Role{message.User, message.Assistant}[i%2]
 		}
 		m := ReadMessage(s, s.Source.Columns.Rename(f), name+", message "+strconv.Itoa(i+1), fallback)
-		if f.Present("import_problem") || c.key == "mapping" && !f.Present("role") && !f.Present("message") {
+		isTreeRoot := c.key == "mapping" && !f.Present("role") && !f.Present("message")
+		if f.Present("import_problem") || isTreeRoot {
 			m.problem, m.Parsed = nil, nil // the root of ChatGPT's tree has no message
 			if text := f.FirstText("import_problem"); text != "" {
 				m.problem = errors.New(text)
@@ -335,7 +346,8 @@ func isReversed(list []*Message) bool {
 	for i, m := range list {
 		times[i] = m.Time
 	}
-	return first.Time != nil && last.Time != nil && !first.Role.IsInstruction() && isNewestFirst(times)
+	hasTimes := first.Time != nil && last.Time != nil
+	return hasTimes && !first.Role.IsInstruction() && isNewestFirst(times)
 }
 
 // withoutRepeats drops from an answer the input that it begins with, and a text that is there already.
@@ -344,7 +356,8 @@ func withoutRepeats(answer, input, output []*Message) []*Message {
 		return len(a.Parsed) > 0 && len(b.Parsed) > 0 && digestOf(a.Parsed[0]) == digestOf(b.Parsed[0])
 	}
 	for _, m := range input {
-		if len(answer) > 0 && (len(answer) > 1 || answer[0].Role != message.Assistant) && same(answer[0], m) {
+		mayRepeat := len(answer) > 1 || len(answer) == 1 && answer[0].Role != message.Assistant
+		if mayRepeat && same(answer[0], m) {
 			answer = answer[1:]
 		}
 	}

@@ -16,7 +16,9 @@ const reasoningAuthor = "a8km123"
 // chatGPTMessage rewrites a node of a ChatGPT export in OpenAI chat form. An assistant message with a recipient is a
 // tool call, and the content type says which member has the text.
 func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
-	author, content, meta := m.Object("author"), m.Object("content"), m.Object("metadata")
+	author := m.Object("author")
+	content := m.Object("content")
+	meta := m.Object("metadata")
 	plain := jsonvalue.Fields{"role": author["role"], "id": node["id"], "parent": node["parent"],
 		"timestamp": m["create_time"], "model": meta["model_slug"],
 		"finish_reason": meta.Object("finish_details")["type"]}
@@ -35,7 +37,8 @@ func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
 	kind := content.FirstText("content_type")
 	if HasRole(plain, message.Tool) && (author.FirstText("name") == reasoningAuthor ||
 		meta.FirstText("initial_text") == "Thinking") {
-		plain["role"], kind = jsonvalue.Quote("assistant"), "thoughts"
+		plain["role"] = jsonvalue.Quote("assistant")
+		kind = "thoughts"
 	}
 	switch kind {
 	case "thoughts", "reasoning_recap":
@@ -43,20 +46,23 @@ func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
 			f, _ := jsonvalue.ParseFields(thought)
 			parts = append(parts, jsonvalue.Quote(f.FirstText("content", "summary")))
 		}
-		plain["reasoning_content"], plain["import_item"], parts = jsonvalue.Quote(joinLines(parts)), json.RawMessage("true"), nil
+		plain["reasoning_content"] = jsonvalue.Quote(joinLines(parts))
+		plain["import_item"] = json.RawMessage("true")
+		parts = nil
 	case "user_editable_context", "model_editable_context": // custom instructions and memories
 		plain["role"] = jsonvalue.Quote("system")
 	case "system_error":
 		plain["status"] = jsonvalue.Quote("error")
 	default:
-		if len(parts) == 0 && len(content) > 1 && !content.Present("parts") && !content.Present("text") &&
-			!content.Present("result") {
+		hasKnownMember := content.Present("parts") || content.Present("text") || content.Present("result")
+		if len(parts) == 0 && len(content) > 1 && !hasKnownMember {
 			parts = append(parts, content.With("type", jsonvalue.Quote(kind)).Encode())
 		}
 	}
 	switch recipient := m.FirstText("recipient"); {
 	case HasRole(plain, message.Tool):
-		plain["name"], plain["tool_call_id"] = author["name"], jsonvalue.Quote("")
+		plain["name"] = author["name"]
+		plain["tool_call_id"] = jsonvalue.Quote("")
 		for i, part := range parts {
 			if part[0] == '"' {
 				parts[i] = jsonvalue.Fields{"type": jsonvalue.Quote("text"), "text": part}.Encode()
@@ -65,9 +71,9 @@ func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
 	case HasRole(plain, message.Assistant) && recipient != "" && recipient != "all":
 		plain["tool_calls"] = rawjson.ListOf([]json.RawMessage{jsonvalue.Fields{"name": jsonvalue.Quote(recipient),
 			"arguments": jsonvalue.Quote(joinLines(parts))}.Encode()})
-		plain["import_item"], parts = json.RawMessage("true"), nil
-	case HasRole(plain, message.Assistant) && !plain.Present("import_item") && joinLines(parts) == "" &&
-		jsonvalue.FirstFields(rawjson.ListOf(parts)) == nil:
+		plain["import_item"] = json.RawMessage("true")
+		parts = nil
+	case HasRole(plain, message.Assistant) && !plain.Present("import_item") && areBlank(parts):
 		plain["role"] = jsonvalue.Quote("system") // an empty placeholder, which writes nothing
 	}
 	plain["content"] = jsonvalue.Quote("")
@@ -76,6 +82,11 @@ func chatGPTMessage(node, m jsonvalue.Fields) jsonvalue.Fields {
 	}
 	maps.DeleteFunc(plain, func(_ string, raw json.RawMessage) bool { return raw == nil })
 	return plain
+}
+
+// areBlank reports whether parts have no text and do not begin with an object.
+func areBlank(parts []json.RawMessage) bool {
+	return joinLines(parts) == "" && jsonvalue.FirstFields(rawjson.ListOf(parts)) == nil
 }
 
 // joinLines joins the strings of a list by line breaks.

@@ -56,16 +56,19 @@ func pairResults(answer, next jsonvalue.Fields) (jsonvalue.Fields, jsonvalue.Fie
 			if _, after, found := strings.Cut(prose, "<"+header[1]+">"); found {
 				arguments, later, _ := strings.Cut(after, "</"+header[1]+">")
 				answerParts = append(answerParts, CallPart("", header[1], jsonvalue.Quote(strings.TrimSpace(arguments))))
-				open, prose = append(open, nil), later
+				open = append(open, nil)
+				prose = later
 			}
 		}
 		switch last := len(outputs) - 1; {
 		case header != nil && len(open) > 0:
 			at := max(0, slices.IndexFunc(open, func(call jsonvalue.Fields) bool { return call.Value("name") == header[1] }))
-			ids, outputs = append(ids, open[at].FirstText("call_id", "id")), append(outputs, text)
+			ids = append(ids, open[at].FirstText("call_id", "id"))
+			outputs = append(outputs, text)
 			open = slices.Delete(open, at, at+1)
-		case text == "" || last < 0 || typed || jsonvalue.ContainsAny(text, "<feedback>", "<user_message>", "<task>"):
-			rest, typed = append(rest, raw), typed || text != ""
+		case text == "", last < 0, typed, jsonvalue.ContainsAny(text, "<feedback>", "<user_message>", "<task>"):
+			rest = append(rest, raw)
+			typed = typed || text != ""
 		default:
 			outputs[last] += "\n" + text
 		}

@@ -124,7 +124,8 @@ func findConversation(f jsonvalue.Fields) *Conversation {
 	if key := c.question(); key != "" && len(c.answers) > 0 {
 		c.takePrompt(key)
 	}
-	if c.messages == nil && len(c.answers) == 0 && !c.isRequest() && !c.isFailedBatch() {
+	isEmpty := c.messages == nil && len(c.answers) == 0
+	if isEmpty && !c.isRequest() && !c.isFailedBatch() {
 		return nil
 	}
 	return c
@@ -149,9 +150,10 @@ func findRequest(f jsonvalue.Fields, depth int) *Conversation {
 	}
 	var found *Conversation
 	for key := range f {
-		isAnswer := slices.Contains(AnswerKeys, key) && key != "events" &&
-			(key != "responses" || !HasRole(Unwrapped(jsonvalue.FirstFields(f[key])), message.User))
-		if slices.Contains(ListKeys, key) || isAnswer || key == "choices" || key == "candidates" || key == "content" {
+		isDialogue := key == "responses" && HasRole(Unwrapped(jsonvalue.FirstFields(f[key])), message.User)
+		isAnswer := slices.Contains(AnswerKeys, key) && key != "events" && !isDialogue
+		isOutput := key == "choices" || key == "candidates" || key == "content"
+		if slices.Contains(ListKeys, key) || isAnswer || isOutput {
 			continue
 		}
 		if messages := MessagesIn(jsonvalue.Elements(jsonvalue.Embedded(f[key]))); messages != nil &&
@@ -196,7 +198,8 @@ func findPrompt(f jsonvalue.Fields) *Conversation {
 			break
 		}
 		outer := inner
-		inner, envelopes = outer.EmbeddedObject(requestKeys[at]), append(envelopes, func(c *Conversation) { c.within(outer, requestKeys[at]) })
+		inner = outer.EmbeddedObject(requestKeys[at])
+		envelopes = append(envelopes, func(c *Conversation) { c.within(outer, requestKeys[at]) })
 	}
 	return nil
 }
@@ -229,14 +232,16 @@ func (c *Conversation) question() string {
 
 // isRequest reports whether a prompt without an answer was sent to a model.
 func (c *Conversation) isRequest() bool {
-	return (c.key == "prompt" || c.key == "input" || c.key == "contents") &&
-		(c.request.Present("model") || c.rest.Present("custom_id")) ||
-		c.key == "prompt" && ErrorIn(c.rest) != "" || c.hasBlankAnswer()
+	hasInputMember := c.key == "prompt" || c.key == "input" || c.key == "contents"
+	isAPIRequest := hasInputMember && (c.request.Present("model") || c.rest.Present("custom_id"))
+	failed := c.key == "prompt" && ErrorIn(c.rest) != ""
+	return isAPIRequest || failed || c.hasBlankAnswer()
 }
 
 // hasBlankAnswer recognizes a prompt beside a member for its answer that is null or empty.
 func (c *Conversation) hasBlankAnswer() bool {
-	return c.prompt != "" && c.answers == nil && !slices.Contains([]string{"message", "user", "request"}, c.key) &&
+	unanswered := c.prompt != "" && c.answers == nil
+	return unanswered && !slices.Contains([]string{"message", "user", "request"}, c.key) &&
 		slices.ContainsFunc(AnswerKeys, func(key string) bool {
 			return c.rest[key] != nil && !c.rest.Filled(key) && !slices.Contains([]string{"result", "res", "stream", "events"}, key)
 		})
@@ -248,7 +253,8 @@ func (c *Conversation) groupID() string {
 	asks := c.asks()
 	answers := len(c.answers) > 0 || c.hasRequest() && ErrorIn(c.rest) != ""
 	request := RequestID(c.rest)
-	if answers || asks && request != "" || c.hasBlankAnswer() || isCheckpoint(c.rest) {
+	isPartOfCall := answers || asks && request != ""
+	if isPartOfCall || c.hasBlankAnswer() || isCheckpoint(c.rest) {
 		if id := IDIn(c.rest); id != "" {
 			return id
 		}
@@ -274,7 +280,8 @@ func (c *Conversation) asks() bool {
 // findAnswers moves the answers out of rest.
 func (c *Conversation) findAnswers() {
 	f := c.rest
-	if IsBodyObject(f) || isAnthropicReply(f) || c.hasRequest() && f.Object("message").FirstText("role") == "assistant" {
+	hasReply := c.hasRequest() && f.Object("message").FirstText("role") == "assistant"
+	if IsBodyObject(f) || isAnthropicReply(f) || hasReply {
 		own := f.Only("choices", "candidates", "generations", "output", "message", "response", "role", "content",
 			"usage", "usageMetadata")
 		c.rest = f.Without(own.Keys()...)
@@ -290,18 +297,23 @@ func (c *Conversation) findAnswers() {
 		}
 		raw := jsonvalue.Embedded(f[key])
 		isList, isText := raw[0] == '[', raw[0] == '"'
+		isStream := func() bool { return streamOf(raw) != nil }
+		isOllamaText := key == "response" && f.Present("done")
+		namesAssistant := strings.HasPrefix(key, "assistant") || key == "bot" || key == "ai"
+		mayHaveLabel := c.messages != nil || c.key == "message" || c.key == "request"
+		isMainAnswer := key == "response" || key == "completion"
 		switch {
 		case key == "stream" || key == "events":
-			if !isList && !isText || streamOf(raw) == nil {
+			if !isList && !isText || !isStream() {
 				continue
 			}
-		case IsBody(raw, 0) && (c.hasRequest() || !isList || streamOf(raw) != nil):
-		case !c.hasRequest() && !(isText && (streamOf(raw) != nil || key == "response" && f.Present("done"))),
+		case IsBody(raw, 0) && (c.hasRequest() || !isList || isStream()):
+		case !c.hasRequest() && !isText, !c.hasRequest() && !isStream() && !isOllamaText,
 			raw[0] == 't', raw[0] == 'f':
 			continue
-		case c.key == "user" && !strings.Contains(c.prompt, " ") && !strings.HasPrefix(key, "assistant") && key != "bot" && key != "ai":
+		case c.key == "user" && !strings.Contains(c.prompt, " ") && !namesAssistant:
 			continue // the user's name
-		case (key == "result" || key == "res") && (c.messages != nil || c.key == "message" || c.key == "request"), answered && key != "response" && key != "completion" && c.question() == "":
+		case (key == "result" || key == "res") && mayHaveLabel, answered && !isMainAnswer && c.question() == "":
 			continue // a label of the conversation
 		}
 		c.answers = append(c.answers, member{key, f[key]})
@@ -311,8 +323,9 @@ func (c *Conversation) findAnswers() {
 		if c.answers != nil || !f.Filled(key) {
 			continue
 		}
-		if inner := f.EmbeddedObject(key); IsBodyObject(inner) || isAnthropicReply(inner) ||
-			(key == "content" || key == "text") && c.asks() && f.Present("model") && f.FirstText(key) != "" {
+		mayBeText := (key == "content" || key == "text") && f.Present("model")
+		isTextAnswer := mayBeText && c.asks() && f.FirstText(key) != ""
+		if inner := f.EmbeddedObject(key); IsBodyObject(inner) || isAnthropicReply(inner) || isTextAnswer {
 			c.answers = []member{{key, f[key]}}
 			delete(f, key)
 		}
@@ -322,17 +335,22 @@ func (c *Conversation) findAnswers() {
 // IsBodyObject recognizes the response body of a provider by the member that has its output.
 func IsBodyObject(f jsonvalue.Fields) bool {
 	choice := jsonvalue.FirstFields(f["choices"])
-	return choice.Object("message") != nil || choice.Present("text") &&
-		(choice.Present("finish_reason") || f.Present("model")) ||
-		jsonvalue.FirstFields(f["candidates"]).Object("content") != nil ||
-		f.Filled("generations") && f["generations"][0] == '[' ||
-		f.FirstText("object") == "response" && f.Present("output") || f.Object("output").Object("message").Present("role")
+	switch {
+	case choice.Object("message") != nil, // Chat Completions
+		choice.Present("text") && (choice.Present("finish_reason") || f.Present("model")), // Completions
+		jsonvalue.FirstFields(f["candidates"]).Object("content") != nil,                   // Gemini
+		f.Filled("generations") && f["generations"][0] == '[',                             // LangChain
+		f.FirstText("object") == "response" && f.Present("output"),                        // Responses
+		f.Object("output").Object("message").Present("role"):                              // Bedrock Converse
+		return true
+	}
+	return false
 }
 
 // isAnthropicReply recognizes a response of the Messages API, which is also a message.
 func isAnthropicReply(f jsonvalue.Fields) bool {
-	return f.FirstText("type") == "message" && f.FirstText("role") == "assistant" && f.Present("stop_reason") &&
-		f.Present("usage")
+	fromAssistant := f.FirstText("type") == "message" && f.FirstText("role") == "assistant"
+	return fromAssistant && f.Present("stop_reason") && f.Present("usage")
 }
 
 // HasRole reports whether a message has a role, under any of its names.
@@ -354,14 +372,15 @@ func messagesAt(f jsonvalue.Fields, key string) []jsonvalue.Fields {
 		return MessagesIn(nodesOf(raw))
 	}
 	list := jsonvalue.Elements(raw)
-	if key == "messagesTree" || key == "messages" && len(list) > 0 &&
-		bytes.Contains(list[0], []byte(`"children"`)) && jsonvalue.FirstFields(jsonvalue.FirstFields(raw)["children"]) != nil {
+	mayBeTree := key == "messages" && len(list) > 0 && bytes.Contains(list[0], []byte(`"children"`))
+	if key == "messagesTree" || mayBeTree && jsonvalue.FirstFields(jsonvalue.FirstFields(raw)["children"]) != nil {
 		list = descendants(list)
 	}
 	if key == "messages" && len(list) == 1 && MessagesIn(jsonvalue.Elements(list[0])) != nil {
 		list = jsonvalue.Elements(list[0]) // LangChain's batch of one conversation
 	}
-	if messages := MessagesIn(list); messages != nil || len(list) == 0 || key == "input" || key == "prompt" {
+	mayBePrompt := key == "input" || key == "prompt"
+	if messages := MessagesIn(list); messages != nil || len(list) == 0 || mayBePrompt {
 		return messages
 	}
 	if messages := turnsIn(list, key); messages != nil || key != "messages" && key != "conversations" {
@@ -380,7 +399,9 @@ func turnsIn(list []json.RawMessage, key string) (messages []jsonvalue.Fields) {
 		asked := slices.IndexFunc(PromptKeys, func(key string) bool { return f.FirstText(key) != "" })
 		answered := slices.IndexFunc(AnswerKeys, func(key string) bool { return f.FirstText(key) != "" })
 		// The elements of "conversations" are conversations, unless their members are named for roles.
-		if asked < 0 || answered < 0 && messages == nil || key == "conversations" && !f.Present("human") && !f.Present("user") {
+		isConversation := key == "conversations" && !f.Present("human") && !f.Present("user")
+		firstUnanswered := answered < 0 && messages == nil
+		if asked < 0 || firstUnanswered || isConversation {
 			return nil
 		}
 		messages = append(messages, f.Only(records.TimeKeys()...).With("role", jsonvalue.Quote("user")).With("content",
@@ -400,7 +421,8 @@ func MessagesIn(list []json.RawMessage) []jsonvalue.Fields {
 	for i, raw := range list {
 		f := unwrapMessage(raw)
 		messages = append(messages, f)
-		if f == nil && raw[0] == '[' || i >= lookAhead || HasMessageList(f) {
+		isNestedList := f == nil && raw[0] == '['
+		if isNestedList || i >= lookAhead || HasMessageList(f) {
 			return nil
 		}
 		if IsMessage(f) {

@@ -17,12 +17,14 @@ var conversationIDs = []string{"conversationid", "convid", "convoid", "threadid"
 func IDIn(f jsonvalue.Fields) string {
 	best, id := len(conversationIDs), ""
 	for key, raw := range f {
-		if raw[0] == '{' || raw[0] == '[' || len(key) < 4 || len(key) > 24 ||
-			!strings.ContainsRune("cCtTdDsS", rune(key[0])) || !f.Filled(key) {
+		isScalar := raw[0] != '{' && raw[0] != '['
+		mayNameID := len(key) >= 4 && len(key) <= 24 && strings.ContainsRune("cCtTdDsS", rune(key[0]))
+		if !isScalar || !mayNameID || !f.Filled(key) {
 			continue
 		}
-		if at := slices.Index(conversationIDs, jsonvalue.PlainKey(key)); at >= 0 &&
-			(at < best || at == best && f.Value(key) < id) {
+		at := slices.Index(conversationIDs, jsonvalue.PlainKey(key))
+		winsTie := at == best && f.Value(key) < id
+		if at >= 0 && (at < best || winsTie) {
 			best, id = at, f.Value(key)
 		}
 	}
@@ -45,7 +47,8 @@ var payloadKeys = []string{"content", "parts", "text", "value", "args", "argumen
 // a name. Only names that end in "id" count there.
 func nestedConversationID(f jsonvalue.Fields, depth int) string {
 	var below []string
-	best, id := slices.Index(conversationIDs, "sessionid")+1, ""
+	best := slices.Index(conversationIDs, "sessionid") + 1
+	id := ""
 	for key, raw := range f {
 		if strings.HasPrefix(key, "parent") || !f.Filled(key) || raw[0] == '[' {
 			continue
@@ -57,8 +60,9 @@ func nestedConversationID(f jsonvalue.Fields, depth int) string {
 		} else if depth > 0 || strings.Contains(key, ".") {
 			path := strings.Split(key, ".")
 			for _, name := range []string{path[len(path)-1], strings.Join(path[max(0, len(path)-2):], "")} {
-				if at := slices.Index(conversationIDs, jsonvalue.PlainKey(name)); at >= 0 &&
-					(at < best || at == best && id != "" && f.Value(key) < id) {
+				at := slices.Index(conversationIDs, jsonvalue.PlainKey(name))
+				winsTie := at == best && id != "" && f.Value(key) < id
+				if at >= 0 && (at < best || winsTie) {
 					best, id = at, f.Value(key)
 				}
 			}

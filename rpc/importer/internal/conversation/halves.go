@@ -39,14 +39,16 @@ func IsChunk(it *input.Item) bool {
 // IsAnswer recognizes an answer without its request. That of a batch belongs to a request in another file.
 func IsAnswer(it *input.Item) bool {
 	c := Of(it)
-	return c != nil && !c.hasRequest() && len(c.answers) > 0 && !c.rest.Present("custom_id")
+	onlyAnswers := c != nil && !c.hasRequest() && len(c.answers) > 0
+	return onlyAnswers && !c.rest.Present("custom_id")
 }
 
 // IsUnanswered recognizes a request to a model that has no answer in its item.
 func IsUnanswered(it *input.Item) bool {
 	c := Of(it)
-	return c != nil && c.asks() && len(c.answers) == 0 && ErrorIn(c.rest) == "" && !c.rest.Present("custom_id") &&
-		c.rest.Present("model")
+	onlyAsks := c != nil && c.asks() && len(c.answers) == 0
+	pending := onlyAsks && ErrorIn(c.rest) == ""
+	return pending && !c.rest.Present("custom_id") && c.rest.Present("model")
 }
 
 // streamAnswer returns chunks as an answer.

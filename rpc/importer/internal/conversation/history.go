@@ -62,15 +62,21 @@ type replay struct {
 // addCall writes what is new in the input of a call, and its output.
 func (t *Transcript) addCall(c modelCall) {
 	if t.prompts == nil {
-		t.prompts, t.exchanges = map[[2]string]*records.PromptRef{}, map[[2]string]*records.PromptRef{}
-		t.answers, t.digests = map[[2]string][]*answered{}, map[*records.PromptRef]string{}
+		t.prompts = map[[2]string]*records.PromptRef{}
+		t.exchanges = map[[2]string]*records.PromptRef{}
+		t.answers = map[[2]string][]*answered{}
+		t.digests = map[*records.PromptRef]string{}
 		t.responses = map[string]*answered{}
 	}
-	t.Settings, t.Now = c.settings, cmp.Or(c.start, t.Now)
+	t.Settings = c.settings
+	t.Now = cmp.Or(c.start, t.Now)
 	input := singles(c.input)
 	r := &replay{used: map[*records.PromptRef]bool{}, seen: map[[2]string]int{}}
 	if a := t.responses[c.previous]; a != nil {
-		r.prompt, r.waiting, t.at, t.last = a.prompt, slices.Clone(a.calls), a.prompt, a
+		r.prompt = a.prompt
+		r.waiting = slices.Clone(a.calls)
+		t.at = a.prompt
+		t.last = a
 	}
 	// A question that comes without a history is new even if it was asked before.
 	alone := !c.isState && len(slices.DeleteFunc(slices.Clone(input), func(m *Message) bool { return m.Role.IsInstruction() })) == 1
@@ -97,9 +103,12 @@ func singles(list []*Message) (all []*Message) {
 		}
 		for i, p := range m.Parsed {
 			one := *m
-			one.Role, one.Parsed = p.Role, m.Parsed[i:i+1]
+			one.Role = p.Role
+			one.Parsed = m.Parsed[i : i+1]
 			if len(m.Parsed) > 1 && p.Role == message.Tool {
-				one.custom, one.rest, one.latencyMs = nil, nil, 0
+				one.custom = nil
+				one.rest = nil
+				one.latencyMs = 0
 			}
 			all = append(all, &one)
 		}
@@ -125,7 +134,9 @@ func (t *Transcript) replays(r *replay, m *Message, later []*Message) bool {
 		if known == nil || r.used[known] {
 			return false
 		}
-		r.prompt, r.used[known], t.at = known, true, known
+		r.prompt = known
+		r.used[known] = true
+		t.at = known
 	case message.Assistant:
 		known := t.answers[key]
 		if r.seen[key] >= len(known) {
@@ -133,12 +144,16 @@ func (t *Transcript) replays(r *replay, m *Message, later []*Message) bool {
 		}
 		a := known[r.seen[key]]
 		if at := slices.IndexFunc(known, func(a *answered) bool {
-			return len(a.calls) > 0 && len(p.ToolCalls) > 0 && a.calls[0].CallID != "" && a.calls[0].CallID == p.ToolCalls[0].ID
+			bothCallTools := len(a.calls) > 0 && len(p.ToolCalls) > 0
+			return bothCallTools && a.calls[0].CallID != "" && a.calls[0].CallID == p.ToolCalls[0].ID
 		}); at >= 0 {
 			a = known[at]
 		}
 		r.seen[key]++
-		r.prompt, r.waiting, t.at, t.last = a.prompt, slices.Clone(a.calls), a.prompt, a
+		r.prompt = a.prompt
+		r.waiting = slices.Clone(a.calls)
+		t.at = a.prompt
+		t.last = a
 	case message.Tool:
 		at := slices.IndexFunc(r.waiting, func(c *records.CallRef) bool {
 			return setResult(c, p.ToolCallID, p.Name) || c.CallID == "" && setResult(c, "", p.Name)
@@ -166,13 +181,17 @@ func (t *Transcript) addNew(r *replay, m *Message) {
 	digest := digestOf(m.Parsed[0])
 	switch m.Role {
 	case message.User:
-		t.prompts[[2]string{r.prompt.Identity(), digest}], t.digests[t.at] = t.at, digest
-		r.prompt, r.used[t.at] = t.at, true
+		t.prompts[[2]string{r.prompt.Identity(), digest}] = t.at
+		t.digests[t.at] = digest
+		r.prompt = t.at
+		r.used[t.at] = true
 	case message.Assistant:
 		key := [2]string{t.at.Identity(), digest}
-		t.answers[key], t.answers[[2]string{"", digest}] = append(t.answers[key], t.last), []*answered{t.last}
+		t.answers[key] = append(t.answers[key], t.last)
+		t.answers[[2]string{"", digest}] = []*answered{t.last}
 		t.exchanges[[2]string{t.digests[t.at], digest}] = t.at
 		r.seen[key]++
-		r.prompt, r.waiting = t.at, slices.Clone(t.last.calls)
+		r.prompt = t.at
+		r.waiting = slices.Clone(t.last.calls)
 	}
 }

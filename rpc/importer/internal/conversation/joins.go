@@ -22,7 +22,9 @@ func RequestID(f jsonvalue.Fields) string {
 func joinAnswers(rows []row) []row {
 	open := map[string]*Conversation{}
 	for _, r := range rows { // an answer may precede its request
-		if c := r.call; c != nil && c.asks() && c.answers == nil && open[RequestID(c.rest)] == nil {
+		c := r.call
+		unanswered := c != nil && c.asks() && c.answers == nil
+		if unanswered && open[RequestID(c.rest)] == nil {
 			open[RequestID(c.rest)] = c
 		}
 	}
@@ -83,7 +85,8 @@ func joinChains(rows []row) {
 	byID, previous := map[string]*row{}, map[*row]string{}
 	for i := range rows {
 		if r := &rows[i]; r.call != nil {
-			byID[r.call.chainID()], previous[r] = r, r.call.previousID()
+			byID[r.call.chainID()] = r
+			previous[r] = r.call.previousID()
 		}
 	}
 	delete(byID, "")
@@ -93,10 +96,12 @@ func joinChains(rows []row) {
 		for byID[previous[at]] != nil {
 			before := byID[previous[at]]
 			delete(previous, at) // each link is followed once, also in a cycle
-			path, at = append(path, at), before
+			path = append(path, at)
+			at = before
 		}
 		for _, r := range slices.Backward(path) {
-			r.group, r.depth = cmp.Or(IDIn(r.fields), at.group), at.depth+1
+			r.group = cmp.Or(IDIn(r.fields), at.group)
+			r.depth = at.depth + 1
 			at = r
 		}
 	}
@@ -146,10 +151,13 @@ func wrappedChunk(f jsonvalue.Fields) (json.RawMessage, string) {
 		if isEvent && key != "response" && key != "body" {
 			raw, _ = jsonvalue.InText(line)
 		}
+		isObject := len(raw) > 0 && raw[0] == '{'
+		isChunkObject := isObject && key == "chunk" && !isText
+		isChunkText := isText && (key == "chunk" || key == "delta")
 		switch {
-		case len(raw) > 0 && raw[0] == '{' && (message.IsChunk(raw) || key == "chunk" && RequestID(f) != "" && !isText):
+		case isObject && message.IsChunk(raw), isChunkObject && RequestID(f) != "":
 			return raw, key
-		case isText && (key == "chunk" || key == "delta") && RequestID(f) != "":
+		case isChunkText && RequestID(f) != "":
 			return json.RawMessage(`{"choices":[{"delta":{"content":` + string(f[key]) + `}}]}`), key
 		}
 	}

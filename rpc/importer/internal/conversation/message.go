@@ -59,9 +59,12 @@ type Details struct {
 
 // fill takes from other what d lacks.
 func (d *Details) fill(other Details) {
-	d.Time, d.Model, d.finish = cmp.Or(d.Time, other.Time), cmp.Or(d.Model, other.Model), cmp.Or(d.finish, other.finish)
-	d.failure, d.Usage, d.latencyMs = cmp.Or(d.failure, other.failure), d.Usage.Or(other.Usage),
-		cmp.Or(d.latencyMs, other.latencyMs)
+	d.Time = cmp.Or(d.Time, other.Time)
+	d.Model = cmp.Or(d.Model, other.Model)
+	d.finish = cmp.Or(d.finish, other.finish)
+	d.failure = cmp.Or(d.failure, other.failure)
+	d.Usage = d.Usage.Or(other.Usage)
+	d.latencyMs = cmp.Or(d.latencyMs, other.latencyMs)
 	d.host = message.Host(d.host, other.host)
 	d.tier = message.ServiceTier(d.tier, other.tier)
 }
@@ -135,7 +138,8 @@ func speakerOf(f jsonvalue.Fields) (role message.Role, key, name string) {
 		if !ok {
 			text = f.Object(key).FirstText("role", "type")
 		}
-		if isType := strings.HasSuffix(key, "type"); text == "" || isType && (text == "function_call" || text == "tool_result" || text == "function") {
+		namesToolUse := text == "function_call" || text == "tool_result" || text == "function"
+		if isType := strings.HasSuffix(key, "type"); text == "" || isType && namesToolUse {
 			continue
 		} else if role, ok := RoleOf(text); ok {
 			return role, key, text
@@ -169,15 +173,17 @@ func contentKey(f jsonvalue.Fields) (found string) {
 // isItem recognizes an item of the Responses API that is not a message.
 func isItem(f jsonvalue.Fields) bool {
 	kind := f.FirstText("type")
-	return !f.Present("role") && (kind == "reasoning" ||
-		(strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")) &&
-			(f.Present("call_id") || f.Present("id") || f.Present("arguments") || f.Present("action")))
+	isCallType := strings.HasSuffix(kind, "_call") || strings.HasSuffix(kind, "_call_output")
+	isToolUse := isCallType && slices.ContainsFunc([]string{"call_id", "id", "arguments", "action"}, f.Present)
+	return !f.Present("role") && (kind == "reasoning" || isToolUse)
 }
 
 // IsMessage recognizes a message by itself. f must be unwrapped.
 func IsMessage(f jsonvalue.Fields) bool {
 	role, key, name := speakerOf(f)
-	if key == "role" && f["role"][0] == '"' || isItem(f) || name != "" && f.Present("from") && f.Present("value") {
+	isShareGPT := name != "" && f.Present("from") && f.Present("value")
+	hasRoleText := key == "role" && f["role"][0] == '"'
+	if hasRoleText || isItem(f) || isShareGPT {
 		return true
 	}
 	return role != "" && (contentKey(f) != "" || f.Present("tool_calls"))
@@ -213,7 +219,11 @@ func Unwrapped(f jsonvalue.Fields) jsonvalue.Fields {
 		}
 		at := slices.IndexFunc(wrapperKeys, func(key string) bool {
 			inner := f.EmbeddedObject(key)
-			return inner != nil && (IsMessage(inner) || inner.Present("data") && inner.Present("type") || wraps(f, inner))
+			if inner == nil {
+				return false
+			}
+			isTypedData := inner.Present("data") && inner.Present("type")
+			return IsMessage(inner) || isTypedData || wraps(f, inner)
 		})
 		if at >= 0 {
 			f = f.Merged(wrapperKeys[at])
@@ -241,25 +251,30 @@ func ReadMessage(s *records.Builder, f jsonvalue.Fields, where string, fallback 
 	}
 	role, roleKey, name := speakerOf(f)
 	// Most messages are only a role and a text. Reading them here spares a hundred lookups of absent members.
-	if len(f) == 2 && roleKey == "role" && name == string(role) && role != "" && role != message.Tool {
+	isPlainRole := name == string(role) && role != "" && role != message.Tool
+	if len(f) == 2 && roleKey == "role" && isPlainRole {
 		if text, _ := f.Text("content"); text != "" && text[0] != '[' {
 			return NewMessage(where, role, text)
 		}
 	}
 	f = inUsualShape(withParts(s, withUsualKeys(f), role, where), role)
 	m := &Message{Where: where}
-	m.Role, m.isItem = role, isItem(f) || f.Present("import_item")
+	m.Role = role
+	m.isItem = isItem(f) || f.Present("import_item")
 	if role == "" && name == "" {
 		m.Role = fallback
 	}
-	m.Details, m.parent, m.action = detailsIn(f), f.FirstValue(parentKeys...), f.FirstText("action")
+	m.Details = detailsIn(f)
+	m.parent = f.FirstValue(parentKeys...)
+	m.action = f.FirstText("action")
 	if id := f.FirstValue("messageId", "message_id", "uuid", "id", "_id", "response_id"); id != "" {
 		m.ids = []string{id}
 	}
 	timeKey, contentKey := "", contentKey(f)
 	m.Time, timeKey = s.TimeAndKey(f, records.TimeKeys()...)
 	if m.Role == "" && !m.isItem {
-		m.problem, m.named = fmt.Errorf("role %q is unknown", records.CutLong(name)), isNamed(f)
+		m.problem = fmt.Errorf("role %q is unknown", records.CutLong(name))
+		m.named = isNamed(f)
 		return m
 	}
 	m.Parsed, m.problem = m.parse(f, contentKey)
@@ -267,17 +282,24 @@ func ReadMessage(s *records.Builder, f jsonvalue.Fields, where string, fallback 
 		return m
 	}
 	if m.Role == message.Assistant && len(m.Parsed) > 0 {
-		m.agent, m.failure = f.FirstText("agent"), cmp.Or(ErrorIn(f), m.failure)
+		m.agent = f.FirstText("agent")
+		m.failure = cmp.Or(ErrorIn(f), m.failure)
 		name := f.FirstText("name")
 		if !isItem(f) && !slices.ContainsFunc(m.Parsed[0].ToolCalls, func(c message.ToolCall) bool { return c.Name == name }) {
 			m.agent = cmp.Or(m.agent, name) // otherwise it is the name of a tool
 		}
 	}
 	for key, raw := range f {
-		placed := key == timeKey || key == contentKey || key == roleKey || key == "import_item" || slices.Contains(placedKeys, key) ||
-			key == "parts" || key == "type" && (isItem(f) || f.FirstText(key) == "message") ||
-			isItem(f) && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key) ||
-			slices.Contains(ContentKeys, key) && (!f.Filled(key) || f.Value(key) == m.Parsed[len(m.Parsed)-1].Text())
+		var placed bool
+		switch {
+		case key == timeKey, key == contentKey, key == roleKey, key == "import_item", key == "parts",
+			slices.Contains(placedKeys, key),
+			key == "type" && (isItem(f) || f.FirstText(key) == "message"),
+			isItem(f) && slices.Contains([]string{"arguments", "input", "output", "summary", "call_id", "encrypted_content"}, key):
+			placed = true
+		case slices.Contains(ContentKeys, key):
+			placed = !f.Filled(key) || f.Value(key) == m.Parsed[len(m.Parsed)-1].Text()
+		}
 		if !placed && f.Present(key) {
 			if m.rest == nil {
 				m.rest = jsonvalue.Fields{}
@@ -315,7 +337,8 @@ func (m *Message) parse(f jsonvalue.Fields, contentKey string) ([]message.Messag
 		if contentKey != "" && contentKey != "parts" {
 			o["content"] = o[contentKey]
 		}
-		if n, ok := o["content"].(json.Number); ok || contentKey != "" && o["content"] == nil && o["parts"] == nil {
+		isNull := contentKey != "" && o["content"] == nil && o["parts"] == nil
+		if n, ok := o["content"].(json.Number); ok || isNull {
 			o["content"] = string(n)
 		}
 		m.findCalls(o, f)
@@ -356,7 +379,10 @@ func (m *Message) findCalls(o map[string]any, f jsonvalue.Fields) {
 	}
 	calls, _ := jsonvalue.InText(text)
 	if first := jsonvalue.FirstFields(calls); isCall || first.Present("id") && first.Object("function").Present("arguments") {
-		m.Role, o["role"], o["content"], o["tool_calls"] = message.Assistant, "assistant", "", calls
+		m.Role = message.Assistant
+		o["role"] = "assistant"
+		o["content"] = ""
+		o["tool_calls"] = calls
 		if jsonvalue.Elements(calls) == nil {
 			o["tool_calls"] = []any{rawjson.Value(calls)}
 		}
@@ -378,7 +404,9 @@ func (m *Message) dropBadParts(o map[string]any) (dropped bool) {
 			}
 		}
 		if good != nil && faults != nil {
-			o[key], m.faults, dropped = good, faults, true
+			o[key] = good
+			m.faults = faults
+			dropped = true
 		}
 	}
 	return dropped
@@ -395,7 +423,8 @@ func answerAll(parsed []message.Message, f jsonvalue.Fields, role message.Role) 
 		r.IsError = r.IsError || !hasFlag && StatesFailure(r.Text())
 		status := strings.ToLower(f.FirstText("status"))
 		if role == message.Tool {
-			r.IsError = r.IsError || strings.HasPrefix(r.Text(), "Error") || status == "error" || status == "failed" || status == "failure"
+			hasFailedStatus := status == "error" || status == "failed" || status == "failure"
+			r.IsError = r.IsError || strings.HasPrefix(r.Text(), "Error") || hasFailedStatus
 			r.Name = cmp.Or(r.Name, f.FirstText("tool_name"))
 			if r.ToolCallID == f.FirstText("id") && !f.Filled("tool_call_id") {
 				r.ToolCallID = "" // the id is the message's own
@@ -407,7 +436,8 @@ func answerAll(parsed []message.Message, f jsonvalue.Fields, role message.Role) 
 		}
 	}
 	ids := jsonvalue.Elements(f["tool_call_ids"])
-	if len(ids) == 0 || len(parsed) != 1 || parsed[0].Role != message.Tool || f.Present("tool_call_id") {
+	isOneResult := len(parsed) == 1 && parsed[0].Role == message.Tool
+	if len(ids) == 0 || !isOneResult || f.Present("tool_call_id") {
 		return parsed
 	}
 	all := slices.Repeat(parsed, len(ids))

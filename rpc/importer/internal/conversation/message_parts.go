@@ -26,8 +26,8 @@ func partLabels(lists ...json.RawMessage) string {
 			kind = keys[0]
 		}
 		placed := func(word string) bool { return strings.Contains(strings.ToLower(kind), word) }
-		if kind != "" && !part.Present("text") && !strings.HasPrefix(kind, "think") && kind != "step-start" &&
-			!slices.ContainsFunc([]string{"text", "tool", "function", "reasoning"}, placed) {
+		isTextOrStep := part.Present("text") || strings.HasPrefix(kind, "think") || kind == "step-start"
+		if kind != "" && !isTextOrStep && !slices.ContainsFunc([]string{"text", "tool", "function", "reasoning"}, placed) {
 			labels = append(labels, fmt.Sprintf("%d:%s", i, records.CutLong(kind)))
 		}
 	}
@@ -48,7 +48,8 @@ func (m *Message) readOtherParts(of *message.Message) (results []message.Message
 		call := message.ToolCall{ID: f.FirstText("call_id", "tool_use_id", "id"), Name: f.FirstText("name"),
 			Arguments: f.FirstValue("input", "arguments", "action", "code", "queries")}
 		result := message.NewText(message.Tool, f.FirstValue("content", "output", "result", "results", "outputs"))
-		result.ToolCallID, result.IsError = call.ID, string(f["is_error"]) == "true"
+		result.ToolCallID = call.ID
+		result.IsError = string(f["is_error"]) == "true"
 		code, outcome := f.EitherObject("executableCode"), f.EitherObject("codeExecutionResult")
 		switch kind := f.FirstText("type"); {
 		case of.Role == message.Assistant && (strings.HasSuffix(kind, "_tool_use") || strings.HasSuffix(kind, "_call")):
@@ -56,7 +57,8 @@ func (m *Message) readOtherParts(of *message.Message) (results []message.Message
 			// A call with a call_id waits for the application, whatever its status. The provider ran any other.
 			status := f.FirstText("status")
 			if failure := ErrorIn(f); failure != "" || status == "failed" {
-				result.Parts, result.IsError = message.NewText(message.Tool, cmp.Or(failure, result.Text(), status)).Parts, true
+				result.Parts = message.NewText(message.Tool, cmp.Or(failure, result.Text(), status)).Parts
+				result.IsError = true
 			}
 			of.ToolCalls = append(of.ToolCalls, call)
 			if len(result.Parts) > 0 || status == "completed" && !f.Present("call_id") {
@@ -68,7 +70,8 @@ func (m *Message) readOtherParts(of *message.Message) (results []message.Message
 			of.ToolCalls = append(of.ToolCalls, message.ToolCall{Name: "code_execution", Arguments: code.Value("code")})
 		case outcome != nil:
 			result = message.NewText(message.Tool, outcome.Value("output"))
-			result.Name, result.IsError = "code_execution", outcome.Present("outcome") && outcome.Value("outcome") != "OUTCOME_OK"
+			result.Name = "code_execution"
+			result.IsError = outcome.Present("outcome") && outcome.Value("outcome") != "OUTCOME_OK"
 			results = append(results, result)
 		case kind == "error" && of.Role == message.Assistant: // LibreChat
 			m.failure = cmp.Or(ErrorIn(f), f.Value("text"))
@@ -110,7 +113,8 @@ func addTextCall(m *message.Message, f jsonvalue.Fields) {
 // isContent recognizes a message of the API: it is made of parts.
 func isContent(f jsonvalue.Fields) bool {
 	role := f.FirstText("role")
-	return (role == "user" || role == "model" || role == "function") && !f.Present("content") &&
+	hasGeminiRole := role == "user" || role == "model" || role == "function"
+	return hasGeminiRole && !f.Present("content") &&
 		AnyMessage(jsonvalue.Elements(f["parts"]), func(p jsonvalue.Fields) bool { return isPart(p) && !p.Present("type") })
 }
 

@@ -36,8 +36,10 @@ func (st step) role() message.Role {
 func misfits(before message.Role, steps ...step) (n int) {
 	for _, st := range steps {
 		role := st.role()
-		if role == message.Assistant && (before == message.Assistant || before.IsInstruction()) || role == message.User && before == message.User ||
-			role == message.Tool && before != message.Assistant && before != message.Tool {
+		strayAnswer := role == message.Assistant && (before == message.Assistant || before.IsInstruction())
+		secondQuestion := role == message.User && before == message.User
+		strayResult := role == message.Tool && before != message.Assistant && before != message.Tool
+		if strayAnswer || secondQuestion || strayResult {
 			n++
 		}
 		before = role
@@ -73,7 +75,8 @@ func orderList(s *records.Builder, list []*Message, of []jsonvalue.Fields, name 
 	}
 	if !isReversed(list) {
 		first, last := serialIn(of[0]), serialIn(of[len(of)-1])
-		if first == nil || last == nil || *first <= *last || records.CompareTimes(list[0].Time, list[len(list)-1].Time) != 0 {
+		descending := first != nil && last != nil && *first > *last
+		if !descending || records.CompareTimes(list[0].Time, list[len(list)-1].Time) != 0 {
 			return
 		}
 	}
@@ -108,8 +111,9 @@ func sortByColumn(steps []step) bool {
 		if !slices.ContainsFunc(steps, func(st step) bool { return st.fields.Number(key) == nil }) {
 			slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(*a.fields.Number(key), *b.fields.Number(key)) })
 			// A question and its answer may share the number of their turn.
-			return len(slices.CompactFunc(slices.Clone(steps), func(a, b step) bool { return *a.fields.Number(key) == *b.fields.Number(key) })) == len(steps) ||
-				misfits(message.System, steps...) == 0 || steps[0].time == nil && steps[0].serial == nil
+			distinct := slices.CompactFunc(slices.Clone(steps), func(a, b step) bool { return *a.fields.Number(key) == *b.fields.Number(key) })
+			noOtherOrder := steps[0].time == nil && steps[0].serial == nil
+			return len(distinct) == len(steps) || misfits(message.System, steps...) == 0 || noOtherOrder
 		}
 	}
 	// Only a conversation that is one chain has a single call without a predecessor.
@@ -167,6 +171,7 @@ func orderTies(s *records.Builder, steps []step, reversed bool, name string) {
 				s.NoteOnce("ties", name, "has rows with equal times and no ids to order them; their order is inferred from their roles and may be wrong")
 			}
 		}
-		before, steps = run[n-1].role(), steps[n:]
+		before = run[n-1].role()
+		steps = steps[n:]
 	}
 }

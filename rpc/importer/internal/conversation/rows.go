@@ -76,7 +76,8 @@ func rowsOfValues(list []json.RawMessage, columns *input.Columns) (rows []row) {
 		event, _ := jsonvalue.ParseFields(chunk)
 		at, known := open[id]
 		if !known || id == "" && beginsStream(event, streams[at][0]) {
-			at, open[id] = len(rows), len(rows)
+			at = len(rows)
+			open[id] = len(rows)
 			rows = append(rows, row{place: at, fields: f, call: &Conversation{rest: rest}, group: cmp.Or(IDIn(f), id)})
 		}
 		streams[at] = append(streams[at], chunk)
@@ -86,7 +87,8 @@ func rowsOfValues(list []json.RawMessage, columns *input.Columns) (rows []row) {
 	}
 	for at, chunks := range streams {
 		answer := streamAnswer(chunks)
-		rows[at].raw, rows[at].call.answers = answer.raw, []member{answer}
+		rows[at].raw = answer.raw
+		rows[at].call.answers = []member{answer}
 	}
 	return rows
 }
@@ -95,7 +97,8 @@ func rowsOfValues(list []json.RawMessage, columns *input.Columns) (rows []row) {
 func beginsStream(event jsonvalue.Fields, first json.RawMessage) bool {
 	before, _ := jsonvalue.ParseFields(first)
 	kind, id := event.FirstText("type"), event.FirstText("id")
-	return kind == "message_start" || kind == "response.created" || id != "" && id != before.FirstText("id")
+	isStartEvent := kind == "message_start" || kind == "response.created"
+	return isStartEvent || id != "" && id != before.FirstText("id")
 }
 
 // readRows reads the values of a file that are parts of conversations.
@@ -136,7 +139,8 @@ func groupRows(rows []row, isTable bool) []rowGroup {
 		})
 		// Any other id may be that of a turn, unless the rows of its values are interleaved.
 		interleaved := slices.ContainsFunc(split, func(g rowGroup) bool { return g.rows[len(g.rows)-1].place-g.rows[0].place >= len(g.rows) })
-		if len(split) > 1 && asked && (interleaved || slices.Contains(owners, key)) {
+		identifiesConversation := interleaved || slices.Contains(owners, key)
+		if len(split) > 1 && asked && identifiesConversation {
 			return split
 		}
 	}
@@ -153,8 +157,10 @@ func groupBy(rows []row, idOf func(row) string) (groups []rowGroup) {
 			at = known
 		} else if continues && len(groups) == 1 && groups[0].id == "" {
 			groups[0].id, index[id] = id, 0
-		} else if id != "" || i == 0 || r.call != nil && !continues {
-			at, index[id], groups = len(groups), len(groups), append(groups, rowGroup{id: id})
+		} else if isNewCall := r.call != nil && !continues; id != "" || i == 0 || isNewCall {
+			at = len(groups)
+			index[id] = len(groups)
+			groups = append(groups, rowGroup{id: id})
 		}
 		groups[at].rows = append(groups[at].rows, r)
 	}
@@ -191,11 +197,13 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 			if first == nil {
 				first = steps[0].fields.Encode()
 			}
-			spec.Key, spec.Metadata = []string{g.id, records.Sum([]byte(jsonvalue.Compact(first)))},
-				[]records.Pair{records.Entry("conversation_id", g.id)}
+			spec.Key = []string{g.id, records.Sum([]byte(jsonvalue.Compact(first)))}
+			spec.Metadata = []records.Pair{records.Entry("conversation_id", g.id)}
 			spec.Metadata = append(spec.Metadata, records.Flatten(steps[0].fields.Only("user_id", "userId", "customer_id"))...)
 		}
-		if c := steps[0].row.call; c != nil && (c.chainID() == g.id && g.id != "" || isCheckpoint(c.rest)) {
+		c := steps[0].row.call
+		isChain := c != nil && c.chainID() == g.id && g.id != ""
+		if isChain || c != nil && isCheckpoint(c.rest) {
 			spec.Metadata = append(spec.Metadata, records.Flatten(c.metadata().Without("user_id", "userId", "customer_id",
 				"conversation_id", "tasks"))...)
 		}
@@ -205,14 +213,16 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 		var messages []*Message
 		for i, st := range steps {
 			if st.message != nil {
-				st.message.Key, messages = strconv.Itoa(i), append(messages, st.message)
+				st.message.Key = strconv.Itoa(i)
+				messages = append(messages, st.message)
 				continue
 			}
 			t.addAll(messages)
 			for _, m := range st.call.output[:min(1, len(st.call.output))] {
 				m.custom = append(m.custom, records.Flatten(st.row.call.metadata().Without("model"))...)
 			}
-			messages, st.call.key = nil, strconv.Itoa(i)
+			messages = nil
+			st.call.key = strconv.Itoa(i)
 			if st.call.previous != "" && t.responses[st.call.previous] == nil {
 				notePrevious(s, name, st.call.previous)
 				t.adoptsResults = true
@@ -260,7 +270,8 @@ func readSteps(s *records.Builder, rows []row, name string) []step {
 // isNamed recognizes a message whose speaker has a name in place of a role.
 func isNamed(f jsonvalue.Fields) bool {
 	role, key, name := speakerOf(f)
-	return role == "" && key == "" && name != "" && contentKey(f) != ""
+	hasOnlyName := role == "" && key == "" && name != ""
+	return hasOnlyName && contentKey(f) != ""
 }
 
 // withNamedUsers makes users of the speakers with names, in a conversation that has an assistant and no other user.

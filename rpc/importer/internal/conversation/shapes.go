@@ -54,15 +54,18 @@ func withUsualKeys(f jsonvalue.Fields) jsonvalue.Fields {
 // EnvelopeKey returns the only member of an object that is a message, or "". A request beside it makes the object a call.
 func EnvelopeKey(f jsonvalue.Fields) (found string) {
 	for key, raw := range f {
-		if raw[0] == '{' && key != "content" && key != "delta" && IsMessage(f.Object(key)) {
+		mayWrap := raw[0] == '{' && key != "content" && key != "delta"
+		if mayWrap && IsMessage(f.Object(key)) {
 			if found != "" {
 				return ""
 			}
 			found = key
 		}
 	}
-	if found == "" || IsMessage(f) || contentKey(f.Object(found))+contentKey(f) == "" ||
-		slices.ContainsFunc(slices.Concat(PromptKeys, requestKeys, ListKeys, AnswerKeys), f.Without(found).Filled) {
+	if found == "" || IsMessage(f) || contentKey(f.Object(found))+contentKey(f) == "" {
+		return ""
+	}
+	if slices.ContainsFunc(slices.Concat(PromptKeys, requestKeys, ListKeys, AnswerKeys), f.Without(found).Filled) {
 		return ""
 	}
 	return found
@@ -85,7 +88,8 @@ func inUsualShape(f jsonvalue.Fields, role message.Role) jsonvalue.Fields {
 		for _, raw := range jsonvalue.Elements(f[key]) {
 			part, _ := jsonvalue.ParseFields(raw)
 			if usual, ok := usualParts(part, role); ok {
-				parts, changed = append(parts, usual...), true
+				parts = append(parts, usual...)
+				changed = true
 			} else {
 				parts = append(parts, raw)
 			}
@@ -106,7 +110,8 @@ func usualParts(p jsonvalue.Fields, role message.Role) (parts []json.RawMessage,
 	case p.Present("function_name") && role == message.Assistant: // ATIF
 		return append(parts, CallPart(p.FirstText("tool_call_id", "id"), p.Value("function_name"), p["arguments"])), true
 	case kind == "tool" && state != nil: // OpenCode
-		id, status := p.Value("callID"), state.Value("status")
+		id := p.Value("callID")
+		status := state.Value("status")
 		parts = append(parts, CallPart(id, p.FirstText("tool", "name"), state["input"]))
 		if status == "completed" || status == "error" {
 			failed := status == "error" || state.Object("metadata").Whole("exit") > 0
@@ -193,14 +198,17 @@ func StatesFailure(output string) bool {
 	f := jsonvalue.FieldsIn(output)
 	code := cmp.Or(f.Object("metadata").Number("exit_code"), f.Number("exit_code"), f.Number("exitCode"),
 		f.Number("returncode"))
-	return code != nil && *code != 0 || f.Value("isError") == "true" ||
+	exitFailed := code != nil && *code != 0
+	return exitFailed || f.Value("isError") == "true" ||
 		failureText.MatchString(records.CutText(output, failurePrefixBytes))
 }
 
 // withImpliedRoles corrects the roles that only the whole conversation reveals. Without an assistant, a speaker "system"
 // that answers the user is the assistant, as in dialogue corpora.
 func withImpliedRoles(s *records.Builder, messages []jsonvalue.Fields, where string) []jsonvalue.Fields {
-	answers, asked, isSpeaker := 0, 0, false
+	answers := 0
+	asked := 0
+	isSpeaker := false
 	for i, f := range messages {
 		switch role, key, _ := speakerOf(f); {
 		case role == message.Assistant || isItem(f):
@@ -208,11 +216,13 @@ func withImpliedRoles(s *records.Builder, messages []jsonvalue.Fields, where str
 		case role == message.User:
 			asked++
 		case role == message.System && i > 0 && HasRole(messages[i-1], message.User):
-			answers, isSpeaker = answers+1, key != "role" && key != "type"
+			answers++
+			isSpeaker = key != "role" && key != "type"
 		}
 	}
 	// A request to a model may end with one more instruction.
-	if answers == 0 || !isSpeaker && (answers < 2 || 2*answers < asked) {
+	answersRarely := answers < 2 || 2*answers < asked
+	if answers == 0 || !isSpeaker && answersRarely {
 		return messages
 	}
 	s.NoteOnce("system", where, `the speaker "system" takes turns with the user, and is read as the assistant`)

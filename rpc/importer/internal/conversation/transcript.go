@@ -72,8 +72,10 @@ func (t *Transcript) Add(m *Message) {
 	}
 	if m.problem != nil {
 		t.Problem(m.Where, "%v", m.problem)
-		turnEnded := t.at == nil || t.last != nil && t.last.prompt == t.at && len(t.last.calls) == 0
-		t.lost = t.lost || m.Role == message.User || m.named && turnEnded
+		hasFinalAnswer := t.last != nil && t.last.prompt == t.at && len(t.last.calls) == 0
+		turnEnded := t.at == nil || hasFinalAnswer
+		beginsTurn := m.Role == message.User || m.named && turnEnded
+		t.lost = t.lost || beginsTurn
 		return
 	}
 	for _, p := range m.Parsed {
@@ -111,12 +113,17 @@ func (m *Message) customFor(p message.Message) []records.Pair {
 
 func (t *Transcript) addPrompt(m *Message, p message.Message) {
 	spec := t.Settings
-	spec.Where, spec.Key, spec.Text, spec.Time, spec.Root = m.Where, t.key(m), p.Text(), m.Time, t.at == nil
+	spec.Where = m.Where
+	spec.Key = t.key(m)
+	spec.Text = p.Text()
+	spec.Time = m.Time
+	spec.Root = t.at == nil
 	spec.Custom = append(m.customFor(p), spec.Custom...)
 	if t.at != nil {
 		spec.Follows = []*records.PromptRef{t.at}
 	}
-	t.at, t.lost = t.Prompt(spec), false
+	t.at = t.Prompt(spec)
+	t.lost = false
 }
 
 func (t *Transcript) addResponse(m *Message, p message.Message) {
@@ -177,8 +184,8 @@ func (t *Transcript) addResult(m *Message, p message.Message, call *records.Call
 	default:
 		spec := records.ResultSpec{Where: m.Where, Text: p.Text(), Failed: p.IsError, Time: m.Time}
 		if len(m.Parsed) == 1 || m.Role == message.Tool {
-			spec.DurationMs, spec.Metadata = m.latencyMs,
-				append(slices.Clone(m.custom), records.Flatten(m.rest.Without("is_error", "status"))...)
+			spec.DurationMs = m.latencyMs
+			spec.Metadata = append(slices.Clone(m.custom), records.Flatten(m.rest.Without("is_error", "status"))...)
 		}
 		t.Result(call, spec)
 	}
@@ -190,7 +197,9 @@ func (t *Transcript) extraCall(m *Message, spec records.CallSpec) *records.CallR
 		t.addResponse(&Message{Where: m.Where, Key: "before " + m.Key,
 			custom: []records.Pair{records.Entry("synthetic", "true")}, Details: Details{Time: m.Time}}, message.Message{})
 	}
-	spec.Where, spec.Key, spec.Time = m.Where, t.key(m), m.Time
+	spec.Where = m.Where
+	spec.Key = t.key(m)
+	spec.Time = m.Time
 	return t.Call(t.last.ResponseRef, spec)
 }
 
@@ -200,7 +209,8 @@ func (t *Transcript) addAll(list []*Message) {
 	after := map[string]*records.PromptRef{}
 	list = MergeItems(list)
 	for _, m := range list {
-		if at, known := after[m.parent]; isTree && (known || m.parent == "" || m.Role == message.User) {
+		mayBeginBranch := m.parent == "" || m.Role == message.User
+		if at, known := after[m.parent]; isTree && (known || mayBeginBranch) {
 			t.at = at
 		}
 		t.Add(m)
@@ -226,7 +236,8 @@ func inTreeOrder(list []*Message) (ordered []*Message, isTree bool) {
 	}
 	for _, m := range list {
 		if known[m.parent] {
-			children[m.parent], isTree = append(children[m.parent], m), true
+			children[m.parent] = append(children[m.parent], m)
+			isTree = true
 		} else {
 			children[""] = append(children[""], m)
 		}
@@ -248,7 +259,8 @@ func inTreeOrder(list []*Message) (ordered []*Message, isTree bool) {
 		m := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
 		if !visited[m] {
-			visited[m], ordered = true, append(ordered, m)
+			visited[m] = true
+			ordered = append(ordered, m)
 			for _, id := range m.ids {
 				push(id)
 			}

@@ -36,7 +36,10 @@ type Reader struct {
 // this record; io.EOF comes after the last one.
 func (c *Reader) Next() (record []string, line int, err error) {
 	for {
-		c.record, c.field, c.size, c.fault = nil, nil, 0, ""
+		c.record = nil
+		c.field = nil
+		c.size = 0
+		c.fault = ""
 		c.Skipped = 0
 		line = c.lines + 1
 		err := c.read()

@@ -42,9 +42,11 @@ func Inspect(s File) (Layout, error) {
 		return Layout{}, fmt.Errorf("read: %w", err)
 	}
 	// An array that is the whole file is streamed, whatever the name says.
-	array := scan.first == '[' && (scan.ended && !scan.more || scan.size > MaxItemBytes)
+	onlyValue := scan.ended && !scan.more
+	array := scan.first == '[' && (onlyValue || scan.size > MaxItemBytes)
+	linesByName := HasSuffix(s.Name, LineSuffixes()) && !scan.indented && !array
 	return Layout{
-		Lines:  HasSuffix(s.Name, LineSuffixes()) && !scan.indented && !array || scan.more,
+		Lines:  linesByName || scan.more,
 		JSON:   scan.first == '{' || scan.first == '[',
 		Export: bytes.HasPrefix(scan.begin, []byte(jsonl.Prefix)),
 		Empty:  scan.first == 0,
@@ -92,7 +94,8 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 				return 0, errSeen
 			}
 		case b == '\r' || b == '\n':
-			s.cr, s.lf = s.cr || b == '\r', s.lf || b == '\n'
+			s.cr = s.cr || b == '\r'
+			s.lf = s.lf || b == '\n'
 			continue
 		case separator:
 			if !s.Escaped {
@@ -102,7 +105,8 @@ func (s *layoutScanner) Write(p []byte) (int, error) {
 			s.more = true
 			return 0, errSeen
 		case s.cr || s.lf:
-			s.indented = s.size == 1 || s.Depth == 1 && s.first == '[' && s.last == ','
+			betweenElements := s.Depth == 1 && s.first == '[' && s.last == ','
+			s.indented = s.size == 1 || betweenElements
 			return 0, errSeen
 		}
 		_, s.ended = s.Scan(p[i : i+1])

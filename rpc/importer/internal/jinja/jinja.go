@@ -90,7 +90,8 @@ func (j *jinja) words(closing string) (all []word, ok bool) {
 		case ")", "]", "}":
 			depth = max(0, depth-1)
 		}
-		all, rest = append(all, w), rest[size:]
+		all = append(all, w)
+		rest = rest[size:]
 	}
 }
 
@@ -222,7 +223,10 @@ func (j *jinja) set(targets []word) {
 func (j *jinja) uses(words []word) {
 	for i, w := range words {
 		argument := i+1 < len(words) && words[i+1] == word{wordOperator, "="}
-		if w.kind != wordName || argument || isMember(words, i) || isKeyword(w.text) || j.isSet(w.text) || j.seen[w.text] {
+		if w.kind != wordName || argument || isMember(words, i) {
+			continue
+		}
+		if isKeyword(w.text) || j.isSet(w.text) || j.seen[w.text] {
 			continue
 		}
 		if j.seen == nil {

@@ -39,11 +39,12 @@ func (f *Framer) Scan(p []byte) (n int, done bool) {
 		case f.Escaped:
 			f.Escaped = false
 		case f.Quoted:
-			f.Escaped, f.Quoted = b == '\\', b != '"'
+			f.Escaped = b == '\\'
+			f.Quoted = b != '"'
 			if !f.Quoted && f.Depth == 0 {
 				return i + 1, true
 			}
-		case f.started && f.Depth == 0 && (b <= ' ' || b == ',' || b == ']' || b == '}'): // after a number or literal
+		case f.started && f.Depth == 0 && endsScalar(b):
 			return i, true
 		case b == '"':
 			f.Quoted = true
@@ -58,6 +59,12 @@ func (f *Framer) Scan(p []byte) (n int, done bool) {
 		f.started = true
 	}
 	return len(p), false
+}
+
+// endsScalar reports whether b ends a number or a literal.
+func endsScalar(b byte) bool {
+	closes := b == ']' || b == '}'
+	return closes || b <= ' ' || b == ','
 }
 
 // outsideStrings calls visit with the index of each byte of JSON text that is not part of a string.
@@ -90,7 +97,8 @@ func mapNonFinite(text []byte, replace func(token string) string) []byte {
 	var out []byte
 	copied := 0
 	outsideStrings(text, func(i int) {
-		if b := text[i]; i < copied || b != 'N' && b != 'I' && b != '-' {
+		startsToken := text[i] == 'N' || text[i] == 'I' || text[i] == '-'
+		if i < copied || !startsToken {
 			return
 		}
 		for _, token := range []string{"NaN", "Infinity", "-Infinity"} {

@@ -104,8 +104,11 @@ func (f Fields) FirstValue(keys ...string) string {
 
 // Filled reports whether a member is present and not an empty string, list or object.
 func (f Fields) Filled(key string) bool {
-	raw := f[key]
-	return len(raw) > 0 && string(raw) != "null" && string(raw) != `""` && string(raw) != "[]" && string(raw) != "{}"
+	switch string(f[key]) {
+	case "", "null", `""`, "[]", "{}":
+		return false
+	}
+	return true
 }
 
 // EmbeddedObject returns a member that is an object, or an object as JSON text.

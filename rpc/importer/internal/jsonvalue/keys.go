@@ -10,7 +10,8 @@ import (
 // PlainKey returns a key in lower case and without separators, so that its spellings compare equal.
 func PlainKey(key string) string {
 	return strings.Map(func(r rune) rune {
-		if r == '_' || r == '-' || r == ' ' || r == '.' {
+		switch r {
+		case '_', '-', ' ', '.':
 			return -1
 		}
 		return unicode.ToLower(r)

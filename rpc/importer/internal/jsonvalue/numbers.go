@@ -22,7 +22,8 @@ func plainNumber(text string, isCount bool) string {
 // IsTokenCount recognizes the path of a number of consumed tokens, as opposed to a limit, a rate or a credential.
 func IsTokenCount(path string) bool {
 	parent, key := LastKeys(path)
-	return (strings.Contains(key, "tok") || ContainsAny(parent, "usage", "token")) && !strings.HasSuffix(key, "token") &&
+	aboutTokens := strings.Contains(key, "tok") || ContainsAny(parent, "usage", "token")
+	return aboutTokens && !strings.HasSuffix(key, "token") &&
 		!ContainsAny(parent+"."+key, "max", "min", "limit", "budget", "cost", "price", "persec", "time", "tokenid",
 			"firsttoken", "window", "duration", "seconds", "requests", "tokenizer", "expire", "dropped", "truncat", "accumulated")
 }

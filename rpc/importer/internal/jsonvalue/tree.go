@@ -120,7 +120,8 @@ func (t *treeReader) skip(first json.Token) error {
 			return nil
 		}
 		var err error
-		if token, err = t.in.Token(); err != nil {
+		token, err = t.in.Token()
+		if err != nil {
 			return err
 		}
 	}

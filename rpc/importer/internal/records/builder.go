@@ -294,7 +294,8 @@ func (s *Session) fillTimes() {
 		default:
 			continue
 		}
-		now, undated = cmp.Or(*at, now), append(undated, at)
+		now = cmp.Or(*at, now)
+		undated = append(undated, at)
 		if now != nil {
 			for _, at := range undated {
 				*at = now

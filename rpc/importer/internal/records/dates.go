@@ -88,7 +88,8 @@ func parseWrittenDate(text string) (d writtenDate, ok bool) {
 		d.year += 1900
 	}
 	d.clock, ok = parseTimeOfDay(parts[4])
-	return d, ok && min(d.first, d.second) >= 1 && min(d.first, d.second) <= 12 && max(d.first, d.second) <= 31
+	hasMonth := min(d.first, d.second) >= 1 && min(d.first, d.second) <= 12
+	return d, ok && hasMonth && max(d.first, d.second) <= 31
 }
 
 // datePart reads a number or the English name of a month. It returns 0 for anything else.

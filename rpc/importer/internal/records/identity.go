@@ -99,9 +99,12 @@ type Identifier struct {
 // begin prepares for an item. An element of a list is identified by its own text, a message in an envelope by the
 // envelope's.
 func (i *Identifier) begin(it *input.Item) {
-	i.Text, i.ordinal, i.document = it.Raw, 0, false
+	i.Text = it.Raw
+	i.ordinal = 0
+	i.document = false
 	if it.Raw != nil && i.Top != nil && it.Where == i.Top.Where {
-		i.Text, i.document = i.Top.Raw, it.Where == "document 1"
+		i.Text = i.Top.Raw
+		i.document = it.Where == "document 1"
 	}
 }
 
@@ -114,7 +117,8 @@ func (i *Identifier) Next(mapping string, content []byte) (identity []string, gr
 	}
 	if i.Text == nil {
 		if i.filePrefixes == nil {
-			if i.filePrefixes, err = prefixesOf(i.source); err != nil {
+			i.filePrefixes, err = prefixesOf(i.source)
+			if err != nil {
 				return nil, "", err
 			}
 		}
@@ -228,16 +232,24 @@ func (p *prefixScanner) current() ContentDigest {
 func (p *prefixScanner) Write(text []byte) (int, error) {
 	written := 0
 	for i, b := range text {
-		ends := p.json && (b == '}' || b == ']') || !p.json && (b == '\n' || b == '\r')
+		ends := b == '\n' || b == '\r'
+		if p.json {
+			ends = b == '}' || b == ']'
+		}
+		isBlank := b <= ' ' && p.json && strings.IndexByte(closers, b) >= 0
 		// A blank between words starts no run, which saves a digest for each word.
-		if !ends && (b > ' ' || !p.json || strings.IndexByte(closers, b) < 0 ||
-			!p.inRun && i+1 < len(text) && strings.IndexByte(closers, text[i+1]) < 0) {
+		startsRun := isBlank && !p.inRun
+		betweenWords := startsRun && i+1 < len(text) && strings.IndexByte(closers, text[i+1]) < 0
+		if !ends && (!isBlank || betweenWords) {
 			p.inRun = false
 			continue
 		}
 		if !p.inRun {
 			p.sum.Write(text[written:i])
-			written, p.before, p.inRun, p.pending = i, p.current(), true, true
+			written = i
+			p.before = p.current()
+			p.inRun = true
+			p.pending = true
 		}
 		if ends && p.pending {
 			p.pending = false

@@ -124,7 +124,8 @@ func (s *Session) Agent(spec AgentSpec) *AgentRef {
 	if spec.Role == "" && len(spec.Metadata) == 0 {
 		a.Id = DeriveID(sharedMapping, "agent", spec.Name)
 	} else {
-		a.Role, a.Metadata = CutText(spec.Role, graph.MaxNameBytes), make(map[string]string)
+		a.Role = CutText(spec.Role, graph.MaxNameBytes)
+		a.Metadata = make(map[string]string)
 		AddMetadata(a.Metadata, spec.Metadata)
 		a.Id = DeriveID(s.Mapping, "agent", string(graph.Encode(a)))
 	}

@@ -85,11 +85,14 @@ func FitMetadata(m map[string]string, pairs []Pair, maxEntries, maxBytes int) {
 	}
 	cut, left := 0, 0
 	for _, p := range pairs {
-		p.Key, p.Value = strings.ToValidUTF8(p.Key, "\ufffd"), strings.ToValidUTF8(p.Value, "\ufffd")
+		p.Key = strings.ToValidUTF8(p.Key, "\ufffd")
+		p.Value = strings.ToValidUTF8(p.Value, "\ufffd")
 		value := CutText(p.Value, MaxValueBytes)
 		_, taken := m[p.Key]
 		grown := size + len(p.Key) + len(value)
-		if taken || p.Key == "" || len(p.Key) > graph.MaxMetadataKeyBytes || len(m)+1 >= maxEntries || grown > maxBytes {
+		invalidKey := p.Key == "" || len(p.Key) > graph.MaxMetadataKeyBytes
+		full := len(m)+1 >= maxEntries || grown > maxBytes
+		if taken || invalidKey || full {
 			left++
 			continue
 		}

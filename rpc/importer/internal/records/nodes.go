@@ -57,7 +57,8 @@ type PromptRef struct {
 func (s *Session) Prompt(spec PromptSpec) *PromptRef {
 	custom := make(map[string]string)
 	if spec.Text == "" {
-		spec.Text, spec.synthetic = EmptyText, true
+		spec.Text = EmptyText
+		spec.synthetic = true
 	}
 	if spec.synthetic {
 		custom["synthetic"] = "true"
@@ -271,10 +272,14 @@ func (s *Session) Result(of *CallRef, spec ResultSpec) {
 	}
 	AddMetadata(of.Node.Metadata, spec.Metadata)
 	if spec.Failed {
-		of.Node.Status, of.Node.Error, of.Node.Result = StatusFailed, proto.String(spec.Text), nil
+		of.Node.Status = StatusFailed
+		of.Node.Error = proto.String(spec.Text)
+		of.Node.Result = nil
 		return
 	}
-	of.Node.Status, of.Node.Result, of.Node.Error = statusSuccess, proto.String(spec.Text), nil
+	of.Node.Status = statusSuccess
+	of.Node.Result = proto.String(spec.Text)
+	of.Node.Error = nil
 	of.edge.Properties["success"] = "true"
 }
 

@@ -118,19 +118,26 @@ func FactsOf(n *pb.Node) *NodeFacts {
 	var custom map[string]string
 	switch d := n.NodeData.(type) {
 	case *pb.Node_Prompt:
-		at, custom, f.Digest = d.Prompt.Timestamp, d.Prompt.Metadata.GetCustom(), Sum([]byte(d.Prompt.Content))
+		at = d.Prompt.Timestamp
+		custom = d.Prompt.Metadata.GetCustom()
+		f.Digest = Sum([]byte(d.Prompt.Content))
 		f.Content = d.Prompt.Content
 		f.Synthetic = custom["synthetic"] == "true"
 	case *pb.Node_Response:
 		r := d.Response
 		f.Content = r.Content
-		at, custom, f.Parent, f.Text, f.Tokens = r.Timestamp, r.Metadata.GetCustom(), r.PromptId, r.Content,
-			r.TokenUsage.GetTotalTokens()
+		at = r.Timestamp
+		custom = r.Metadata.GetCustom()
+		f.Parent = r.PromptId
+		f.Text = r.Content
+		f.Tokens = r.TokenUsage.GetTotalTokens()
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
 		f.Content = t.ToolName + " " + t.Parameters
-		at, f.Parent, f.Origin, f.Digest = t.Timestamp, t.ResponseId, t.Metadata["tool_call_id"],
-			Sum([]byte(t.ToolName), []byte(t.Parameters))
+		at = t.Timestamp
+		f.Parent = t.ResponseId
+		f.Origin = t.Metadata["tool_call_id"]
+		f.Digest = Sum([]byte(t.ToolName), []byte(t.Parameters))
 		if t.Status != StatusPending && t.Status != statusRunning {
 			f.Result = Sum([]byte(t.GetResult()), []byte(t.GetError()))
 		}
@@ -141,7 +148,8 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		f.Time = at.AsTime().UnixNano()
 		f.Dated = CompareTimes(at, n.CreatedAt) != 0
 	}
-	f.Origin, f.source = cmp.Or(f.Origin, custom["uuid"], custom["id"]), custom[SourceKey]
+	f.Origin = cmp.Or(f.Origin, custom["uuid"], custom["id"])
+	f.source = custom[SourceKey]
 	f.Mark = cmp.Or(custom["observation_id"], custom["trace_id"])
 	return f
 }

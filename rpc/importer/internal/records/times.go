@@ -138,7 +138,8 @@ func parseTime(raw json.RawMessage, zone *time.Location) (stamp *timestamppb.Tim
 // compactTime reads digits such as 20260301093000, 202603010930 or 20260301. As counts since 1970, they would be before 1977.
 func compactTime(text string, zone *time.Location) *timestamppb.Timestamp {
 	const layout = "20060102150405"
-	if n := len(text); n != 8 && n != 12 && n != 14 || !strings.HasPrefix(text, "20") {
+	hasLength := len(text) == 8 || len(text) == 12 || len(text) == 14
+	if !hasLength || !strings.HasPrefix(text, "20") {
 		return nil
 	}
 	t, err := time.ParseInLocation(layout[:len(text)], text, zone)
@@ -150,7 +151,8 @@ func compactTime(text string, zone *time.Location) *timestamppb.Timestamp {
 
 // epoch reads seconds, milliseconds, microseconds or nanoseconds since 1970; the magnitude says which.
 func epoch(text string) *timestamppb.Timestamp {
-	if text == "" || text[0] < '0' || text[0] > '9' || strings.Contains(text, ":") {
+	startsWithDigit := text != "" && '0' <= text[0] && text[0] <= '9'
+	if !startsWithDigit || strings.Contains(text, ":") {
 		return nil
 	}
 	n, err := strconv.ParseFloat(text, 64)

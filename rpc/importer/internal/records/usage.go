@@ -64,7 +64,8 @@ func ReadUsage(f jsonvalue.Fields) Usage {
 		parsed, _ = message.ReadUsage(counts, false)
 	}
 	u := UsageFrom(parsed.Usage)
-	u.HourWrites, u.Tier = parsed.HourWrites, parsed.Tier
+	u.HourWrites = parsed.HourWrites
+	u.Tier = parsed.Tier
 	u.Total = cmp.Or(f.Whole("total_tokens"), f.Whole("totalTokens"), f.Whole("total"), f.Whole("totalTokenCount"),
 		f.Whole("total_token_count"))
 	u.Details = f.Without(append(BaseCounts(), "input", "output", "total", "promptTokenCount", "prompt_token_count",

@@ -35,17 +35,22 @@ func kindOfColumn(name string) columnKind {
 // isAmbiguous recognizes a number whose only separator may be a decimal mark. A table with commas has decimal points.
 func (s *rowSplitter) isAmbiguous(kind columnKind, cell string) bool {
 	cell = strings.TrimSpace(cell)
-	if !kind.count && !kind.duration || len(cell) > len("123,456") || !jsonvalue.GroupedNumber.MatchString(cell) {
+	numeric := kind.count || kind.duration
+	if !numeric || len(cell) > len("123,456") || !jsonvalue.GroupedNumber.MatchString(cell) {
 		return false
 	}
 	mark := cell[len(cell)-4]
-	return (mark == '.' || mark == ',') && (kind.duration || strings.HasSuffix(cell, "000")) &&
-		(s.table.comma != ',' || mark == '.' && kind.count)
+	isDecimalMark := mark == '.' || mark == ','
+	mayBeDecimal := kind.duration || strings.HasSuffix(cell, "000")
+	unclearInTable := s.table.comma != ',' || mark == '.' && kind.count
+	return isDecimalMark && mayBeDecimal && unclearInTable
 }
 
 // checkCell warns of a cell that may not be read as its author meant it.
 func (s *rowSplitter) checkCell(column int, cell, where string) {
-	kind, name, doubt := s.kinds[column], s.table.Columns[column], ""
+	kind := s.kinds[column]
+	name := s.table.Columns[column]
+	doubt := ""
 	switch {
 	case !kind.count && !kind.duration, strings.TrimSpace(cell) == "", conversation.IsNullWord(cell),
 		strings.ContainsAny(cell[:1], "{["):
@@ -85,10 +90,14 @@ func (s *rowSplitter) readCells(record []string, where string) {
 		if s.nulls[cell] && (!kind.text || cell != "null") {
 			record[i] = ""
 		} else if !kind.content && (strings.HasPrefix(cell, "[{'") || strings.HasPrefix(cell, "{'")) {
-			if raw, ok := python.ParseRepr(cell); ok &&
-				(!kind.text || conversation.IsBody(raw, 0) || conversation.HasMessageList(jsonvalue.FieldsIn(string(raw)))) {
+			if raw, ok := python.ParseRepr(cell); ok && (!kind.text || holdsMessages(raw)) {
 				record[i] = string(raw)
 			}
 		}
 	}
+}
+
+// holdsMessages recognizes a response body or an object with a list of messages.
+func holdsMessages(raw []byte) bool {
+	return conversation.IsBody(raw, 0) || conversation.HasMessageList(jsonvalue.FieldsIn(string(raw)))
 }

@@ -56,7 +56,8 @@ func (s *documentSplitter) step() (json.RawMessage, string, error) {
 	case err != nil:
 		return nil, "", err
 	case !s.inArray && first == '[', s.inArray && first == ']':
-		s.inArray, s.number = !s.inArray, 0
+		s.inArray = !s.inArray
+		s.number = 0
 		s.skip(1)
 		return nil, "", nil
 	case !s.inArray && first == ',' && s.number > 0:
@@ -101,7 +102,8 @@ func (s *documentSplitter) skip(n int) {
 // value reads the value that begins here. One that is too large is reported and skipped.
 func (s *documentSplitter) value(kind string) (json.RawMessage, string, error) {
 	s.number++
-	where, start := fmt.Sprintf("%s %d", kind, s.number), s.at
+	where := fmt.Sprintf("%s %d", kind, s.number)
+	start := s.at
 	text, tooLarge, err := s.frame()
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, "", err
@@ -132,7 +134,8 @@ func (s *documentSplitter) frame() (text []byte, tooLarge bool, err error) {
 	var f jsonsyntax.Framer
 	var parts [][]byte
 	for size, done := 0, false; !done; {
-		if _, err = s.text.Peek(1); err != nil {
+		_, err = s.text.Peek(1)
+		if err != nil {
 			break
 		}
 		buffered, _ := s.text.Peek(s.text.Buffered())
@@ -140,7 +143,8 @@ func (s *documentSplitter) frame() (text []byte, tooLarge bool, err error) {
 		n, done = f.Scan(buffered)
 		tooLarge = tooLarge || size+n > s.Limit
 		if !tooLarge {
-			parts, size = append(parts, bytes.Clone(buffered[:n])), size+n
+			parts = append(parts, bytes.Clone(buffered[:n]))
+			size += n
 		}
 		s.skip(n)
 	}

@@ -37,7 +37,8 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 	}
 	line, size, err := readLineTo(s.text, s.Layout.LineEnd(), s.Limit)
 	s.start = s.Complete
-	s.where, s.ended = "line "+strconv.Itoa(s.Complete.Lines+1), err != nil
+	s.where = "line " + strconv.Itoa(s.Complete.Lines+1)
+	s.ended = err != nil
 	switch {
 	case err == nil:
 		s.Complete = input.LineOffset{Bytes: s.Complete.Bytes + size, Lines: s.Complete.Lines + 1}
@@ -56,8 +57,11 @@ func (s *lineSplitter) next() (json.RawMessage, string, error) {
 	if raw := s.valid(bytes.TrimSpace(line), s.where); raw != nil {
 		return raw, s.where, nil
 	}
-	s.line, s.resyncs, s.start = bytes.TrimRight(line, jsonsyntax.Separators), 0, input.LineOffset{}
-	s.rest, s.trimmed = s.line, len(line)-len(s.line)
+	s.line = bytes.TrimRight(line, jsonsyntax.Separators)
+	s.resyncs = 0
+	s.start = input.LineOffset{}
+	s.rest = s.line
+	s.trimmed = len(line) - len(s.line)
 	return nil, "", nil
 }
 
@@ -74,7 +78,8 @@ func (s *lineSplitter) record() json.RawMessage {
 	offset, reason := jsonsyntax.Error(s.rest)
 	if s.rest[0] != '{' && s.rest[0] != '[' {
 		r, _ := utf8.DecodeRune(s.rest)
-		offset, reason = 0, "invalid character "+strconv.QuoteRune(r)+" looking for beginning of a record"
+		offset = 0
+		reason = "invalid character " + strconv.QuoteRune(r) + " looking for beginning of a record"
 	}
 	column := utf8.RuneCount(s.line[:len(s.line)-len(s.rest)+offset]) + 1
 	switch {

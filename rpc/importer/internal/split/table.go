@@ -46,7 +46,8 @@ func usualColumns() []string {
 func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
-	usual, plain := usualColumns(), strings.NewReplacer("_", "", " ", "", "-", "")
+	usual := usualColumns()
+	plain := strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
 		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr, Spaced: true}
 		for range maxTitleRows + 1 {
@@ -54,7 +55,8 @@ func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 			if errors.Is(err, io.EOF) {
 				break
 			}
-			h, seen := TableHeader{comma: comma, cr: cr, line: line}, map[string]bool{"": true}
+			h := TableHeader{comma: comma, cr: cr, line: line}
+			seen := map[string]bool{"": true}
 			h.spaced = in.Skipped > 0 && in.Skipped >= len(record)/2
 			for _, name := range record {
 				name = strings.Trim(strings.TrimSpace(name), jsonsyntax.ByteOrderMark)
@@ -114,7 +116,8 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 	}
 	for {
 		record, line, err := t.in.Next()
-		where, shared := "line "+strconv.Itoa(line), min(len(record), len(t.Columns))
+		where := "line " + strconv.Itoa(line)
+		shared := min(len(record), len(t.Columns))
 		var fault csv.Fault
 		switch {
 		case err != nil && !errors.As(err, &fault):
