@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
-// fileMode is that of every backup: it holds what everybody said, and the secret key of the cluster.
+// fileMode keeps backups private: they hold all recorded content and the cluster's secret key.
 const fileMode = 0o600
 
 // A Creator takes full backups.
@@ -107,8 +107,8 @@ func CreateFile(ctx context.Context, c graphgrpc.BackupServiceClient, path strin
 	return Creator{Client: c, Progress: progress}.ToFile(ctx, path)
 }
 
-// ToFile takes a full backup into a file, which appears under its name when it is whole and on the disk, in place of the file that
-// stood there before. What is no file, as a device, is refused: it would be replaced.
+// ToFile writes a full backup to a file, which atomically replaces any existing one once it is complete and synced. It
+// rejects a path that is not a regular file, such as a device.
 func (c Creator) ToFile(ctx context.Context, path string) (f backup.File, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return f, fmt.Errorf("%s is not a regular file: name one, or write to standard output", path)

@@ -38,8 +38,8 @@ type Damaged struct {
 	Err  error
 }
 
-// Files are the backups in the folder by what they say of themselves, in the order of their names; and those that say nothing.
-// Other files are none of its business. A folder that is not there has none.
+// Files returns the directory's backups, ordered by name, and those whose metadata is unreadable. It ignores other
+// files. A missing directory has no backups.
 func (f Folder) Files() (files []backup.File, damaged []Damaged, err error) {
 	entries, err := os.ReadDir(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -62,7 +62,7 @@ func (f Folder) Files() (files []backup.File, damaged []Damaged, err error) {
 	return files, damaged, nil
 }
 
-// Look reads what a file says of itself. Its name is the path.
+// Look reads a backup file's metadata. The result's name is the path.
 func Look(path string) (backup.File, error) {
 	in, err := os.Open(path)
 	if err != nil {
@@ -80,7 +80,7 @@ func Look(path string) (backup.File, error) {
 	return backup.File{Name: path, Header: header, Trailer: trailer}, nil
 }
 
-// clear removes what a process that was killed has left.
+// clear removes the files that a killed process left unfinished.
 func (f Folder) clear() error {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {

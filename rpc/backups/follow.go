@@ -26,7 +26,8 @@ import (
 
 // Defaults of a Follower.
 const (
-	// DefaultEvery is how long entries are gathered into an increment: what a loss of the cluster may lose, at the most.
+	// DefaultEvery is how long entries are collected into one increment. It bounds the data lost if the cluster is
+	// lost.
 	DefaultEvery = 10 * time.Second
 	// DefaultBytes is how large an increment grows before its time, bytes as received.
 	DefaultBytes = 64 << 20
@@ -35,26 +36,26 @@ const (
 const (
 	// maxMessageBytes bounds a message: an entry may have 8 MiB and more.
 	maxMessageBytes = 32 << 20
-	// Pauses between two tries to reach a server, and how many tries in a row a follower makes that has not reached one yet.
+	// Bounds of the reconnect backoff, and the limit on attempts before the first successful connection.
 	shortestPause = 100 * time.Millisecond
 	longestPause  = 5 * time.Second
 	firstTries    = 10
 )
 
-// A Follower keeps a folder up to date: a full backup, and increments of what comes after it.
+// A Follower keeps a backup directory current, with a full backup followed by increments.
 type Follower struct {
 	Client graphgrpc.BackupServiceClient
 	Folder Folder
-	// Every and Bytes say when an increment is done, if there is anything in it; 0 for the defaults.
+	// Every and Bytes are the age and size at which a non-empty increment is finished; 0 uses the default.
 	Every time.Duration
 	Bytes int64
 	// FullEvery is how old the last full backup may get before another one is taken; 0 for never: increments only get more.
 	FullEvery time.Duration
 	// Once ends when all is there that was acknowledged before, instead of waiting for more.
 	Once bool
-	// Report hears what it does, a sentence a time. It must be set.
+	// Report receives progress messages. It is required.
 	Report func(text string)
-	// Took hears of each file that has appeared; nil is not told.
+	// Took is called for each new file. It may be nil.
 	Took func(backup.File)
 	// Version of the program, written into increments.
 	Version string
@@ -72,8 +73,8 @@ type Follower struct {
 // maxInVain bounds them: each is as large as the graph, and nothing comes after it.
 const maxInVain = 3
 
-// Run follows until ctx is done, which is a clean end: what has come by then is in the folder. It waits for servers that cannot be
-// reached, once it has reached one.
+// Run follows the log until ctx is done, and then stores what it has received and exits cleanly. After its first
+// connection, it waits for unreachable servers.
 func (f *Follower) Run(ctx context.Context) (err error) {
 	f.Every = cmp.Or(f.Every, DefaultEvery)
 	f.Bytes = cmp.Or(f.Bytes, DefaultBytes)
@@ -90,11 +91,11 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	}
 	reached := false
 	for tries := 0; ; {
-		at, err := f.place(ctx)
+		at, err := f.position(ctx)
 		if err == nil {
 			reached = true
-			var went bool
-			if went, err = f.from(ctx, at); went {
+			var progressed bool
+			if progressed, err = f.from(ctx, at); progressed {
 				tries, f.inVain = 0, 0
 			}
 		}
@@ -113,12 +114,12 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	}
 }
 
-// again reports an error after which another try makes sense.
+// again reports whether an error is worth a retry.
 func (f *Follower) again(err error) bool {
 	return err == nil || status.Code(err) == codes.Unavailable || errors.Is(err, errFull)
 }
 
-// errFull asks to look anew at the folder, after a full backup.
+// errFull requests a full backup, after which the directory is scanned again.
 var errFull = errors.New("a full backup is needed")
 
 func wait(ctx context.Context, d time.Duration) {
@@ -128,18 +129,19 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// A place is how far a folder goes: up to a revision, behind a full backup or, where entries before that are still to come, before it.
-type place struct {
+// A position is the revision up to which a directory is complete. It precedes the latest full backup if earlier entries
+// are still missing.
+type position struct {
 	full     *pb.BackupHeader
 	revision uint64
 	instant  *timestamppb.Timestamp
 }
 
-// place is where the folder ends; a full backup is taken when it has none, or none that leads on.
-func (f *Follower) place(ctx context.Context) (place, error) {
+// position returns where the directory ends. It takes a full backup if there is none that can be continued.
+func (f *Follower) position(ctx context.Context) (position, error) {
 	files, damaged, err := f.Folder.Files()
 	if err != nil {
-		return place{}, err
+		return position{}, err
 	}
 	for _, d := range damaged {
 		f.Report(fmt.Sprintf("skipping %s: %v", d.Name, d.Err))
@@ -150,21 +152,21 @@ func (f *Follower) place(ctx context.Context) (place, error) {
 			return f.end(chosen, files), nil
 		}
 		if several(files) {
-			return place{}, err
+			return position{}, err
 		}
 		f.Report(fmt.Sprintf("%v: taking a full backup", err))
 	}
 	full, err := f.full(ctx, files)
 	if err != nil {
-		return place{}, err
+		return position{}, err
 	}
-	return place{full: full.Header, revision: full.Header.Revision, instant: full.Header.Instant}, nil
+	return position{full: full.Header, revision: full.Header.Revision, instant: full.Header.Instant}, nil
 }
 
-// end is where to go on. When nothing follows the last full backup, the entries between it and what there was before are wanted as
-// well, so that moments between can be restored.
-func (f *Follower) end(c backup.Choice, files []backup.File) place {
-	at := place{full: c.Full.Header, revision: c.Full.Header.Revision, instant: c.Full.Header.Instant}
+// end returns where to resume. If no increment follows the last full backup, it also requests the entries between the
+// previous files and that backup, so that those points in time can be restored.
+func (f *Follower) end(c backup.Choice, files []backup.File) position {
+	at := position{full: c.Full.Header, revision: c.Full.Header.Revision, instant: c.Full.Header.Instant}
 	if n := len(c.Increments); n > 0 {
 		at.revision, at.instant = c.Increments[n-1].Trailer.Revision, c.Increments[n-1].Trailer.Instant
 		return at
@@ -190,7 +192,7 @@ func sameHistory(a, b backup.File) bool {
 	return a.Header.ClusterId == b.Header.ClusterId && a.Header.Lineage == b.Header.Lineage
 }
 
-// full takes a full backup into the folder. It must be of the history that the folder has.
+// full adds a full backup to the directory. It must share the history of the existing files.
 func (f *Follower) full(ctx context.Context, before []backup.File) (full backup.File, err error) {
 	err = writeFile(filepath.Join(string(f.Folder), "full"), func(w io.Writer) (string, error) {
 		if full, err = (Creator{Client: f.Client, Keys: f.Keys}).To(ctx, w); err != nil {
@@ -216,8 +218,8 @@ func (f *Follower) took(file backup.File) {
 	}
 }
 
-// from follows the log from a place; went says that something came.
-func (f *Follower) from(ctx context.Context, at place) (went bool, err error) {
+// from follows the log from a position. progressed is true if anything was received.
+func (f *Follower) from(ctx context.Context, at position) (progressed bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := f.Client.Follow(ctx, &pb.FollowBackupRequest{
@@ -247,9 +249,9 @@ func (f *Follower) from(ctx context.Context, at place) (went bool, err error) {
 		for range came { // its goroutine ends with the stream
 		}
 	}()
-	w := &increments{follower: f, place: at}
-	went, err = f.gather(ctx, w, came)
-	return went, f.explained(ctx, w.place, errors.Join(err, w.finish()))
+	w := &increments{follower: f, position: at}
+	progressed, err = f.gather(ctx, w, came)
+	return progressed, f.explained(ctx, w.position, errors.Join(err, w.finish()))
 }
 
 type received struct {
@@ -257,31 +259,31 @@ type received struct {
 	err error
 }
 
-// gather writes what comes, and ends increments when their time has come.
-func (f *Follower) gather(ctx context.Context, w *increments, came <-chan received) (went bool, err error) {
+// gather writes the received entries, and finishes increments when they are due.
+func (f *Follower) gather(ctx context.Context, w *increments, came <-chan received) (progressed bool, err error) {
 	due := time.NewTicker(f.Every)
 	defer due.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return went, nil
+			return progressed, nil
 		case <-due.C:
 			if err := w.finish(); err != nil {
-				return went, err
+				return progressed, err
 			}
-			if f.stale(w.place.full) {
-				return went, errFull
+			if f.stale(w.position.full) {
+				return progressed, errFull
 			}
 		case r, ok := <-came:
 			switch {
 			case !ok || errors.Is(r.err, io.EOF):
-				return went, nil
+				return progressed, nil
 			case r.err != nil:
-				return went, r.err
+				return progressed, r.err
 			}
-			went = true
+			progressed = true
 			if err := w.take(r.m.Entries); err != nil {
-				return went, err
+				return progressed, err
 			}
 		}
 	}
@@ -296,11 +298,11 @@ func (f *Follower) stale(full *pb.BackupHeader) bool {
 	return f.FullEvery > 0 && time.Since(taken) >= f.FullEvery
 }
 
-// explained turns refusals into what to do about them.
-func (f *Follower) explained(ctx context.Context, at place, err error) error {
+// explained maps a server's rejection to its remedy.
+func (f *Follower) explained(ctx context.Context, at position, err error) error {
 	switch {
 	case errors.Is(err, errFull):
-		return f.anew(ctx, fmt.Sprintf("the last full backup is %v old: taking another", f.FullEvery))
+		return f.restartFromFull(ctx, fmt.Sprintf("the last full backup is %v old: taking another", f.FullEvery))
 	case reasonOf(err) == "LOG_COMPACTED" && at.revision < at.full.Revision:
 		f.Report(fmt.Sprintf("the log after revision %d has been compacted: nothing between it and the full backup at %d can be restored", at.revision, at.full.Revision))
 		f.skip = at.full.Revision
@@ -309,7 +311,7 @@ func (f *Follower) explained(ctx context.Context, at place, err error) error {
 		return errors.New("the cluster compacts its log before a full backup completes, so no increment can follow one: raise --trailing-logs")
 	case reasonOf(err) == "LOG_COMPACTED":
 		f.inVain++
-		return f.anew(ctx, fmt.Sprintf("the log after revision %d has been compacted: taking a full backup", at.revision))
+		return f.restartFromFull(ctx, fmt.Sprintf("the log after revision %d has been compacted: taking a full backup", at.revision))
 	case status.Code(err) == codes.FailedPrecondition && reasonOf(err) != "ENCRYPTION_REQUIRED":
 		return fmt.Errorf("the directory has backups of another cluster or lineage: choose another directory: %w", err)
 	default:
@@ -317,8 +319,8 @@ func (f *Follower) explained(ctx context.Context, at place, err error) error {
 	}
 }
 
-// anew takes a full backup, with which the next try goes on.
-func (f *Follower) anew(ctx context.Context, why string) error {
+// restartFromFull takes a full backup, from which the next attempt continues.
+func (f *Follower) restartFromFull(ctx context.Context, why string) error {
 	f.Report(why)
 	files, _, err := f.Folder.Files()
 	if err == nil {
@@ -330,7 +332,7 @@ func (f *Follower) anew(ctx context.Context, why string) error {
 	return errFull
 }
 
-// reasonOf is why a server says that it refused.
+// reasonOf returns the reason in a server's error.
 func reasonOf(err error) string {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

@@ -15,10 +15,10 @@ import (
 // increments writes entries into one file after another.
 type increments struct {
 	follower *Follower
-	// place is where the last file ended.
-	place place
-	file  *os.File // nil while there is nothing to write
-	out   *backup.Writer
+	// position is where the last file ended.
+	position position
+	file     *os.File // nil while there is nothing to write
+	out      *backup.Writer
 }
 
 // take writes entries, and ends a file that is large enough.
@@ -45,8 +45,8 @@ func (w *increments) begin() error {
 		return err
 	}
 	head := &pb.BackupHeader{
-		Kind: pb.BackupKind_BACKUP_KIND_INCREMENT, ClusterId: w.place.full.ClusterId, Lineage: w.place.full.Lineage, Revision: w.place.revision,
-		FeatureLevel: w.place.full.FeatureLevel, Instant: w.place.instant, Created: timestamppb.New(time.Now()), CreatedBy: w.follower.Version,
+		Kind: pb.BackupKind_BACKUP_KIND_INCREMENT, ClusterId: w.position.full.ClusterId, Lineage: w.position.full.Lineage, Revision: w.position.revision,
+		FeatureLevel: w.position.full.FeatureLevel, Instant: w.position.instant, Created: timestamppb.New(time.Now()), CreatedBy: w.follower.Version,
 	}
 	out, err := backup.NewEncryptingWriter(file, head, w.follower.Keys)
 	if err != nil {
@@ -56,7 +56,7 @@ func (w *increments) begin() error {
 	return nil
 }
 
-// finish ends the file at hand, which appears in the folder; without one it does nothing.
+// finish completes and publishes the current file, if there is one.
 func (w *increments) finish() error {
 	if w.file == nil {
 		return nil
@@ -72,7 +72,7 @@ func (w *increments) finish() error {
 	if err := appear(file.Name(), done.Name); err != nil {
 		return err
 	}
-	w.place.revision, w.place.instant = trailer.Revision, trailer.Instant
+	w.position.revision, w.position.instant = trailer.Revision, trailer.Instant
 	w.follower.took(done)
 	return nil
 }

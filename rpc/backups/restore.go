@@ -14,32 +14,32 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// A Restore makes the data folder of a new cluster from a full backup, and from increments.
+// A Restore creates a new cluster's data directory from a full backup and increments.
 type Restore struct {
-	// Full is the file of a full backup; the latest of Folder that fits when empty.
+	// Full names a full backup. If it is empty, the latest suitable one in Folder is used.
 	Full string
-	// Fetch brings Full from elsewhere into a folder and returns the path that it has there; nil when Full is a path.
+	// Fetch downloads Full into a directory and returns its path. It is nil if Full is a local path.
 	Fetch func(folder string) (path string, err error)
 	// Folder has the increments; empty for none.
 	Folder Folder
 	Until  backup.Until
-	// Into is the folder to make; its Fill is set here. Its Store.Keys decrypt the backups too.
+	// Into describes the directory to create. Run sets its Fill, and its Store.Keys also decrypt the backups.
 	Into cluster.Restore
-	// Report hears of files that are not used, a sentence a time. It must be set.
+	// Report receives messages about unused files. It is required.
 	Report func(text string)
-	// Progress hears how many bytes of all files were read, and its error ends the restore; nil is not asked.
+	// Progress receives the number of bytes read across all files; an error aborts the restore. It may be nil.
 	Progress func(done, total int64) error
 }
 
-// Restored says what came of a restore.
+// Restored is the result of a restore.
 type Restored struct {
 	cluster.Restored
 	backup.Choice
-	// Folder is the one that was made.
+	// Folder is the directory that was created.
 	Folder string
 }
 
-// Run restores. Nothing is left in the folder when it fails.
+// Run performs the restore. On failure it leaves nothing in the directory.
 func (r Restore) Run() (done Restored, err error) {
 	done.Folder = r.Into.Folder
 	fetched := identity.Folder(r.Into.Folder).Fetched()
@@ -123,7 +123,7 @@ func (r Restore) fill(rows *store.Store, c backup.Choice) error {
 	return replay.Finish()
 }
 
-// read opens a file and names it in what goes wrong.
+// read opens a file, and adds its name to any error.
 func (r Restore) read(name string, p *progress, fn func(*backup.Reader) error) (err error) {
 	file, err := os.Open(name)
 	if err != nil {

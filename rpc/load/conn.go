@@ -19,7 +19,7 @@ import (
 // errClosed ends what was under way when this side closed the connection.
 var errClosed = errors.New("connection closed")
 
-// A receiver hears what the server answers to one call, on the goroutine that reads its connection. It must not block.
+// A receiver handles the server's response to one call, on the connection's reader goroutine. It must not block.
 type receiver interface {
 	// message is one message of the answer; its bytes are the receiver's only during the call.
 	message(p []byte) error
@@ -27,7 +27,7 @@ type receiver interface {
 	end(err error)
 }
 
-// A beginner is a receiver that wants to hear that the server has begun to answer.
+// A beginner is a receiver that is also notified when the response starts.
 type beginner interface{ begun(h header) }
 
 // A conn is one connection. Calls may be begun by any goroutine.
@@ -54,17 +54,17 @@ type conn struct {
 	readBytes int64
 
 	mu sync.Mutex // guards what follows: the sending side and the table of streams
-	// room wakes writers that wait for the server to take more.
-	room    *sync.Cond
-	out     []byte
-	encode  *hpack.Encoder
-	encoded bytes.Buffer
-	next    uint32
-	streams map[uint32]*stream
-	blocked []*stream
-	window  int64
-	initial int64
-	broken  error
+	// writable wakes writers that are blocked by flow control.
+	writable *sync.Cond
+	out      []byte
+	encode   *hpack.Encoder
+	encoded  bytes.Buffer
+	next     uint32
+	streams  map[uint32]*stream
+	blocked  []*stream
+	window   int64
+	initial  int64
+	broken   error
 	// local makes GetNode read what the node has.
 	local bool
 }
@@ -91,7 +91,7 @@ func connect(ctx context.Context, address string, readBuffer int, o Options) (*c
 	if o.APIKey != "" {
 		c.authorization = "Bearer " + o.APIKey
 	}
-	c.room = sync.NewCond(&c.mu)
+	c.writable = sync.NewCond(&c.mu)
 	c.encode = hpack.NewEncoder(&c.encoded)
 	c.decode = hpack.NewDecoder(4096, c.field)
 	c.out = append(c.out, preface...)
@@ -122,7 +122,7 @@ func (c *conn) fail(err error) {
 	if c.broken == nil {
 		c.broken = err
 	}
-	c.room.Broadcast()
+	c.writable.Broadcast()
 	c.mu.Unlock()
 	_ = c.net.Close() // whatever was on the way is lost either way
 }
@@ -287,7 +287,7 @@ func (c *conn) flush() error {
 	c.out = c.out[:0]
 	if err != nil {
 		c.broken = err
-		c.room.Broadcast()
+		c.writable.Broadcast()
 		_ = c.net.Close() // so that the reading goroutine ends what is under way
 	}
 	return err

@@ -24,8 +24,8 @@ type Disk struct {
 // entryOverheadBytes is about what a log entry has besides the content of its one prompt: ids, session, request.
 const entryOverheadBytes = 200
 
-// MeasureDisk takes the time of the log store of a node, and of a file, in a folder that it makes under parent and removes. The
-// entries are as large as those of prompts of the given size. It takes twice as long as it is told.
+// MeasureDisk benchmarks a node's log store and a plain file, in a temporary directory under parent. Entries are sized
+// like those of prompts of the given size. It runs for twice the given duration.
 func MeasureDisk(ctx context.Context, parent string, size int, each time.Duration) (d Disk, err error) {
 	folder, err := os.MkdirTemp(parent, "memory-graph-disk-")
 	if err != nil {

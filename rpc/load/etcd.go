@@ -103,7 +103,7 @@ func (w *etcdWriter) operations() int64 { return 1 }
 
 func (w *etcdWriter) more() bool { return w.left != 0 }
 
-// An etcdReader reads back what a writer was told is written, page by page.
+// An etcdReader reads back a writer's acknowledged writes, page by page.
 type etcdReader struct {
 	of   *etcdWriter
 	call int // which of of.written comes next, and which key of it

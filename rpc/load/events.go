@@ -12,7 +12,7 @@ import (
 // nodeCreated is how the payload of a NODE_CREATED event begins, up to the id.
 const nodeCreated = `{"node_id":"`
 
-// createdNode is the id of the prompt that an event tells of, nil when it tells of something else.
+// createdNode returns the id of the prompt that an event created, or nil for other events.
 func createdNode(event []byte) ([]byte, error) {
 	payload, err := bytesField(event, 4)
 	if err != nil {
@@ -29,7 +29,7 @@ func createdNode(event []byte) ([]byte, error) {
 	return rest[:end], nil
 }
 
-// A subscriber hears all events from now on, and compares when it hears of a prompt with when its write was acknowledged.
+// A subscriber receives new events, and measures the delay between a prompt's acknowledgment and its event.
 type subscriber struct {
 	loop   *loop
 	active chan string // the id of the newest event before
@@ -71,7 +71,7 @@ func (s *subscriber) message(event []byte) error {
 	return nil
 }
 
-// acknowledged hears of a write.
+// acknowledged records an acknowledged write.
 func (s *subscriber) acknowledged(u id) {
 	s.meet(u, func(seen, acknowledged time.Time) time.Duration { return seen.Sub(acknowledged) })
 }
@@ -132,7 +132,7 @@ func (b *bench) subscribe(ctx context.Context, address string, s *subscriber) (_
 	return nil, "", fmt.Errorf("subscribe: %w", err)
 }
 
-// events has one subscriber on each node, with a connection of its own, hear what the others write.
+// events runs one subscriber per node, each on its own connection, while other clients write.
 func (b *bench) events(ctx context.Context) error {
 	if err := b.found(ctx); err != nil {
 		return err
@@ -177,10 +177,11 @@ func (b *bench) events(ctx context.Context) error {
 	return b.allSeen(ctx, all)
 }
 
-// allSeen waits until every subscriber has heard of all acknowledged writes. How late they were is of all of them together.
+// allSeen waits until every subscriber has received all acknowledged writes. Delays are aggregated over all
+// subscribers.
 func (b *bench) allSeen(ctx context.Context, all []*subscriber) error {
 	expected := acknowledgedBy(b.ledgers)
-	late := time.NewTimer(patience)
+	late := time.NewTimer(drainTimeout)
 	defer late.Stop()
 	above := newTally()
 	for i, s := range all {
@@ -195,7 +196,7 @@ func (b *bench) allSeen(ctx context.Context, all []*subscriber) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return fmt.Errorf("of %d acknowledged prompts, the events of %d came within %v of the last to subscriber %d of %d",
-				expected, s.matched, patience, i+1, len(all))
+				expected, s.matched, drainTimeout, i+1, len(all))
 		}
 		above.add(s.above)
 	}

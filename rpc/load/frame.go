@@ -7,7 +7,7 @@ const (
 	preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 	frameHeaderBytes = 9
-	// maxFrameBytes is the largest payload that either side may send unless it was told otherwise.
+	// maxFrameBytes is the default limit on a frame's payload.
 	maxFrameBytes = 16384
 
 	frameData         = 0x0
@@ -34,7 +34,7 @@ const (
 	defaultWindow = 65535
 )
 
-// How much this client lets the server send ahead: never less than an answer, so that the server waits for nobody.
+// This client's flow-control windows. They hold a whole response, so the server never blocks.
 const (
 	streamWindow     = 8 << 20
 	connectionWindow = 1 << 30

@@ -17,7 +17,7 @@ type acknowledged struct {
 	seed    uint64
 }
 
-// A ledger holds what one client was told is written. It has one writer.
+// A ledger holds one client's acknowledged writes. It has a single writer.
 type ledger struct {
 	size     int
 	sessions []id

@@ -18,7 +18,7 @@ type script interface {
 	operations() int64
 }
 
-// A counted script tells what it has done while a call goes on: streams are long. Anybody may ask.
+// A counted script reports its progress during a call, because streams are long. Any goroutine may query it.
 type counted interface {
 	script
 	count() int64
@@ -31,9 +31,9 @@ type finite interface {
 }
 
 const (
-	// patience is how long calls that were begun may take to end once nobody measures any more.
-	patience = time.Minute
-	// pause is what a client that was refused for lack of room waits before it tries again.
+	// drainTimeout is how long calls in flight may take to finish after the measurement ends.
+	drainTimeout = time.Minute
+	// pause is the retry delay after a rejection for overload.
 	pause = 10 * time.Millisecond
 )
 
@@ -81,7 +81,7 @@ func (c *client) end(err error) {
 	c.again(false)
 }
 
-// again begins the next call, if there is to be one. flush says that nobody else will send it.
+// again starts the next call, if any. flush is true if the caller will not flush the connection.
 func (c *client) again(flush bool) {
 	now := time.Now()
 	if f, ok := c.script.(finite); ok && !f.more() || !now.Before(c.loop.to) || c.loop.err() != nil {
@@ -144,7 +144,7 @@ func (l *loop) wait(ctx context.Context, conns []*conn) error {
 		l.working.Wait()
 		close(done)
 	}()
-	late := time.NewTimer(time.Until(l.to) + patience)
+	late := time.NewTimer(time.Until(l.to) + drainTimeout)
 	defer late.Stop()
 	var cut error
 	select {

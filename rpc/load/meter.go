@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A Meter tells what a process has used so far.
+// A Meter reports a process's cumulative resource usage.
 type Meter interface {
 	// Usage may fail where there is no way to know.
 	Usage() (Usage, error)
@@ -120,7 +120,7 @@ func (w *watch) look() {
 	}
 }
 
-// stop ends it and tells what it saw.
+// stop ends the measurement and returns its result.
 func (w *watch) stop(r *Result) {
 	server, client, parts := usage(w.server), usage(w.client), partsOf(w.server)
 	r.Seconds = time.Since(w.began).Seconds()

@@ -39,7 +39,7 @@ type Options struct {
 	Preload int
 	// Local makes GetNode read what its node has, without asking the leader.
 	Local bool
-	// Server measures the server's process, or those of several nodes (see [Processes]); nil: nobody does.
+	// Server measures the server's process, or those of several nodes (see [Processes]). It may be nil.
 	Server Meter
 	// TLS secures the connections; nil is plaintext.
 	TLS *tls.Config
@@ -78,7 +78,7 @@ type Result struct {
 	Calls      int64   `json:"calls"`
 	Operations int64   `json:"operations"`
 	PerSecond  float64 `json:"operations_per_second"`
-	// Refused calls were told that there is no room. They are tried again and count for nothing else.
+	// Refused counts the calls rejected for overload. They are retried, and excluded from the other figures.
 	Refused int64   `json:"refused"`
 	Latency Latency `json:"latency_ms"`
 	// Above is how much later than the acknowledgement of its write an event was seen; of the workload events.

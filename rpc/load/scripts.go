@@ -14,7 +14,7 @@ type writer struct {
 	seed   uint64
 	turn   int
 	asked  acknowledged
-	// heard is told of every acknowledged prompt; nil for nobody.
+	// heard is called for every acknowledged prompt. It may be nil.
 	heard func(id)
 }
 

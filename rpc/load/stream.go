@@ -51,13 +51,13 @@ func (e *CallError) Error() string {
 	return fmt.Sprintf("%s: code %d: %s", e.Method, e.Code, e.Message)
 }
 
-// errEnded is returned to who writes on when the server has answered already; the receiver hears what.
+// errEnded is returned by a write after the server has responded. The receiver gets the response.
 var errEnded = errors.New("the server ended the call before its request was complete")
 
 // errEnough is what a receiver returns that has what it wanted: the call is cancelled and ends well.
 var errEnough = errors.New("enough")
 
-// codeExhausted is RESOURCE_EXHAUSTED: the server had no room and says so.
+// codeExhausted is gRPC's RESOURCE_EXHAUSTED, which signals overload.
 const codeExhausted = 8
 
 // A stream is one call under way.
@@ -77,8 +77,8 @@ type stream struct {
 	window int64
 }
 
-// call begins a call with all of its request; flush sends it. The bytes are message prefix and message, and are copied. After
-// an error the receiver hears nothing; without one it hears the end, whatever happens.
+// call buffers a complete request, which flush sends. It copies the bytes, which are the message prefix and the
+// message. After an error the receiver is never called; otherwise it is always notified of the call's end.
 func (c *conn) call(m method, request []byte, to receiver) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +140,7 @@ func (s *stream) write(p []byte, ahead int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(s.unsent) > ahead && c.broken == nil && c.streams[s.id] == s {
-		c.room.Wait()
+		c.writable.Wait()
 	}
 	if c.broken == nil && c.streams[s.id] != s {
 		return errEnded
@@ -217,7 +217,7 @@ func (c *conn) resumeLocked() {
 	}
 	clear(c.blocked[len(waiting):])
 	c.blocked = waiting
-	c.room.Broadcast()
+	c.writable.Broadcast()
 }
 
 func (c *conn) windowUpdate(h frameHeader, p []byte) error {
@@ -300,7 +300,7 @@ func (c *conn) find(id uint32) *stream {
 	return c.streams[id]
 }
 
-// field hears every header field while a block is decoded.
+// field is called for each header field while a block is decoded.
 func (c *conn) field(f hpack.HeaderField) {
 	switch f.Name {
 	case ":status":
@@ -367,7 +367,7 @@ func (c *conn) finish(id uint32, err error) {
 	s := c.streams[id]
 	delete(c.streams, id)
 	if s != nil && len(s.unsent) > 0 {
-		c.room.Broadcast()
+		c.writable.Broadcast()
 	}
 	c.mu.Unlock()
 	if s != nil {

@@ -125,7 +125,7 @@ func (f *follower) operations() int64 { return 0 }
 
 func (f *follower) count() int64 { return f.seen.Load() }
 
-// feed needs a server to which nobody else writes meanwhile.
+// feed requires a server without other writers.
 func (b *bench) feed(ctx context.Context) error {
 	line, after, err := b.subscribe(ctx, b.addresses()[0], newSubscriber())
 	if err != nil {

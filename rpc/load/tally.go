@@ -35,7 +35,7 @@ func (t *tally) call(took time.Duration, operations int64) {
 	t.tookLocked(took)
 }
 
-// refuse counts a call that found no room.
+// refuse counts a call that was rejected for overload.
 func (t *tally) refuse() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +48,7 @@ func (t *tally) tookLocked(d time.Duration) {
 	_ = t.latency.RecordValue(us) // in range
 }
 
-// add takes in another tally. Nobody may write to either any more.
+// add merges another tally. All writers of both must have finished.
 func (t *tally) add(o *tally) {
 	t.latency.Merge(o.latency)
 	t.calls += o.calls

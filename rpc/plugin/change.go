@@ -20,7 +20,7 @@ var (
 	errUTF8    = errors.New("must be valid UTF-8")
 )
 
-// A fieldError is what is wrong with a change, without what the change would have written.
+// A fieldError describes an invalid change without quoting its value.
 type fieldError struct {
 	field string
 	err   error
@@ -29,7 +29,7 @@ type fieldError struct {
 func (e *fieldError) Error() string { return e.field + ": " + e.err.Error() }
 func (e *fieldError) Unwrap() error { return e.err }
 
-// change makes one change of a field to a message.
+// change applies one field change to a message.
 func (s shape) change(m protoreflect.Message, path string, c sdk.Change) error {
 	end := strings.IndexAny(path, ".[")
 	if end < 0 {
@@ -89,8 +89,7 @@ func (f *fieldShape) changeEntry(m protoreflect.Message, rest string, c sdk.Chan
 	return nil
 }
 
-// changeElement changes an element of a list, or adds one behind the last. A text that is removed stays as an empty one: the others
-// keep their places.
+// changeElement sets or appends a list element. A removed string becomes empty, so the others keep their indexes.
 func (f *fieldShape) changeElement(m protoreflect.Message, rest string, c sdk.Change) error {
 	number, below, ok := strings.Cut(strings.TrimPrefix(rest, "["), "]")
 	i, err := strconv.Atoi(number)
@@ -114,7 +113,7 @@ func (f *fieldShape) changeElement(m protoreflect.Message, rest string, c sdk.Ch
 	return nil
 }
 
-// replace reads a whole record in the form in which the plugin got it. What is fixed must be as it was.
+// replace decodes a replacement record in the plugin's form. Fixed fields must be unchanged.
 func (s shape) replace(m protoreflect.Message, form sdk.Form, record string) error {
 	was := s.show(nil, "", m)
 	now := m.New().Interface()
@@ -160,7 +159,7 @@ func fixedDiffers(was, now []sdk.Field) string {
 	return ""
 }
 
-// become makes a message what another one is, which must not be used any more.
+// become moves the contents of other into m. other must not be used afterwards.
 func become(m, other protoreflect.Message) {
 	proto.Reset(m.Interface())
 	other.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

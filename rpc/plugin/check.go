@@ -16,7 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// CheckMetadata reports every fault of what a plugin says of itself, its schema included. A wrong version of the interface is
+// CheckMetadata reports every problem in a plugin's metadata, including its schema. An incompatible API version is
 // [ErrVersion].
 func CheckMetadata(m sdk.Metadata) error {
 	_, err := schemaOf(m)
@@ -38,7 +38,7 @@ func schemaOf(m sdk.Metadata) (*jsonschema.Resolved, error) {
 	if len(m.ConfigSchema) == 0 {
 		return nil, nil
 	}
-	// Decoding takes time with the square of the depth, and validation cannot be interrupted.
+	// Decoding is quadratic in the depth, and validation cannot be interrupted.
 	if depthOf(m.ConfigSchema) > maxSchemaDepth {
 		return nil, fmt.Errorf("config_schema: nested deeper than %d levels", maxSchemaDepth)
 	}
@@ -46,7 +46,7 @@ func schemaOf(m sdk.Metadata) (*jsonschema.Resolved, error) {
 	if err := json.Unmarshal(m.ConfigSchema, schema); err != nil {
 		return nil, fmt.Errorf("config_schema: %w", err)
 	}
-	// A few definitions that each refer to the next one twice take for ever to validate.
+	// A chain of definitions that each refer to the next one twice takes exponential time to validate.
 	if holds(reflect.ValueOf(schema), func(s *jsonschema.Schema) bool { return s.Ref != "" || s.DynamicRef != "" }) {
 		return nil, errors.New("config_schema: $ref and $dynamicRef are not supported: write the schema out where it is used")
 	}
@@ -85,8 +85,8 @@ func depthOf(text []byte) int {
 	return deepest
 }
 
-// holds reports whether something is true of a schema, or of one below it. It looks at what was decoded, since JSON has several ways of writing the
-// same keyword.
+// holds reports whether a schema or any subschema satisfies a predicate. It examines the decoded schema, because JSON
+// can spell a keyword in several ways.
 func holds(v reflect.Value, is func(*jsonschema.Schema) bool) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -137,13 +137,13 @@ func CheckConfig(m sdk.Metadata, config json.RawMessage) error {
 // Hidden stands for a secret of a configuration, and for a value of a template that plugins have masked in the text.
 const Hidden = "[redacted]"
 
-// isSecret tells the properties of a configuration that may be written and not read: those whose schema says `"writeOnly": true`.
+// isSecret reports whether a configuration property's schema has `"writeOnly": true`.
 func isSecret(schema *jsonschema.Schema, property string) bool {
 	p := schema.Properties[property]
 	return p != nil && p.WriteOnly
 }
 
-// withoutSecrets is the text of an error about a configuration, which may repeat what stands there.
+// withoutSecrets redacts a configuration's secrets from an error message.
 func withoutSecrets(text string, schema *jsonschema.Schema, config map[string]any) string {
 	for name, value := range config {
 		if plain := fmt.Sprint(value); isSecret(schema, name) && plain != "" {
@@ -155,7 +155,8 @@ func withoutSecrets(text string, schema *jsonschema.Schema, config map[string]an
 	return text
 }
 
-// HideSecrets is a configuration as it may be shown, with [Hidden] in place of its secrets. Nothing is shown where the schema cannot tell them.
+// HideSecrets returns a configuration for display, with its secrets replaced by [Hidden]. If the schema cannot identify
+// them, nothing is shown.
 func HideSecrets(m sdk.Metadata, config json.RawMessage) json.RawMessage {
 	if _, err := schemaOf(m); err != nil {
 		return json.RawMessage("{}")
@@ -163,8 +164,8 @@ func HideSecrets(m sdk.Metadata, config json.RawMessage) json.RawMessage {
 	return eachSecret(m, config, func(string) json.RawMessage { return json.RawMessage(`"` + Hidden + `"`) })
 }
 
-// KeepSecrets is a configuration in which those secrets that are [Hidden] are what they were before: so what was shown can be changed and
-// given back.
+// KeepSecrets restores the previous value of every secret that is [Hidden], so that a displayed configuration can be
+// edited and submitted.
 func KeepSecrets(m sdk.Metadata, config, before json.RawMessage) json.RawMessage {
 	var old, given map[string]json.RawMessage
 	if json.Unmarshal(orEmpty(before), &old) != nil || json.Unmarshal(orEmpty(config), &given) != nil {
@@ -203,7 +204,7 @@ func WithoutExposed(was, next sdk.Metadata, config json.RawMessage) json.RawMess
 	return out
 }
 
-// eachSecret puts other values in the places of secrets. A configuration that has none stays byte by byte what it is.
+// eachSecret replaces the value of each secret. A configuration without secrets is returned unchanged.
 func eachSecret(m sdk.Metadata, config json.RawMessage, value func(name string) json.RawMessage) json.RawMessage {
 	var object map[string]json.RawMessage
 	schema, err := schemaOf(m)

@@ -13,14 +13,14 @@ import (
 var (
 	// ErrVersion: it was written against another version of the interface.
 	ErrVersion = errors.New("unsupported version of the plugin interface")
-	// ErrAbsent: this node does not have it, or not as the cluster wants it.
+	// ErrAbsent: this node lacks the plugin, or its configured version.
 	ErrAbsent  = errors.New("does not run on this node")
 	errMissing = errors.New("it is not installed")
 	// ErrInit: it could not be started.
 	ErrInit = errors.New("did not start")
 	// ErrSuspended: it has failed so often in a row that it is left alone for a while.
 	ErrSuspended = errors.New("is suspended after repeated failures")
-	// ErrChange: what it made of a record is none.
+	// ErrChange: the plugin's changes made the record invalid.
 	ErrChange = errors.New("made an invalid change")
 )
 
@@ -28,7 +28,7 @@ var (
 type Error struct {
 	Plugin string
 	Hook   sdk.Hook
-	// Field is what it is about, as the record names it; empty for the whole record.
+	// Field names the offending field, or is empty for the whole record.
 	Field string
 	Err   error
 }
@@ -87,7 +87,7 @@ func invalidChange(err error) (field string, wrapped error) {
 	return field, fmt.Errorf("%w: %w", ErrChange, err)
 }
 
-// forLog is the text of a failure without what the graph repeats of a record.
+// forLog returns a failure's message without the record content that graph errors quote.
 func forLog(err error) string {
 	var refusal *graph.Error
 	if errors.As(err, &refusal) {

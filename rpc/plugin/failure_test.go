@@ -38,7 +38,7 @@ func TestFailuresAreClassed(t *testing.T) {
 	d := &diary{}
 	var fail func(*sdk.Call) error
 	h := newHost(t, Options{}, d.source(metadata("a", "1.0.0", sdk.BeforeCreateNode), func(_ context.Context, c *sdk.Call) error { return fail(c) }))
-	told := counts(h)
+	counted := counts(h)
 	for kind, does := range map[string]func(*sdk.Call) error{
 		"hook_failed": func(*sdk.Call) error { return errors.New("no table") },
 		"timeout":     func(*sdk.Call) error { return ErrTimeout },
@@ -49,11 +49,11 @@ func TestFailuresAreClassed(t *testing.T) {
 		fail = does
 		h.Follow(nil)
 		h.Follow([]Setting{{Name: "a", Enabled: true}})
-		before := told()["a "+kind]
+		before := counted()["a "+kind]
 		err := h.Before(t.Context(), sdk.BeforeCreateNode, &Caller{}, prompt("x"))
 		var stopped *Error
-		if !errors.As(err, &stopped) || stopped.Plugin != "a" || ErrorType(err) != kind || told()["a "+kind] != before+1 || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v, counted %v", kind, err, told())
+		if !errors.As(err, &stopped) || stopped.Plugin != "a" || ErrorType(err) != kind || counted()["a "+kind] != before+1 || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v, counted %v", kind, err, counted())
 		}
 	}
 	fail = func(*sdk.Call) error { runtime.Goexit(); return nil }
@@ -136,7 +136,7 @@ func TestAMomentOfTroubleDoesNotLast(t *testing.T) {
 	now := time.Unix(0, 0)
 	clock := func() time.Time { return now }
 	for range 50 {
-		b.judge(true, clock)
+		b.recordResult(true, clock)
 	}
 	for _, wait := range []time.Duration{1, 2, 4, 8, 16, 30, 30} {
 		now = now.Add(wait*time.Second - 1)
@@ -147,9 +147,9 @@ func TestAMomentOfTroubleDoesNotLast(t *testing.T) {
 		if !b.closed(clock) || b.closed(clock) {
 			t.Errorf("after %d s one call tries it", wait)
 		}
-		b.judge(true, clock)
+		b.recordResult(true, clock)
 	}
-	b.judge(false, clock)
+	b.recordResult(false, clock)
 	if !b.closed(clock) || b.open(clock) {
 		t.Error("it is well again")
 	}
@@ -281,7 +281,7 @@ func TestWhatDoesNotStart(t *testing.T) {
 	schema.ConfigSchema = json.RawMessage(`{"type":"object","properties":{"max":{"type":"integer"}},"additionalProperties":false}`)
 	broken := &scripted{meta: metadata("broken", "1.0.0"), diary: d, init: func(context.Context, json.RawMessage) error { return errors.New("no table") }}
 	h := newHost(t, Options{}, d.source(schema, nil), BuiltIn(func() sdk.Plugin { return broken }))
-	told := counts(h)
+	counted := counts(h)
 	wrong := metadata("old", "1.0.0")
 	wrong.APIVersion = "2.0.0"
 	if err := h.Install(d.source(wrong, nil)); !errors.Is(err, ErrVersion) {
@@ -292,7 +292,7 @@ func TestWhatDoesNotStart(t *testing.T) {
 		{Name: "lacking", Digest: "abc", Enabled: true, OnError: sdk.OnErrorAllow},
 	})
 	want := map[string]int{"old version_mismatch": 1, "schema init_failed": 1, "broken init_failed": 1, "lacking not_found": 1}
-	if diff := cmp.Diff(want, told()); diff != "" {
+	if diff := cmp.Diff(want, counted()); diff != "" {
 		t.Error(diff)
 	}
 	for _, s := range h.Status() {

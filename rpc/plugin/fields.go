@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A shape is how the fields of a message are shown to plugins: what their paths are and which are fixed, worked out once from the
-// description of the message, so that a field that is added to the API is seen by every plugin at once.
+// A shape lists the paths of a message's fields and which of them are fixed. It is derived once from the message
+// descriptor, so plugins automatically see fields that are added to the API.
 type shape []*fieldShape
 
 type fieldShape struct {

@@ -23,21 +23,21 @@ const (
 	DefaultStartTimeout = 30 * time.Second
 )
 
-// Options are what an operator may set of a host. The zero value has the defaults.
+// Options configures a host. The zero value uses the defaults.
 type Options struct {
 	// Node is the id of this node, for plugins.
 	Node string
-	// Timeout is how long a hook may take for each 64 KiB that hooks look at when it begins, 16 times as long at the most.
+	// Timeout is a hook's time limit per 64 KiB of hook input in flight when it starts, up to 16 times this value.
 	Timeout time.Duration
 	// StartTimeout is how long a plugin may take to start, and to shut down.
 	StartTimeout time.Duration
-	// Logger hears of what goes wrong; nil for none.
+	// Logger receives errors. It may be nil.
 	Logger hclog.Logger
 }
 
-// Events are told by a host. The functions must not block; any may be nil.
+// Events holds a host's callbacks. They must not block, and any may be nil.
 type Events struct {
-	// Begin: a hook is about to be called, with the context that it returns; end is told what came of it.
+	// Begin is called before a hook, which runs with the returned context. end receives the result.
 	Begin func(ctx context.Context, plugin, hook string) (_ context.Context, end func(error))
 	// Ran: a hook was called.
 	Ran func(plugin, hook string, took time.Duration)
@@ -45,25 +45,26 @@ type Events struct {
 	Failed func(plugin, errorType string)
 }
 
-// A Host runs the plugins that its cluster wants. Until it is told which they are ([Host.Follow]), operations wait.
+// A Host runs the plugins that are enabled in its cluster. Operations wait until the first call of [Host.Follow].
 type Host struct {
 	options Options
 	logger  hclog.Logger
 	shapes  shapes
 	now     func() time.Time
 	events  atomic.Pointer[Events]
-	// table is what operations go by.
+	// table is the current dispatch table.
 	table atomic.Pointer[table]
-	// shown is how many bytes the hooks look at that somebody waits for.
+	// shown counts the input bytes of the hooks that callers are waiting for.
 	shown atomic.Int64
 
-	// changing is held while the plugins change. What follows is written under both locks.
+	// changing serializes reconfiguration. The fields below are written under both locks.
 	changing sync.Mutex
 	mu       sync.Mutex
 	plugins  map[string]*entry
 	closed   bool
 
-	// starts ends when nothing is to start any more, drains when nobody waits for the hooks of retired plugins any more.
+	// starts is canceled when no more plugins may start, and drains when the host stops waiting for retired plugins'
+	// hooks.
 	starts, drains     context.Context
 	noStarts, noDrains context.CancelFunc
 	retiring           sync.WaitGroup
@@ -79,19 +80,19 @@ type State string
 
 // The states.
 const (
-	// Registered: it is known and has never been wanted.
+	// Registered: it is installed and has never been enabled.
 	Registered State = "registered"
 	// Initialized: it has had Init, and no operation passes it yet.
 	Initialized State = "initialized"
 	Enabled     State = "enabled"
 	Disabled    State = "disabled"
-	// Failed: it is wanted and does not run.
+	// Failed: it is enabled but not running.
 	Failed State = "error"
 )
 
-// An entry is what a host knows of one plugin.
+// An entry is the host's state for one plugin.
 type entry struct {
-	// sources are the newest that was installed and, behind it, the one that the cluster wants where that is another.
+	// sources holds the newest installed version, followed by the configured version if that differs.
 	sources []Source
 	setting Setting
 	state   State
@@ -101,7 +102,7 @@ type entry struct {
 	opening chan struct{}
 }
 
-// New makes a host that runs nothing yet.
+// New creates a host without running plugins.
 func New(o Options) (*Host, error) {
 	if o.Timeout < 0 || o.StartTimeout < 0 {
 		return nil, fmt.Errorf("plugins: timeouts are %v and %v, 0 for the default or more", o.Timeout, o.StartTimeout)
@@ -119,11 +120,11 @@ func New(o Options) (*Host, error) {
 	h.starts, h.noStarts = context.WithCancel(context.Background())
 	h.drains, h.noDrains = context.WithCancel(context.Background())
 	h.Watch(Events{})
-	h.table.Store(&table{told: make(chan struct{})})
+	h.table.Store(&table{configured: make(chan struct{})})
 	return h, nil
 }
 
-// Watch tells e what happens from now on. The server of the host calls it.
+// Watch registers the callbacks for subsequent events. The server calls it.
 func (h *Host) Watch(e Events) {
 	if e.Begin == nil {
 		e.Begin = func(ctx context.Context, _, _ string) (context.Context, func(error)) { return ctx, func(error) {} }
@@ -137,8 +138,8 @@ func (h *Host) Watch(e Events) {
 	h.events.Store(&e)
 }
 
-// Install makes a plugin known. One of the same name is replaced: what runs goes on until the new one can take over, or, when the
-// cluster wants the bytes that run, until it wants the new ones.
+// Install registers a plugin, replacing any with the same name. A running version continues until the new one can take
+// over or, if the settings pin its digest, until they name the new one.
 func (h *Host) Install(s Source) error {
 	m := s.Metadata()
 	if err := CheckMetadata(m); err != nil {
@@ -168,21 +169,22 @@ func (h *Host) Install(s Source) error {
 	}
 	e.sources = kept
 	h.mu.Unlock()
-	if h.table.Load().told == nil {
+	if h.table.Load().configured == nil {
 		h.follow(context.Background(), func() {})
 	}
 	return nil
 }
 
-// errClosed refuses what comes after Close.
+// errClosed rejects calls after Close.
 var errClosed = errors.New("the plugins of this node are shut down")
 
-// Follow makes the plugins that run those that the cluster wants, and returns when each runs or has failed to start; [Host.Status]
-// tells. There is at most one setting for a plugin; one without a setting does not run. A plugin that failed to start is tried again.
+// Follow reconciles the running plugins with the cluster's settings, and returns once each has started or failed; see
+// [Host.Status]. A plugin has at most one setting, and does not run without one. Failed starts are retried.
 func (h *Host) Follow(settings []Setting) { h.Take(context.Background(), settings, func() {}) }
 
-// Take is Follow, and calls taken as soon as operations go by the settings: they wait for a plugin that is new, and pass the old one while
-// another takes its place. When ctx ends, plugins that are starting are given up, and the next Take starts what it wants of them.
+// Take is like Follow, and calls taken as soon as the settings apply to operations. From then on, operations wait for a
+// new plugin, and use the old version of one that is being replaced. If ctx ends, pending starts are abandoned, and the
+// next Take retries those that it needs.
 func (h *Host) Take(ctx context.Context, settings []Setting, taken func()) {
 	h.changing.Lock()
 	defer h.changing.Unlock()
@@ -206,8 +208,8 @@ func (h *Host) Take(ctx context.Context, settings []Setting, taken func()) {
 	h.follow(ctx, taken)
 }
 
-// follow lets operations go by what is wanted, starts what is to run and does not, and then retires what is no longer wanted. When ctx ends it
-// leaves what it has not started as it is.
+// follow applies the settings to operations, starts missing plugins and then retires obsolete ones. If ctx ends, it
+// leaves the remaining plugins unchanged.
 func (h *Host) follow(ctx context.Context, taken func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -266,7 +268,7 @@ func (h *Host) follow(ctx context.Context, taken func()) {
 	}
 }
 
-// stop takes what runs out of the entry.
+// stop detaches and returns the entry's running instances.
 func (e *entry) stop() []*instance {
 	running := e.running
 	e.running, e.err = nil, nil
@@ -279,7 +281,7 @@ func (e *entry) stop() []*instance {
 	return []*instance{running}
 }
 
-// source is the plugin as the cluster wants it, nil when this node does not have it.
+// source returns the configured version of the plugin, or nil if this node lacks it.
 func (e *entry) source() Source {
 	for _, s := range e.sources {
 		if e.setting.Digest == "" || s.Digest() == e.setting.Digest {
@@ -289,7 +291,7 @@ func (e *entry) source() Source {
 	return nil
 }
 
-// current reports whether what runs is what is wanted.
+// current reports whether the running instance matches the setting.
 func (e *entry) current() bool {
 	s := e.source()
 	return e.running != nil && s != nil && s.Digest() == e.running.digest && bytes.Equal(orEmpty(e.setting.Config), e.running.config)
@@ -326,7 +328,7 @@ func (h *Host) open(ctx context.Context, s Source, wanted Setting) (*instance, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, h.options.StartTimeout)
 	defer cancel()
-	// A start that takes too long is given up, and what it has made is shut down when it is over.
+	// A start that times out is abandoned, and its instance is shut down when it finishes.
 	made, failed := make(chan *instance), make(chan error, 1)
 	h.openings.Add(1)
 	h.opening.Go(func() {
@@ -366,7 +368,7 @@ func (h *Host) open(ctx context.Context, s Source, wanted Setting) (*instance, e
 	}
 }
 
-// Check tries a setting out: whether the plugin is here as it says and starts with that configuration. It changes nothing.
+// Check tests that a setting's plugin is installed and starts with its configuration. It changes nothing.
 func (h *Host) Check(ctx context.Context, s Setting) error {
 	if err := checkOnError(s.OnError); err != nil {
 		return err
@@ -384,7 +386,7 @@ func (h *Host) Check(ctx context.Context, s Setting) error {
 	return h.shutdown(ctx, i.plugin, s.Name)
 }
 
-// retire shuts an instance down behind its last hook, in the background.
+// retire shuts an instance down in the background, after its last hook.
 func (h *Host) retire(i *instance) {
 	close(i.retired)
 	h.retiring.Add(1)
@@ -393,14 +395,14 @@ func (h *Host) retire(i *instance) {
 		if !i.drain(h.drains) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.left = append(h.left, fmt.Errorf("plugin %s: %d hooks have not returned: skipping Shutdown", i.meta.Name, len(i.places)))
+			h.left = append(h.left, fmt.Errorf("plugin %s: %d hooks have not returned: skipping Shutdown", i.meta.Name, len(i.slots)))
 			return
 		}
 		_ = h.shutdown(context.Background(), i.plugin, i.meta.Name) // it was logged
 	}()
 }
 
-// shutdown gives a plugin its Shutdown, for as long as it may take.
+// shutdown calls a plugin's Shutdown with a timeout.
 func (h *Host) shutdown(ctx context.Context, p sdk.Plugin, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, h.options.StartTimeout)
 	defer cancel()
@@ -411,8 +413,8 @@ func (h *Host) shutdown(ctx context.Context, p sdk.Plugin, name string) error {
 	return nil
 }
 
-// Close shuts all plugins down. No operation passes any more. Plugins whose start or hooks have not returned when ctx ends are left as they
-// are, and the error tells.
+// Close shuts down all plugins and rejects further operations. Plugins that are still starting or in a hook when ctx
+// ends are abandoned, and reported in the error.
 func (h *Host) Close(ctx context.Context) error {
 	h.noStarts()
 	h.changing.Lock()
@@ -458,23 +460,24 @@ func (h *Host) Close(ctx context.Context) error {
 	return errors.Join(h.left...)
 }
 
-// Status is what this node does with a plugin.
+// Status is a plugin's state on this node.
 type Status struct {
-	// Metadata and Digest are of what runs, else of the newest that is installed; empty for a plugin that this node lacks.
+	// Metadata and Digest describe the running version, or else the newest installed one. They are empty if this node
+	// lacks the plugin.
 	Metadata sdk.Metadata
 	Digest   string
-	// Setting is what the cluster wants; empty when it wants nothing.
+	// Setting is the cluster's setting, or empty if there is none.
 	Setting Setting
 	State   State
-	// Err says why it does not run although it is wanted.
+	// Err is the reason that an enabled plugin is not running.
 	Err error
 	// Suspended: it has failed so often in a row that it is left alone.
 	Suspended bool
-	// Running are the hooks that run now. What has run out of time counts until it returns.
+	// Running counts the hooks in flight, including those that timed out and have not returned.
 	Running int
 }
 
-// Status tells of every plugin that is installed or wanted, by name.
+// Status returns the status of every installed or configured plugin, ordered by name.
 func (h *Host) Status() []Status {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -486,7 +489,7 @@ func (h *Host) Status() []Status {
 			s.Metadata, s.Digest = e.sources[0].Metadata(), e.sources[0].Digest()
 		}
 		if i := e.running; i != nil {
-			s.Metadata, s.Digest, s.Running = i.meta, i.digest, len(i.places)
+			s.Metadata, s.Digest, s.Running = i.meta, i.digest, len(i.slots)
 			s.Suspended = i.before.open(h.now) || i.after.open(h.now)
 		}
 		all = append(all, s)

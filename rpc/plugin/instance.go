@@ -23,9 +23,9 @@ type instance struct {
 	config json.RawMessage
 	// punctual: see [Punctual].
 	punctual bool
-	// places has an entry for each hook that runs. Whoever holds all of them knows that none does.
-	places chan struct{}
-	// retired is closed when the instance is no longer wanted: who waits for a place then looks again for what runs now.
+	// slots is a semaphore with one entry per running hook. Holding all of them guarantees that none is running.
+	slots chan struct{}
+	// retired is closed when the instance is obsolete. Callers that wait for a slot then look up the current instance.
 	retired chan struct{}
 	// Hooks before an operation and after it are judged apart: a watcher that fails must not keep anything from being written.
 	before, after breaker
@@ -35,7 +35,7 @@ func newInstance(p sdk.Plugin, meta sdk.Metadata, digest string, config json.Raw
 	_, punctual := p.(Punctual)
 	return &instance{
 		plugin: p, meta: meta, digest: digest, config: config, punctual: punctual,
-		places: make(chan struct{}, maxRunning), retired: make(chan struct{}),
+		slots: make(chan struct{}, maxRunning), retired: make(chan struct{}),
 	}
 }
 
@@ -45,10 +45,10 @@ var errRetired = errors.New("replaced concurrently")
 // hook calls the plugin. It returns when ctx ends, whether the plugin does or not.
 func (i *instance) hook(ctx context.Context, c *sdk.Call) error {
 	select {
-	case i.places <- struct{}{}:
+	case i.slots <- struct{}{}:
 	default:
 		select {
-		case i.places <- struct{}{}:
+		case i.slots <- struct{}{}:
 		case <-i.retired:
 			return errRetired
 		case <-ctx.Done():
@@ -56,17 +56,17 @@ func (i *instance) hook(ctx context.Context, c *sdk.Call) error {
 		}
 	}
 	if i.punctual {
-		defer func() { <-i.places }()
+		defer func() { <-i.slots }()
 		return contained(ctx, func(ctx context.Context) error { return i.plugin.Hook(ctx, c) })
 	}
-	return limited(ctx, func(ctx context.Context) error { return i.plugin.Hook(ctx, c) }, func() { <-i.places })
+	return limited(ctx, func(ctx context.Context) error { return i.plugin.Hook(ctx, c) }, func() { <-i.slots })
 }
 
 // drain waits for the last hook, after which none can begin. It reports false when ctx ends first.
 func (i *instance) drain(ctx context.Context) bool {
 	for range maxRunning {
 		select {
-		case i.places <- struct{}{}:
+		case i.slots <- struct{}{}:
 		case <-ctx.Done():
 			return false
 		}
@@ -98,7 +98,7 @@ func limited(ctx context.Context, f func(context.Context) error, ended func()) e
 	}
 }
 
-// contained runs f and makes an error of its panic.
+// contained runs f and converts a panic to an error.
 func contained(ctx context.Context, f func(context.Context) error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -110,7 +110,7 @@ func contained(ctx context.Context, f func(context.Context) error) (err error) {
 
 var errGoexit = fmt.Errorf("%w: it ended its goroutine", ErrTrap)
 
-// panicked is the error of a panic. Its value may hold what a caller wrote, unless it comes from the runtime.
+// panicked returns the error for a panic. Unless the runtime raised it, the panic value may contain user data.
 func panicked(p any) error {
 	stack := make([]byte, 4<<10)
 	stack = stack[:runtime.Stack(stack, false)]
@@ -129,8 +129,8 @@ type trap struct {
 func (t *trap) Error() string { return ErrTrap.Error() + ": " + t.what }
 func (t *trap) Unwrap() error { return ErrTrap }
 
-// When a plugin is left alone, and for how long: first for a moment, since calls that run out of time together may tell of a busy machine
-// alone, and twice as long after each try that fails.
+// Circuit breaker settings. The first suspension is short, because simultaneous timeouts may only indicate a busy
+// machine. It doubles after each failed retry.
 const (
 	failuresInARow    = 5
 	firstSuspension   = time.Second
@@ -163,8 +163,9 @@ func (b *breaker) open(now func() time.Time) bool {
 	return b.failures.Load() >= failuresInARow && now().UnixNano() < b.until.Load()
 }
 
-// judge takes in how a call went. first tells the first failure of a row, suspended the one that opened the breaker.
-func (b *breaker) judge(failed bool, now func() time.Time) (first, suspended bool) {
+// recordResult updates the breaker. first is true for the first of consecutive failures, and suspended for the one that
+// opened the breaker.
+func (b *breaker) recordResult(failed bool, now func() time.Time) (first, suspended bool) {
 	if !failed {
 		if b.failures.Load() != 0 {
 			b.failures.Store(0)

@@ -12,10 +12,10 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A table says which plugins an operation passes. It never changes.
+// A table lists the plugins to call for each operation. It is immutable.
 type table struct {
-	// told is closed when the host knows what the cluster wants; nil from then on.
-	told chan struct{}
+	// configured is closed once the host has the cluster's settings, and is nil afterwards.
+	configured chan struct{}
 	// closed: the host is shut down, and nothing passes.
 	closed bool
 	steps  map[sdk.Hook][]*step
@@ -26,13 +26,13 @@ type step struct {
 	name    string
 	form    sdk.Form
 	onError sdk.OnError
-	// One of these is set: what runs, a start that is waited for, or why it does not run.
+	// Exactly one is set: the running instance, a pending start, or the reason that the plugin is not running.
 	running *instance
 	opening <-chan struct{}
 	absent  error
 }
 
-// publish makes a table of the entries and lets operations go by it. The first one ends their wait.
+// publish builds a table from the entries and activates it. The first one releases the waiting operations.
 func (h *Host) publish() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,8 +58,8 @@ func (h *Host) publish() {
 			next.steps[hook] = append(next.steps[hook], s)
 		}
 	}
-	if before := h.table.Swap(next); before.told != nil {
-		close(before.told)
+	if before := h.table.Swap(next); before.configured != nil {
+		close(before.configured)
 	}
 	for _, e := range wanted {
 		if e.running != nil {
@@ -84,7 +84,7 @@ func (e *entry) step() (*step, []sdk.Hook) {
 			s.onError = source.Metadata().OnError
 		}
 	case hooks == nil:
-		// Nobody here knows what it would look at.
+		// This node does not know which hooks the plugin handles.
 		hooks = slices.DeleteFunc(sdk.Hooks(), func(h sdk.Hook) bool { return !h.Before() })
 	}
 	if s.running == nil {
@@ -96,10 +96,10 @@ func (e *entry) step() (*step, []sdk.Hook) {
 // Idle reports that no operation meets a plugin: there is nothing to prepare for one.
 func (h *Host) Idle() bool {
 	t := h.table.Load()
-	return t.steps == nil && t.told == nil && !t.closed
+	return t.steps == nil && t.configured == nil && !t.closed
 }
 
-// Before lets a record pass the plugins before an operation. They may change it; an [Error] says that the operation must not happen.
+// Before runs the before-hooks, which may modify the record. After an [Error], the operation must not proceed.
 func (h *Host) Before(ctx context.Context, hook sdk.Hook, who *Caller, r *Record) error {
 	t, err := h.current(ctx)
 	if err != nil {
@@ -114,8 +114,8 @@ func (h *Host) Before(ctx context.Context, hook sdk.Hook, who *Caller, r *Record
 	return nil
 }
 
-// After shows a record to the plugins after an operation. What they make of it changes nothing. Who has not seen it when ctx ends has run out of time;
-// the hook that runs then has failed if the cause is [ErrTimeout].
+// After runs the after-hooks and discards their changes. When ctx ends, the remaining plugins count as timed out; the
+// running hook counts as failed if the cause is [ErrTimeout].
 func (h *Host) After(ctx context.Context, hook sdk.Hook, who *Caller, r *Record) {
 	p := &passage{hook: hook, who: who, record: r}
 	for _, s := range h.table.Load().steps[hook] {
@@ -129,7 +129,8 @@ func (h *Host) After(ctx context.Context, hook sdk.Hook, who *Caller, r *Record)
 	}
 }
 
-// WatchTime is how long plugins may look at all that one call has done, which is so many bytes: as long as one hook could that got it at once.
+// WatchTime returns the time limit for all after-hooks of a call with size bytes of records. It equals that of a single
+// hook with the same input.
 func (h *Host) WatchTime(size int) time.Duration { return h.timeout(h.shown.Load() + int64(size)) }
 
 // A passage is a record on its way past the plugins of an operation.
@@ -159,9 +160,9 @@ func (p *passage) call(s shapes, node string, form sdk.Form) (*sdk.Call, error) 
 // current is the table, once there is one.
 func (h *Host) current(ctx context.Context) (*table, error) {
 	t := h.table.Load()
-	if t.told != nil {
+	if t.configured != nil {
 		select {
-		case <-t.told:
+		case <-t.configured:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("this node has not loaded the plugin settings yet: %w", ctx.Err())
 		}
@@ -173,7 +174,7 @@ func (h *Host) current(ctx context.Context) (*table, error) {
 	return t, nil
 }
 
-// pass takes a record past one plugin, whatever runs under its name by then.
+// pass runs one plugin on a record, using whichever version is current.
 func (h *Host) pass(ctx context.Context, s *step, p *passage) error {
 	for {
 		if s.opening != nil {
@@ -182,7 +183,7 @@ func (h *Host) pass(ctx context.Context, s *step, p *passage) error {
 			case <-ctx.Done():
 				return fmt.Errorf("plugin %s is starting: %w", s.name, ctx.Err())
 			}
-		} else if err := h.meet(ctx, s, p); !errors.Is(err, errRetired) {
+		} else if err := h.runStep(ctx, s, p); !errors.Is(err, errRetired) {
 			return err
 		}
 		steps := h.table.Load().steps[p.hook]
@@ -194,8 +195,8 @@ func (h *Host) pass(ctx context.Context, s *step, p *passage) error {
 	}
 }
 
-// meet calls the plugin of a step and decides what its answer means.
-func (h *Host) meet(ctx context.Context, s *step, p *passage) error {
+// runStep calls a step's plugin and interprets the result.
+func (h *Host) runStep(ctx context.Context, s *step, p *passage) error {
 	events, hook := h.events.Load(), p.hook
 	if s.running == nil {
 		events.Failed(s.name, ErrorType(ErrAbsent))
@@ -216,22 +217,22 @@ func (h *Host) meet(ctx context.Context, s *step, p *passage) error {
 		return err
 	}
 	if errors.As(err, &refusal) && hook.Before() {
-		b.judge(false, h.now)
+		b.recordResult(false, h.now)
 		return &Error{Plugin: s.name, Hook: hook, Field: refusal.Field, Err: refusal}
 	}
 	if err != nil && ctx.Err() != nil && (!errors.Is(context.Cause(ctx), ErrTimeout) || h.now().Sub(began) < h.options.Timeout/2) {
 		return ctx.Err() // the call's time is up, or others have used it: that says nothing of the plugin
 	}
-	first, suspended := b.judge(err != nil, h.now)
+	first, suspended := b.recordResult(err != nil, h.now)
 	if err == nil {
 		return nil
 	}
 	events.Failed(s.name, ErrorType(err))
-	h.tell(first, suspended, s.name, hook, err)
+	h.logFailure(first, suspended, s.name, hook, err)
 	return s.failed(hook, field, err)
 }
 
-// failed is what becomes of an operation whose plugin did not do its part.
+// failed returns the result of an operation whose plugin failed.
 func (s *step) failed(hook sdk.Hook, field string, err error) error {
 	if s.onError == sdk.OnErrorAllow || !hook.Before() {
 		return nil
@@ -239,7 +240,7 @@ func (s *step) failed(hook sdk.Hook, field string, err error) error {
 	return &Error{Plugin: s.name, Hook: hook, Field: field, Err: err}
 }
 
-// call runs the hook and makes its changes.
+// call runs the hook and applies its changes.
 func (h *Host) call(ctx context.Context, s *step, p *passage) (field string, err error) {
 	c, err := p.call(h.shapes, h.options.Node, s.form)
 	if err != nil {
@@ -274,18 +275,18 @@ const (
 	maxTimeouts  = 16
 )
 
-// timeout is how long a hook may take that begins while hooks look at so many bytes, its own record included. What others look at counts, since it
-// has to share processors and instances with them: else large records of one caller would have the small ones of all others run out of time.
+// timeout returns a hook's time limit, given the input bytes of all hooks in flight, including its own. Hooks share
+// CPUs and instances, so one caller's large records would otherwise make others' small ones time out.
 func (h *Host) timeout(shown int64) time.Duration { return h.options.Timeout * timeouts(shown) }
 
 func timeouts(shown int64) time.Duration {
 	return time.Duration(min(1+shown/timeoutBytes, maxTimeouts))
 }
 
-// TimeFor is how long a hook on a call may take on a server with the default settings that has nothing else to do.
+// TimeFor returns the time limit for a hook on c, on an idle server with default settings.
 func TimeFor(c *sdk.Call) time.Duration { return DefaultTimeout * timeouts(sizeOf(c)) }
 
-// sizeOf is how many bytes a hook has to look at.
+// sizeOf returns the size of a hook's input in bytes.
 func sizeOf(c *sdk.Call) int64 {
 	size := len(c.Record)
 	for _, f := range c.Fields {
@@ -294,8 +295,8 @@ func sizeOf(c *sdk.Call) int64 {
 	return int64(size)
 }
 
-// tell logs the first failure of a row and what follows from many.
-func (h *Host) tell(first, suspended bool, name string, hook sdk.Hook, err error) {
+// logFailure logs the first of consecutive failures, and a resulting suspension.
+func (h *Host) logFailure(first, suspended bool, name string, hook sdk.Hook, err error) {
 	var crash *trap
 	if first && errors.As(err, &crash) {
 		h.logger.Warn("a plugin crashed", "plugin", name, "hook", hook, "error", forLog(err), "stack", string(crash.stack))

@@ -23,7 +23,7 @@ type Caller struct {
 	Metadata []sdk.Field
 }
 
-// A Record is what one operation is about.
+// A Record is the subject of one operation.
 type Record struct {
 	// Message is a Session, Node, Edge or QueryRequest; nil for a deletion, of which only ID is known. Before-hooks may change it.
 	Message proto.Message
@@ -74,7 +74,7 @@ func (r *Record) data() (string, proto.Message) {
 	panic("plugin: unsupported record type " + string(r.Message.ProtoReflect().Descriptor().FullName()))
 }
 
-// identity is the record's id and that of its session, as far as it says them.
+// identity returns the record's id and its session's id, if it has them.
 func (r *Record) identity() (id, session string) {
 	switch m := r.Message.(type) {
 	case *pb.Session:
@@ -92,7 +92,7 @@ func (r *Record) identity() (id, session string) {
 	return r.ID, r.Session
 }
 
-// call shows the record to a plugin that wants it in that form. Nothing of it is shared with other calls.
+// call builds a plugin's view of the record in the given form. It shares no memory with other calls.
 func (s shapes) call(hook sdk.Hook, node string, who *Caller, r *Record, form sdk.Form) (*sdk.Call, error) {
 	kind, data := r.data()
 	c := &sdk.Call{Hook: hook, Tenant: who.Tenant, Caller: who.Name, Node: node, Type: kind}
@@ -128,7 +128,7 @@ const returned = "nodes_returned"
 // fieldsExpected is how many fields most records have at the most.
 const fieldsExpected = 12
 
-// change makes the changes of a plugin to the record, all or none, and checks it again.
+// change applies a plugin's changes atomically, and validates the record again.
 func (s shapes) change(hook sdk.Hook, r *Record, form sdk.Form, changes []sdk.Change) error {
 	if r.Message == nil {
 		return errors.New("a deletion has nothing to change")
@@ -178,7 +178,7 @@ func (s shapes) changeOne(r *Record, form sdk.Form, c sdk.Change) error {
 
 func (s shapes) of(m protoreflect.Message) shape { return s[m.Descriptor().FullName()] }
 
-// check looks at a changed record as at a new one.
+// check validates a changed record as if it were new.
 func check(hook sdk.Hook, m proto.Message, r *Record) error {
 	imported := r.Imported
 	switch m := m.(type) {

@@ -17,26 +17,28 @@ import (
 // A Source is a plugin that can be started.
 type Source interface {
 	Metadata() sdk.Metadata
-	// Digest tells whether two nodes have the same plugin: the SHA-256 of a module in hex, `built-in <version>` for what is compiled in.
+	// Digest identifies a plugin's code across nodes: a module's SHA-256 in hex, or `built-in <version>` if it is
+	// compiled in.
 	Digest() string
 	// Open starts it. The caller does Init and, at the end, Shutdown, which frees everything.
 	Open(ctx context.Context) (sdk.Plugin, error)
 }
 
-// Punctual marks what [Source.Open] returns when its Hook ends with its context whatever the plugin does, and never ends its goroutine. The
-// host then waits for it where it is called: a goroutine for each hook, and the stack that it grows, cost as much as a module does.
+// Punctual marks a plugin from [Source.Open] whose Hook always returns when its context ends, and never exits its
+// goroutine. The host calls it inline, because a goroutine per hook, with its stack growth, costs as much as running a
+// module.
 type Punctual interface{ Punctual() }
 
-// A Setting is what the cluster wants of a plugin.
+// A Setting is the cluster-wide configuration of a plugin.
 type Setting struct {
 	Name string
-	// Digest says which plugin of that name; empty for whichever a node has.
+	// Digest pins the plugin's version. If it is empty, each node uses the version that it has.
 	Digest  string
 	Enabled bool
 	// Priority orders plugins, lowest first, before their names do.
 	Priority int
 	OnError  sdk.OnError
-	// Hooks are those that the plugin has, for nodes that lack it: they refuse what it would have seen. Empty for all.
+	// Hooks lists the plugin's hooks, so that a node without the plugin can reject those operations. Empty means all.
 	Hooks []sdk.Hook
 	// Config is a JSON object; empty for `{}`.
 	Config json.RawMessage
@@ -49,7 +51,7 @@ var (
 	ErrMemory  = errors.New("ran out of memory")
 )
 
-// BuiltIn is a plugin that is compiled in; open makes one.
+// BuiltIn returns the source of a compiled-in plugin. open is its constructor.
 func BuiltIn(open func() sdk.Plugin) Source { return builtIn(open) }
 
 type builtIn func() sdk.Plugin

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// backupMetrics tell of the backups that the leader takes on schedule.
+// backupMetrics describe the leader's scheduled backups.
 type backupMetrics struct {
 	interval, taken, bytes prometheus.Gauge
 	failures               prometheus.Counter
@@ -33,7 +33,7 @@ func (m *Metrics) BackupsTaken(interval time.Duration) {
 	m.jobs.backups.interval.Set(interval.Seconds())
 }
 
-// BackupVerified tells of the newest backup that is good.
+// BackupVerified records the newest verified backup.
 func (m *Metrics) BackupVerified(taken time.Time, bytes int64) {
 	m.jobs.backups.taken.Set(float64(taken.Unix()))
 	m.jobs.backups.bytes.Set(float64(bytes))

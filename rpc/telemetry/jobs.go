@@ -111,7 +111,7 @@ func (m *Metrics) VaultAsked(operation string, err error) {
 	}
 }
 
-// JobGauges tell at each scrape how many events wait for each job.
+// JobGauges report each job's event backlog at scrape time.
 type JobGauges struct {
 	behind func() (map[string]uint64, error)
 	desc   *prometheus.Desc
@@ -134,7 +134,7 @@ func NewJobFailures(each func(report func(job, code string, tries uint32))) prom
 	return c
 }
 
-// NewErasureGauge tells since when the oldest erasure waits that is not done.
+// NewErasureGauge returns a gauge for the oldest unfinished erasure.
 func NewErasureGauge(oldest func() time.Time) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "erasure_oldest_timestamp_seconds", Help: "Start time of the oldest unfinished erasure, in Unix seconds; 0 if there is none. Replicated.",
@@ -146,7 +146,7 @@ func NewErasureGauge(oldest func() time.Time) prometheus.Collector {
 	})
 }
 
-// Describe tells Prometheus what comes.
+// Describe implements prometheus.Collector.
 func (g *JobGauges) Describe(to chan<- *prometheus.Desc) { to <- g.desc }
 
 // Collect reads the state. One that cannot be read spoils this gauge, not the scrape.

@@ -13,7 +13,7 @@ type Members struct {
 	Term             uint64
 	// Committed and Applied are indexes of log entries.
 	Committed, Applied uint64
-	// Contact is since this node heard from the leader, 0 on the leader; negative for never.
+	// Contact is the time since the last contact with the leader: 0 on the leader, and negative if there was none.
 	Contact time.Duration
 	// Voters and NonVoters are those of the configuration.
 	Voters, NonVoters int

@@ -39,7 +39,7 @@ type Options struct {
 	Disk func() Disk
 	// Members reads where this node stands in its cluster; nil leaves its metrics out.
 	Members func() (Members, error)
-	// Events are the counters of what the node tells; nil leaves them out.
+	// Events holds the node's event counters; nil omits them.
 	Events *NodeEvents
 	// Plugins lists the plugins whose series exist before their first use; it may be nil.
 	Plugins func() []Plugin

@@ -20,8 +20,8 @@ const (
 	askedMajority = "majority"
 )
 
-// NodeEvents count what a node tells of itself and of the others. They are made before the node, and handed to the metrics of its server
-// ([Options]). All methods may be called from any goroutine, and none blocks.
+// NodeEvents counts the events that a node reports about itself and its peers. Create it before the node, and pass it
+// in [Options]. Its methods are safe for concurrent use and do not block.
 type NodeEvents struct {
 	leaderChanges, elections, clockAlarms, peersRefused, slowWrites prometheus.Counter
 	clockAhead                                                      prometheus.Gauge
@@ -90,7 +90,7 @@ func (e *NodeEvents) parts() []prometheus.Collector {
 	}
 }
 
-// Describe tells Prometheus what comes.
+// Describe implements prometheus.Collector.
 func (e *NodeEvents) Describe(to chan<- *prometheus.Desc) {
 	for _, part := range e.parts() {
 		part.Describe(to)
@@ -131,7 +131,7 @@ func (e *NodeEvents) MemberChange(change string, err error) {
 	e.memberChanges.WithLabelValues(change, result(err)).Inc()
 }
 
-// Compared counts a comparison of states that found so many wrong, or could not tell which.
+// Compared records a consistency check: how many replicas diverged, or that they could not be identified.
 func (e *NodeEvents) Compared(wrong int, disputed bool) {
 	found := compareEqual
 	if disputed {

@@ -46,8 +46,8 @@ func NewKey() string {
 	return base64.StdEncoding.EncodeToString(b[:])
 }
 
-// ParseKeyring reads keys, one a line: 32 random bytes in base64 or in hexadecimal digits. Empty lines and those that begin with #
-// are left out. The errors never tell a key.
+// ParseKeyring reads one key per line: 32 random bytes in base64 or hex. It skips empty lines and those that begin with
+// #. Errors never contain a key.
 func ParseKeyring(text []byte) (*Keyring, error) {
 	ring := &Keyring{}
 	for i, line := range bytes.Split(text, []byte("\n")) {

@@ -92,8 +92,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Seal ends the payload and gives its manifest. It is called once, after the last Write, because what an export holds is known when
-// it has ended. Without it the payload opens for nobody.
+// Seal finishes the payload and returns its manifest. Call it once, after the last Write, when the export's contents
+// are known. An unsealed payload cannot be opened.
 func (w *Writer) Seal(ctx context.Context, c Claims) (Manifest, error) {
 	if w.sealing {
 		return Manifest{}, errors.New("archive is already finalized")

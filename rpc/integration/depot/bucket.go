@@ -42,7 +42,7 @@ func (b bucket) remove(ctx context.Context, name string) error {
 	return b.RemoveObject(ctx, b.Name, b.Prefix+name, minio.RemoveObjectOptions{})
 }
 
-// tidy gives up uploads of those who have ended in the middle of one. Nobody sees their parts, and they are paid for.
+// tidy aborts abandoned multipart uploads, whose parts are invisible but still billed.
 func (b bucket) tidy(ctx context.Context, before time.Time) (err error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the listing
 	defer cancel()

@@ -20,7 +20,7 @@ import (
 // A Verdict is what came of reading a backup back.
 type Verdict string
 
-// The verdicts. That of a backup which nobody has read back yet is Unverified.
+// Verification results. A backup that has not been read back is Unverified.
 const (
 	Unverified Verdict = "not verified"
 	Good       Verdict = "verified"
@@ -72,7 +72,7 @@ func parseName(name string) (b Backup, ok bool) {
 type files interface {
 	// list gives the names with their sizes.
 	list(context.Context) (map[string]int64, error)
-	// put writes a file that appears when all of body was read, in place of one of that name. Its size is -1 when nobody knows it.
+	// put atomically creates or replaces a file with the contents of body. A size of -1 means unknown.
 	put(ctx context.Context, name string, body io.Reader, size int64) error
 	open(ctx context.Context, name string) (io.ReadCloser, error)
 	// remove makes sure that a file is not there.

@@ -48,7 +48,7 @@ type Config struct {
 	Keep    int
 	KeepAge time.Duration
 	Logger  hclog.Logger
-	// Verified is told of the newest good backup, Failed of each failure. Both must be set.
+	// Verified is called with the newest good backup, and Failed with each failure. Both are required.
 	Verified func(Backup)
 	Failed   func()
 	// OnResult receives the result of each scheduled attempt. It may be nil.
@@ -109,8 +109,8 @@ func (k *Keeper) round(ctx context.Context) (wait time.Duration, err error) {
 	return min(k.config.Interval, max(0, time.Until(newest.Taken.Add(k.config.Interval)))), nil
 }
 
-// newest is a backup that is young enough, a new one when there is none. One that nobody has verified was left by a leader that ended, or by
-// a failure to verify it: it is as good as another.
+// newest returns a sufficiently recent backup, and creates one if there is none. It also accepts an unverified one,
+// left by a previous leader or a failed verification attempt.
 func (k *Keeper) newest(ctx context.Context) (Backup, error) {
 	state, err := k.config.Freeze(ctx)
 	if err != nil {

@@ -54,11 +54,12 @@ type Receipt struct {
 	Members      []Purged  `json:"members"`
 	// Backups are those of the schedule that were taken while the sessions existed. Others the cluster does not know.
 	Backups []string `json:"backups_that_still_have_it"`
-	// Elsewhere is who was told of the sessions and cannot be told to forget them: a registry, the observatory.
+	// Elsewhere lists the external systems that received the sessions and accept no deletions: a registry, the
+	// observatory.
 	Elsewhere []string `json:"to_be_erased_elsewhere"`
 }
 
-// Began is the revision at the start, as far as the receipt tells it: those of before had only that of the end.
+// Began is the revision at which the erasure started, if known. Older receipts have only the final revision.
 func (r *Receipt) Began() uint64 { return cmp.Or(r.BeganAt, r.Revision) }
 
 // Purged is when a member had dropped all bytes.

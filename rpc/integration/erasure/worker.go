@@ -40,7 +40,7 @@ type Graph interface {
 	Delete(ctx context.Context, e *logpb.Erasure, s *logpb.ErasedSession) error
 	// Gone says that no row is left of the sessions, and no archive.
 	Gone(ctx context.Context, e *logpb.Erasure) (bool, error)
-	// EraseTraces takes ids out of the events and outcomes that tell of the sessions.
+	// EraseTraces removes ids from the events and idempotency records that refer to the sessions.
 	EraseTraces(ctx context.Context, e *logpb.Erasure) error
 	// Again replays erasures on a restored graph: it removes their sessions and records them for the worker to finish.
 	Again(ctx context.Context, all []Receipt) error
@@ -95,10 +95,10 @@ type Backup struct {
 	Taken time.Time
 }
 
-// A Listener is somebody outside who is told of sessions.
+// A Listener is an external system that receives session data.
 type Listener struct {
 	Name string
-	// Settle waits until it is told nothing any more of what was erased. May be nil.
+	// Settle waits until no more erased data will be sent to it. It may be nil.
 	Settle func()
 	// Forget has it forget one, and says whether it can: nil for one that never can.
 	Forget func(ctx context.Context, sessionID string) (can bool, err error)

@@ -15,7 +15,7 @@ const minKeyBytes = 16
 // Keys are those that a site accepts. Only their hashes are kept. The zero Keys accept everybody.
 type Keys struct{ sums [][sha256.Size]byte }
 
-// ParseKeys reads one key a line; empty lines are left out. Its errors do not tell a key.
+// ParseKeys reads one key per line and skips empty lines. Errors never contain a key.
 func ParseKeys(text string) (Keys, error) {
 	var k Keys
 	for i, line := range strings.Split(text, "\n") {

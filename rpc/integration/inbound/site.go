@@ -30,7 +30,7 @@ const (
 	drainTimeout = 10 * time.Second
 )
 
-// Refusal is an error that the caller is told; any other is told to the operator alone.
+// Refusal is an error that is returned to the client. Only the operator sees other errors.
 type Refusal struct {
 	Status int
 	Text   string

@@ -105,7 +105,8 @@ func (r *Reader) enter(bracket byte) error {
 // Element goes to the next element of the array, or leaves the array and says false.
 func (r *Reader) Element() (bool, error) { return r.next(']') }
 
-// Member goes to the value of the next member of the object and tells its name, or leaves the object and says false.
+// Member advances to the value of the object's next member and returns its name. At the end it leaves the object and
+// returns false.
 func (r *Reader) Member() (string, bool, error) {
 	more, err := r.next('}')
 	if err != nil || !more {

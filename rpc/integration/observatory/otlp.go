@@ -49,7 +49,7 @@ func (l *logs) write(cluster string, events []Event) ([]byte, error) {
 	return proto.Marshal(req)
 }
 
-// record is an event as a log record: the same bytes whoever sends it, and whenever.
+// record converts an event to a log record. The result is the same on every node and in every attempt.
 func record(e Event) *logpb.LogRecord {
 	var payload struct {
 		SessionID string `json:"session_id"`
@@ -61,7 +61,7 @@ func record(e Event) *logpb.LogRecord {
 		TimeUnixNano: at, ObservedTimeUnixNano: at, SeverityNumber: logpb.SeverityNumber_SEVERITY_NUMBER_INFO, SeverityText: "INFO",
 		EventName: "memory_graph." + strings.ToLower(strings.TrimPrefix(e.GetType().String(), "EVENT_TYPE_")),
 		Body:      text(e.GetPayload()),
-		// log.record.uid is the convention for what tells a repetition.
+		// log.record.uid is the conventional attribute for detecting duplicates.
 		Attributes: attributes("log.record.uid", e.GetId(), "memory_graph.event.type", e.GetType().String(), "session.id", payload.SessionID,
 			"memory_graph.tenant", e.Tenant),
 	}

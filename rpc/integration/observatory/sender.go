@@ -26,7 +26,7 @@ type Event struct {
 	Tenant string
 }
 
-// Config says who is told, and how.
+// Config specifies the receiver and how events are delivered to it.
 type Config struct {
 	// Host is whom to call. The receiver is named by the operator: it may be in a private network.
 	Host   outbound.Config
@@ -40,7 +40,7 @@ type Config struct {
 	// JSON writes an event for a webhook.
 	JSON   func(*pb.Event) ([]byte, error)
 	Logger hclog.Logger
-	// Refused hears how many events of a delivery the receiver does not want, may be nil.
+	// Refused is called with the number of events that the receiver rejected in a delivery. It may be nil.
 	Refused func(int)
 }
 
@@ -50,7 +50,7 @@ type Sender struct {
 	host   *outbound.Client
 	path   string
 	form   form
-	// Cluster tells the id of the cluster that the events are of. It must be set before the first delivery.
+	// Cluster returns the id of the events' cluster. It must be set before the first delivery.
 	Cluster func() string
 	// listens: the receiver has accepted something, or has shown that it looks at what it is sent.
 	listens   bool
@@ -67,7 +67,7 @@ type form interface {
 	read(reply []byte) (refused int, why string, err error)
 }
 
-// New makes a sender. It calls nobody yet.
+// New creates a sender without connecting.
 func New(c Config) (*Sender, error) {
 	s := &Sender{config: c}
 	host := c.Host
@@ -226,8 +226,8 @@ func (b *batch) refuse(events int, why error) {
 	}
 }
 
-// pass passes over an event that is refused. A receiver that has accepted nothing yet and says the same to no events at all has not looked at them: it is
-// a wrong address, and who believes it loses all that happens until somebody notices.
+// pass skips a rejected event, unless the receiver has accepted nothing yet and also rejects an empty batch. That
+// indicates a wrong address, and skipping would lose every event until it is corrected.
 func (b *batch) pass(ctx context.Context, e Event, refusal error) error {
 	if !b.listens {
 		switch err := b.probe(ctx); {

@@ -43,8 +43,8 @@ type Config struct {
 	Key Key
 	// KeyHeader names the header that carries the key as it is. By default the key is a bearer token.
 	KeyHeader string
-	// PrivateNetworks lets the host be this machine or in a private network, there also by plain http. It is for hosts that the
-	// operator names; without it whoever may name a host could make us call those that only we can reach.
+	// PrivateNetworks allows loopback and private addresses, including over plain HTTP. Set it only for hosts that the
+	// operator configures; otherwise it permits server-side request forgery.
 	PrivateNetworks bool
 	// Timeout bounds an attempt until its reply is read.
 	Timeout time.Duration
@@ -59,7 +59,7 @@ type Config struct {
 	MaxReplyBytes int64
 	// RootCAs are whom to trust, nil for whom the machine trusts.
 	RootCAs *x509.CertPool
-	// OnAttempt hears of each attempt. It must not block.
+	// OnAttempt is called for each attempt. It must not block.
 	OnAttempt func(Attempt)
 	// Transport takes the place of the network in tests, and with it of all rules about addresses.
 	Transport http.RoundTripper
@@ -106,7 +106,7 @@ type Client struct {
 	last     lastFailure
 }
 
-// New makes a client. It calls nobody yet.
+// New creates a client without connecting.
 func New(c Config) (*Client, error) {
 	base, err := url.Parse(c.URL)
 	switch {
@@ -153,7 +153,7 @@ func (c *Client) Open() bool {
 // Close closes the connections that no call uses.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Do makes a call, and repeats it as long as that may help. [Refused] tells the errors that will not pass.
+// Do makes a call and retries transient failures. [Refused] identifies permanent errors.
 func (c *Client) Do(ctx context.Context, r Request) error {
 	for repeated := 0; ; repeated++ {
 		err := c.attempt(ctx, r)
@@ -276,7 +276,7 @@ func (c *Client) request(ctx context.Context, r Request, pace *pace) (*http.Requ
 	return req, nil
 }
 
-// unanswered tells the end of the caller from a host that does not answer.
+// unanswered distinguishes the caller's cancellation from an unresponsive host.
 func (c *Client) unanswered(caller context.Context, err error) error {
 	if caller.Err() != nil {
 		return ours{context.Cause(caller)}

@@ -22,7 +22,8 @@ const (
 	maxDrainedOfBody     = 64 << 10 // read on to use the connection again; more is cheaper to close
 )
 
-// never are addresses that no host has whom we mean to call. Those of the first line are where clouds tell a machine its own credentials.
+// never lists the addresses that are always blocked. The first line has the cloud metadata endpoints, which serve
+// credentials.
 var never = prefixes(
 	"169.254.0.0/16", "fd00:ec2::254/128", "100.100.100.200/32", "192.0.0.192/32",
 	"fe80::/10", "0.0.0.0/8", "::/128", "224.0.0.0/4", "ff00::/8", "240.0.0.0/4",
@@ -49,8 +50,8 @@ func in(list []netip.Prefix, ip netip.Addr) bool {
 	return slices.ContainsFunc(list, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// allowed tells whether an address may be called. It is asked when a connection is made, with the address it is made to: a name that
-// led elsewhere when it was looked at before does not matter.
+// allowed checks whether an address may be dialed. It runs at connection time on the resolved address, which defeats
+// DNS rebinding.
 func (c *Config) allowed(ip netip.Addr, plain bool) error {
 	ip = ip.Unmap().WithZone("")
 	near := in(private, ip)

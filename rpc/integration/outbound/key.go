@@ -15,7 +15,7 @@ const redacted = "[redacted]"
 // Key is what a host knows us by. It prints as [redacted], also inside of other values; the zero Key is none.
 type Key struct{ text *string } // a pointer, for fmt prints unexported fields without asking their methods
 
-// NewKey takes a key; spaces around it, as files have them, are dropped. Its errors do not tell the key.
+// NewKey parses a key and trims surrounding white space. Errors never contain the key.
 func NewKey(text string) (Key, error) {
 	text = strings.TrimSpace(text)
 	if text == "" {
@@ -32,7 +32,7 @@ func NewKey(text string) (Key, error) {
 // IsZero says whether there is no key.
 func (k Key) IsZero() bool { return k.text == nil }
 
-// String does not tell the key.
+// String redacts the key.
 func (k Key) String() string {
 	if k.IsZero() {
 		return ""
@@ -40,10 +40,10 @@ func (k Key) String() string {
 	return redacted
 }
 
-// Format does not tell the key, whatever the verb.
+// Format redacts the key for every verb.
 func (k Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, k.String()) }
 
-// MarshalText does not tell the key.
+// MarshalText redacts the key.
 func (k Key) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
 // Sign is the HMAC-SHA256 of a text, for hosts that are to know who has written it without being sent the key.

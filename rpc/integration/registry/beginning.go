@@ -11,14 +11,14 @@ import (
 // modelKey is where the metadata of a session names its model.
 const modelKey = "model_id"
 
-// Graph tells how a session has begun, nil when it is gone. [ReadBeginning] does it with a view.
+// Graph returns a session's [Beginning], or nil if the session is gone. [ReadBeginning] implements it on a view.
 type Graph interface {
 	Beginning(ctx context.Context, sessionID string) (*Beginning, error)
 	// Annotate adds metadata to a session under keys that it does not have. What the graph refuses is no error.
 	Annotate(ctx context.Context, sessionID string, metadata map[string]string) error
 }
 
-// Beginning is what a registry is told of a session.
+// Beginning is the session data that is sent to a registry.
 type Beginning struct {
 	Metadata map[string]string
 	// FirstModel is the model of the first prompt, empty as long as there is none.

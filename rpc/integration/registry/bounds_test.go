@@ -9,14 +9,14 @@ import (
 func TestWhatIsRememberedIsBounded(t *testing.T) {
 	known, told := models{}, recent{}
 	began := time.Now()
-	for i := range 3 * maxToldSessions {
+	for i := range 3 * maxRegisteredSessions {
 		id := strconv.Itoa(i)
 		told.add(id)
 		if i < 2*maxModels {
 			known.put(KnownModel{Asked: began.Add(time.Duration(i))}, id)
 		}
 	}
-	if len(told.young)+len(told.old) > 2*maxToldSessions || !told.has(strconv.Itoa(2*maxToldSessions+1)) || told.has("0") {
+	if len(told.young)+len(told.old) > 2*maxRegisteredSessions || !told.has(strconv.Itoa(2*maxRegisteredSessions+1)) || told.has("0") {
 		t.Errorf("%d and %d sessions", len(told.young), len(told.old))
 	}
 	_, oldest := known["0"]

@@ -28,7 +28,7 @@ type Usage struct {
 	TotalTokens      int64  `json:"total_tokens"`
 }
 
-// Model is what a registry tells of a model.
+// Model is a registry's description of a model.
 type Model struct {
 	ModelID    string     `json:"model_id"`
 	Version    string     `json:"version"`
@@ -55,7 +55,8 @@ type Client struct {
 	models models // guarded by mu
 }
 
-// NewClient makes a client of the registry that the operator has named in c.URL: it may be in a private network. It calls nobody yet.
+// NewClient creates a client for the registry at c.URL without connecting. The operator configures that URL, so it may
+// be in a private network.
 func NewClient(c outbound.Config) (*Client, error) {
 	c.Name, c.PrivateNetworks = "registry", true
 	host, err := outbound.New(c)
@@ -76,7 +77,7 @@ func (c *Client) Health(ctx context.Context) error {
 	return c.host.Do(ctx, outbound.Request{Operation: "health", Method: http.MethodGet, Path: "/health"})
 }
 
-// RegisterSession tells of a session. Telling it again changes nothing.
+// RegisterSession registers a session. It is idempotent.
 func (c *Client) RegisterSession(ctx context.Context, s Session) error {
 	if s.Metadata == nil {
 		s.Metadata = map[string]string{} // some registries want the field to be an object

@@ -28,7 +28,7 @@ var ErrNoModel = errors.New("no such model")
 // KnownModel is what is known of a model.
 type KnownModel struct {
 	Model
-	// Asked is when the registry told it.
+	// Asked is when it was fetched from the registry.
 	Asked time.Time
 	// Stale: the registry does not answer now; this is what it said last.
 	Stale bool
@@ -37,7 +37,7 @@ type KnownModel struct {
 // models are the last ones that were asked for, by id.
 type models map[string]KnownModel
 
-// put remembers a model in place of the oldest one, when there is no room.
+// put caches a model, and evicts the oldest one if the cache is full.
 func (m models) put(k KnownModel, id string) {
 	if _, there := m[id]; !there && len(m) >= maxModels {
 		oldest := ""
@@ -51,8 +51,8 @@ func (m models) put(k KnownModel, id string) {
 	m[id] = k
 }
 
-// Model tells of a model: what was heard in the last minutes, else what the registry says, else, marked as stale, what it said within
-// the last day.
+// Model returns a model from the cache if it was fetched in the last few minutes, and otherwise from the registry. If
+// that fails, it returns an entry up to a day old, marked as stale.
 func (c *Client) Model(ctx context.Context, id string) (KnownModel, error) {
 	return c.model(ctx, id, false)
 }

@@ -22,16 +22,16 @@ import (
 const (
 	// callsAtOnce is how many calls of a batch are under way together.
 	callsAtOnce = outbound.DefaultMaxCalls
-	// maxToldSessions bounds the sessions that are remembered as told, twice over.
-	maxToldSessions = 10_000
+	// maxRegisteredSessions limits each of the two sets of sessions that are remembered as registered.
+	maxRegisteredSessions = 10_000
 )
 
-// Sync tells a registry what the events say. One batch is delivered at a time.
+// Sync forwards events to a registry, one batch at a time.
 type Sync struct {
 	registry *Client
 	graph    Graph
 	logger   hclog.Logger
-	// Refused hears how many things of a batch the registry does not want, may be nil.
+	// Refused is called with the number of items that the registry rejected in a batch. It may be nil.
 	Refused func(int)
 	// Tenant owns the events and the Graph; 0 means `default`. Set it before the first delivery.
 	Tenant graph.Tenant
@@ -67,8 +67,9 @@ type report struct {
 	usage    Usage
 }
 
-// Deliver tells what the events say: all of it when it returns nil. After an error the same events are to come again; what the registry
-// knows by then it does not count twice. What it refuses for good is logged and passed over, as is what was deleted meanwhile.
+// Deliver sends a batch of events, and returns nil once all are handled. After an error, retry with the same events;
+// the registry ignores duplicates. Permanently rejected items are logged and skipped, as are those deleted in the
+// meantime.
 func (s *Sync) Deliver(ctx context.Context, events []*pb.Event) error {
 	ctx = tenantctx.With(ctx, s.Tenant)
 	sessions, reports, updated := s.wanted(events)
@@ -247,8 +248,8 @@ func (s *Sync) noteUnknown(model string) {
 	s.unknown[model] = time.Now()
 }
 
-// each does something with all items, some at a time, until one fails. What is under way then ends by itself: it may be the one call by which a host
-// shows that it is back, while others are told that it is left in peace.
+// each processes items concurrently until one fails. It does not cancel calls in flight: one may be the probe that
+// shows that the host has recovered, while the circuit breaker rejects the others.
 func each[T any](ctx context.Context, items []T, do func(context.Context, T) error) error {
 	var next atomic.Int64
 	var failed atomic.Pointer[error]
@@ -273,7 +274,7 @@ func each[T any](ctx context.Context, items []T, do func(context.Context, T) err
 	return context.Cause(ctx)
 }
 
-// recent remembers the last ids that were added, maxToldSessions at least.
+// recent remembers the last ids that were added, maxRegisteredSessions at least.
 type recent struct {
 	mu         sync.Mutex
 	young, old map[string]struct{} // guarded by mu
@@ -282,7 +283,7 @@ type recent struct {
 func (r *recent) add(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.young == nil || len(r.young) >= maxToldSessions {
+	if r.young == nil || len(r.young) >= maxRegisteredSessions {
 		r.young, r.old = map[string]struct{}{}, r.young
 	}
 	r.young[id] = struct{}{}

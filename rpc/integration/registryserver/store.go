@@ -141,7 +141,7 @@ func (s *store) putModel(m Model) (created bool, err error) {
 	return created, err
 }
 
-// addSession keeps a session as it was told first.
+// addSession stores a session. The first registration wins.
 func (s *store) addSession(told Session) (kept Session, created bool, err error) {
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		there, err := get(tx, sessions, told.SessionID, &kept)

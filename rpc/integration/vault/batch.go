@@ -139,8 +139,8 @@ func (b *batchReply) UnmarshalJSON(text []byte) error {
 // errUnclear: the reply does not say it. Storing it again does no harm.
 var errUnclear = errors.New("the vault did not report whether it was stored")
 
-// sort gives each item its part of the reply. Vaults that name archives themselves tell them in the order in which they came; what the
-// reply leaves open counts as not stored.
+// sort matches the reply's entries to the items. Vaults that assign their own ids return them in request order. An item
+// that the reply does not confirm counts as not stored.
 func (b *batchReply) sort(items []Item, results []Result) {
 	said := map[string]bool{}
 	for _, id := range b.archived {

@@ -52,8 +52,8 @@ func openDirectory(root string, o Options) (Vault, error) {
 	return d, nil
 }
 
-// told gives errors of files the kinds of a vault.
-func told(operation, id string, err error) error {
+// vaultError maps a file error to this package's error kinds.
+func vaultError(operation, id string, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -95,7 +95,7 @@ func (d *directory) Store(ctx context.Context, item Item) (string, error) {
 			return id, nil
 		}
 	}
-	return id, told("store", id, err)
+	return id, vaultError("store", id, err)
 }
 
 func (d *directory) put(ctx context.Context, item Item) (err error) {
@@ -130,18 +130,18 @@ func (c cancellable) Read(p []byte) (int, error) {
 func (d *directory) Open(_ context.Context, id string) (archive.Manifest, io.ReadCloser, error) {
 	r, err := d.record(id)
 	if err != nil {
-		return archive.Manifest{}, nil, told("open", id, err)
+		return archive.Manifest{}, nil, vaultError("open", id, err)
 	}
 	body, err := d.archives.Body(id)
 	if err != nil {
-		return archive.Manifest{}, nil, told("open", id, err)
+		return archive.Manifest{}, nil, vaultError("open", id, err)
 	}
 	return r.Manifest, body, nil
 }
 
 func (d *directory) Stat(_ context.Context, id string) (archive.Manifest, error) {
 	r, err := d.record(id)
-	return r.Manifest, told("look for", id, err)
+	return r.Manifest, vaultError("look for", id, err)
 }
 
 func (d *directory) SetManifest(_ context.Context, id string, m archive.Manifest) error {
@@ -155,7 +155,7 @@ func (d *directory) SetManifest(_ context.Context, id string, m archive.Manifest
 		r.Manifest = m
 		err = d.setRecord(id, r)
 	}
-	return told("set the manifest of", id, err)
+	return vaultError("set the manifest of", id, err)
 }
 
 func (d *directory) Delete(_ context.Context, id string) error {
@@ -177,7 +177,7 @@ func (d *directory) Delete(_ context.Context, id string) error {
 		}
 		return nil
 	}
-	return told("delete", id, err)
+	return vaultError("delete", id, err)
 }
 
 func (d *directory) List(ctx context.Context) iter.Seq2[string, error] {
@@ -198,19 +198,19 @@ func (d *directory) List(ctx context.Context) iter.Seq2[string, error] {
 }
 
 func (d *directory) CreatePolicy(_ context.Context, p Policy) (string, error) {
-	return p.PolicyID, told("create policy", p.PolicyID, d.policies.Set(p))
+	return p.PolicyID, vaultError("create policy", p.PolicyID, d.policies.Set(p))
 }
 
 func (d *directory) ApplyPolicy(_ context.Context, id, policyID string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, err := d.policies.Get(policyID); err != nil {
-		return told("apply policy", policyID, err)
+		return vaultError("apply policy", policyID, err)
 	}
 	r, err := d.record(id)
 	if err == nil {
 		r.PolicyID = policyID
 		err = d.setRecord(id, r)
 	}
-	return told("apply policy "+policyID+" to", id, err)
+	return vaultError("apply policy "+policyID+" to", id, err)
 }

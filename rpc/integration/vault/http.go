@@ -136,14 +136,14 @@ func (v *remote) send(ctx context.Context, r outbound.Request, body func() (io.R
 	return v.client.Do(ctx, r)
 }
 
-// named is a reply that tells an id, in whatever member.
+// named is a reply that has an id under one of several names.
 type named struct {
 	ArchiveID string `json:"archive_id"`
 	ID        string `json:"id"`
 }
 
-// id is what the vault says, or else the id that it was told.
-func (n named) id(told string) string { return cmp.Or(n.ArchiveID, n.ID, told) }
+// id returns the id in the reply, or else the one in the request.
+func (n named) id(requested string) string { return cmp.Or(n.ArchiveID, n.ID, requested) }
 
 func pathOf(id string) string { return routeArchive + "/" + url.PathEscape(id) }
 

@@ -23,7 +23,7 @@ func hasStatus(err error, statuses ...int) bool {
 	return errors.As(err, &s) && slices.Contains(statuses, s.Status)
 }
 
-// claimsAbsence reports whether err is a 404 or 410, whoever sent it.
+// claimsAbsence reports whether err is a 404 or 410, from the vault or an intermediary.
 func claimsAbsence(err error) bool { return hasStatus(err, http.StatusNotFound, http.StatusGone) }
 
 // lacksRoute reports whether err is what a vault answers on an optional route that it does not implement.

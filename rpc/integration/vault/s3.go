@@ -149,7 +149,7 @@ func (b *bucket) Store(ctx context.Context, item Item) (string, error) {
 	if !errors.Is(err, ErrConflict) {
 		return id, err
 	}
-	// Somebody was faster, or this is the answer to a repetition of our own.
+	// Either a concurrent writer won, or this is the response to our own retry.
 	if there, err = b.record(ctx, id); err != nil {
 		return "", answered("store", id, err)
 	}

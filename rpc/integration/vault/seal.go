@@ -9,7 +9,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 )
 
-// An Export writes a session and then tells what it was. It is the caller's: this package does not know the graph.
+// An Export writes a session and returns its description. The caller supplies it, because this package does not depend
+// on the graph.
 type Export func(io.Writer) (archive.Claims, error)
 
 // Sealed is an archive on its way. Close it.

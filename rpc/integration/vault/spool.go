@@ -11,8 +11,8 @@ import (
 // inMemoryBytes is how much of an archive is kept in memory. Most are smaller, and cost less than making a file does.
 const inMemoryBytes = 256 << 10
 
-// A spool keeps an archive on its way: a small one in memory, a larger one in a file, which has no name where the system has such, so that
-// nothing is left of it however the program ends. It is empty at first, and closed by whoever has it last.
+// A spool buffers an archive in transit: in memory if it is small, and otherwise in a file. The file is unnamed where
+// the system allows it, so a crash leaves nothing behind. A spool starts empty, and its last owner closes it.
 type spool struct {
 	folder string // "" for that of the system
 	text   []byte

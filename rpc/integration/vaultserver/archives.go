@@ -46,7 +46,7 @@ func (s *Server) known(id string) (record, error) {
 	return rec, err
 }
 
-// get streams an archive. An answer that has begun and cannot be ended is cut, so that nobody takes it for whole.
+// get streams an archive. If it fails midway, it aborts the response so that the client cannot mistake it for complete.
 func (s *Server) get(w http.ResponseWriter, r *http.Request) {
 	rec, body, err := s.open(r.PathValue("id"))
 	if err != nil {

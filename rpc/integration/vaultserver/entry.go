@@ -181,7 +181,7 @@ func (s *Server) holds(there record, m archive.Manifest) bool {
 	return ok && old.SessionID == m.SessionID && old.ExportSHA256 == m.ExportSHA256 && old.ExportBytes == m.ExportBytes
 }
 
-// reading tells what the caller has sent wrongly from what has failed here.
+// reading distinguishes invalid client input from server failures.
 func reading(err error) error {
 	switch {
 	case err == nil || errors.As(err, new(*inbound.Refusal)) || errors.As(err, new(fault)):

@@ -39,7 +39,7 @@ func ParseLies(text string) (Lies, error) {
 	return l, nil
 }
 
-// wrap puts the lies around a route. A server that tells none has no trace of them in its way.
+// wrap adds fault injection to a route, if any is configured.
 func (l Lies) wrap(next http.Handler) http.Handler {
 	if l == (Lies{}) {
 		return next

@@ -59,7 +59,8 @@ type Server struct {
 	mu sync.Mutex
 }
 
-// New opens the folder, or makes it. No other process may use it: what is left there of uploads that were cut off is removed, for nobody could ask for its deletion.
+// New opens or creates the directory, which no other process may use. It removes the remains of interrupted uploads,
+// because no client could delete them.
 func New(c Config) (*Server, error) {
 	c.MaxBodyBytes = cmp.Or(c.MaxBodyBytes, DefaultMaxBodyBytes)
 	if c.Logger == nil {
@@ -95,7 +96,7 @@ func New(c Config) (*Server, error) {
 	return s, nil
 }
 
-// Close is there for whoever closes servers: all is on the disk already.
+// Close has nothing to flush: all data is already on disk.
 func (s *Server) Close() error { return nil }
 
 // Serve answers on lis by the handler, which is the server itself or around it, until ctx is done, and deletes what is due.

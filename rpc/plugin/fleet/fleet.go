@@ -56,7 +56,8 @@ type Config struct {
 	BuiltIn []plugin.Source
 	// Folders hold plugins.
 	Folders []string
-	// Read reads all plugins of a folder, and Load makes one of a module, which is a file. What Read cannot read it tells with the others.
+	// Read reads all plugins in a directory, and Load creates one from a module file. Read returns the readable plugins
+	// together with the errors of the others.
 	Read func(folder string) ([]plugin.Source, error)
 	Load func(module []byte) (plugin.Source, error)
 	// Pins are the digests that plugins of these names must have here; others may have any.
@@ -103,7 +104,7 @@ type loadedModule struct {
 	since time.Time
 }
 
-// New reads the folders of plugins. What cannot be read is logged, and told by Reread.
+// New reads the plugin directories. Read errors are logged, and Reread reports them.
 func New(c Config) *Fleet {
 	f := &Fleet{config: c, hosted: map[string]string{}, loaded: map[string]loadedModule{}}
 	f.taken.Store(&taken{over: make(chan struct{}), hurry: func() {}})
@@ -318,7 +319,7 @@ func (f *Fleet) builtIn(name string) plugin.Source {
 	return nil
 }
 
-// ownSources are the plugins of this node that nobody has sent: one a name, that of a folder before the one that is compiled in.
+// ownSources returns this node's local plugins, one per name. A plugin in a directory overrides a compiled-in one.
 func (f *Fleet) ownSources() []plugin.Source {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -41,7 +41,7 @@ type peerServer struct {
 	fleet *Fleet
 }
 
-// Plugins tells how this node fares.
+// Plugins returns the status of this node's plugins.
 func (p *peerServer) Plugins(context.Context, *peerpb.PluginsRequest) (*peerpb.PluginsReply, error) {
 	return &peerpb.PluginsReply{Plugins: p.fleet.here()}, nil
 }

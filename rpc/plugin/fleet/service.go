@@ -37,7 +37,7 @@ const (
 	stateUnknown = "unknown"
 )
 
-// maxTries bounds how often a change is made anew because somebody else was faster.
+// maxTries limits the attempts of a change that conflicts with concurrent ones.
 const maxTries = 8
 
 func refusal(reason, name, format string, args ...any) error {
@@ -76,8 +76,8 @@ func (v *view) setting(name string) *logpb.PluginSetting {
 	return nil
 }
 
-// metadata is what a plugin says of itself, in the bytes of that digest or, where nobody has those or none are named, in those of the first member that
-// has any, self before others.
+// metadata returns the metadata of the plugin with the given digest. If the digest is empty or no member has it, it
+// uses the first member that has any version, starting with this node.
 func (v *view) metadata(name, digest, self string) (m sdk.Metadata, has string, known bool) {
 	reports := slices.Clone(v.reports)
 	slices.SortStableFunc(reports, func(a, b report) int {
@@ -145,14 +145,14 @@ func memberOf(r report, name string) *pb.PluginMember {
 	return m
 }
 
-// defaults are the settings of a plugin for which nobody has set anything: what it says of itself.
+// defaults returns the settings of an unconfigured plugin, which come from its metadata.
 func defaults(m sdk.Metadata, digest string) *logpb.PluginSetting {
 	return &logpb.PluginSetting{
 		Name: m.Name, Digest: digest, Priority: int32(m.Priority), OnError: string(cmp.Or(m.OnError, sdk.OnErrorRefuse)), Config: []byte("{}"),
 	}
 }
 
-// List tells of every plugin that is wanted or that a member has.
+// List returns every plugin that is configured, or installed on a member.
 func (f *Fleet) List(ctx context.Context) (*pb.ListPluginsResponse, error) {
 	v, err := f.look(ctx)
 	if err != nil {
@@ -178,7 +178,7 @@ func (f *Fleet) List(ctx context.Context) (*pb.ListPluginsResponse, error) {
 	return all, nil
 }
 
-// Show tells all that is known of one plugin.
+// Show returns the details of one plugin.
 func (f *Fleet) Show(ctx context.Context, name string) (*pb.Plugin, error) {
 	v, err := f.look(ctx)
 	if err != nil {
@@ -325,7 +325,8 @@ func (f *Fleet) fill(v *view, s *logpb.PluginSetting, given *pb.PluginSettings) 
 	return nil
 }
 
-// metadataOf is what the plugin of a setting says of itself; exact is false when nobody has those bytes, and others tell.
+// metadataOf returns the metadata of a setting's plugin. exact is false if no member has that digest and another
+// version was used.
 func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exact bool) {
 	if source := f.find(s.Name, s.Digest); source != nil { // members tell of what runs
 		return source.Metadata(), true
@@ -336,7 +337,7 @@ func (f *Fleet) metadataOf(v *view, s *logpb.PluginSetting) (m sdk.Metadata, exa
 
 // change makes a change of the setting of a plugin, and returns when this node follows it.
 func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb.PluginSetting) error) (*pb.Plugin, error) {
-	err := anew(func() error {
+	err := retryOnConflict(func() error {
 		v, err := f.look(ctx)
 		if err != nil {
 			return err
@@ -361,8 +362,8 @@ func (f *Fleet) change(ctx context.Context, name string, make func(*view, *logpb
 	return f.Show(ctx, name)
 }
 
-// anew makes a change, and makes it again when somebody else was faster.
-func anew(change func() error) (err error) {
+// retryOnConflict applies a change, and retries it after a concurrent update.
+func retryOnConflict(change func() error) (err error) {
 	for range maxTries {
 		if err = change(); !errors.Is(err, graph.Stale) {
 			break
@@ -440,7 +441,7 @@ func (f *Fleet) Install(ctx context.Context, module []byte) (*pb.Plugin, error) 
 	if err != nil {
 		return nil, err
 	}
-	err = anew(func() error {
+	err = retryOnConflict(func() error {
 		v, err := f.look(ctx)
 		if err != nil {
 			return err
@@ -476,7 +477,7 @@ func (f *Fleet) unexposed(v *view, s *logpb.PluginSetting, next sdk.Metadata) []
 
 // Remove forgets the settings of a plugin that is disabled.
 func (f *Fleet) Remove(ctx context.Context, name string) error {
-	return anew(func() error {
+	return retryOnConflict(func() error {
 		if err := f.config.Log.Barrier(ctx, 0); err != nil {
 			return err
 		}

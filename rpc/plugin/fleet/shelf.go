@@ -186,7 +186,7 @@ func (s *Shelf) filesLocked() ([]fs.FileInfo, error) {
 // keepsUnwanted is how long a module stays that no setting names: one that is being installed has none yet.
 const keepsUnwanted = time.Hour
 
-// Clean removes what nobody wants any more.
+// Clean removes the modules that are no longer needed.
 func (s *Shelf) Clean(wanted map[string]bool, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

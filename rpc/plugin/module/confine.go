@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// Bounds of code, far over what compilers make.
+// Limits on code, far above what compilers produce.
 const (
 	// maxFunctionBytes and maxBlocks keep compiling in bounds: its time grows with the square of the blocks of a function, and it can be
 	// ended between functions only.
 	maxFunctionBytes = 1 << 20
 	maxBlocks        = 4096
-	// maxTableEntries is what all tables may hold together; an entry takes 8 bytes of the host.
+	// maxTableEntries limits the total size of all tables. An entry uses 8 bytes of host memory.
 	maxTableEntries = 1 << 20
 )
 
@@ -32,20 +32,20 @@ const (
 	sectionData     = 11
 )
 
-// Names of what confine exports for the host.
+// Names of the exports that confine adds for the host.
 const (
 	exportStop  = "mg:stop"
 	exportStart = "mg:start"
 )
 
-// confine rewrites code so that it can be stopped whatever it does, and refuses what asks for too much.
+// confine rewrites code so that it can always be interrupted, and rejects code that exceeds the limits.
 //
-// Machine code cannot be preempted: while it runs, the garbage collector waits for it and the whole server for the collector. Wazero can
-// look at the time where loops begin. That leaves functions that call each other twice, sixty deep, which run for ever without a loop; and
-// it costs more than all that a plugin does with a text. So each module gets a meter instead: see [meter].
+// Machine code cannot be preempted, so it blocks the garbage collector and with it the whole server. Wazero can check
+// for timeouts at loop headers, but that misses exponential recursion, and costs more than a plugin's own work. Each
+// module gets a [meter] instead.
 //
-// Tables are memory of the host that no limit counts: they do not grow. What would run while the module is made becomes a function that is
-// called like any other. Names and debugging data are left out.
+// Tables may not grow, because no limit counts their host memory. The start function becomes an ordinary export. Names
+// and debug data are stripped.
 func confine(code []byte, memoryPages uint32) ([]byte, error) {
 	sections := map[byte][]byte{}
 	err := eachSection(code, func(id byte, body, _ []byte) error {
@@ -132,7 +132,7 @@ func fixTables(body []byte) ([]byte, error) {
 	return out, err
 }
 
-// countImports counts the functions that a module takes from its host. There is nothing else to take.
+// countImports counts a module's imports. The host provides only functions.
 func countImports(body []byte) (uint32, error) {
 	if body == nil {
 		return 0, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
-// Names of the files of a plugin that is a folder.
+// File names in a plugin directory.
 const (
 	manifestFile = "plugin.json"
 	codeFile     = "plugin.wasm"
@@ -36,8 +36,8 @@ func Read(name string) (*Module, error) {
 	return m, nil
 }
 
-// ReadDir reads all plugins that lie in a folder, or the one that it is. Files that are no WebAssembly are passed over. What is wrong with
-// some of them is told together with the others.
+// ReadDir reads all plugins in a directory, or the directory itself if it is a plugin. It skips files that are not
+// WebAssembly, and returns the valid plugins together with the errors of the others.
 func ReadDir(name string) ([]*Module, error) {
 	if _, err := os.Lstat(filepath.Join(name, manifestFile)); err == nil {
 		m, err := Read(name)

@@ -23,7 +23,7 @@ const ABIVersion = 1
 const (
 	// maxReplyBytes is more than a record can have.
 	maxReplyBytes = 8 << 20
-	// minRequestBytes is what is asked for at least, so that a module is rarely asked again.
+	// minRequestBytes is the smallest request buffer, which keeps reallocations rare.
 	minRequestBytes = 4 << 10
 )
 
@@ -32,17 +32,17 @@ type instance struct {
 	module api.Module
 	memory *memory
 	hook   api.Function
-	// stop is the variable that the meter looks at.
+	// stop is the global that the meter checks.
 	stop api.MutableGlobal
 	// stopping is who sets it because a context has ended.
 	stopping sync.WaitGroup
-	// request is the address of the room that the module gave for requests, of that many bytes.
+	// The address and size of the request buffer that the module allocated.
 	request, room uint32
 	stack         [2]uint64
 	buffer        []byte
 }
 
-// start makes an instance, which has done everything but Init.
+// start creates an instance that is ready for Init.
 func start(ctx context.Context, runtime wazero.Runtime, code wazero.CompiledModule, config wazero.ModuleConfig, limit int) (*instance, error) {
 	i := &instance{memory: &memory{limit: limit}}
 	var err error
@@ -58,7 +58,7 @@ func start(ctx context.Context, runtime wazero.Runtime, code wazero.CompiledModu
 	return i, nil
 }
 
-// begin runs what a module does before its first call, and asks for its version.
+// begin runs a module's start functions and checks its ABI version.
 func (i *instance) begin(ctx context.Context) error {
 	i.stop = i.module.ExportedGlobal(exportStop).(api.MutableGlobal)
 	i.hook = i.module.ExportedFunction(exportHook)
@@ -111,7 +111,7 @@ func (i *instance) init(ctx context.Context, config []byte) error {
 	return i.ask(ctx, f, config, &sdk.Call{})
 }
 
-// shutdown tells the module that its end has come.
+// shutdown calls the module's shutdown function.
 func (i *instance) shutdown(ctx context.Context) error {
 	f := i.module.ExportedFunction(exportShutdown)
 	if f == nil {
@@ -145,7 +145,7 @@ func (i *instance) call(ctx context.Context, c *sdk.Call) error {
 	return i.ask(ctx, i.hook, i.buffer, c)
 }
 
-// ask writes a request to the module's memory, calls f and does to c what the reply says.
+// ask writes a request to the module's memory, calls f and applies the reply to c.
 func (i *instance) ask(ctx context.Context, f api.Function, request []byte, c *sdk.Call) error {
 	if uint64(len(request)) > uint64(i.room) {
 		if err := i.makeRoom(ctx, len(request)); err != nil {
@@ -163,7 +163,8 @@ func (i *instance) ask(ctx context.Context, f api.Function, request []byte, c *s
 	return sdk.ReadReply(reply, c)
 }
 
-// reply calls f with the numbers on the stack. What it returns is the module's memory and valid until the next call.
+// reply calls f with the arguments on the stack. The result aliases the module's memory and is valid until the next
+// call.
 func (i *instance) reply(ctx context.Context, f api.Function) ([]byte, error) {
 	if err := i.run(ctx, f); err != nil {
 		return nil, err
@@ -196,7 +197,7 @@ func (i *instance) makeRoom(ctx context.Context, size int) error {
 	return nil
 }
 
-// kind says what ended a call. Only the first line is told: the others are places in the code.
+// kind classifies the error that ended a call. It keeps only the first line; the rest is a stack trace.
 func (i *instance) kind(ctx context.Context, err error) error {
 	line, _, _ := strings.Cut(err.Error(), "\n")
 	switch {

@@ -2,8 +2,8 @@ package module
 
 import "fmt"
 
-// instruction returns how many bytes the first instruction of code takes. It knows those of WebAssembly 2.0: another one is refused, because
-// what it hides cannot be metered.
+// instruction returns the length of the first instruction in code. It rejects any outside WebAssembly 2.0, which could
+// not be metered.
 func instruction(code []byte) (int, error) {
 	r := reader{code: code[1:]}
 	switch op := code[0]; {
@@ -68,7 +68,7 @@ func (r *reader) number() int {
 	return int(n)
 }
 
-// bulk passes over the operands of what begins with 0xfc: conversions, and instructions on memories and tables.
+// bulk skips the operands of an instruction with prefix 0xfc: conversions, and memory and table operations.
 func (r *reader) bulk() {
 	if len(r.code) == 0 || r.code[0] > 0x11 {
 		r.bad = true
@@ -83,7 +83,7 @@ func (r *reader) bulk() {
 	}
 }
 
-// vector passes over the operands of what begins with 0xfd.
+// vector skips the operands of an instruction with prefix 0xfd.
 func (r *reader) vector() {
 	switch op := r.number(); {
 	case op <= 0x0b, op == 0x5c, op == 0x5d: // load, store

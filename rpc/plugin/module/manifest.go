@@ -12,19 +12,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A Manifest is what plugin.json says: what the plugin is, and what it needs of the machine.
+// A Manifest is the content of plugin.json: the plugin's metadata and the resources that it needs.
 type Manifest struct {
 	sdk.Metadata
-	// MemoryMiB is the most memory that one instance may have. None takes the node's own limit; more than that is refused.
+	// MemoryMiB limits each instance's memory. It defaults to the node's limit, and may not exceed it.
 	MemoryMiB int `json:"memory_mib,omitempty"`
-	// Grants are what the plugin asks for. It does not start where the operator does not allow them.
+	// Grants are the permissions that the plugin requests. It starts only if the operator allows them.
 	Grants []Grant `json:"grants,omitempty"`
 }
 
 // A Grant is something of the machine that a module sees only when it is allowed to.
 type Grant string
 
-// Grants. Without them the clock stands at the first day of 2022 but for a millisecond with each look, and chance is the same each time.
+// Values of Grant. Without them, the clock starts at 2022-01-01 and advances 1 ms per read, and random numbers are
+// deterministic.
 const (
 	GrantClock  Grant = "clock"
 	GrantRandom Grant = "random"

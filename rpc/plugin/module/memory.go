@@ -7,11 +7,11 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-// memory is that of one instance. It lies outside Go's heap: what was never touched costs nothing, growing copies nothing, and all of it
-// goes back to the system at once when the instance ends.
+// memory is an instance's linear memory. It is outside the Go heap, so untouched pages are free, growth copies nothing,
+// and it is released as soon as the instance closes.
 type memory struct {
 	limit int
-	// refused tells that the instance asked for more than it may have.
+	// refused is set when the instance requested more memory than its limit.
 	refused atomic.Bool
 
 	mu    sync.Mutex
@@ -39,7 +39,8 @@ func (m *memory) Reallocate(size uint64) []byte {
 	return m.bytes[:size]
 }
 
-// Free may come twice: from the runtime, which forgets it for an instance whose time ended just when it returned, and from its owner.
+// Free is idempotent. Both the runtime and the owner call it, because the runtime omits it for an instance that timed
+// out just as it returned.
 func (m *memory) Free() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -2,7 +2,7 @@
 
 package module
 
-// reserve takes memory from Go's heap, where it is in use as a whole.
+// reserve allocates the full size on the Go heap.
 func reserve(size int) ([]byte, error) { return make([]byte, size), nil }
 
 func release([]byte) {}

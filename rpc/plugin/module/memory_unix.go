@@ -4,7 +4,7 @@ package module
 
 import "syscall"
 
-// reserve takes address space from the system, which gives memory for what is touched.
+// reserve maps address space, which the system backs with memory on first use.
 func reserve(size int) ([]byte, error) {
 	return syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 }

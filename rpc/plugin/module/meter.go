@@ -7,11 +7,11 @@ import (
 )
 
 const (
-	// meterPeriod is how many bytes of code run between two looks at the host: some tenth of a millisecond.
+	// meterPeriod is the number of code bytes executed between interrupt checks, on the order of 0.1 ms.
 	meterPeriod = 1 << 20
-	// indirectCost is what a call of a function that may be the host's counts as.
+	// indirectCost is the fuel cost of a call that may reach a host function.
 	indirectCost = 1 << 15
-	// bulkCost is what an instruction on many bytes at once counts as, besides one for each 1<<bulkShift of them.
+	// bulkCost is the base fuel cost of a bulk instruction. Each 1<<bulkShift bytes cost one more unit.
 	bulkCost  = 64
 	bulkShift = 3
 )
@@ -41,18 +41,18 @@ const (
 	typeFunc   = 0x60
 )
 
-// A meter makes a module look at its host from time to time. Each turn of a loop and each call of a function takes as many from a global
-// variable as it has bytes; when that is used up, a function is called that fills it, leaves the machine code for a moment (by growing the
-// memory by nothing), so that the collector comes to its turn, and ends the module if the host has set another variable. Between two looks
-// lies a bounded number of instructions, whatever the module does: all that repeats is a loop or a call. Functions of the host take as long
-// as the memory is large, and each call of one is followed by a look.
+// A meter adds periodic interrupt checks to a module. Each loop iteration and function call subtracts its code size
+// from a global fuel counter. When the fuel runs out, a check refills it, briefly leaves machine code (by growing the
+// memory by zero pages) so that the garbage collector can run, and traps if the host has set the stop flag. Only loops
+// and calls repeat, so the number of instructions between checks is bounded. Host functions take time proportional to
+// the memory size, so a check follows every call of one.
 type meter struct {
 	imports uint32
-	// globals is how many variables the module itself has; the fuel is the one behind them, the sign to stop the next, then the size of what
-	// an instruction is about to do.
+	// globals is the number of the module's own globals. The fuel, the stop flag and a bulk instruction's size follow
+	// them.
 	globals uint32
-	// look is the number of the function that looks at the host.
-	look uint32
+	// checkFunc is the index of the interrupt check function.
+	checkFunc uint32
 }
 
 // addMeter puts a meter into the sections of a module.
@@ -73,7 +73,7 @@ func addMeter(sections map[byte][]byte) (err error) {
 	if sections[sectionGlobal], m.globals, err = grown(sections[sectionGlobal], variable, variable, variable); err != nil {
 		return err
 	}
-	m.imports, m.look = imports, imports+functions
+	m.imports, m.checkFunc = imports, imports+functions
 	exports := [][]byte{appendName(nil, exportStop, binary.AppendUvarint([]byte{3}, uint64(m.globals+1)))}
 	if start := sections[sectionStart]; start != nil {
 		exports = append(exports, appendName(nil, exportStart, append([]byte{0}, start...)))
@@ -100,34 +100,34 @@ func (m meter) functions(body []byte) ([]byte, error) {
 		metered, err = m.function(metered[:0], function)
 		out = append(binary.AppendUvarint(out, uint64(len(metered))), metered...)
 	}
-	look := slices.Concat([]byte{0}, appendI32(nil, meterPeriod), m.variable(opGlobalSet, 0),
+	checkFunc := slices.Concat([]byte{0}, appendI32(nil, meterPeriod), m.variable(opGlobalSet, 0),
 		[]byte{opI32Const, 0, opMemoryGrow, 0, opDrop}, m.variable(opGlobalGet, 1), []byte{opIf, emptyBlock, opUnreachable, opEnd, opEnd})
-	return append(binary.AppendUvarint(out, uint64(len(look))), look...), err
+	return append(binary.AppendUvarint(out, uint64(len(checkFunc))), checkFunc...), err
 }
 
 func (m meter) variable(instruction byte, n uint32) []byte {
 	return binary.AppendUvarint([]byte{instruction}, uint64(m.globals+n))
 }
 
-// take appends what takes from the fuel and looks at the host when there is none left.
+// take appends code that consumes fuel, and runs the check if none is left.
 func (m meter) take(b []byte, cost int) []byte {
 	b = appendI32(append(b, m.variable(opGlobalGet, 0)...), cost)
-	return m.settle(append(b, opI32Sub))
+	return m.storeFuel(append(b, opI32Sub))
 }
 
-// takeBulk is take for an instruction that finds on the stack, at the top, how many bytes or entries it is for.
+// takeBulk is like take, for an instruction whose size is on top of the stack.
 func (m meter) takeBulk(b []byte) []byte {
 	b = append(append(b, m.variable(opGlobalSet, 2)...), m.variable(opGlobalGet, 0)...)
 	b = append(append(appendI32(b, bulkCost), opI32Sub), m.variable(opGlobalGet, 2)...)
 	b = append(b, opI32Const, bulkShift, opI32ShiftR, opI32Sub)
-	return append(m.settle(b), m.variable(opGlobalGet, 2)...)
+	return append(m.storeFuel(b), m.variable(opGlobalGet, 2)...)
 }
 
-// settle appends what makes the number on the stack the fuel, and looks at the host when it is below 0.
-func (m meter) settle(b []byte) []byte {
+// storeFuel appends code that stores the top of the stack as the fuel, and runs the check if it is negative.
+func (m meter) storeFuel(b []byte) []byte {
 	b = append(b, m.variable(opGlobalSet, 0)...)
 	b = append(append(b, m.variable(opGlobalGet, 0)...), opI32Const, 0, opI32LessThan, opIf, emptyBlock, opCall)
-	return append(binary.AppendUvarint(b, uint64(m.look)), opEnd)
+	return append(binary.AppendUvarint(b, uint64(m.checkFunc)), opEnd)
 }
 
 // function appends a function with its meter to out.
@@ -170,7 +170,7 @@ func (m meter) function(out, function []byte) ([]byte, error) {
 	return out, nil
 }
 
-// cost is what the first instruction of code is paid for by itself.
+// cost returns the separate fuel cost of the first instruction in code.
 func (m meter) cost(code []byte) int {
 	operand, _, _ := cutCount(code[1:])
 	switch {
@@ -182,8 +182,8 @@ func (m meter) cost(code []byte) int {
 	return 0
 }
 
-// sized reports whether a bulk instruction copies or fills as much as the number at the top of the stack says. The others take no time: tables
-// do not grow.
+// sized reports whether a bulk instruction's work depends on the size on top of the stack. The others are cheap,
+// because tables do not grow.
 func sized(code []byte) bool {
 	operand, _, _ := cutCount(code[1:])
 	switch operand {
@@ -246,7 +246,7 @@ func cutLocals(function []byte) ([]byte, error) {
 	return b, err
 }
 
-// beginsWithLoop reports whether code begins with a loop, but for variables that it sets before: so does what Go compiles.
+// beginsWithLoop reports whether code begins with a loop, ignoring leading assignments. Compiled Go functions do.
 func beginsWithLoop(code []byte) bool {
 	for len(code) >= 4 && code[0] == opGlobalGet && code[1] < 0x80 && code[2] == opLocalSet && code[3] < 0x80 {
 		code = code[4:]

@@ -29,12 +29,13 @@ type Module struct {
 	manifest Manifest
 	packed   []byte
 	digest   string
-	// signer has signed the first signedBytes of packed; nil when nobody has, and then they are all.
+	// signer signed the first signedBytes of packed. For an unsigned module it is nil, and signedBytes covers
+	// everything.
 	signer      ed25519.PublicKey
 	signedBytes int
 }
 
-// New makes a module of the content of a plugin.json and of a plugin.wasm. It has no signature: those are of both together, see [Module.Sign].
+// New creates an unsigned module from the contents of plugin.json and plugin.wasm. [Module.Sign] signs both together.
 func New(manifest, code []byte) (*Module, error) {
 	manifest, err := textfile.Decode(manifest)
 	if err != nil {
@@ -51,7 +52,7 @@ func New(manifest, code []byte) (*Module, error) {
 	return pack(m, appendSection(code, 0, appendName(nil, manifestSection, manifest)))
 }
 
-// pack makes a module of its file.
+// pack creates a module from its packed file.
 func pack(m Manifest, packed []byte) (*Module, error) {
 	if len(packed) > graph.MaxModuleBytes {
 		return nil, fmt.Errorf("%w: %s has %d bytes, at most %d", ErrInvalid, m.Name, len(packed), graph.MaxModuleBytes)
@@ -82,7 +83,7 @@ func (m *Module) Packed() []byte { return m.packed }
 // Digest is the SHA-256 of [Module.Packed] in hex.
 func (m *Module) Digest() string { return m.digest }
 
-// Manifest is what plugin.json says.
+// Manifest returns the parsed plugin.json.
 func (m *Module) Manifest() Manifest { return m.manifest }
 
 const manifestSection = "plugin.json"
@@ -109,7 +110,7 @@ func eachSection(code []byte, yield func(id byte, body, whole []byte) error) err
 	return nil
 }
 
-// split takes out of code what a plugin has besides: its own sections, by name.
+// split separates the plugin's custom sections, by name, from the rest of the code.
 func split(code []byte) (own map[string][]byte, bare []byte, err error) {
 	own, bare = map[string][]byte{}, make([]byte, 0, len(code))
 	bare = append(bare, magic...)

@@ -14,8 +14,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// startTime is what an instance may take to start and to initialize itself. It is no call's: a call that waits for it may give up, and
-// the next one finds it.
+// startTime limits an instance's start and initialization. It is independent of any call, so if the waiting call gives
+// up, the next one can use the instance.
 var startTime = 10 * time.Second
 
 // pool is a running plugin: instances of one module, each with the same configuration.
@@ -34,7 +34,7 @@ type pool struct {
 	mu sync.Mutex
 	// count is how many there are, in free, with a call or starting.
 	count int
-	// spare is the least that free held since the last look: so many were not needed.
+	// spare is the minimum length of free since the last check: the number of unneeded instances.
 	spare  int
 	closed bool
 }
@@ -54,7 +54,7 @@ func newPool(s source, code wazero.CompiledModule, limit int) *pool {
 
 func (p *pool) Metadata() sdk.Metadata { return p.source.Metadata() }
 
-// Punctual says that the meter ends a hook with its time.
+// Punctual implements [plugin.Punctual]: the meter interrupts a hook at its deadline.
 func (p *pool) Punctual() {}
 
 // Init starts the first instance. Others follow when calls need them.
@@ -92,7 +92,7 @@ func (p *pool) Hook(ctx context.Context, c *sdk.Call) error {
 		return err
 	}
 	err = i.call(ctx, c)
-	// One whose context ended just when it returned has been told to stop.
+	// If the context ended just as the call returned, the instance has already been interrupted.
 	if broken(err) || ctx.Err() != nil {
 		p.drop(i)
 	} else {
@@ -101,7 +101,7 @@ func (p *pool) Hook(ctx context.Context, c *sdk.Call) error {
 	return err
 }
 
-// Own is what the module says of itself, which should be what its plugin.json says; nil when it says nothing.
+// Own returns the metadata that the module reports, or nil if it reports none. It should match plugin.json.
 func (p *pool) Own(ctx context.Context) (*sdk.Metadata, error) {
 	i, err := p.take(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func (p *pool) Own(ctx context.Context) (*sdk.Metadata, error) {
 	return i.metadata(ctx)
 }
 
-// Shutdown comes after the last hook has returned. Each instance hears of it.
+// Shutdown shuts down every instance. It is called after the last hook has returned.
 func (p *pool) Shutdown(ctx context.Context) error {
 	p.mu.Lock()
 	closed := p.closed
@@ -219,7 +219,7 @@ func (p *pool) trim() {
 			for range p.unneeded() {
 				select {
 				case s := <-p.free:
-					// What it could not say goodbye for is not worth a word: others of its kind go on.
+					// A failed shutdown of a spare instance does not affect the others.
 					_ = p.retire(p.ctx, s)
 				default:
 				}

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// DefaultMemoryMiB is what one instance may have, MaxMemoryMiB the most that an operator can give it.
+	// DefaultMemoryMiB is the default memory limit of an instance, and MaxMemoryMiB the highest configurable one.
 	DefaultMemoryMiB = 32
 	MaxMemoryMiB     = 512
 
@@ -31,21 +31,21 @@ const (
 	pagesPerMiB = 1024 / pageKiB
 )
 
-// Options are what modules may use of a node.
+// Options limits the resources that modules may use on a node.
 type Options struct {
-	// CacheDir keeps compiled code for the next start. It is run as it lies there: the folder is made for this user alone, and refused when
-	// others may write to it. Without it a start compiles all modules, each for seconds.
+	// CacheDir caches compiled code across restarts. That code is trusted, so the directory is created private, and
+	// rejected if other users can write to it. Without it, every start spends seconds compiling each module.
 	CacheDir string
-	// MemoryMiB is the most memory of an instance; 0 takes DefaultMemoryMiB.
+	// MemoryMiB limits an instance's memory; 0 means DefaultMemoryMiB.
 	MemoryMiB int
-	// Instances is how many calls of one plugin run at once, and how many instances of it there are at most; others wait. 0 takes the
-	// number of processors.
+	// Instances limits a plugin's instances, and so its concurrent calls; further calls wait. 0 means the number of
+	// CPUs.
 	Instances int
 	// Idle is how long an instance that no call needed is kept, 1 minute when it is 0. One is always kept.
 	Idle time.Duration
-	// Allow says what an operator grants to a plugin; nil allows nothing.
+	// Allow reports whether the operator permits a grant for a plugin; nil permits none.
 	Allow func(name string, g Grant) bool
-	// Output takes what plugins print, for their authors. It may hold what records say, and so a server gives none.
+	// Output receives what plugins print, for debugging. It may contain record content, so a server leaves it nil.
 	Output io.Writer
 }
 
@@ -56,7 +56,7 @@ type Sandbox struct {
 	cache   wazero.CompilationCache
 }
 
-// NewSandbox makes one; Close ends it after all its plugins were shut down.
+// NewSandbox creates a sandbox. Close it after shutting down all its plugins.
 func NewSandbox(ctx context.Context, o Options) (*Sandbox, error) {
 	o.MemoryMiB = cmp.Or(o.MemoryMiB, DefaultMemoryMiB)
 	o.Instances = cmp.Or(o.Instances, runtime.GOMAXPROCS(0))
@@ -69,7 +69,7 @@ func NewSandbox(ctx context.Context, o Options) (*Sandbox, error) {
 		return nil, fmt.Errorf("plugins: cache: %w", err)
 	}
 	s := &Sandbox{options: o, cache: cache}
-	// What ends a module whose time is over is its meter, not wazero.
+	// The meter enforces timeouts, so wazero does not have to.
 	s.runtime = wazero.NewRuntimeWithConfig(ctx, wazero.NewRuntimeConfig().WithDebugInfoEnabled(false).WithCompilationCache(cache))
 	if _, err := wasi_snapshot_preview1.Instantiate(ctx, s.runtime); err != nil {
 		return nil, errors.Join(err, s.Close(ctx))
@@ -143,8 +143,7 @@ func (s source) open(ctx context.Context) (*pool, error) {
 	return newPool(s, compiled, int(pages)*pageKiB<<10), nil
 }
 
-// compile takes compiled code from the cache, where it is. What is damaged there is not the module's fault: the cache is emptied and filled
-// anew.
+// compile compiles code, or loads it from the cache. A corrupt cache is cleared and rebuilt.
 func (s *Sandbox) compile(ctx context.Context, code []byte) (wazero.CompiledModule, error) {
 	compiled, err := s.runtime.CompileModule(ctx, code)
 	if err == nil || s.options.CacheDir == "" || !strings.Contains(err.Error(), "compilationcache: ") {
@@ -201,7 +200,8 @@ func checkExports(m wazero.CompiledModule) error {
 	return nil
 }
 
-// config is the world of an instance: nothing, but for what it was granted. It starts nothing by itself, where nobody could stop it.
+// config returns an instance's environment, which has only what was granted. Start functions do not run automatically,
+// because they could not be interrupted.
 func (s source) config() wazero.ModuleConfig {
 	c := wazero.NewModuleConfig().WithName("").WithStartFunctions()
 	if slices.Contains(s.manifest.Grants, GrantClock) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// signatureSection is the custom section with the signature of a module: the public key, then what ed25519 makes of the file as it is without
-// this section. So the signature goes wherever the module does.
+// signatureSection is the custom section that embeds a module's signature: the public key, followed by the Ed25519
+// signature of the file without this section.
 const signatureSection = "plugin.sig"
 
 // Sign returns the module with a signature by key, in the place of the one that it has.
