@@ -23,21 +23,25 @@ const basicPunctuation = `.,;:!?'"()-`
 // runs.
 func hiddenAt(text string) int {
 	const maxRun = 8
+	const blackFlag = 0x1F3F4 // begins the flags of England, Scotland and Wales
+	const maxFlagTags = 8     // a subdivision code of up to seven characters, and the cancel tag
 	runLength := 0
 	from := 0
-	flag := false
+	flagTags := 0 // how many more tag characters the current flag can have
 	for i := 0; i < len(text); i++ {
 		if text[i] < utf8.RuneSelf {
-			runLength, flag = 0, false
+			runLength = 0
+			flagTags = 0
 			i = record.Next(text, i, record.Foreign, func(c byte) bool { return c >= utf8.RuneSelf }) - 1
 			continue
 		}
 		r, size := utf8.DecodeRuneInString(text[i:])
 		switch {
 		case 0xE0000 <= r && r <= 0xE007F:
-			if !flag {
+			if flagTags == 0 {
 				return i
 			}
+			flagTags--
 		case isInvisible(r):
 			if runLength == 0 {
 				from = i
@@ -46,8 +50,12 @@ func hiddenAt(text string) int {
 			if runLength > maxRun {
 				return from
 			}
+		case r == blackFlag:
+			runLength = 0
+			flagTags = maxFlagTags
 		default:
-			runLength, flag = 0, r == 0x1F3F4 // the black flag that those of England, Scotland and Wales begin with
+			runLength = 0
+			flagTags = 0
 		}
 		i += size - 1
 	}
