@@ -59,6 +59,8 @@ func TestPersonalDataIsMasked(t *testing.T) {
 		{"1-800-555-0199", "[phone]"},
 		{"my phone number is 5550123, thanks", "my phone number is [phone], thanks"},
 		{"手机：13812345678", "手机：[phone]"},
+		{"hotel tel 5550123", "hotel tel [phone]"},
+		{"hotel 5550123", "hotel 5550123"},
 		{"Tel. 01 23 45 67 89", "Tel. [phone]"},
 		{"+33\u00a01\u00a023\u00a045\u00a067\u00a089", "[phone]"},
 	} {

@@ -124,11 +124,9 @@ func isPhoneWord(s string) bool {
 			return true
 		}
 	}
-	for _, word := range [...]string{"tel", "fax", "sms"} {
-		before, rest, found := strings.Cut(s, word)
-		startsWord := before == "" || !isLetter(before[len(before)-1])
-		endsWord := rest == "" || !isLetter(rest[0])
-		if found && startsWord && endsWord {
+	isSeparator := func(r rune) bool { return r < 'a' || r > 'z' }
+	for word := range strings.FieldsFuncSeq(s, isSeparator) {
+		if word == "tel" || word == "fax" || word == "sms" {
 			return true
 		}
 	}
