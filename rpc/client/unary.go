@@ -177,7 +177,7 @@ func (a *call) triedAll() bool {
 	return true
 }
 
-// lastAnswer returns the latest response of any node, or nil.
+// lastAnswer returns the latest response of the last node that the call added to its attempts, or nil.
 func (a *call) lastAnswer() error {
 	for i := len(a.tries.all) - 1; i >= 0; i-- {
 		if t := a.tries.all[i]; t.Times > 0 {

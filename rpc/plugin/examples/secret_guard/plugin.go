@@ -19,7 +19,7 @@ const schema = `{
   "additionalProperties": false,
   "properties": {
     "action": {"enum": ["mask", "refuse"], "default": "mask", "description": "what becomes of a record with a secret"},
-    "named": {"type": "boolean", "default": true, "description": "also look for values by their names: API_KEY=…, \"password\": \"…\", passwords in addresses"},
+    "named": {"type": "boolean", "default": true, "description": "also look for values by their names: API_KEY=…, \"password\": \"…\""},
     "ignore": {"type": "array", "items": {"type": "string"}, "maxItems": 64, "description": "kinds that may pass, as masks name them: jwt"},
     "formats": {
       "type": "array", "maxItems": 64, "description": "secrets of your own: a prefix, then min to max letters, digits, _ or -",
