@@ -98,7 +98,11 @@ func (r *rig) traceRows() (rows []string) {
 func (r *rig) checkRebuiltTraces() {
 	r.t.Helper()
 	machine := fsm.New(store.OpenMemory())
-	cleanUp(r.t, func() { machine.Close() })
+	cleanUp(r.t, func() {
+		if err := machine.Close(); err != nil {
+			r.t.Error(err)
+		}
+	})
 	r.log.set(func() { machine.Apply(r.log.entries) })
 	rebuilt := startOn(r.t, &memoryLog{machine: machine})
 	for more := true; more; {

@@ -239,7 +239,11 @@ func TestAFailingConsumerLosesItsRowsAndDoesNotStopTheOthers(t *testing.T) {
 
 func TestInsertedAndCachedRowsKeepTheDigestWithoutASecondRead(t *testing.T) {
 	s := must(store.OpenPebble(t.TempDir(), store.Options{}))
-	defer s.Close()
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 	sets := []store.DerivedSet{{FirstKind: 1, LastKind: 1, Version: 1}}
 	key := []byte("key")
 	for _, c := range []struct {

@@ -70,7 +70,7 @@ func (v *Faulty) Open(ctx context.Context, id string) (archive.Manifest, io.Read
 	if err != nil || v.OnOpen == nil {
 		return m, payload, err
 	}
-	defer payload.Close()
+	defer func() { _ = payload.Close() }() // it is only read
 	text, err := io.ReadAll(payload)
 	m, text = v.OnOpen(m, text)
 	return m, io.NopCloser(bytes.NewReader(text)), err
