@@ -15,7 +15,6 @@ COVER    := $(BIN)/cover
 TOOLS    := .ci/tools
 LDFLAGS  := -X main.version=$(VERSION) -X $(MODULE)/cmd/program.commit=$(COMMIT)
 CONTRACT := proto/testdata/contract.proto
-GOFMT     = "$$($(GO) env GOROOT)/bin/gofmt"
 # The compiler and the linters spend much of their time collecting garbage. Not exported: tests and servers keep the default.
 COMPILE_GC := GOGC=400
 
@@ -49,7 +48,7 @@ FUZZARGS :=
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 .PHONY: help help-all build run cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
-	check check-long lint check-format check-vet check-lint check-python check-gen check-modules check-wasm check-tools check-install \
+	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
@@ -115,7 +114,7 @@ cover: ## run all tests and measure coverage, servers included; writes cover.out
 	$(GO) tool covdata textfmt -i $(COVER)/servers -o $(COVER)/servers.out
 	$(GO) -C $(TOOLS) run ./coverage -min $(COVER_MIN) -module $(MODULE) -out $(CURDIR)/cover.out $(COVER)/tests.out $(COVER)/servers.out
 
-lint: check-format check-modules check-gen check-vet check-lint check-python check-sdk check-api check-tools ## run the linters (needs Python and Node.js)
+lint: check-modules check-gen check-go check-workflows check-python check-sdk check-api check-tools ## run the linters (needs Python and Node.js)
 
 check: ## run everything that CI runs
 	$(MAKE) lint
@@ -137,9 +136,6 @@ check-long: ## run every suite, continuing after a failure: several hours, as ro
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status
 	@echo 'make check-long: passed'
 
-check-format:
-	@unformatted=$$($(GOFMT) -l .) && test -z "$$unformatted" || { echo "not formatted by gofmt: $$unformatted"; exit 1; }
-
 check-modules:
 	$(GO) mod verify
 	$(GO) mod tidy -diff
@@ -155,13 +151,6 @@ check-gen:
 	git diff --no-index --exit-code proto $(BIN)/.gen/proto
 	git diff --no-index --exit-code graph/internal/fastpb/messages.pb.go $(BIN)/.gen/graph/internal/fastpb/messages.pb.go
 	rm -rf $(BIN)/.gen
-
-check-vet:
-	$(COMPILE_GC) $(GO) vet ./...
-
-check-lint:
-	$(GO) -C $(TOOLS) build -o $(BIN)/staticcheck honnef.co/go/tools/cmd/staticcheck
-	$(COMPILE_GC) $(BIN)/staticcheck ./...
 
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
@@ -187,7 +176,6 @@ check-install:
 	MEMORY_GRAPH_BINARY=$(INSTALLED)/memory-graph $(GO) test -count=1 $(COMPAT)
 
 check-tools:
-	$(GO) -C $(TOOLS) vet ./...
 	$(GO) -C $(TOOLS) test -count=1 -timeout 1h ./apicheck ./testreport
 
 test-tools: ## run the tests of all development tools in .ci/tools
@@ -338,6 +326,7 @@ gen: ## regenerate code and the command reference, after changing a .proto file 
 clean: ## remove build output and installed tools
 	rm -rf $(BIN) cover.out cover.html
 
+include .ci/lint.mk
 include .ci/test.mk
 include .ci/race.mk
 include .ci/compat.mk

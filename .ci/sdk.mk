@@ -19,7 +19,7 @@ $(SDK)/%/installed: $(PYTHON_SDK)/requirements-%.txt $(PYTHON_SDK)/requirements-
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
 	touch $@
 
-# One of eslint's dependencies includes Go source, which go vet and gofmt would find.
+# One of eslint's dependencies includes Go source, which the Go linters would find.
 $(SDK)/typescript/installed: $(NPM_SDK)/package.json $(NPM_SDK)/package-lock.json
 	mkdir -p $(@D)
 	cp $^ $(@D)

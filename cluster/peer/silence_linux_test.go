@@ -34,7 +34,7 @@ func deafen(t *testing.T, c *net.TCPConn) {
 		t.Fatal(err)
 	}
 	nothing := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
-	//lint:ignore SA1019 the suggested replacement works only on packet sockets
+	//nolint:staticcheck // SA1019: the suggested replacement works only on packet sockets
 	controlled := raw.Control(func(fd uintptr) { err = syscall.AttachLsf(int(fd), nothing) })
 	if errors.Is(err, syscall.EPERM) {
 		t.Skip("this kernel lets only a privileged process attach a filter to a TCP socket")

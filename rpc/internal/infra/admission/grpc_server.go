@@ -46,7 +46,7 @@ func (c *Controller) NewGRPCServer(refuse func(method string, err error) error, 
 		grpc.InTapHandle(s.admit),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ForceServerCodecV2(newCodec(c.budget)),
-		//lint:ignore SA1019 the replacement registers a compressor for every server and client of the process
+		//nolint:staticcheck // SA1019: the replacement registers a compressor for every server and client of the process
 		grpc.RPCDecompressor(s.decompressor),
 		// gRPC has one limit; the codec applies the lower one of most requests. A message above both budgets is refused by
 		// its header, because it would never fit.

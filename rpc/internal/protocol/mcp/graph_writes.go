@@ -107,7 +107,7 @@ func (t *transaction) merge(e entity) error {
 func (t *transaction) observe(name string, observations []string) ([]string, error) {
 	e, ok := t.entity(name)
 	if !ok {
-		//lint:ignore ST1005 the reference server's text, which clients may match
+		//nolint:staticcheck // ST1005: the reference server's text, which clients may match
 		return nil, fmt.Errorf("Entity with name %s not found", name)
 	}
 	others, err := t.additionsTo(name)
