@@ -80,7 +80,7 @@ func clusterHealth(leader string, members []*pb.ClusterMember, removalDelay time
 			}
 		}
 		if !healthy {
-			r.Problems = append(r.Problems, fmt.Sprintf("%s at %s: %s", m.Id, m.Address, m.Problem))
+			r.Problems = append(r.Problems, memberProblem(m))
 		} else if leader != "" {
 			addFailedChecks(r, m)
 		}
@@ -99,6 +99,14 @@ func clusterHealth(leader string, members []*pb.ClusterMember, removalDelay time
 	}
 	r.Healthy = len(r.Problems) == 0
 	return r
+}
+
+// memberProblem names a member and its problem. A single node has no peer address.
+func memberProblem(m *pb.ClusterMember) string {
+	if m.Address == "" {
+		return m.Id + ": " + m.Problem
+	}
+	return fmt.Sprintf("%s at %s: %s", m.Id, m.Address, m.Problem)
 }
 
 // addFailedChecks reports the failing checks of a member that replicates and votes, so they do not lower the failure

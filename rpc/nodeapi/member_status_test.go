@@ -158,3 +158,12 @@ func TestCorruptionIsReportedBesideAFullDisk(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestHealthOmitsAnEmptyAddress(t *testing.T) {
+	for address, want := range map[string]string{"": "a: full", "n1:7000": "a at n1:7000: full"} {
+		members := []*pb.ClusterMember{{Id: "a", Address: address, Role: pb.ClusterMember_ROLE_VOTER, Problem: "full"}}
+		if got := clusterHealth("a", members, time.Minute).Problems; got[len(got)-1] != want {
+			t.Errorf("got %q, want %q last", got, want)
+		}
+	}
+}

@@ -57,3 +57,12 @@ func TestThresholds(t *testing.T) {
 		}
 	}
 }
+
+func TestPeersOfASingleNodeHaveOneFinding(t *testing.T) {
+	for want, problems := range map[Status][]string{Skipped: nil, Fail: {"n1: disk too full for writes"}} {
+		d := doctor{Options: Options{Config: &config.Config{}}, node: runningNode{health: &pb.ClusterHealthResponse{Problems: problems}}}
+		if got := d.peers(t.Context()); len(got) != 1 || got[0].Status != want {
+			t.Errorf("got %+v, want only %s", got, want)
+		}
+	}
+}

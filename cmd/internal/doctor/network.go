@@ -142,7 +142,10 @@ func (d *doctor) peers(ctx context.Context) (all []Finding) {
 		all = append(all, found(Fail, "%s", problems).fix("see memory-graph cluster health, and docs/DEPLOYMENT_RUNBOOK.md"))
 	}
 	if !peers.Enabled() {
-		return append(all, found(Skipped, "a single node, which tolerates no failure"))
+		if len(all) > 0 {
+			return all
+		}
+		return one(found(Skipped, "a single node, which tolerates no failure"))
 	}
 	if health.GetHealthy() {
 		f := found(OK, "%d voters are healthy; failure tolerance %d", health.GetVoters(), health.GetFailureTolerance())

@@ -154,7 +154,13 @@ func newClusterHealthCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = c.Out.Show(h, func() string { return healthText(h) })
+			err = c.Out.Show(h, func() string {
+				var list *pb.ClusterMembersResponse
+				if h.GetFailureTolerance() < 0 { // if this fails, only the healthy voters are known to answer
+					list, _ = c.Cluster.Members(ctx, &pb.ClusterMembersRequest{})
+				}
+				return healthText(h, list.GetMembers())
+			})
 			if err == nil && !h.GetHealthy() {
 				err = errors.New("the cluster is not healthy")
 			}
@@ -163,16 +169,30 @@ func newClusterHealthCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-func healthText(h *pb.ClusterHealthResponse) string {
-	tolerance := fmt.Sprintf("failure tolerance %d", h.GetFailureTolerance())
-	if h.GetFailureTolerance() < 0 {
-		tolerance = fmt.Sprintf("no quorum: %d must return before writes resume; if they are permanently lost, see: memory-graph cluster recover --help", -h.GetFailureTolerance())
+// toleranceText suggests recovery, which can lose writes, only if no majority of the voters answers.
+func toleranceText(h *pb.ClusterHealthResponse, members []*pb.ClusterMember) string {
+	if h.GetFailureTolerance() >= 0 {
+		return fmt.Sprintf("failure tolerance %d", h.GetFailureTolerance())
 	}
+	missing := -h.GetFailureTolerance()
+	for _, m := range members {
+		isUnhealthyVoter := m.GetRole() == pb.ClusterMember_ROLE_VOTER && m.GetProblem() != ""
+		if isUnhealthyVoter && m.GetState() != pb.ClusterMember_STATE_UNREACHABLE {
+			missing--
+		}
+	}
+	if missing <= 0 {
+		return "but a majority answers: fix the problems below"
+	}
+	return fmt.Sprintf("no quorum: %d must return before writes resume; if they are permanently lost, see: memory-graph cluster recover --help", missing)
+}
+
+func healthText(h *pb.ClusterHealthResponse, members []*pb.ClusterMember) string {
 	health := "healthy"
 	if !h.GetHealthy() {
 		health = "not healthy"
 	}
-	voters := fmt.Sprintf("%d of %d healthy, %s", h.GetVotersWell(), h.GetVoters(), tolerance)
+	voters := fmt.Sprintf("%d of %d healthy, %s", h.GetVotersWell(), h.GetVoters(), toleranceText(h, members))
 	if h.GetIntendedVoters() > h.GetVoters() {
 		voters += fmt.Sprintf("; %d intended", h.GetIntendedVoters())
 	}
