@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -42,6 +43,24 @@ func TestSendersCountEachRefusalOnceForItsTenant(t *testing.T) {
 		t.Errorf("got %d refused requests, want 2", got[1].RefusedRequests)
 	}
 	w.wantSenders()
+}
+
+func TestSendersCountWhatTheNodeCannotStore(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	for _, kind := range []LogKind{DiskReserve, Overloaded, Quarantined, Stopping} {
+		r.log.set(func() {
+			r.log.fault = func() error { return &LogError{Kind: kind, NotProposed: true, Err: errors.New("refused")} }
+		})
+		_, callErr := r.tryRecord(obj{"input": "q", "output": "r"})
+		_, _, exportErr := r.tryExport(spans(chatSpan(1, 1, 0, "q", "a:r")))
+		if callErr == nil || exportErr == nil {
+			t.Fatalf("kind %v: got %v and %v, want two errors", kind, callErr, exportErr)
+		}
+	}
+	r.log.set(func() { r.log.fault = nil })
+	const findings = " 0 0 refused_disk=1 refused_load=1 refused_node=1"
+	r.wantSenders("(refused)/ExportTraces"+findings, "(refused)/RecordCall"+findings)
 }
 
 func TestSendersCountAnExportThatExceedsTheMemory(t *testing.T) {

@@ -18,9 +18,14 @@ const (
 	refusedSize   = "refused_size"
 	refusedPath   = "refused_path"
 	refusedFormat = "refused_format"
+	refusedDisk   = "refused_disk"
+	refusedLoad   = "refused_load"
+	refusedNode   = "refused_node"
+	refusedPlugin = "refused_plugin"
 )
 
-// refusals has the finding for each reason of an error that the sender or its admin must correct.
+// refusals has the finding for each reason of an error that the sender, its admin or an operator must correct.
+// NO_LEADER and STOPPING are absent: they are part of every restart, and such a request may have been stored.
 var refusals = map[string]string{
 	"ROLE_REQUIRED":             refusedRole,
 	"TENANT_DENIED":             refusedTenant,
@@ -32,6 +37,16 @@ var refusals = map[string]string{
 	"METHOD_NOT_ALLOWED":        refusedPath,
 	"UNSUPPORTED_MEDIA_TYPE":    refusedFormat,
 	"INVALID_ARGUMENT":          refusedFormat,
+	"DISK_RESERVE":              refusedDisk,
+	"OVERLOADED":                refusedLoad,
+	"NODE_QUARANTINED":          refusedNode,
+	"NODE_REMOVED":              refusedNode,
+	"CLUSTER_MISMATCH":          refusedNode,
+	"ERASURE_REPLAY":            refusedNode,
+	"PLUGIN_ABSENT":             refusedPlugin,
+	"PLUGIN_SUSPENDED":          refusedPlugin,
+	"PLUGIN_REFUSED":            refusedPlugin,
+	"PLUGIN_FAILED":             refusedPlugin,
 }
 
 // CountRefusal counts a request that ended with the reason of an error, if that is a refusal, and ends the tally. It keeps

@@ -23,6 +23,10 @@ var remedies = []struct{ reason, text string }{
 	{refusedSize, "too large; lower the batch size, such as OTEL_BSP_MAX_EXPORT_BATCH_SIZE, or give a small server more --memory"},
 	{refusedQuota, "the quota of requests or of stored bytes was reached, and not every exporter retries; " +
 		"send fewer requests, delete data, or raise the tenant's quota"},
+	{refusedDisk, "the server's disk was too full for writes; free space until 1.5 times --disk-reserve is available, or lower that flag"},
+	{refusedLoad, "the server was overloaded, and not every exporter retries; queue in a Collector, or give the server more CPU or --memory"},
+	{refusedNode, "the node could not serve; send to another, and see its /ready and memory-graph cluster health"},
+	{refusedPlugin, "a plugin refused the request, failed, or was missing or suspended; the reply that the sender got names it"},
 	{refusedFormat, "the body or a header could not be read; the reply that the sender got names the cause"},
 	{noCalls, "this service sent spans but no model call; instrument its model client, " +
 		"or set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages on its model spans"},

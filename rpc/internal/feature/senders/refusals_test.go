@@ -1,0 +1,30 @@
+package senders
+
+import (
+	"testing"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
+)
+
+func TestRefusalsByPluginsAreCounted(t *testing.T) {
+	table := tally.NewTable(time.Now)
+	for _, reason := range []string{"PLUGIN_ABSENT", "PLUGIN_SUSPENDED", "PLUGIN_REFUSED", "PLUGIN_FAILED"} {
+		CountRefusal(table.Begin(1), "RecordCall", reason)
+	}
+	if rows := table.Read(1).Senders; len(rows) != 1 || rows[0].Counts[refusedPlugin].GetCount() != 4 {
+		t.Errorf("got %v, want 4 refusals", rows)
+	}
+}
+
+func TestEveryRefusalHasARemedy(t *testing.T) {
+	texts := map[string]string{}
+	for _, remedy := range remedies {
+		texts[remedy.reason] = remedy.text
+	}
+	for reason, finding := range refusals {
+		if texts[finding] == "" {
+			t.Errorf("%s has no remedy, so no report shows it", reason)
+		}
+	}
+}
