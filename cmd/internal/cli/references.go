@@ -189,7 +189,7 @@ func ReadReference[T any](ctx context.Context, c *Call, ref string, target Targe
 	return read(id)
 }
 
-// NodeTarget is the node or session itself, or the last response of a trace.
+// NodeTarget is the node or session itself. For a trace it is [ResponseTarget].
 func NodeTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
 	if r.Kind == TraceKind {
 		return ResponseTarget(ctx, c, r)
@@ -197,7 +197,8 @@ func NodeTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
 	return r.Id, nil
 }
 
-// ResponseTarget is the last response of a session, a trace or a user turn, or else the node itself.
+// ResponseTarget is the last response of a session or a user turn, or else the node itself. The server resolves a trace's id
+// to its answer; only if a read rejects that id does the trace's last response stand in.
 func ResponseTarget(ctx context.Context, c *Call, r *pb.Reference) (string, error) {
 	req := &pb.ListCallsRequest{TraceId: r.Id, Limit: 1} // a turn's trace has the id of its prompt
 	if r.Kind == SessionKind {

@@ -7,11 +7,11 @@ import (
 )
 
 // pointerPages are the former pages of docs that releases 0.1.0 to 0.4.0 name: in help, errors, OpenAPI, the SDKs,
-// alerts and the files of deploy. Each links to its successor. Never remove one.
+// alerts, new plugins and the files of deploy. Each links to its successor. Never remove one.
 var pointerPages = []string{
 	"ACCESS.md", "API.md", "ARCHIVES.md", "AUDIT.md", "BACKUP.md", "CHECK.md", "CLUSTER.md", "CONFIGURATION.md",
 	"DISK.md", "ENCRYPTION.md", "ERRORS.md", "EXTRACTION.md", "INSTALL.md", "LANGFUSE.md", "MEMORY.md", "METRICS.md",
-	"NPM.md", "OTLP.md", "PROXY.md", "REGISTRY.md", "TLS.md", "TUTORIAL.md", "VAULT.md",
+	"NPM.md", "OTLP.md", "PLUGIN_ABI.md", "PROXY.md", "REGISTRY.md", "TLS.md", "TUTORIAL.md", "VAULT.md",
 }
 
 // releasedRunbookAnchors are the sections that the alerts of those releases link to. Never remove one.

@@ -20,8 +20,8 @@ func newContextCommand(p *cli.Program) *cobra.Command {
 		Use: "context RESPONSE", Short: "Show what the model saw when it gave a response", Args: cobra.ExactArgs(1),
 		Long: `Show what the model saw when it gave a response: the messages of that call, with marks on those that were
 deleted, changed or refused, and the retrieved documents, marked by whether they were in those messages. RESPONSE is the
-id of the response, the call_id that it was recorded with, or a trace or a session (id, prefix or key) for its last
-response. With -o json the messages are in OpenAI chat form.`,
+id of the response, the call_id that it was recorded with, a trace for its answer, or a session (id, prefix or key)
+for its last response. With -o json the messages are in OpenAI chat form.`,
 		Example: `  memory-graph context 0196fd1e-8c33-7e55-a1b2-6f7a8b9c0d1e
   memory-graph context chatcmpl-9 -o json
   memory-graph context chatcmpl-8 --diff chatcmpl-9`,

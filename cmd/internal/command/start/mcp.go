@@ -35,9 +35,9 @@ func newMCPCommand(p *cli.Program) *cobra.Command {
 	var tools []string
 	cmd := mcpClient(p, &cobra.Command{
 		Use: "mcp", Short: "Serve memory or recorded calls to an agent over the Model Context Protocol", Args: cobra.NoArgs,
-		Long: `mcp speaks the Model Context Protocol on standard input and output. Its tools are remember, recall, get_session,
-why and forget, and the nine of @modelcontextprotocol/server-memory. With --tools investigate it has read-only tools
-for recorded calls instead: changes, traces, trace, context, search, usage, runs and compare.
+		Long: `mcp speaks the Model Context Protocol on standard input and output. Its tools are remember, recall, list_memories,
+get_session, why and forget, and the nine of @modelcontextprotocol/server-memory. With --tools investigate it has
+read-only tools for recorded calls instead: changes, traces, trace, context, search, usage, runs and compare.
 
 Unless --address or ` + cli.AddressVariable + ` names a server, it uses a local one that is private to this user. The first
 mcp command starts that server in the background, and it stops after the last one has exited.`,
