@@ -45,14 +45,9 @@ func ParseRequest(v any) (Request, error) {
 	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
 	r.Tools, _ = asList(o.value("tools", "functions"))
 	r.Parameters, r.Omitted = Parameters(o)
-	r.User = UserOf(o)
+	metadata, _ := asObject(o["metadata"])
+	r.User = cmp.Or(o.text("user", "safety_identifier"), metadata.text("user_id"))
 	return r, err
-}
-
-// UserOf returns the end user that a request body or its parameters name, or "".
-func UserOf(request map[string]any) string {
-	metadata, _ := asObject(request["metadata"])
-	return cmp.Or(object(request).text("user", "safety_identifier"), metadata.text("user_id"))
 }
 
 // A Response is what a model returned.

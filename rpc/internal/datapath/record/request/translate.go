@@ -67,7 +67,6 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.Host = message.Host(req.GetHost())
 	c.ServiceTier = req.GetServiceTier()
 	c.describe(output, stated)
-	c.addBodyUser(message.UserOf(parameters))
 	c.addBodyUser(input.User)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
@@ -84,8 +83,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	return c, v.Err
 }
 
-// addBodyUser gives a call without a user the one in its parameters or request body. That is often a hash, so it takes the
-// key that a session's user_id outranks.
+// addBodyUser gives a call without a user the one in its request body. That is often a hash, so it takes the key that a
+// session's user_id outranks.
 func (c *Call) addBodyUser(user string) {
 	if !subject.IsID(user) || subject.HasUserKey(c.SessionMetadata) {
 		return
