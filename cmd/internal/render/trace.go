@@ -57,7 +57,7 @@ func (d *traceDrawer) drawSpan(s *pb.Span, branch, below string, depth int) {
 	d.drawn[s.SpanId] = true
 	var notes []string
 	if s.StartTime != nil {
-		notes = append(notes, "+"+elapsed(d.start, s.StartTime), cmp.Or(elapsed(s.StartTime, s.EndTime), "no end"))
+		notes = append(notes, "+"+elapsed(d.start, s.StartTime), cmp.Or(spanDuration(s), "no end"))
 	}
 	if s.Kind != "" {
 		branch += Sanitize(s.Kind) + " "
@@ -86,6 +86,24 @@ func (d *traceDrawer) drawSpan(s *pb.Span, branch, below string, depth int) {
 	}
 }
 
+// HasDuration reports whether the duration of a span is known. A span that the server derives from a call or a tool
+// invocation has the id of that node, and ends at its start if the node states no duration.
+func HasDuration(s *pb.Span) bool {
+	if s.GetStartTime() == nil || s.GetEndTime() == nil {
+		return false
+	}
+	isDerived := s.SpanId == s.ResponseId || slices.Contains(s.NodeIds, s.SpanId)
+	return !isDerived || s.EndTime.AsTime().After(s.StartTime.AsTime())
+}
+
+// spanDuration returns "" for a span without an end, and "-" for any other unknown duration.
+func spanDuration(s *pb.Span) string {
+	if s.GetEndTime() != nil && !HasDuration(s) {
+		return "-"
+	}
+	return elapsed(s.GetStartTime(), s.GetEndTime())
+}
+
 // elapsed formats the time between two timestamps, or returns "" if one is unknown.
 func elapsed(from, to *timestamppb.Timestamp) string {
 	if from == nil || to == nil {
@@ -111,7 +129,7 @@ func SpanFields(s *pb.Span) string {
 		attributes = append(attributes, Sanitize(key+"="+text))
 	}
 	return Fields("span", s.GetSpanId(), "parent", s.GetParentSpanId(), "name", s.GetName(), "kind", s.GetKind(),
-		"started", Timestamp(s.GetStartTime()), "duration", elapsed(s.GetStartTime(), s.GetEndTime()),
+		"started", Timestamp(s.GetStartTime()), "duration", spanDuration(s),
 		"session", s.GetSessionId(), "response", s.GetResponseId(), "nodes", strings.Join(s.GetNodeIds(), "\n"),
 		"error", s.GetError(), "warnings", strings.Join(s.GetWarnings(), "\n"),
 		"input", s.GetInput(), "output", s.GetOutput(), "attributes", strings.Join(attributes, "\n"))

@@ -26,10 +26,7 @@ func TraceTable(traces []*pb.TraceSummary) string {
 		if t.Incomplete {
 			outcome = "(incomplete) " + outcome
 		}
-		duration := integer(t.DurationMs)
-		if t.DurationUnknown {
-			duration = "-"
-		}
+		duration := cmp.Or(traceDuration(t), "-")
 		rows = append(rows, []string{
 			t.TraceId, Timestamp(t.StartTime), t.Name, t.User, duration, integer(usage.Calls),
 			tokensText(usage, usage.TotalTokens), costText(usage), scoreSummaryText(usage.Scores), t.Question, outcome,
@@ -48,11 +45,19 @@ func TraceCSV(traces []*pb.TraceSummary) (heading []string, rows [][]string) {
 		usage := cmp.Or(t.Usage, &pb.UsageRow{})
 		rows = append(rows, []string{
 			t.TraceId, t.Name, t.SessionId, t.SessionKey, t.User, t.StartTime.AsTime().Format(time.RFC3339Nano),
-			integer(t.DurationMs), strconv.FormatBool(t.Failed), t.Error, t.Environment, t.Release, strings.Join(t.Tags, ","),
+			traceDuration(t), strconv.FormatBool(t.Failed), t.Error, t.Environment, t.Release, strings.Join(t.Tags, ","),
 			integer(usage.Calls), integer(usage.TotalTokens), decimal(usage.Cost), usage.Currency, scoreSummaryText(usage.Scores),
 			t.Question, t.Answer,
 		})
 	}
 	return strings.Fields(`trace_id name session_id session_key user start_time duration_ms failed error environment release tags
 		calls total_tokens cost currency scores question answer`), rows
+}
+
+// traceDuration returns milliseconds, or "" if they are unknown.
+func traceDuration(t *pb.TraceSummary) string {
+	if t.DurationUnknown {
+		return ""
+	}
+	return integer(t.DurationMs)
 }

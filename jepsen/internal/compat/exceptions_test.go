@@ -35,9 +35,10 @@ var corrections = []exception{
 		"a prompt version was blamed for the cost of a few runaway traces",
 	},
 	{
-		`GET /(v1|api/public)/traces|\$ (traces|export --table traces)`, `\S*\]\.(duration_ms|latency) is 0,`,
+		`GET /(v1|api/public)/traces|\$ traces`, `\S*\]\.(duration_ms|latency) is 0,`,
 		"a trace without times had the duration of its upload",
 	},
+	{`\$ export.* --table.(traces|spans)`, `\S*\.duration_ms is <nil>,`, "an unknown duration was 0, or that of the upload"},
 	{`GET /v1/traces\?min_duration_ms=2$`, `\.traces\[|\.next_page_token`, "that duration selected the trace"},
 	{`GET /v1/usage/health`, `\.(points\[\d+\]|total)\.latency\b`, "that duration counted in the latency"},
 }

@@ -167,7 +167,14 @@ func callColumns() (facts, texts []tableColumn) {
 func traceColumns() (facts, texts []tableColumn) {
 	item := &pb.TraceSummary{}
 	facts = slices.Concat(
-		apiColumns(item, "", "trace_id name start_time duration_ms failed incomplete environment release tags"),
+		apiColumns(item, "", "trace_id name start_time"),
+		computed("duration_ms", tablefile.Integer, func(r *tableRow) any {
+			if t := r.item.(*pb.TraceSummary); !t.DurationUnknown {
+				return t.DurationMs
+			}
+			return nil
+		}),
+		apiColumns(item, "", "failed incomplete environment release tags"),
 		apiColumns(item, "usage", "calls failed_calls tool_calls tool_failures "+tokenFields+" cost currency unpriced_calls"),
 	)
 	return facts, slices.Concat(exchangeColumns("question", "answer"), apiColumns(item, "", "error"))
@@ -178,7 +185,7 @@ func spanColumns() (facts, texts []tableColumn) {
 	facts = slices.Concat(
 		apiColumns(item, "", "trace_id span_id parent_span_id response_id name kind model start_time end_time"),
 		computed("duration_ms", tablefile.Integer, func(r *tableRow) any {
-			if s := r.item.(*pb.Span); s.StartTime != nil && s.EndTime != nil {
+			if s := r.item.(*pb.Span); render.HasDuration(s) {
 				return s.EndTime.AsTime().Sub(s.StartTime.AsTime()).Milliseconds()
 			}
 			return nil
