@@ -11,11 +11,10 @@ import (
 
 // A CallFilter holds the flags by which commands select calls: the shared selection, and those about a call.
 type CallFilter struct {
-	selection    *Selection
-	req          pb.UsageRequest
-	callMetadata []string
-	failed       bool
-	flags        *pflag.FlagSet
+	selection *Selection
+	req       pb.UsageRequest
+	failed    bool
+	flags     *pflag.FlagSet
 }
 
 // AddFlags adds the flags. toolHelp describes --tool.
@@ -29,7 +28,7 @@ func (s *CallFilter) AddFlags(p *Program, f *pflag.FlagSet, toolHelp string) {
 	f.Var(OptionalText{Value: &req.Template}, "template", "only the prompt or template with this name")
 	f.Var(OptionalText{Value: &req.TemplateVersion}, "template-version", "only this version of a prompt or template")
 	f.StringVar(&req.TraceId, "trace", "", "only the trace with this id, or of the call with this call_id")
-	f.StringArrayVar(&s.callMetadata, "call-metadata", nil, "only calls with this key=value; may be repeated")
+	f.StringArrayVar(&s.selection.callMetadata, "call-metadata", nil, "only calls with this key=value; may be repeated")
 	f.Var(OptionalText{Value: &req.FinishReason}, "finish-reason", "only calls with this finish reason, such as length")
 	f.BoolVar(&s.failed, "failed", false, "only failures; --failed=false leaves them out")
 	f.Var(OptionalText{Value: &req.Error}, "error", "only this error, ignoring ids and numbers in its text")
@@ -43,10 +42,7 @@ const (
 )
 
 // Fill sets the fields of a request that have the names of those of UsageRequest.
-func (s *CallFilter) Fill(ctx context.Context, c *Call, request proto.Message) (err error) {
-	if s.req.CallMetadata, err = c.ParseFilterPairs("call-metadata", s.callMetadata); err != nil {
-		return err
-	}
+func (s *CallFilter) Fill(ctx context.Context, c *Call, request proto.Message) error {
 	if s.flags.Changed("failed") {
 		s.req.Failed = &s.failed
 	}

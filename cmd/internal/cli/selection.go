@@ -26,6 +26,7 @@ type Selection struct {
 	fields        pb.UsageRequest
 	after, before string
 	metadata      []string
+	callMetadata  []string
 }
 
 // AddSelectionFlags adds the selection flags for which a request has a field.
@@ -78,6 +79,7 @@ func (p *Program) AddTraceFilterFlags(f *pflag.FlagSet, req *pb.ListTracesReques
 	f.Var(OptionalText{Value: &req.FinishReason}, "finish-reason", "only traces with this finish reason, such as length")
 	f.Var(OptionalText{Value: &req.Error}, "error", "only traces with this error, ignoring ids and numbers in its text")
 	f.Var(OptionalText{Value: &req.CacheCause}, "cache-cause", "only traces with this result in the prompt cache, such as system_changed")
+	f.StringArrayVar(&selection.callMetadata, "call-metadata", nil, "only traces with a call that has this key=value; may be repeated")
 	f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
 	return selection
 }
@@ -111,6 +113,10 @@ func (s *Selection) Fill(ctx context.Context, c *Call) (err error) {
 	}
 	c.WarnIfFuture("after", fields.After)
 	if fields.Metadata, err = c.ParseFilterPairs("metadata", s.metadata); err != nil {
+		return err
+	}
+	fields.CallMetadata, err = c.ParseFilterPairs("call-metadata", s.callMetadata)
+	if err != nil {
 		return err
 	}
 	if s.Session != "" {

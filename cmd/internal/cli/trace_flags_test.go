@@ -2,6 +2,7 @@ package cli
 
 import (
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
@@ -15,6 +16,21 @@ func TestTraceFlagsFilterBySteps(t *testing.T) {
 	new(Program).AddTraceFilterFlags(f, req, "model")
 	err := f.Parse([]string{"--error=e", "--agent=a", "--finish-reason=f", "--cache-cause=c"})
 	want := &pb.ListTracesRequest{Error: new("e"), Agent: new("a"), FinishReason: new("f"), CacheCause: new("c")}
+	if err != nil || !proto.Equal(req, want) {
+		t.Errorf("got %v, %v", req, err)
+	}
+}
+
+func TestTraceFlagsFilterByCallMetadata(t *testing.T) {
+	req := &pb.ListTracesRequest{}
+	f := pflag.NewFlagSet("traces", pflag.ContinueOnError)
+	p := &Program{Now: time.Now}
+	selection := p.AddTraceFilterFlags(f, req, "model")
+	if err := f.Parse([]string{"--call-metadata=a=1", "--call-metadata=b=2"}); err != nil {
+		t.Fatal(err)
+	}
+	err := selection.Fill(t.Context(), &Call{Program: p})
+	want := &pb.ListTracesRequest{CallMetadata: map[string]string{"a": "1", "b": "2"}}
 	if err != nil || !proto.Equal(req, want) {
 		t.Errorf("got %v, %v", req, err)
 	}
