@@ -66,11 +66,15 @@ func salvageText(r SalvageResult, f checkFlags) string {
 	}
 	next := "start the server as before, with --data-dir " + render.QuoteValue(f.salvage)
 	rows := r.Copy.Rows
+	events := fmt.Sprintf("%d kept, %d trimmed", rows.Events, r.Events)
+	if r.Incomplete { // the store's count of events, or log entries, may be among the losses
+		events += "; more may be lost that cannot be counted"
+	}
 	return text.String() + render.Fields(
 		"directory", f.salvage,
 		"copied", fmt.Sprintf("%d sessions, %d nodes, %d edges", rows.Sessions, rows.Nodes, rows.Edges),
 		"log", fmt.Sprintf("%d entries applied", r.Entries),
-		"events", fmt.Sprintf("%d kept, %d trimmed", rows.Events, r.Events),
+		"events", events,
 		"paused jobs", strings.Join(r.Paused, ", ")+"; resume each with `memory-graph cluster jobs resume NAME`",
 		"findings", fmt.Sprint(r.Findings),
 		"next", next,
