@@ -18,6 +18,9 @@ const (
 	// NameMetadata is the custom metadata with the speaker of a message, and ErrorMetadata that with the error of a call.
 	NameMetadata  = "name"
 	ErrorMetadata = "error"
+	// ExecutionErrorMetadata keeps the error of a tool's first failed execution. The invocation's own error becomes what
+	// the model saw, or is cleared by a retry.
+	ExecutionErrorMetadata = "execution_error"
 	// SessionKeyMetadata is the session metadata with the session key.
 	SessionKeyMetadata = "session_key"
 )
@@ -89,6 +92,20 @@ func Failure(n *pb.Node) (message string, failed bool) {
 		return "", false
 	}
 	return n.GetResponse().GetMetadata().GetCustom()[ErrorMetadata], true
+}
+
+// UnstatedError is the ExecutionErrorMetadata of an execution that failed without a message.
+const UnstatedError = "failed"
+
+// ToolError returns why a tool invocation failed: the error of its execution, or else the text that the model saw.
+func ToolError(n *pb.Node) string {
+	t := n.GetToolInvocation()
+	cause := t.GetMetadata()[ExecutionErrorMetadata]
+	isReplaced := t.GetStatus() == "failed" && n.GetRecording().GetResultDigest() != nil
+	if isReplaced && cause != "" && cause != UnstatedError {
+		return cause
+	}
+	return t.GetError()
 }
 
 // Unstated reports whether a field holds a default because the caller did not state it.

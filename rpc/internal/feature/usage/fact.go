@@ -114,7 +114,7 @@ func (f *fact) setStart(stated *timestamppb.Timestamp) {
 // errorOf returns the error of a response, a tool invocation or a span that has failed.
 func errorOf(n *pb.Node) string {
 	custom := n.GetResponse().GetMetadata().GetCustom()
-	return cmp.Or(custom[stored.ErrorMetadata], n.GetToolInvocation().GetError(), stored.Span(n).GetError())
+	return cmp.Or(custom[stored.ErrorMetadata], stored.ToolError(n), stored.Span(n).GetError())
 }
 
 // statedModel returns "" for the default.

@@ -47,7 +47,13 @@ func (l *listing) toolTexts(n *pb.Node) ([]string, error) {
 			*text = whole
 		}
 	}
-	return []string{t.GetParameters(), t.GetResult(), t.GetError()}, nil
+	failure := stored.ToolError(n)
+	if _, at := locate(failure, l.contains); at < 0 {
+		if _, at := locate(t.GetError(), l.contains); at >= 0 { // only the text that the model saw matches
+			failure = t.GetError()
+		}
+	}
+	return []string{t.GetParameters(), t.GetResult(), failure}, nil
 }
 
 func (l *listing) containsText(e *entry) (bool, error) {

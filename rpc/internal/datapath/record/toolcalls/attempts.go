@@ -16,10 +16,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// executionErrorMetadata keeps the error of the first failed execution. The invocation's own error becomes what the
-// model saw, or is cleared by a retry.
-const executionErrorMetadata = "execution_error"
-
 // An attempt says how an execution relates to the one that has decided the outcome of an invocation.
 type attempt int
 
@@ -37,7 +33,7 @@ func attemptOf(tool *pb.Node, e *request.Execution) attempt {
 	if r.GetExecutionDigest() == nil || e.Echo {
 		return sameAttempt
 	}
-	hasFailed := t.Status == statusFailed && t.Metadata[executionErrorMetadata] != ""
+	hasFailed := t.Status == statusFailed && t.Metadata[stored.ExecutionErrorMetadata] != ""
 	start := stored.FirstTime(e.Start, e.End)
 	began := time.Unix(0, graph.Time(tool))
 	ended := began.Add(time.Duration(t.DurationMs) * time.Millisecond)
@@ -82,7 +78,8 @@ func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 		if t.Metadata == nil {
 			t.Metadata = map[string]string{}
 		}
-		recorded.AddMissing(t.Metadata, map[string]string{executionErrorMetadata: recorded.Clip(cmp.Or(e.Error, statusFailed), recorded.MaxErrorBytes)})
+		cause := recorded.Clip(cmp.Or(e.Error, stored.UnstatedError), recorded.MaxErrorBytes)
+		recorded.AddMissing(t.Metadata, map[string]string{stored.ExecutionErrorMetadata: cause})
 	}
 	if a == laterAttempt {
 		t.Status = statusPending
