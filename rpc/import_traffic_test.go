@@ -122,6 +122,21 @@ func TestPublishedLangfuseTracesImportAsTheyAreIngested(t *testing.T) {
 	}
 }
 
+func TestPublishedLangfuseTracesCountEachToolOnce(t *testing.T) {
+	t.Parallel()
+	r := startNodes(t, 1)[0]
+	for _, name := range []string{"koog-2025-08-26.trace.json", "beeai-2025-08-01.trace.json"} {
+		text := must[[]byte](t)(os.ReadFile(filepath.Join(samples.Published(t, "langfuse-traces"), name)))
+		r.importFile(string(text), false)
+	}
+	r.wantCountedTools(
+		`ByeTool {"name": "Bob"} success 1014`,
+		`HelloTool {"name": "Bob"} success 1011`,
+		`OpenMeteoTool {"location_name": "Barcelona", "country": "Spain"} success 0`,
+		`Wikipedia {"query": "Tourism in Barcelona"} success 0`,
+	)
+}
+
 // compareLangfuseImport sends an exported trace to the ingestion API, and expects the same graph from importing the file.
 func compareLangfuseImport(t *testing.T, file string) {
 	var export struct {

@@ -101,7 +101,8 @@ func (p *preview) close(ctx context.Context) (err error) {
 			return err
 		}
 		summary.count(n.Node)
-		if id := n.GetRecording().GetToolCallId(); n.GetToolInvocation() != nil && len(id) >= records.MinUniqueIDBytes {
+		isCountedTool := n.GetToolInvocation() != nil && !n.GetRecording().GetInferred()
+		if id := n.GetRecording().GetToolCallId(); isCountedTool && len(id) >= records.MinUniqueIDBytes {
 			toolCalls[n.SessionId+id]++
 			if toolCalls[n.SessionId+id] > 1 {
 				repeated[n.SessionId] = id

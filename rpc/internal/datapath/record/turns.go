@@ -32,7 +32,11 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 		return w.storePrompt(c, i, t, field)
 	case in.Role == message.Tool:
 		if ids := w.draft.Node(t.ReplyID).GetRecording().GetToolInvocationIds(); answered >= 0 && answered < len(ids) {
-			if id, handled := w.tools.StoreResult(w.draft.Node(ids[answered]), in, field); handled {
+			tool := w.draft.Node(ids[answered])
+			if original := w.parallel.Original(w.draft, tool); original != nil {
+				w.tools.StoreResult(original, in, field)
+			}
+			if id, handled := w.tools.StoreResult(tool, in, field); handled {
 				return id
 			}
 		}
@@ -55,10 +59,25 @@ func (w *callWriter) storeTurn(c *request.Prepared, i int, t *matching.Cursor, a
 	w.draft.Put(n, l.Encode())
 	w.tools.StoreToolCalls(n, in.Message, field)
 	w.tools.StoreHosted(n, in.Message, field)
-	if len(n.Recording.ToolInvocationIds) > 0 && (original.Found || w.isOfEarlierDay(c, i, t)) {
+	if len(n.Recording.ToolInvocationIds) == 0 {
+		return n.Id
+	}
+	if original.Found || w.isOfEarlierDay(c, i, t) || w.isSplitReply(c, n) {
 		dedup.SetToolsInferred(w.draft, n, true)
 	}
 	return n.Id
+}
+
+// isSplitReply reports whether an inferred response only repeats one of the parallel tool calls of a recorded reply.
+func (w *callWriter) isSplitReply(c *request.Prepared, n *pb.Node) bool {
+	ids := n.Recording.ToolInvocationIds
+	if len(ids) != 1 || c.TraceID == "" {
+		return false
+	}
+	if w.parallel == nil {
+		w.parallel = toolcalls.ParallelOf(w.draft, c.TraceID)
+	}
+	return w.parallel.Original(w.draft, w.draft.Node(ids[0])) != nil
 }
 
 func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor, field string) string {

@@ -28,6 +28,8 @@ type callWriter struct {
 	// originals caches those of the input originalsFor.
 	originals    []matching.Original
 	originalsFor *request.Prepared
+	// parallel is nil until a new turn needs it.
+	parallel toolcalls.Parallel
 }
 
 // write plans what the session lacks of a call, and returns its first response.

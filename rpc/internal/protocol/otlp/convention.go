@@ -10,11 +10,13 @@ type convention struct {
 	prepare func(*span)
 	// isRepeat, if not nil, reports whether a span only repeats or announces the call of another span.
 	isRepeat func(*span) bool
+	// isTool, if not nil, reports whether a span is a tool run although it states another kind.
+	isTool func(*span) bool
 }
 
 // knownConventions is in descending precedence: a field comes from the first attribute that a span has.
 var knownConventions = []convention{
-	genAI, vercel, openInference, langfuse, openLLMetry, logfire, googleADK, mlflow, langSmith, liteLLM, llamaIndex,
+	genAI, vercel, openInference, langfuse, openLLMetry, logfire, googleADK, mlflow, langSmith, liteLLM, llamaIndex, beeAI,
 }
 
 // A kindAttribute is one by which a convention says what a span is about.

@@ -6,6 +6,7 @@ var langfuse = convention{
 		key:    "langfuse.observation.type",
 		values: map[string]kind{"generation": modelSpan, "tool": toolSpan, "agent": agentSpan},
 	}},
+	isTool: isUntypedTool,
 	keys: map[field][]string{
 		namespace:       {"langfuse."},
 		resultEvidence:  {"langfuse.observation.usage_details", "langfuse.observation.output"},
@@ -22,4 +23,10 @@ var langfuse = convention{
 		toolResult:      {"langfuse.observation.output"},
 		tagList:         {"langfuse.trace.tags", "langfuse.tags"},
 	},
+}
+
+// isUntypedTool reports whether Langfuse gave its default type to the span of a tool call.
+func isUntypedTool(s *span) bool {
+	a := s.attributes
+	return a.text("langfuse.observation.type") == "span" && a["gen_ai.tool.name"] != nil && a["gen_ai.tool.call.id"] != nil
 }

@@ -24,6 +24,7 @@ func (s *span) flattened(openInference, openLLMetry string, fallback message.Rol
 			}
 			list = append(list, openLLMetryMessage(o, fallback))
 		}
+		list = withToolMessages(list)
 	}
 	return s.parse("the messages", list, fallback)
 }

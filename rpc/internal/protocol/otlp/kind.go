@@ -48,6 +48,9 @@ func (s *span) statedKind() kind {
 	if slices.ContainsFunc(knownConventions, func(c convention) bool { return c.isRepeat != nil && c.isRepeat(s) }) {
 		return otherSpan
 	}
+	if slices.ContainsFunc(knownConventions, func(c convention) bool { return c.isTool != nil && c.isTool(s) }) {
+		return toolSpan
+	}
 	hasOperation := false
 	for _, k := range kindAttributes {
 		value := strings.ToLower(s.attributes.text(k.key))

@@ -33,6 +33,12 @@ func (s *span) execution() *request.Execution {
 			result = v
 		}
 	}
+	if isBeeAIToolResult(s) {
+		arguments = a.object("langfuse.observation.metadata.attributes")["tool.parameters"]
+		e.End = e.Start
+		e.Create = true   // the model names its tools only in text
+		e.Streamed = true // the spans of all calls end later
+	}
 	for _, event := range s.events {
 		if event.name == "gen_ai.tool.message" && arguments == nil {
 			arguments = event.body.value("content")
