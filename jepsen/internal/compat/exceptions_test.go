@@ -24,6 +24,7 @@ var corrections = []exception{
 		`(GET /v1/|POST /v1/|\$ )(calls|session-summaries|session list|usage).*(order.by|sort)\W+cost`, `\.(calls|sessions|rows)\[|\.next_page_token`,
 		"calls of gpt-4o through a gateway, and their sessions, ranked too low by cost",
 	},
+	{`GET /v1/plugins|\$ plugin list`, `\.plugins\[1\]\.config_schema is`, "secret_guard said that `named` controls passwords in URLs"},
 	{`GET /v1/cluster|\$ cluster`, `\.members\[0\]\.checks has 7`, "a member with a corrupt store, or beside another cluster, was healthy"},
 	{`(GET /v1/|POST /v1/|\$ )recall`, `\.warnings has 1 records, want 0`, "Recall did not say that archived turns were missing"},
 	{`GET /v1/usage/changes\?low_score=`, `\S*\.field is low_score`, "the error named a field that the request does not have"},
