@@ -24,7 +24,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	err = run(exec.Command(os.Args[2], os.Args[3:]...), newReport(os.Stdout, durations))
+	err = runWithRetry(exec.Command(os.Args[2], os.Args[3:]...), newReport(os.Stdout, durations))
 	if err := errors.Join(err, durations.Close()); err != nil {
 		log.Fatalf("go test: %v", err)
 	}

@@ -51,3 +51,36 @@ func TestATestIsAsSlowAsItsSlowestSubtest(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestOnlyACrashOfTheRaceDetectorIsRepeated(t *testing.T) {
+	const crash = `println("ThreadSanitizer: CHECK failed: tsan_rtl.cpp:346"); os.Exit(66)`
+	const firstTime = `if os.Mkdir("ran", 0o700) != nil { return }; `
+	for name, c := range map[string]struct {
+		body   string
+		passes bool
+	}{
+		"one crash":    {firstTime + crash, true},
+		"two crashes":  {crash, false},
+		"race":         {firstTime + `println("WARNING: DATA RACE"); ` + crash, false},
+		"failed test":  {firstTime + `t.Run("c", func(t *testing.T) { t.Fail() }); ` + crash, false},
+		"another exit": {firstTime + `os.Exit(66)`, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cmd := exec.CommandContext(t.Context(), "go", "test", "-json", "-vet=off", "example/a", "example/b")
+			cmd.Dir = t.TempDir()
+			err := os.CopyFS(cmd.Dir, fstest.MapFS{
+				"go.mod":      {Data: []byte("module example")},
+				"a/a_test.go": {Data: []byte(`package a; import "testing"; func TestA(*testing.T) {}`)},
+				"b/b_test.go": {Data: []byte(`package b; import ("os"; "testing"); func TestB(t *testing.T) { ` + c.body + ` }`)},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var out, durations strings.Builder
+			err = runWithRetry(cmd, newReport(&out, &durations))
+			if (err == nil) != c.passes || strings.Count(out.String(), "ok  \texample/a") != 1 {
+				t.Errorf("got %v and %q, want a pass: %t, and one run of example/a", err, &out, c.passes)
+			}
+		})
+	}
+}

@@ -23,10 +23,11 @@ var missingData = regexp.MustCompile(`\.go:\d+: (.+) does not exist \(set MEMORY
 type report struct {
 	out, durations io.Writer
 	running        map[string][]event
+	outcomes       map[string]outcome
 }
 
 func newReport(out, durations io.Writer) *report {
-	return &report{out: out, durations: durations, running: map[string][]event{}}
+	return &report{out: out, durations: durations, running: map[string][]event{}, outcomes: map[string]outcome{}}
 }
 
 func (r *report) add(line []byte) {
@@ -45,8 +46,10 @@ func (r *report) add(line []byte) {
 	}
 	switch e.Action {
 	case "pass":
+		r.outcomes[e.Package] = packagePassed
 		r.printSummary(events)
 	case "fail":
+		r.outcomes[e.Package] = failureOf(events)
 		r.printFailures(events)
 	default:
 		return
