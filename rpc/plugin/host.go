@@ -460,41 +460,4 @@ func (h *Host) Close(ctx context.Context) error {
 	return errors.Join(h.left...)
 }
 
-// Status is a plugin's state on this node.
-type Status struct {
-	// Metadata and Digest describe the running version, or else the newest installed one. They are empty if this node
-	// lacks the plugin.
-	Metadata sdk.Metadata
-	Digest   string
-	// Setting is the cluster's setting, or empty if there is none.
-	Setting Setting
-	State   State
-	// Err is the reason that an enabled plugin is not running.
-	Err error
-	// Suspended: it has failed so often in a row that it is left alone.
-	Suspended bool
-	// Running counts the hooks in flight, including those that timed out and have not returned.
-	Running int
-}
-
-// Status returns the status of every installed or configured plugin, ordered by name.
-func (h *Host) Status() []Status {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	all := make([]Status, 0, len(h.plugins))
-	for _, name := range sortedKeys(h.plugins) {
-		e := h.plugins[name]
-		s := Status{Metadata: sdk.Metadata{Name: name}, Setting: e.setting, State: e.state, Err: e.err}
-		if len(e.sources) > 0 {
-			s.Metadata, s.Digest = e.sources[0].Metadata(), e.sources[0].Digest()
-		}
-		if i := e.running; i != nil {
-			s.Metadata, s.Digest, s.Running = i.meta, i.digest, len(i.slots)
-			s.Suspended = i.before.open(h.now) || i.after.open(h.now)
-		}
-		all = append(all, s)
-	}
-	return all
-}
-
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
