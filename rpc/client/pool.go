@@ -222,7 +222,9 @@ func (p *pool) moveEventStreams(n *node) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if n.notServingSince.IsZero() || now.Sub(n.notServingSince) < notServingGrace || !slices.ContainsFunc(p.nodes, func(o *node) bool { return o != n && o.good(reads, now) }) {
+	graceEnded := !n.notServingSince.IsZero() && now.Sub(n.notServingSince) >= notServingGrace
+	canTakeOver := func(o *node) bool { return o != n && o.good(reads, now) }
+	if !graceEnded || !slices.ContainsFunc(p.nodes, canTakeOver) {
 		return
 	}
 	n.feed.end(errNotServing)

@@ -271,8 +271,9 @@ func readMember(s *records.Builder, c *Conversation, a member, where string) []*
 	f, _ := jsonvalue.ParseFields(a.raw)
 	failed := max(c.rest.Whole("status"), c.rest.Whole("status_code"), c.rest.Whole("statusCode")) >= 400
 	streamed := len(list) > 1 && (strings.HasSuffix(a.key, "chunks") || string(c.rest["stream"]) == "true")
+	isPlainText := len(list) > 0 && a.raw[0] == '"' && list[0].failure == ""
 	switch texts := jsonvalue.Elements(a.raw); {
-	case failed && list == nil, failed && a.raw[0] == '"' && list[0].failure == "":
+	case failed && (list == nil || isPlainText):
 		return withDetails(nil, Details{failure: jsonvalue.Fields{"": a.raw}.Value("")}, where)
 	case streamed && len(texts) > 0 && texts[0][0] == '"':
 		return only(joinTexts(texts))

@@ -302,18 +302,21 @@ func (c *Conversation) findAnswers() {
 		namesAssistant := strings.HasPrefix(key, "assistant") || key == "bot" || key == "ai"
 		mayHaveLabel := c.messages != nil || c.key == "message" || c.key == "request"
 		isMainAnswer := key == "response" || key == "completion"
+		isLabel := mayHaveLabel && (key == "result" || key == "res")
+		isBoolean := raw[0] == 't' || raw[0] == 'f'
+		mayBeReply := func() bool { return c.hasRequest() || !isList || isStream() }
+		standsAlone := func() bool { return isText && (isStream() || isOllamaText) }
 		switch {
 		case key == "stream" || key == "events":
 			if !isList && !isText || !isStream() {
 				continue
 			}
-		case IsBody(raw, 0) && (c.hasRequest() || !isList || isStream()):
-		case !c.hasRequest() && !isText, !c.hasRequest() && !isStream() && !isOllamaText,
-			raw[0] == 't', raw[0] == 'f':
+		case IsBody(raw, 0) && mayBeReply():
+		case !c.hasRequest() && !standsAlone(), isBoolean:
 			continue
 		case c.key == "user" && !strings.Contains(c.prompt, " ") && !namesAssistant:
 			continue // the user's name
-		case (key == "result" || key == "res") && mayHaveLabel, answered && !isMainAnswer && c.question() == "":
+		case isLabel, answered && !isMainAnswer && c.question() == "":
 			continue // a label of the conversation
 		}
 		c.answers = append(c.answers, member{key, f[key]})

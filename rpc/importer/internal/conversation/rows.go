@@ -153,11 +153,12 @@ func groupBy(rows []row, idOf func(row) string) (groups []rowGroup) {
 		id := idOf(r)
 		// A stream or a call that names no conversation continues only a message.
 		continues := i > 0 && rows[i-1].call == nil
+		isNewCall := r.call != nil && !continues
 		if known, ok := index[id]; ok && id != "" {
 			at = known
 		} else if continues && len(groups) == 1 && groups[0].id == "" {
 			groups[0].id, index[id] = id, 0
-		} else if isNewCall := r.call != nil && !continues; id != "" || i == 0 || isNewCall {
+		} else if id != "" || i == 0 || isNewCall {
 			at = len(groups)
 			index[id] = len(groups)
 			groups = append(groups, rowGroup{id: id})
