@@ -106,10 +106,10 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 	candidates, overflow := r.candidates(d, s)
 	for _, n := range candidates {
 		isNoOtherCall := n.GetResponse() == nil || n.Id == known.GetId() || n.Recording.GetInferred()
-		if isNoOtherCall || reportOf(n, c) != nil || areTotalAndStep(d, c, n) {
+		reports := stored.Call(n).GetReports()
+		if isNoOtherCall || shareReporter(reports, []*pb.CallReport{r.summary}) {
 			continue
 		}
-		reports := stored.Call(n).GetReports()
 		if len(reports) > maxReports || shareReporter(reports, stored.Call(known).GetReports()) { // an import may have more
 			continue
 		}
@@ -131,10 +131,11 @@ func (r *Report) bestMatch(d *txn.Draft, known *pb.Node, own *txn.Session) (best
 			if m.verdict == differentCalls && shifted && mayBeOneRequest() {
 				m = reportMatch{verdict: likelySameCall, distance: distance(s.end, other.end)}
 			}
-			m.response = n
-			if m.verdict != differentCalls && m.beats(best) {
-				m.verdict = min(m.verdict, highestVerdict(d, c, own, n, linked))
+			if m.verdict == differentCalls || !m.beats(best) || areTotalAndStep(d, c, n) {
+				continue
 			}
+			m.response = n
+			m.verdict = min(m.verdict, highestVerdict(d, c, own, n, linked))
 			if m.beats(best) {
 				best = m
 			}

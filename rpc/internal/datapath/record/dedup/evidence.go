@@ -117,13 +117,13 @@ func (r *Report) candidates(d *txn.Draft, s side) (found []*pb.Node, overflow *p
 		for _, lane := range lanes {
 			found = append(found, plannedUnder(d, lane)...)
 			positions := d.Positions(0, lane, maxLaneCandidates)
-			for _, at := range positions {
+			for _, at := range r.uncompared(lane, positions) {
 				found = append(found, d.NodeAt(at))
 			}
 			if isGuarded && len(positions) <= maxGuardedLane {
 				guard(d, s, lane)
 			} else if len(positions) == maxLaneCandidates {
-				overflow = found[len(found)-1]
+				overflow = d.NodeAt(positions[len(positions)-1])
 			}
 		}
 	}
@@ -141,6 +141,19 @@ func (r *Report) candidates(d *txn.Draft, s side) (found []*pb.Node, overflow *p
 		}
 	}
 	return found, overflow
+}
+
+// uncompared returns the positions of a lane that the report's plan has not read, so that [Report.FindRacing] decodes only those.
+func (r *Report) uncompared(lane []byte, positions []graph.Position) []graph.Position {
+	if !r.isContended {
+		return positions
+	}
+	compared, ok := r.comparedLanes[string(lane)]
+	if !ok {
+		r.comparedLanes[string(lane)] = positions
+		return positions
+	}
+	return slices.DeleteFunc(slices.Clone(positions), func(at graph.Position) bool { return slices.Contains(compared, at) })
 }
 
 // guard makes the plan depend on the first index entry under a prefix. An undated report is never merged by its

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/matching"
@@ -41,6 +42,8 @@ type Report struct {
 	// summary is nil if the response has it already. evidenceKeys are the lookup keys that it needs.
 	summary      *pb.CallReport
 	evidenceKeys [][]byte
+	// comparedLanes has the positions that a contended plan read of each lane.
+	comparedLanes map[string][]graph.Position
 }
 
 // Find is [FindCall] that also finds the report of another instrumentation. With isContended, the plan depends only on
@@ -56,6 +59,9 @@ func Find(d *txn.Draft, c *request.Prepared, own *txn.Session, isContended bool)
 		return r
 	}
 	r.summary = summary
+	if isContended {
+		r.comparedLanes = map[string][]graph.Position{}
+	}
 	isRunning := c.Update != nil && summary.End == 0
 	if !isRunning {
 		r.findOtherReporter(d, cmp.Or(own, d.Session(r.Known.GetSessionId())))
