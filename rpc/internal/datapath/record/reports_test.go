@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
@@ -290,6 +291,41 @@ func TestAContendedBatchWarnsOfAReportThatItMissed(t *testing.T) {
 	})
 	if got := results[1].Warnings; !results[0].Merged || len(got) != 1 || got[0].Reason != recorded.DuplicateReason {
 		t.Errorf("got %+v, want the first call merged and a warning for the second", results[:2])
+	}
+}
+
+func TestTheSearchForARacingReportReadsOnlyNewResponses(t *testing.T) {
+	readsBeside := func(unrelated int) (reads int) {
+		r := start(t)
+		withDraft := func(use func(*txn.Draft)) {
+			tx := txntest.Must(r.Begin(t.Context(), "", nil))(t)
+			err := tx.View(func(snap *txn.Snapshot) error {
+				d := txn.NewDraft(tx, snap)
+				use(d)
+				return d.Err
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range unrelated {
+			r.run(report("b", wrapped, asks(fmt.Sprint("Why ", i)), answers(fmt.Sprint("Because ", i)), counts(20, 30)))
+		}
+		call := report("a", counts(20, 30))
+		var planned *dedup.Report
+		withDraft(func(d *txn.Draft) { planned = dedup.Find(d, request.Prepare(d, call), nil, true) })
+		rival := r.run(report("b", wrapped, noContent, withID("1"), counts(20, 30)))[0]
+		own := r.run(report("a", during(60_000, 61_000)))[0] // far from the rival, so that it is not merged
+		withDraft(func(d *txn.Draft) {
+			if got := planned.FindRacing(d, d.Node(own.NodeID)).GetId(); got != rival.NodeID {
+				t.Errorf("got the response %q, want %q", got, rival.NodeID)
+			}
+			reads = d.Reads()
+		})
+		return reads
+	}
+	if few, many := readsBeside(4), readsBeside(40); many != few {
+		t.Errorf("got %d reads beside 40 calls with equal tokens, want %d as beside 4", many, few)
 	}
 }
 
