@@ -176,10 +176,10 @@ func (t *Txn) commitCommand(p *Plan, records *logpb.WriteRecords, final bool) (f
 	if err == nil {
 		CallOf(t.ctx).committed.Store(true)
 	}
-	var gone *graph.Error
+	var refusal *graph.Error
 	switch {
-	case errors.As(err, &gone) && gone.Kind == graph.NotFound && gone.ResourceType == "session": // from checkReferences
-		return result, &graph.Error{Kind: graph.Stale, Reason: graph.ReasonPlanStale, Message: gone.Message}
+	case errors.As(err, &refusal) && isSessionMissing(refusal): // from checkReferences
+		return result, &graph.Error{Kind: graph.Stale, Reason: graph.ReasonPlanStale, Message: refusal.Message}
 	case err != nil:
 	case !result.Replayed:
 		t.hooks.afterCommit(p, records, result, len(encoded))

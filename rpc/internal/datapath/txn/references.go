@@ -141,13 +141,21 @@ func (w *Write) checkReferences(ctx context.Context, c *logpb.Command) (stored f
 	if stored, ok, err := w.LookupResult(ctx); err != nil || ok {
 		return stored, true, err
 	}
-	var refusal *graph.Error
-	if w.keyed && e.AtLevel2() && errors.As(missing, &refusal) {
+	refusal, refused := errors.AsType[*graph.Error](missing)
+	// A plan that lost its session is made again under the same idempotency key, which must therefore stay unused.
+	plansAgain := c.GetWriteRecords() != nil && isSessionMissing(refusal)
+	isFinal := refused && !plansAgain
+	if isFinal && w.keyed && e.AtLevel2() {
 		stored, err = w.storeRefusal(ctx, refusal)
 		return stored, true, err
 	}
 	CallOf(ctx).SetRevision(revision)
 	return fsm.Result{Revision: revision, Err: missing}, true, missing
+}
+
+// isSessionMissing reports whether a refusal, which may be nil, is for a session that does not exist.
+func isSessionMissing(refusal *graph.Error) bool {
+	return refusal != nil && refusal.Kind == graph.NotFound && refusal.ResourceType == "session"
 }
 
 // storeRefusal commits a refusal in place of the write, so that every attempt with its idempotency key gets the same
