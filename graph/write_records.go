@@ -90,6 +90,10 @@ func (c *Change) checkConditions(w *logpb.WriteRecords) error {
 			return &Error{Kind: NotFound, Reason: ReasonPlanStale, Message: "a node was deleted concurrently; try again"}
 		case len(n.Digest) > 0 && !bytes.Equal(n.Digest, NodeDigest(rec)):
 			return planStale()
+		case n.Unlinked:
+			if err := c.checkUnlinked(rec.Position); err != nil {
+				return err
+			}
 		}
 	}
 	for _, s := range w.Sessions {
@@ -104,6 +108,15 @@ func (c *Change) checkConditions(w *logpb.WriteRecords) error {
 		}
 	}
 	return nil
+}
+
+// checkUnlinked refuses a node with an edge. Hidden edges count, because their session may be in a restore.
+func (c *Change) checkUnlinked(at Position) error {
+	edges, _, err := c.edgesOf(c.Tx.Unhidden(), at, 1)
+	if err == nil && len(edges) > 0 {
+		return &Error{Kind: Stale, Reason: ReasonPlanStale, Message: "a node gained an edge concurrently; try again"}
+	}
+	return err
 }
 
 // A recordWriter applies the writes of one command. Consecutive writes usually share a session, whose updated_at it

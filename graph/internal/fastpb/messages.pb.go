@@ -3001,6 +3001,9 @@ func appendNodeCondition(b []byte, m *v11.NodeCondition) []byte {
 	if v := m.Digest; len(v) > 0 {
 		b = putBytes(putVarint(b, 18), v)
 	}
+	if v := m.Unlinked; v {
+		b = putBool(putVarint(b, 24), v)
+	}
 	return b
 }
 
@@ -8699,6 +8702,9 @@ func sizeNodeCondition(s *sizer, m *v11.NodeCondition) (n int) {
 	if v := m.Digest; len(v) > 0 {
 		n += 1 + s.ofBytes(v)
 	}
+	if v := m.Unlinked; v {
+		n += 1 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -8710,6 +8716,8 @@ func decodeNodeCondition(d *decoder, outerEnd int, m *v11.NodeCondition) *v11.No
 		case 18:
 			m.Digest = d.readBytes()
 			d.require(len(m.Digest) > 0)
+		case 24:
+			m.Unlinked = d.readBool()
 		default:
 			d.fail()
 		}

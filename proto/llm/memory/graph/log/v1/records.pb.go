@@ -116,7 +116,9 @@ type NodeCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// See graph.NodeDigest. May be empty.
-	Digest        []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The node must also have no edge, not even one that a tombstone hides. Needs feature level 6.
+	Unlinked      bool `protobuf:"varint,3,opt,name=unlinked,proto3" json:"unlinked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,6 +165,13 @@ func (x *NodeCondition) GetDigest() []byte {
 		return x.Digest
 	}
 	return nil
+}
+
+func (x *NodeCondition) GetUnlinked() bool {
+	if x != nil {
+		return x.Unlinked
+	}
+	return false
 }
 
 // KeyCondition holds if the newest node with a lookup key is still the same.
@@ -573,10 +582,11 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\tresult_id\x18\x04 \x01(\tR\bresultId\x12<\n" +
 	"\x05nodes\x18\x05 \x03(\v2&.llm.memory.graph.log.v1.NodeConditionR\x05nodes\x12\x1d\n" +
 	"\n" +
-	"result_ids\x18\x06 \x03(\tR\tresultIds\"7\n" +
+	"result_ids\x18\x06 \x03(\tR\tresultIds\"S\n" +
 	"\rNodeCondition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\fR\x06digest\"8\n" +
+	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x1a\n" +
+	"\bunlinked\x18\x03 \x01(\bR\bunlinked\"8\n" +
 	"\fKeyCondition\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\"<\n" +
