@@ -1115,6 +1115,8 @@ type RecallRequest struct {
 	User string `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
 	// Also return the turns of an application's calls in the environment `experiment`.
 	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
+	// Also return the turns of an experiment's calls in these traces, at most 16. In a task, the SDKs send that of the task.
+	ExperimentTraceIds []string `protobuf:"bytes,330,rep,name=experiment_trace_ids,json=experimentTraceIds,proto3" json:"experiment_trace_ids,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1224,6 +1226,13 @@ func (x *RecallRequest) GetIncludeExperiments() bool {
 		return x.IncludeExperiments
 	}
 	return false
+}
+
+func (x *RecallRequest) GetExperimentTraceIds() []string {
+	if x != nil {
+		return x.ExperimentTraceIds
+	}
+	return nil
 }
 
 // All fields are empty if nothing is pinned or relevant, unless the request has `fill`.
@@ -1568,7 +1577,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xdd\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x90\x04\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1581,7 +1590,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04fill\x18\t \x01(\bR\x04fill\x12\x12\n" +
 	"\x04user\x18\n" +
 	" \x01(\tR\x04user\x120\n" +
-	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x1a;\n" +
+	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x121\n" +
+	"\x14experiment_trace_ids\x18\xca\x02 \x03(\tR\x12experimentTraceIds\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +
