@@ -1,7 +1,7 @@
 # Guards for compatibility with the last release (docs/reference/compatibility.md). Included by the Makefile.
 
 # The last released commit. `make upgrade-test RELEASE=fab1516` starts from an earlier one.
-RELEASE      := 3b05c07a
+RELEASE      := 67b3b85f
 # The build tags that a release's own Makefile uses.
 TAGS_fab1516 := hashicorpmetrics
 RELEASE_TAGS := $(TAGS_$(RELEASE))
