@@ -269,6 +269,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendImportRequest(b, m), true
 	case *v1.ImportTraffic:
 		return appendImportTraffic(b, m), true
+	case *v1.ImportAnswer:
+		return appendImportAnswer(b, m), true
 	case *v1.ImportConversation:
 		return appendImportConversation(b, m), true
 	case *v1.ImportSessionUser:
@@ -4405,6 +4407,25 @@ func appendImportTraffic(b []byte, m *v1.ImportTraffic) []byte {
 	}
 	for _, v := range m.Calls {
 		b = putMessage(putVarint(b, 26), v, appendRecordCallRequest)
+	}
+	for _, v := range m.Answers {
+		b = putMessage(putVarint(b, 34), v, appendImportAnswer)
+	}
+	return b
+}
+
+func appendImportAnswer(b []byte, m *v1.ImportAnswer) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Id; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.Call; v != nil {
+		b = putMessage(putVarint(b, 18), v, appendRecordCallRequest)
+	}
+	if v := m.PromptTime; v != nil {
+		b = putMessage(putVarint(b, 26), v, appendTimestamp)
 	}
 	return b
 }

@@ -315,7 +315,9 @@ type ImportTraffic struct {
 	Traces []byte `protobuf:"bytes,1,opt,name=traces,proto3" json:"traces,omitempty"`
 	Logs   []byte `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	// At most 1000, without input_json, tools_json, continuation or embedding.
-	Calls         []*RecordCallRequest `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
+	Calls []*RecordCallRequest `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
+	// They count as calls, after those above. A server before 0.6.0 ignores them.
+	Answers       []*ImportAnswer `protobuf:"bytes,4,rep,name=answers,proto3" json:"answers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,6 +373,78 @@ func (x *ImportTraffic) GetCalls() []*RecordCallRequest {
 	return nil
 }
 
+func (x *ImportTraffic) GetAnswers() []*ImportAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+// An answer in a chat, as a call whose context is inferred. It is refused if its session has another user, or if its call_id is
+// stored with another model.
+type ImportAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the answer in every import, even if its call_id is missing or not unique. 1 to 256 bytes.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Its input is the messages since the previous answer, and its previous_call_id is the `id` of that answer.
+	Call *RecordCallRequest `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
+	// The time of the user message that ends the input; by default the start of the call.
+	PromptTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportAnswer) Reset() {
+	*x = ImportAnswer{}
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportAnswer) ProtoMessage() {}
+
+func (x *ImportAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportAnswer.ProtoReflect.Descriptor instead.
+func (*ImportAnswer) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ImportAnswer) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ImportAnswer) GetCall() *RecordCallRequest {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *ImportAnswer) GetPromptTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PromptTime
+	}
+	return nil
+}
+
 // What became of the traffic of one message.
 type ImportTrafficResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -384,7 +458,7 @@ type ImportTrafficResult struct {
 
 func (x *ImportTrafficResult) Reset() {
 	*x = ImportTrafficResult{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +470,7 @@ func (x *ImportTrafficResult) String() string {
 func (*ImportTrafficResult) ProtoMessage() {}
 
 func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[5]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +483,7 @@ func (x *ImportTrafficResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTrafficResult.ProtoReflect.Descriptor instead.
 func (*ImportTrafficResult) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{5}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ImportTrafficResult) GetSessionIds() []string {
@@ -440,7 +514,7 @@ type ImportWarning struct {
 
 func (x *ImportWarning) Reset() {
 	*x = ImportWarning{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +526,7 @@ func (x *ImportWarning) String() string {
 func (*ImportWarning) ProtoMessage() {}
 
 func (x *ImportWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[6]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +539,7 @@ func (x *ImportWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportWarning.ProtoReflect.Descriptor instead.
 func (*ImportWarning) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{6}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ImportWarning) GetMessage() string {
@@ -507,7 +581,7 @@ type ImportResponse struct {
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -519,7 +593,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[7]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -532,7 +606,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{7}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ImportResponse) GetNodesCreated() int64 {
@@ -609,7 +683,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +695,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[8]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +708,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{8}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ExportRequest) GetSessionIds() []string {
@@ -712,7 +786,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +798,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[9]
+	mi := &file_llm_memory_graph_v1_transfer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +811,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{9}
+	return file_llm_memory_graph_v1_transfer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExportResponse) GetNodes() []*Node {
@@ -808,11 +882,17 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x11ImportSessionUser\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"y\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xb6\x01\n" +
 	"\rImportTraffic\x12\x16\n" +
 	"\x06traces\x18\x01 \x01(\fR\x06traces\x12\x12\n" +
 	"\x04logs\x18\x02 \x01(\fR\x04logs\x12<\n" +
-	"\x05calls\x18\x03 \x03(\v2&.llm.memory.graph.v1.RecordCallRequestR\x05calls\"v\n" +
+	"\x05calls\x18\x03 \x03(\v2&.llm.memory.graph.v1.RecordCallRequestR\x05calls\x12;\n" +
+	"\aanswers\x18\x04 \x03(\v2!.llm.memory.graph.v1.ImportAnswerR\aanswers\"\x97\x01\n" +
+	"\fImportAnswer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12:\n" +
+	"\x04call\x18\x02 \x01(\v2&.llm.memory.graph.v1.RecordCallRequestR\x04call\x12;\n" +
+	"\vprompt_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"promptTime\"v\n" +
 	"\x13ImportTrafficResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12>\n" +
@@ -863,46 +943,50 @@ func file_llm_memory_graph_v1_transfer_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_transfer_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_llm_memory_graph_v1_transfer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_llm_memory_graph_v1_transfer_proto_goTypes = []any{
 	(*ImportRequest)(nil),            // 0: llm.memory.graph.v1.ImportRequest
 	(*ImportConversation)(nil),       // 1: llm.memory.graph.v1.ImportConversation
 	(*ImportConversationResult)(nil), // 2: llm.memory.graph.v1.ImportConversationResult
 	(*ImportSessionUser)(nil),        // 3: llm.memory.graph.v1.ImportSessionUser
 	(*ImportTraffic)(nil),            // 4: llm.memory.graph.v1.ImportTraffic
-	(*ImportTrafficResult)(nil),      // 5: llm.memory.graph.v1.ImportTrafficResult
-	(*ImportWarning)(nil),            // 6: llm.memory.graph.v1.ImportWarning
-	(*ImportResponse)(nil),           // 7: llm.memory.graph.v1.ImportResponse
-	(*ExportRequest)(nil),            // 8: llm.memory.graph.v1.ExportRequest
-	(*ExportResponse)(nil),           // 9: llm.memory.graph.v1.ExportResponse
-	(*Node)(nil),                     // 10: llm.memory.graph.v1.Node
-	(*Edge)(nil),                     // 11: llm.memory.graph.v1.Edge
-	(*timestamppb.Timestamp)(nil),    // 12: google.protobuf.Timestamp
-	(*RecordCallRequest)(nil),        // 13: llm.memory.graph.v1.RecordCallRequest
+	(*ImportAnswer)(nil),             // 5: llm.memory.graph.v1.ImportAnswer
+	(*ImportTrafficResult)(nil),      // 6: llm.memory.graph.v1.ImportTrafficResult
+	(*ImportWarning)(nil),            // 7: llm.memory.graph.v1.ImportWarning
+	(*ImportResponse)(nil),           // 8: llm.memory.graph.v1.ImportResponse
+	(*ExportRequest)(nil),            // 9: llm.memory.graph.v1.ExportRequest
+	(*ExportResponse)(nil),           // 10: llm.memory.graph.v1.ExportResponse
+	(*Node)(nil),                     // 11: llm.memory.graph.v1.Node
+	(*Edge)(nil),                     // 12: llm.memory.graph.v1.Edge
+	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
+	(*RecordCallRequest)(nil),        // 14: llm.memory.graph.v1.RecordCallRequest
 }
 var file_llm_memory_graph_v1_transfer_proto_depIdxs = []int32{
-	10, // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
-	11, // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
+	11, // 0: llm.memory.graph.v1.ImportRequest.nodes:type_name -> llm.memory.graph.v1.Node
+	12, // 1: llm.memory.graph.v1.ImportRequest.edges:type_name -> llm.memory.graph.v1.Edge
 	4,  // 2: llm.memory.graph.v1.ImportRequest.traffic:type_name -> llm.memory.graph.v1.ImportTraffic
 	1,  // 3: llm.memory.graph.v1.ImportRequest.conversations:type_name -> llm.memory.graph.v1.ImportConversation
 	3,  // 4: llm.memory.graph.v1.ImportRequest.session_users:type_name -> llm.memory.graph.v1.ImportSessionUser
-	12, // 5: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
-	13, // 6: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
-	6,  // 7: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
-	5,  // 8: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
-	2,  // 9: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
-	12, // 10: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
-	10, // 11: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
-	11, // 12: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
-	0,  // 13: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
-	8,  // 14: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
-	7,  // 15: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
-	9,  // 16: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
-	15, // [15:17] is the sub-list for method output_type
-	13, // [13:15] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 5: llm.memory.graph.v1.ImportConversationResult.erased_at:type_name -> google.protobuf.Timestamp
+	14, // 6: llm.memory.graph.v1.ImportTraffic.calls:type_name -> llm.memory.graph.v1.RecordCallRequest
+	5,  // 7: llm.memory.graph.v1.ImportTraffic.answers:type_name -> llm.memory.graph.v1.ImportAnswer
+	14, // 8: llm.memory.graph.v1.ImportAnswer.call:type_name -> llm.memory.graph.v1.RecordCallRequest
+	13, // 9: llm.memory.graph.v1.ImportAnswer.prompt_time:type_name -> google.protobuf.Timestamp
+	7,  // 10: llm.memory.graph.v1.ImportTrafficResult.warnings:type_name -> llm.memory.graph.v1.ImportWarning
+	6,  // 11: llm.memory.graph.v1.ImportResponse.traffic:type_name -> llm.memory.graph.v1.ImportTrafficResult
+	2,  // 12: llm.memory.graph.v1.ImportResponse.conversations:type_name -> llm.memory.graph.v1.ImportConversationResult
+	13, // 13: llm.memory.graph.v1.ExportRequest.updated_since:type_name -> google.protobuf.Timestamp
+	11, // 14: llm.memory.graph.v1.ExportResponse.nodes:type_name -> llm.memory.graph.v1.Node
+	12, // 15: llm.memory.graph.v1.ExportResponse.edges:type_name -> llm.memory.graph.v1.Edge
+	0,  // 16: llm.memory.graph.v1.GraphTransferService.Import:input_type -> llm.memory.graph.v1.ImportRequest
+	9,  // 17: llm.memory.graph.v1.GraphTransferService.Export:input_type -> llm.memory.graph.v1.ExportRequest
+	8,  // 18: llm.memory.graph.v1.GraphTransferService.Import:output_type -> llm.memory.graph.v1.ImportResponse
+	10, // 19: llm.memory.graph.v1.GraphTransferService.Export:output_type -> llm.memory.graph.v1.ExportResponse
+	18, // [18:20] is the sub-list for method output_type
+	16, // [16:18] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_transfer_proto_init() }
@@ -912,14 +996,14 @@ func file_llm_memory_graph_v1_transfer_proto_init() {
 	}
 	file_llm_memory_graph_v1_call_proto_init()
 	file_llm_memory_graph_v1_memory_graph_proto_init()
-	file_llm_memory_graph_v1_transfer_proto_msgTypes[6].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_transfer_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_transfer_proto_rawDesc), len(file_llm_memory_graph_v1_transfer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
