@@ -282,8 +282,8 @@ func TestTwoClustersThatMeetRefuseEachOther(t *testing.T) {
 func TestFeatureLevel(t *testing.T) {
 	inCompany(t, 3, func(t *testing.T, c *company) {
 		l := c.leader()
-		if level := l.node.Machine().Store().System().FeatureLevel; level != 5 {
-			t.Errorf("a new cluster: level %d, want 5", level)
+		if level := l.node.Machine().Store().System().FeatureLevel; level != fsm.FeatureLevel {
+			t.Errorf("a new cluster: level %d, want %d", level, fsm.FeatureLevel)
 		}
 		if err := l.node.RaiseFeatureLevel(t.Context(), fsm.FeatureLevel+1); err == nil {
 			t.Error("a level was raised that nobody knows")
@@ -297,7 +297,7 @@ func TestFeatureLevel(t *testing.T) {
 		if level, err := l.works.Keeper().Finalize(t.Context()); level != fsm.FeatureLevel || err != nil {
 			t.Errorf("finalize: got %d, %v, want %d", level, err, fsm.FeatureLevel)
 		}
-		old := c.hire(testConfig(t), MembersConfig{Joins: true, minLevel: 6, maxLevel: 7})
+		old := c.hire(testConfig(t), MembersConfig{Joins: true, minLevel: fsm.FeatureLevel + 1, maxLevel: fsm.FeatureLevel + 2})
 		old.start()
 		time.Sleep(time.Minute)
 		if !old.node.Identity().Waits() {

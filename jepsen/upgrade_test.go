@@ -147,14 +147,14 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 	first := u.cluster.Nodes[0]
 	u.restart(first, u.next)
 	u.write()
-	u.finalize(first, 5) // two cannot
+	u.finalize(first, 6) // two cannot
 	u.restart(first, u.old)
 	u.write()
 	for _, node := range u.cluster.Nodes {
 		u.restart(node, u.next)
 		u.write()
 	}
-	u.finalize(first, 6)
+	u.finalize(first, 7)
 	for range 10 {
 		u.write()
 	}
@@ -167,7 +167,7 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Use(u.old)
-	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), "feature level 6, this release knows 5") {
+	if err := first.Start(ctx); !errors.Is(err, cluster.ErrExited) || !strings.Contains(first.Logs(), "feature level 7, this release knows 6") {
 		t.Errorf("the old release after the upgrade was finalized: %v, want that it says why it does not start\n%s", err, first.Logs())
 	}
 	if err := first.Kill(); err != nil { // it has ended, and is forgotten with this
