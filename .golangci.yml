@@ -1,4 +1,4 @@
-# `golangci-lint run` reports findings on the lines that changed since release 0.4.0. `make check-go` also applies
+# `golangci-lint run` reports findings on the lines that changed since release 0.5.0. `make check-go` also applies
 # every check except errcheck and ineffassign to the older lines (.ci/lint-go).
 version: "2"
 
@@ -8,7 +8,7 @@ run:
   allow-parallel-runners: true
 
 issues:
-  new-from-rev: 3b05c07a
+  new-from-rev: 67b3b85f
   max-issues-per-linter: 0
   max-same-issues: 0
   # An errcheck finding on an old line must not hide another linter's finding there.

@@ -8,7 +8,7 @@ RELEASE_TAGS := $(TAGS_$(RELEASE))
 RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
 # The releases that have SDKs.
-SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a
+SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a 67b3b85f
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck
 API_DIR  := $(CURDIR)/.ci/released-api

@@ -25,7 +25,7 @@ var apiRoutes = []string{
 	"GET /ui/cluster", "GET /ui/audit", "GET /ui/tenants", "GET /ui/t/default/sessions",
 	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
 	"GET /ui/datasets", "GET /ui/dataset-runs", "GET /ui/health", "GET /ui/changes", "GET /ui/traces", "GET /ui/review",
-	"GET /ui/senders", "POST /v1/metrics",
+	"GET /ui/senders", "POST /v1/metrics", "GET /ui/graph",
 }
 
 // langfuseRoutes are those below /api/public.
@@ -34,6 +34,7 @@ var langfuseRoutes = []string{
 	"GET /traces", "GET /traces/ID", "GET /sessions", "GET /sessions/ID",
 	"GET /observations", "GET /v2/observations", "GET /observations/ID",
 	"POST /scores", "GET /scores", "GET /v2/scores", "GET /v3/scores", "GET /scores/ID", "GET /v2/scores/ID", "DELETE /scores/ID",
+	"POST /score-configs", "GET /score-configs", "GET /score-configs/ID", "PATCH /score-configs/ID",
 	"POST /prompts", "GET /prompts", "POST /v2/prompts", "GET /v2/prompts", "GET /v2/prompts/ID", "DELETE /v2/prompts/ID",
 	"PATCH /v2/prompts/ID/versions/1",
 	"POST /media", "GET /media/ID", "PATCH /media/ID", "PUT /media-content", "GET /media-content",

@@ -60,6 +60,7 @@ func observeSettings(t *testing.T, p program) []string {
 		observed = append(observed, "health reads MEMORY_GRAPH_ADDRESS")
 	}
 	observed = append(observed, observeClientSettings(t, p.at(node.Address()))...)
+	observed = append(observed, observeModelSettings(t, p, node.Address())...)
 	for command, s := range sites {
 		if status, _, _ := request(t, "GET", startSite(t, p, command)+"/metrics", ""); status == http.StatusUnauthorized {
 			observed = append(observed, command+" reads "+s.keyVariable)
@@ -87,6 +88,30 @@ func observeClientSettings(t *testing.T, client program) (observed []string) {
 	} {
 		if _, err := client.with(name+"="+value).try(t, "session", "list"); err != nil {
 			observed = append(observed, "session list reads "+name)
+		}
+	}
+	return observed
+}
+
+// observeModelSettings replays a call against a fake endpoint, which answers only to its key.
+func observeModelSettings(t *testing.T, p program, address string) (observed []string) {
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+siteKey {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"choices": [{"finish_reason": "stop", "message": {"role": "assistant", "content": "Yes."}}]}`)
+	}))
+	defer endpoint.Close()
+	api{address: address}.post(t, "/v1/calls", `{"call_id": "rain", "model": "m-1", "input": "Is it raining?", "output": "No."}`)
+	client := p.at(address).with("MEMORY_GRAPH_MODEL_URL=" + endpoint.URL)
+	for name, value := range map[string]string{
+		"MEMORY_GRAPH_MODEL_KEY":      siteKey,
+		"MEMORY_GRAPH_MODEL_KEY_FILE": writeFile(t, filepath.Join(t.TempDir(), "key"), siteKey),
+	} {
+		if _, err := client.with(name+"="+value).try(t, "replay", "rain"); err == nil {
+			observed = append(observed, "replay reads MEMORY_GRAPH_MODEL_URL", "replay reads "+name)
 		}
 	}
 	return observed

@@ -14,6 +14,15 @@ var pointerPages = []string{
 	"NPM.md", "OTLP.md", "PLUGIN_ABI.md", "PROXY.md", "REGISTRY.md", "TLS.md", "TUTORIAL.md", "VAULT.md",
 }
 
+// releasedPages are the pages of docs that later releases name in the same places. Never remove one.
+var releasedPages = []string{
+	"memory/extraction.md", "memory/memory.md", "operate/access.md", "operate/archives.md", "operate/backup.md",
+	"operate/disk.md", "operate/integrations.md", "operate/proxy.md", "operate/tls.md", "operate/vault.md",
+	"privacy/audit.md", "privacy/encryption.md", "record/langfuse.md", "record/opentelemetry.md",
+	"record/typescript.md", "reference/api.md", "reference/compatibility.md", "reference/configuration.md",
+	"reference/errors.md", "reference/metrics.md", "start/install.md", "start/tutorial.md",
+}
+
 // releasedRunbookAnchors are the sections that the alerts of those releases link to. Never remove one.
 var releasedRunbookAnchors = []string{
 	"a-health-check-fails", "a-member-is-down-or-lags", "a-plugin-a-job-or-the-vault-fails", "all-nodes-are-down",
@@ -33,6 +42,11 @@ func TestReleasedLinksKeepWorking(t *testing.T) {
 			t.Errorf("docs/%s has %d links, want one to its successor", name, len(links))
 		} else if err := c.check(links[0]); err != nil {
 			t.Errorf("docs/%s: %v", name, err)
+		}
+	}
+	for _, name := range releasedPages {
+		if err := c.check(link{file: "docs/" + name}); err != nil {
+			t.Errorf("a release names docs/%s, but %v", name, err)
 		}
 	}
 	for _, anchor := range releasedRunbookAnchors {
