@@ -254,6 +254,23 @@ def test_credentials_tls_and_failover(key: str, tmp_path: Path) -> None:
             MemoryGraphSaver(Client(url, api_key=key, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))).get(thread("t"))
 
 
+@pytest.mark.parametrize("use_async", [False, True])
+def test_a_thread_is_erased_with_the_user_in_its_configurable(graph: Client, key: str, use_async: bool) -> None:
+    saver, user = MemoryGraphSaver(graph), uuid.uuid5(uuid.NAMESPACE_OID, key)
+    agent = chat(saver)
+    agent.invoke({"messages": "before the thread had a user"}, thread(key + "-older"))
+    erased = [thread(key, user_id=user), thread(key + "-older", user_id=user)]
+    kept = [thread(key + "-none", user_id=None), thread(key + "-bob", user_id=user, session_metadata={"user_id": "b"})]
+    for config in erased + kept:
+        if use_async:
+            asyncio.run(agent.ainvoke({"messages": "secret"}, config))
+        else:
+            agent.invoke({"messages": "secret"}, config)
+    command = [os.environ["MEMORY_GRAPH_BINARY"], "erase", "--user", str(user)]
+    subprocess.run(command, env={"MEMORY_GRAPH_ADDRESS": graph._nodes.urls[0].split("//")[1]}, check=True)
+    assert [saver.get(config) is None for config in erased + kept] == [True, True, False, False]
+
+
 def test_erasing_a_subject_erases_threads_and_stops_their_runs(graph: Client, key: str) -> None:
     def erase(state: Value) -> Any:
         if state["value"] == "erase":

@@ -49,8 +49,7 @@ def _thread_id(config: Any) -> str | None:
 def _thread_fields(config: Any) -> Fields:
     values = config.get("configurable") or {}
     of_saver = getattr(values.get("__pregel_checkpointer"), "_session_metadata", {})
-    metadata = {"user_id": values.get("user_id"), **of_saver, **_scope.stored_metadata(values.get("session_metadata"))}
-    return _scope.fields(_thread_id(config), metadata)
+    return _scope.fields(_thread_id(config), _scope.thread_metadata(values, of_saver))
 
 
 def _agent_name(config: Any, observed: Observed) -> str | None:

@@ -38,6 +38,13 @@ def stored_metadata(metadata: Mapping[str, object] | None) -> Fields:
     return {name: value if isinstance(value, str | bytes | datetime) else str(value) for name, value in given.items()}
 
 
+def thread_metadata(configurable: Mapping[str, Any], of_saver: Fields) -> Fields:
+    """Return the session metadata of a LangGraph thread, for its checkpoints and its calls."""
+    user = configurable.get("user_id")
+    named: Fields = {} if user is None else {"user_id": str(user)}
+    return named | of_saver | stored_metadata(configurable.get("session_metadata"))
+
+
 def labels(environment: object, release: object, tags: str | Iterable[str] | None) -> Fields:
     """Return the labels of a call as text, each None if it is not given. A string is one tag."""
     return {

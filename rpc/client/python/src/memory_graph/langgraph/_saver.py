@@ -89,7 +89,7 @@ class _Stored:
 class MemoryGraphSaver(BaseCheckpointSaver[Any]):
     """Keeps each thread's checkpoints in the session whose session_key is the thread id. It is synchronous and async.
 
-    `url` is addresses, or a Client for credentials and TLS. `metadata`, and `session_metadata` in a run's
+    `url` is addresses, or a Client for credentials and TLS. `metadata`, and `user_id` and `session_metadata` in a run's
     `configurable`, are added to the session, so that retention policies and the erasure of a subject find it.
     `cache_bytes` bounds the content that is remembered so that it is not transferred again.
     """
@@ -122,7 +122,7 @@ class MemoryGraphSaver(BaseCheckpointSaver[Any]):
         values = config["configurable"]
         return {
             "thread": _thread(values.get("thread_id")),
-            "session_metadata": self._session_metadata | _scope.stored_metadata(values.get("session_metadata")),
+            "session_metadata": _scope.thread_metadata(values, self._session_metadata),
             "continues_from": _time_of(values.get("checkpoint_id")),
         }
 
