@@ -190,12 +190,9 @@ func (m *merger) sendUsers() error {
 // write sends the records of a graph that a chain lacks.
 func (m *merger) write(g sourcedGraph, stored *chain, actions map[string]action) error {
 	m.sessions(g.Graph)
-	for _, n := range g.Shared {
-		if m.handled.Add(n.Id) {
-			if err := m.sender.node(n, origin{source: g.source, where: g.Where}); err != nil {
-				return err
-			}
-		}
+	systemPrompts, err := m.writeShared(g)
+	if err != nil {
+		return err
 	}
 	for i, n := range g.Nodes {
 		if err := m.node(g, n, actions[n.Id], g.origin(i)); err != nil {
@@ -209,7 +206,9 @@ func (m *merger) write(g sourcedGraph, stored *chain, actions map[string]action)
 		case stored.hasEdge(e) && !replaced:
 			m.unchanged++
 		default:
-			if err := m.sender.edge(e, g.origin(len(g.Nodes)+i)); err != nil {
+			from := g.origin(len(g.Nodes) + i)
+			from.systemPrompt = systemPrompts[e.ToNodeId]
+			if err := m.sender.edge(e, from); err != nil {
 				return err
 			}
 		}

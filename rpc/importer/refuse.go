@@ -86,14 +86,20 @@ func missingIn(err error) (id, why string) {
 // isolate takes the records out of a refused chunk that the server does not take, by sending it in halves. A record is to
 // blame when it was refused alone: the one that is left when others are taken out has not been judged yet.
 func (d *delivery) isolate(c *chunk, refusal error) error {
-	if id, why := missingIn(refusal); id != "" {
-		d.lose(id, why)
+	missing, why := missingIn(refusal)
+	if !c.needsSystemPrompt(missing) {
+		d.lose(missing, why)
 	}
 	judged := c.records()
+	if hasReason(refusal, recorded.ReasonErased) {
+		c.dropSystemPrompts()
+	}
 	d.drop(c)
 	switch left := c.records(); {
 	case left == 0:
 		return nil
+	case left == 1 && c.needsSystemPrompt(missing):
+		return d.sendWithSystemPrompt(c)
 	case left == 1 && judged == 1:
 		d.refuse(c, refusal)
 		return nil

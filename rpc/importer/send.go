@@ -32,6 +32,8 @@ const (
 type origin struct {
 	source, where string
 	line          int // when where is empty
+	// systemPrompt is the record itself or the end of its edge, if that is a chat's system prompt.
+	systemPrompt *pb.Node
 }
 
 func (o origin) position() string {
@@ -112,15 +114,21 @@ func (s *sender) edge(e *pb.Edge, o origin) error {
 // reserve makes space for a record, in a new chunk if the current one is full.
 func (s *sender) reserve(size int) error {
 	size += recordOverhead
-	if s.now != nil && (s.now.size+size > maxChunkBytes || s.now.records() >= graph.MaxImportRecords) {
-		if err := s.pass(); err != nil {
-			return err
-		}
+	if err := s.keepTogether(1, size); err != nil {
+		return err
 	}
 	if s.now == nil {
 		s.now = &chunk{req: pb.ImportRequest{WithoutPlugins: s.withoutPlugins}}
 	}
 	s.now.size += size
+	return nil
+}
+
+// keepTogether ends the current chunk unless the next records, which have a total size, all fit into it.
+func (s *sender) keepTogether(records, size int) error {
+	if s.now != nil && (s.now.size+size > maxChunkBytes || s.now.records()+records > graph.MaxImportRecords) {
+		return s.pass()
+	}
 	return nil
 }
 

@@ -7,13 +7,15 @@ import (
 	"strconv"
 
 	"github.com/google/uuid"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// sharedMapping is the mapping version of what is known by its content whatever format it came from: system texts, agents
+// sharedMapping is the mapping version of what is known by its content whatever format it came from: agents
 // of which only the name is known, and edges, which are known by their ends.
 const sharedMapping = "1"
 
-var namespace = uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:llm-memory-graph:importer"))
+var namespace = recorded.ImportNamespace()
 
 // DeriveID returns the UUIDv5 of something that is known by its kind and the parts that identify it, under one version of
 // the mapping from files to records.

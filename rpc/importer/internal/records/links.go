@@ -6,6 +6,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // Values in templates and their edges.
@@ -63,8 +64,7 @@ func (s *Session) System(where, text string) *TemplateRef {
 	if text == "" {
 		return &TemplateRef{}
 	}
-	t := &pb.TemplateNode{Id: DeriveID(sharedMapping, "template", text), TemplateText: text, Version: templateVersion}
-	t.Name = "system-" + t.Id[:8]
+	t := recorded.SystemPrompt(text)
 	told := &TemplateRef{node: t}
 	told.Ref = s.share(&s.Graph, s.Position(where),
 		&pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TEMPLATE, NodeData: &pb.Node_Template{Template: t}}, text)

@@ -1,6 +1,9 @@
 package recorded
 
 import (
+	"github.com/google/uuid"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
 
@@ -26,3 +29,19 @@ func ConversationMarks(d subject.Digester, metadata map[string]string) [][]byte 
 	}
 	return nil
 }
+
+// ImportNamespace returns the namespace of the ids that the importer derives.
+func ImportNamespace() uuid.UUID {
+	return uuid.NewSHA1(uuid.NameSpaceURL, []byte("urn:llm-memory-graph:importer"))
+}
+
+// SystemPrompt returns the template as which a chat's system prompt is imported. Its id depends only on the text.
+func SystemPrompt(text string) *pb.TemplateNode {
+	id := uuid.NewSHA1(ImportNamespace(), []byte("1\x00template\x00"+text)).String()
+	return &pb.TemplateNode{Id: id, Name: systemPromptName(id), TemplateText: text, Version: "1.0.0"}
+}
+
+// IsSystemPrompt reports whether a node has the name that [SystemPrompt] gave it.
+func IsSystemPrompt(n *pb.Node) bool { return n.GetTemplate().GetName() == systemPromptName(n.GetId()) }
+
+func systemPromptName(id string) string { return "system-" + id[:min(len(id), 8)] }
