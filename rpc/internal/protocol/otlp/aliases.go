@@ -193,6 +193,16 @@ func (s *span) identify() ingest.Scope {
 	return sc.Or(s.logfireScope())
 }
 
+// resourceUserMetadata is the key of a call's metadata for the user of its resource. An erasure lists it as a near miss.
+const resourceUserMetadata = "resource.user.id"
+
+// resourceUser returns the user that a span's resource names, who may be the person or only the owner of the process.
+func (s *span) resourceUser() string {
+	search := aliasSearch{aliases: s.aliases, builtIn: aliasTable}
+	search.addAll("", s.resource, 0)
+	return clip(search.best[userTarget].value, graph.MaxNameBytes)
+}
+
 func (a *aliasSearch) addAll(prefix string, members object, depth int) {
 	for name, v := range members {
 		if a.own != nil || endsWith(name, aliasEndings...) || name == "id" {

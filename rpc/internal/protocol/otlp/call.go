@@ -53,6 +53,9 @@ func (s *span) call() *request.Call {
 	describeRequest(s, c, asked)
 	s.own = s.scope()
 	s.own.Apply(c)
+	if user := s.resourceUser(); user != "" && user != s.own.User {
+		c.Metadata[resourceUserMetadata] = user
+	}
 	if member := cmp.Or(message.Referenced(asked), message.Referenced(s.request), reply.referenced); member != "" {
 		s.lacks(incomplete, "the input lacks what the provider keeps for the request's %s", member)
 	}
