@@ -116,6 +116,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterUsageServiceServer(services, totals)
 	s.metrics.Registry().MustRegister(&usage.Collector{Engine: e, Service: totals})
 	s.sessionIndex = totals.OpenSessions
+	s.erasures.CallsWithValue = totals.CallsWithValue
 	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)

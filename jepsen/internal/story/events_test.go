@@ -184,6 +184,6 @@ func erase(w *world) {
 		s.State = Erased
 	}
 	w.checkDryRun(args)
-	w.eraseBesideNearMiss(args)
+	w.eraseBesideSystemPrompts(args)
 	w.subjectErased = true
 }

@@ -55,16 +55,18 @@ type Marks struct {
 type Sharing struct {
 	// IncludeShared is true if it erased the shared store items.
 	IncludeShared bool `json:"include_shared,omitempty"`
+	// SystemPrompts has the ids of the imported system prompts that it erased, because no other session used them.
+	SystemPrompts []string `json:"system_prompts,omitempty"`
 	// ToReview lists the first of the records that stay although they may hold the subject's words. ToReviewCount counts all.
 	ToReview      []KeptRecord `json:"to_review,omitempty"`
 	ToReviewCount int64        `json:"to_review_count,omitempty"`
 	// NearMisses lists the first of the records that stay although they have the subject's value in another place, such as
-	// a namespace. NearMissCount counts all.
+	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
 	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
 	NearMissCount int64        `json:"near_miss_count,omitempty"`
 }
 
-// A KeptRecord is a session or a memory that an erasure left.
+// A KeptRecord is a record that an erasure left.
 type KeptRecord struct {
 	ID     string `json:"id"`
 	Kind   string `json:"kind"`

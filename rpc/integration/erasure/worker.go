@@ -325,6 +325,12 @@ type partEraser interface {
 	EraseParts(context.Context, *logpb.Erasure) (*logpb.Erasure, error)
 }
 
+// A draftCorrector is a [Graph] that may have to keep a record which the draft lists as erased. CorrectDraft updates the
+// draft in place, after the last deletion.
+type draftCorrector interface {
+	CorrectDraft(context.Context, *logpb.Erasure) error
+}
+
 // delete deletes the sessions and everything that refers to them.
 func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	if r, ok := w.Graph.(resolver); ok {
@@ -366,6 +372,9 @@ func (w *Worker) delete(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 	}
 	next := proto.CloneOf(e)
 	next.Step, next.Index, next.Problem = purging, w.Graph.Now().Index, ""
+	if c, ok := w.Graph.(draftCorrector); ok {
+		return next, c.CorrectDraft(ctx, next)
+	}
 	return next, nil
 }
 

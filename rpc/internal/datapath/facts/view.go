@@ -213,6 +213,9 @@ func (v *View) LinkedTo(id string, limit int) (positions []graph.Position, err e
 	return positions, cmp.Or(err, w.err)
 }
 
+// EdgesKey returns the lookup key of the blocks that have an edge of a node outside sessions.
+func EdgesKey(id string) []byte { return graph.FactsTermKey(edgeTerm(id)) }
+
 // An edgeWalk yields the archived edges of a node whose other end exists.
 type edgeWalk struct {
 	graph.EdgeWalk

@@ -18,6 +18,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
@@ -95,6 +96,26 @@ func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding
 			}
 			if place := f.placeIn(n.Node); place != "" {
 				misses = append(misses, Finding{ID: n.Id, Type: n.Type, Action: Keep, Reason: "has the subject's value in " + place})
+			}
+		}
+	}
+	return misses, f.err
+}
+
+// CallNearMisses returns the sessions that stay although one of some responses has a subject's value in its metadata. In
+// the session of another user, only the subject's key and the names of a user count.
+func CallNearMisses(st *txn.Snapshot, found *Findings, responses iter.Seq2[stored.Node, error], key, value string) (misses []Finding, _ error) {
+	f := newFinder(st, Subject{})
+	for n := range f.each(responses) {
+		metadata := n.GetResponse().GetMetadata().GetCustom()
+		for _, name := range slices.Sorted(maps.Keys(metadata)) {
+			if metadata[name] != value || !isSearched(name, value) || found.ByID[n.SessionId] != nil {
+				continue
+			}
+			namesSubject := name == key || strings.Contains(strings.ToLower(name), "user")
+			if namesSubject || len(f.session(n.SessionId).users) == 0 {
+				reason := "has the subject's value in the metadata of a call"
+				misses = append(misses, Finding{ID: n.SessionId, Type: stored.SessionType, Action: Keep, Reason: reason})
 			}
 		}
 	}

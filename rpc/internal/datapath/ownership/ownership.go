@@ -130,6 +130,9 @@ type Findings struct {
 	FirstTraced time.Time
 	// Incomplete is true if an archive could not be read.
 	Incomplete bool
+
+	// archivedTemplates has the ids of the templates in the archives that were read, which may lack their facts.
+	archivedTemplates []string
 }
 
 // RecordMark returns the mark of a record outside sessions.

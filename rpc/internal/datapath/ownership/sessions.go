@@ -125,6 +125,9 @@ func (f *finder) addSession(s *session, reason, sourceID string) {
 	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
 	f.nodeMarks = append(f.nodeMarks, recorded.ConversationMarks(f.st.Digester(), s.metadata)...)
 	f.eachMember(s, func(n stored.Node) {
+		if n.Type == stored.TemplateType {
+			f.archivedTemplates = append(f.archivedTemplates, n.Id)
+		}
 		f.mark(n.Node, recorded.Marks(n.Node))
 		id := stored.TraceID(n.Node)
 		if id == "" {

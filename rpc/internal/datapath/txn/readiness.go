@@ -74,6 +74,9 @@ const ResendLevel = 5
 // UndatedLevel is the feature level from which recording.unstated may list the timestamp.
 const UndatedLevel = 5
 
+// UnlinkedLevel is the feature level from which a write can require that a node has no edges.
+const UnlinkedLevel = 6
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -29,6 +30,8 @@ type erasurePlan struct {
 	marked map[string]bool
 	// findings are those of the last addOwned.
 	findings *ownership.Findings
+	// callsWithValue, if not nil, yields the responses that may make their session a near miss.
+	callsWithValue iter.Seq2[stored.Node, error]
 }
 
 // newErasurePlan returns the plan of an erasure that begins at this state.
@@ -67,7 +70,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 		p.addRevision(st.Revision)
 		p.Memories = 1
 	}
-	if err := p.addNearMisses(s, key, value); err != nil {
+	if err := p.findNearMisses(st, s, key, value); err != nil {
 		return err
 	}
 	tenant := cmp.Or(p.TenantName, graph.DefaultTenantName)

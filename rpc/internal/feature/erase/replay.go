@@ -447,7 +447,7 @@ func (a remover) eraseTraces(ctx context.Context, t graph.Tenant, of ...*logpb.E
 	sessions := map[graph.Position]bool{0: false} // an empty map would select all sessions
 	since := graph.Revision(math.MaxUint64)
 	for _, e := range of {
-		if err := cmp.Or(a.eraseRecords(ctx, e), a.erasePending(ctx, t, e)); err != nil {
+		if err := cmp.Or(a.eraseRecords(ctx, e), a.eraseSystemPrompts(ctx, e), a.erasePending(ctx, t, e)); err != nil {
 			return err
 		}
 		for _, s := range e.Sessions {

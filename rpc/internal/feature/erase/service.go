@@ -9,6 +9,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
@@ -50,6 +52,8 @@ type Service struct {
 	Archiver func() (Archiver, error)
 	// ForgetSession, if not nil, deletes a session from the model registry.
 	ForgetSession func(ctx context.Context, id string) (bool, error)
+	// CallsWithValue, if not nil, yields at least the responses that have a value in their metadata.
+	CallsWithValue func(ctx context.Context, st *txn.Snapshot, value string) iter.Seq2[stored.Node, error]
 
 	// replaying serializes replays.
 	replaying sync.Mutex
@@ -184,6 +188,9 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives b
 		s.ReadArchive = a.archiveReader(ctx)
 	}
 	if id == "" {
+		if a.CallsWithValue != nil && value != "" {
+			p.callsWithValue = a.CallsWithValue(ctx, st, value)
+		}
 		return p, p.addSubject(st, s, key, value)
 	}
 	p.Subject = erasure.Subject(p.Salt, "session "+id)

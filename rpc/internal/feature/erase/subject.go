@@ -116,7 +116,9 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	for _, session := range p.Sessions {
 		planned[session.Id] = true
 	}
-	p.draft.Sharing = erasure.Sharing{IncludeShared: s.IncludeShared, NearMisses: p.draft.NearMisses, NearMissCount: p.draft.NearMissCount}
+	p.draft.IncludeShared = s.IncludeShared
+	p.draft.ToReview = nil
+	p.draft.ToReviewCount = 0
 	var records int64
 	for _, f := range p.findings.All {
 		switch {
@@ -142,6 +144,7 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 			p.Memories = max(p.Memories, records)
 		}
 	}
+	err = cmp.Or(err, p.addTemplates(st))
 	p.addMarks()
 	p.fitReceipt()
 	return err
@@ -154,15 +157,34 @@ func (p *erasurePlan) addToReview(f *ownership.Finding) {
 	}
 }
 
-// addNearMisses runs only for the request, because later steps know the subject only by its hashes.
-func (p *erasurePlan) addNearMisses(s ownership.Subject, key, value string) error {
+// findNearMisses runs only for the request, because later steps know the subject only by its hashes.
+func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key, value string) error {
 	misses, err := ownership.NearMisses(s, p.findings, key, value)
-	p.draft.NearMissCount = int64(len(misses))
-	for _, f := range misses[:min(len(misses), maxToReview)] {
-		p.draft.NearMisses = append(p.draft.NearMisses, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+	var ofCalls []ownership.Finding
+	if err == nil && p.callsWithValue != nil {
+		ofCalls, err = ownership.CallNearMisses(st, p.findings, p.callsWithValue, key, value)
+	}
+	p.addNearMisses(append(misses, ofCalls...))
+	return err
+}
+
+// addNearMisses adds those that the draft does not list yet.
+func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
+	seen := map[string]bool{}
+	for _, r := range p.draft.NearMisses {
+		seen[r.ID] = true
+	}
+	for _, f := range misses {
+		if seen[f.ID] {
+			continue
+		}
+		seen[f.ID] = true
+		p.draft.NearMissCount++
+		if len(p.draft.NearMisses) < maxToReview {
+			p.draft.NearMisses = append(p.draft.NearMisses, erasure.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason})
+		}
 	}
 	p.fitReceipt()
-	return err
 }
 
 // nearMissHint returns what the refusal of a subject without records says of its near misses.

@@ -1,0 +1,190 @@
+package rpc
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
+	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// systemText has a marker, and an address for a plugin to mask.
+func systemText(marker int) string { return numbered(marker) + " Write to desk@example.com." }
+
+func systemID(marker int) string { return recorded.SystemPrompt(systemText(marker)).Id }
+
+func chatWithSystem(user string, marker int) string {
+	return fmt.Sprintf(`{"conversation_id": "chat-%.2s-%d", "user_id": %q, "messages": [{"role": "system", "content": %q}, `+
+		`{"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Yes."}]}`+"\n", user, marker, user, systemText(marker))
+}
+
+// importSystemChats returns the ids of the sessions, and ignores refused records.
+func (r *rig) importSystemChats(chats ...string) (ids []string) {
+	open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(strings.Join(chats, ""))), nil }
+	options := importer.Options{Graph: graphgrpc.NewMemoryGraphServiceClient(r.conn), Session: func(id string) { ids = append(ids, id) }}
+	sources := []importer.Source{{Name: "chats.jsonl", Open: open}}
+	must[importer.Summary](r.t)(importer.Import(r.ctx(), graphgrpc.NewGraphTransferServiceClient(r.conn), sources, options))
+	return ids
+}
+
+func (r *rig) previewUser(user string) *pb.ErasurePreview {
+	req := &pb.PreviewErasureRequest{Erasure: &pb.EraseRequest{User: user}}
+	return must[*pb.ErasurePreview](r.t)(graphgrpc.NewErasureServiceClient(r.conn).Preview(r.ctx(), req))
+}
+
+func wantListed(t *testing.T, r erasure.Receipt, systemPrompts []string, nearMisses ...string) {
+	t.Helper()
+	var got []string
+	for _, miss := range r.NearMisses {
+		got = append(got, miss.ID)
+	}
+	for _, ids := range [][]string{got, nearMisses, r.SystemPrompts, systemPrompts} {
+		slices.Sort(ids)
+	}
+	if !slices.Equal(r.SystemPrompts, systemPrompts) || !slices.Equal(got, nearMisses) || int(r.NearMissCount) != len(got) {
+		t.Errorf("got %+v, want the system prompts %v and the near misses %v", r.Sharing, systemPrompts, nearMisses)
+	}
+}
+
+func TestASystemPromptIsErasedOnlyIfUneditedAndUnshared(t *testing.T) {
+	t.Parallel()
+	const own, ownArchived, shared, anonymous, held, archived, edited = 1, 2, 3, 4, 5, 6, 7
+	for _, masked := range []bool{false, true} {
+		f := startForgetful(t)
+		if masked {
+			f.usePlugins(maskingHost(t))
+		}
+		for _, marker := range []int{own, shared, anonymous, held, archived, edited} {
+			f.importSystemChats(chatWithSystem(erasedUser, marker))
+		}
+		f.archiveNow(f.importSystemChats(chatWithSystem(erasedUser, ownArchived))[0])
+		others := f.importSystemChats(chatWithSystem(otherUser, held), chatWithSystem(otherUser, archived),
+			chatWithSystem(otherUser, shared), chatWithSystem("", anonymous))
+		f.hold(others[0], "case 7")
+		f.archiveNow(others[1])
+		template := f.nodeByID(systemID(edited))
+		template.GetTemplate().TemplateText += " Be brief."
+		must[*pb.Node](t)(f.UpdateNode(f.ctx(), &pb.UpdateNodeRequest{Node: template}))
+
+		if preview := f.previewUser(erasedUser); len(preview.Records) != 7+2 || len(preview.NearMisses) != 2 {
+			t.Errorf("got %v, want 7 sessions, 2 system prompts and 2 near misses", preview)
+		}
+		receipt := f.wantErasure(shared, anonymous, held, archived, edited)
+		wantListed(t, receipt, []string{systemID(own), systemID(ownArchived)}, systemID(anonymous), systemID(edited))
+		f.restoreNow(others[1])
+		f.wantExport(otherUser, shared, held, archived)
+	}
+}
+
+func TestASystemPromptGoesWithItsLastUserAlsoInABackup(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	ids := f.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 1))
+	file := f.backUp()
+	receipts := []erasure.Receipt{f.eraseNow(&pb.EraseRequest{User: erasedUser}), f.eraseNow(&pb.EraseRequest{SessionId: ids[1]})}
+	f.wantExport("")
+	restored, _ := restoreWith(t, file, receipts)
+	restored.wantExport("")
+}
+
+func TestARefusedChatDoesNotBringItsSystemPromptBack(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	erased := chatWithSystem(erasedUser, 1) + chatWithSystem(erasedUser, 2)
+	f.importSystemChats(erased)
+	f.wantErasure()
+	f.importSystemChats(erased, chatWithSystem(otherUser, 2), chatWithSystem(otherUser, 3))
+	f.wantExport("", 2, 3)
+	f.wantExport(otherUser, 2, 3)
+}
+
+// commitBefore commits a command once, just before the first proposal that matches.
+func (r *rig) commitBefore(matches func(*logpb.Command) bool, racing *logpb.Command) {
+	racing.Tenant = uint32(graph.DefaultTenant)
+	encoded := must[[]byte](r.t)(fsm.EncodeCommand(racing))
+	r.log.set(func() {
+		r.log.meddle = func(c *logpb.Command) {
+			if matches(c) {
+				r.log.meddle = nil
+				r.log.applyLocked(encoded)
+			}
+		}
+	})
+}
+
+func TestASystemPromptThatIsLinkedJustBeforeItsDeletionStays(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.importSystemChats(chatWithSystem(erasedUser, 1))
+	edge := &pb.Edge{Id: txn.NewID(), Type: pb.EdgeType_EDGE_TYPE_INSTANTIATES, FromNodeId: f.prompt(f.session().Id, "Hi").Id, ToNodeId: systemID(1)}
+	f.commitBefore(func(c *logpb.Command) bool {
+		return slices.ContainsFunc(c.GetWriteRecords().GetWrites(), func(w *logpb.RecordWrite) bool { return w.GetDelete() == systemID(1) })
+	}, &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Edges: []*pb.Edge{edge}}}})
+	wantListed(t, f.eraseNow(&pb.EraseRequest{User: erasedUser}), nil, systemID(1))
+	f.wantExport("", 1)
+}
+
+func TestAnImportResendsASystemPromptThatWasDeletedBeforeItsEdge(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	longTalk := strings.Repeat(`{"role": "user", "content": "Go on"}, {"role": "assistant", "content": "No."}, `, graph.MaxImportRecords/2)
+	f.commitBefore(func(c *logpb.Command) bool { return len(c.GetImport().GetEdges()) > 0 },
+		txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{txn.Delete(systemID(1))}}))
+	summary := f.importFile(strings.Replace(chatWithSystem(otherUser, 1), `{"role": "user"`, longTalk+`{"role": "user"`, 1), false)
+	if summary.Created != summary.Records()+1 {
+		t.Errorf("got %+v, want the system prompt created twice", summary)
+	}
+	f.wantExport(otherUser, 1)
+}
+
+func TestASystemPromptIsANearMissIfItsUsesCannotBeChecked(t *testing.T) {
+	t.Parallel()
+	for level, reason := range map[uint32]string{txn.FactsLevel - 1: "without facts", txn.UnlinkedLevel - 1: "feature level 6"} {
+		a := startArchiveRigAt(t, level)
+		a.importSystemChats(chatWithSystem(erasedUser, 1), chatWithSystem(otherUser, 2))
+		a.archiveEverySession()
+		preview := a.previewUser(erasedUser)
+		if len(preview.Records) != 1 || !strings.Contains(fmt.Sprint(preview.NearMisses), reason) {
+			t.Errorf("level %d: got %v, want one session and a near miss with %q", level, preview, reason)
+		}
+	}
+}
+
+func TestAUserInCallMetadataOrAResourceIsANearMiss(t *testing.T) {
+	t.Parallel()
+	for _, user := range []string{erasedUser, strings.Repeat("long", 20)} {
+		f := startForgetful(t)
+		export := spans(chatSpan(1, 1, 0, "Hi", "a:Yes.")).(*tracecollector.ExportTraceServiceRequest)
+		export.ResourceSpans[0].Resource = &resourcepb.Resource{Attributes: testSpan(1, 1, 0, obj{"enduser.id": user}).Attributes}
+		f.ingest(export)
+		want := []string{f.nodesOf(stored.SessionType)[0].Id}
+		call := func(key string, session, metadata obj) string {
+			return f.record(obj{"session_key": key, "session_metadata": session, "metadata": metadata, "input": "q", "output": "a"}).SessionId
+		}
+		call("own", obj{"user_id": user}, obj{"user_id": user})
+		call("similar", obj{}, obj{"user_id": user + "x"})
+		call("coincidence", obj{"user_id": otherUser}, obj{"step": user})
+		want = append(want, call("archived", obj{}, obj{"customer": user}), call("twice", obj{}, obj{"user_id": user, "user": user}),
+			call("other", obj{"user_id": otherUser}, obj{"userId": user}))
+		f.archiveNow(want[1])
+		f.usageBy("model") // waits for the index
+		wantListed(t, f.eraseNow(&pb.EraseRequest{User: user}), nil, want...)
+		if left := len(f.nodesOf(stored.SessionType)); left != 6 {
+			t.Errorf("%d sessions stay, want 6", left)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package erase
+
+// This file erases imported system prompts. The draft lists them, because nothing leads to them once the sessions are gone.
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/facts"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// addTemplates lists the templates of the erased sessions as system prompts to erase, or as near misses. One that is
+// listed stays so: in a backup it may still be shared with the sessions of another receipt.
+func (p *erasurePlan) addTemplates(st *txn.Snapshot) error {
+	listed := slices.Sorted(slices.Values(p.draft.SystemPrompts))
+	templates, err := ownership.Templates(st, p.findings, nil)
+	var misses []ownership.Finding
+	for _, f := range templates {
+		switch _, isListed := slices.BinarySearch(listed, f.ID); {
+		case isListed:
+			continue
+		case f.Action != ownership.Erase:
+		case st.System().FeatureLevel < txn.UnlinkedLevel:
+			f.Reason += fmt.Sprintf(", but erasing it needs feature level %d", txn.UnlinkedLevel)
+		case len(p.Sessions)+len(p.draft.SystemPrompts) >= graph.MaxErasedSessions:
+			f.Reason += ", but the receipt is full"
+		default:
+			p.addSystemPrompt(f)
+			continue
+		}
+		misses = append(misses, f)
+	}
+	if p.draft.NearMissCount == int64(len(p.draft.NearMisses)) { // otherwise an earlier pass may have counted them
+		p.addNearMisses(misses)
+	}
+	return err
+}
+
+func (p *erasurePlan) addSystemPrompt(f ownership.Finding) {
+	p.addRevision(f.Created)
+	p.draft.SystemPrompts = append(p.draft.SystemPrompts, f.ID)
+	p.findings.All = append(p.findings.All, &f)
+	if i := slices.IndexFunc(p.draft.NearMisses, func(r erasure.KeptRecord) bool { return r.ID == f.ID }); i >= 0 {
+		p.draft.NearMisses = slices.Delete(p.draft.NearMisses, i, i+1)
+		p.draft.NearMissCount--
+	}
+}
+
+// eraseSystemPrompts deletes the listed system prompts that are still unused and unedited, after the sessions are gone.
+func (a remover) eraseSystemPrompts(ctx context.Context, of *logpb.Erasure) error {
+	st := a.open(ctx, of)
+	defer st.Close()
+	templates, err := ownership.Templates(st, &ownership.Findings{}, erasure.DraftOf(of).SystemPrompts)
+	if err != nil {
+		return err
+	}
+	for _, f := range templates {
+		if f.Action != ownership.Erase {
+			continue
+		}
+		if err := a.deleteUnused(ctx, st, f); err != nil {
+			return fmt.Errorf("system prompt %s: %w", f.ID, err)
+		}
+	}
+	return nil
+}
+
+// deleteUnused is refused if the template was edited since the snapshot, or gained a live or an archived edge.
+func (a remover) deleteUnused(ctx context.Context, st *txn.Snapshot, f ownership.Finding) error {
+	rec, _, err := st.Graph.NodeAt(f.Position)
+	if err != nil {
+		return err
+	}
+	archivedEdges := &logpb.KeyCondition{Key: facts.EdgesKey(f.ID)}
+	for at, err := range st.Graph.Lookup(0, archivedEdges.Key) {
+		if err != nil {
+			return err
+		}
+		archivedEdges.Newest = uint64(at)
+		break
+	}
+	canCheckEdges := st.System().FeatureLevel >= txn.UnlinkedLevel // false only in the replay on an older backup
+	return a.propose(ctx, st.Tenant, txn.WriteRecords(&logpb.WriteRecords{
+		Keys:   []*logpb.KeyCondition{archivedEdges},
+		Nodes:  []*logpb.NodeCondition{{Id: f.ID, Digest: graph.NodeDigest(rec), Unlinked: canCheckEdges}},
+		Writes: []*logpb.RecordWrite{txn.Delete(f.ID)},
+	}))
+}
+
+// CorrectDraft moves the listed system prompts that EraseTraces had to keep to the near misses of an erasure.
+func (e Graph) CorrectDraft(ctx context.Context, of *logpb.Erasure) error {
+	st := e.remover().open(ctx, of)
+	defer st.Close()
+	p := &erasurePlan{Erasure: of, draft: erasure.DraftOf(of)}
+	var erased []string
+	var kept []ownership.Finding
+	for _, id := range p.draft.SystemPrompts {
+		switch _, exists, err := st.Graph.NodeByID(id); {
+		case err != nil:
+			return err
+		case exists:
+			kept = append(kept, ownership.Finding{ID: id, Type: stored.TemplateType, Reason: "was used or edited during the erasure"})
+		default:
+			erased = append(erased, id)
+		}
+	}
+	if len(kept) > 0 {
+		p.draft.SystemPrompts = erased
+		p.addNearMisses(kept)
+		p.draft.Store(of)
+	}
+	return nil
+}
