@@ -111,6 +111,11 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 		return nil, nil, err
 	}
 	report := dedup.Find(d, c, named, p.isContended)
+	if c.IsFromChat() {
+		if err := report.CheckAnswer(d, named); err != nil {
+			return nil, nil, err
+		}
+	}
 	if id := report.LikelyDuplicateOf; id != "" {
 		result.Warnings = append(result.Warnings, recorded.DuplicateWarning(id))
 	}

@@ -38,11 +38,15 @@ func (w *callWriter) continuation(c *request.Prepared, modelCall *pb.ModelCall) 
 		if t == nil {
 			continue
 		}
+		modelCall.Partial = before.Partial
+		if c.IsFromChat() { // its instructions stay where the chat has them
+			modelCall.Context = runs
+			return t, nil
+		}
 		// New instructions replace those of the previous call.
 		for c.Messages[0].Role.IsInstruction() && len(runs) > 0 && message.Role(stored.Entry(w.draft.Node(runs[0].LastEntryId)).GetRole()).IsInstruction() {
 			runs = runs[1:]
 		}
-		modelCall.Partial = before.Partial
 		return t, runs
 	}
 	return &matching.Cursor{}, nil

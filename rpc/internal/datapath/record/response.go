@@ -3,6 +3,7 @@ package record
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -37,8 +38,12 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if n != nil && c.Update != nil && n.Recording.Call.GetSpanId() == c.SpanID { // not a generation around the call
 		clearUpdated(w.draft, n, c)
 	}
+	if n != nil && c.IsFromChat() {
+		c = withoutStated(c, n)
+	}
 	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice)})
-	addsInput := len(modelCall.Context) == 0 && len(c.Messages) > 0
+	// In a chat, an answer may come first or directly after another, and so have no input of its own.
+	addsInput := len(modelCall.Context) == 0 && (len(c.Messages) > 0 || c.IsFromChat())
 	addsOutput := modelCall.OutputDigest == nil && c.Reply != nil
 	promptID := n.GetResponse().GetPromptId()
 	if addsInput {
@@ -49,7 +54,8 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		modelCall.OutputDigest = c.OutputDigest
 	}
 	// The output gets its position in the tree once both it and the input are known.
-	fitsTree := len(modelCall.Context) > 0 && modelCall.OutputDigest != nil && !c.Aside
+	hasInput := len(modelCall.Context) > 0 || c.IsFromChat()
+	fitsTree := hasInput && modelCall.OutputDigest != nil && !c.Aside
 	needsEntry := (addsInput || addsOutput) && fitsTree
 	implied := false
 	lacksCalls := false
@@ -71,6 +77,9 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		n = w.newResponse(promptID)
 	}
 	n.Recording.Call = modelCall
+	if addsInput && c.IsFromChat() && !recorded.IsFromChat(n) {
+		n.Recording.Unstated = append(n.Recording.Unstated, recorded.InputField)
+	}
 	linksPrompt := w.draft.Nodes[n.Id] != nil && n.GetResponse().PromptId == "" && promptID != ""
 	n.GetResponse().PromptId = cmp.Or(n.GetResponse().PromptId, promptID)
 	w.identify(n, c)
@@ -96,6 +105,18 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	}
 	w.relate(w.draft.Node(n.Id), c, addsInput, implied)
 	return n.Id
+}
+
+// withoutStated returns a call without the values that would replace those of its stored response.
+func withoutStated(c *request.Prepared, response *pb.Node) *request.Prepared {
+	rest := *c
+	rest.Call = new(*c.Call)
+	rest.Start = time.Time{}
+	rest.End = time.Time{}
+	if !stored.Unstated(response, recorded.UsageField) {
+		rest.Usage = nil
+	}
+	return &rest
 }
 
 // refreshes reports whether an output should replace the copy of it that a history gave, which may have been trimmed or

@@ -107,7 +107,7 @@ func (w *callWriter) storePrompt(c *request.Prepared, i int, t *matching.Cursor,
 // originalOf returns what the previous sessions know of a new turn. One that cannot be resent from them, such as one that
 // follows a call of this session, has the time of its call.
 func (w *callWriter) originalOf(c *request.Prepared, i int, t *matching.Cursor) matching.Original {
-	own := matching.Original{Time: stored.FirstTime(c.Start, c.End), Dated: true}
+	own := matching.Original{Time: stored.FirstTime(c.PromptTime, c.Start, c.End), Dated: true}
 	if i == len(c.Turns)-1 && !c.Turns[i].IsReply() {
 		return own
 	}
@@ -142,7 +142,7 @@ func describePrompt(n *pb.Node, c *request.Prepared) {
 	metadata := prompt.Metadata
 	n.Recording.Inferred = false
 	recorded.MarkStated(n, recorded.TimeField)
-	prompt.Timestamp = cmp.Or(stored.Timestamp(c.Start, c.End), prompt.Timestamp)
+	prompt.Timestamp = cmp.Or(stored.Timestamp(c.PromptTime, c.Start, c.End), prompt.Timestamp)
 	if c.Model != "" && recorded.MarkStated(n, recorded.ModelField) {
 		metadata.Model = c.Model
 	}

@@ -97,7 +97,8 @@ func keptResponse(n *pb.Node) *pb.ResponseNode {
 	// An importer puts reasoning, and the fields that it does not know, into the metadata.
 	maps.DeleteFunc(kept.Metadata.GetCustom(), func(key, value string) bool {
 		mayBeText := key == "thinking" || len(value) > maxLabelBytes
-		return stored.Call(n) == nil && key != stored.ErrorMetadata && mayBeText
+		isImported := stored.Call(n) == nil || IsFromChat(n)
+		return isImported && key != stored.ErrorMetadata && mayBeText
 	})
 	return kept
 }

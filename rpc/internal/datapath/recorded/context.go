@@ -49,7 +49,8 @@ func openContext(v stored.View, id string) (*Context, error) {
 		return nil, c.Err
 	}
 	call := c.Response.GetRecording().GetCall()
-	c.Complete = len(call.GetContext()) > 0 && !call.Partial
+	c.Inferred = IsFromChat(c.Response) && !call.GetPartial()
+	c.Complete = len(call.GetContext()) > 0 && !call.Partial && !c.Inferred
 	c.entries = make([]*pb.ContextEntry, ContextLength(call))
 	if promptID := c.Response.GetResponse().PromptId; len(call.GetContext()) == 0 && promptID != "" {
 		c.entries = []*pb.ContextEntry{{Role: string(message.User), NodeId: promptID}}

@@ -17,7 +17,12 @@ const (
 	LatencyField     = "latency_ms"
 	// TimeField is unstated only for resent history whose original was not found.
 	TimeField = "timestamp"
+	// InputField is unstated for a call whose input is inferred from an imported chat.
+	InputField = "input"
 )
+
+// IsFromChat reports whether the input of a response's call is inferred from an imported chat.
+func IsFromChat(n *pb.Node) bool { return slices.Contains(n.GetRecording().GetUnstated(), InputField) }
 
 // MarkStated removes a field from those that the caller did not state, and reports whether it was among them.
 func MarkStated(n *pb.Node, field string) bool {

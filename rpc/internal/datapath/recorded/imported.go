@@ -10,6 +10,9 @@ import (
 // ImportFormatMetadata marks a session that was made of a file.
 const ImportFormatMetadata = "import_format"
 
+// DerivedCallPrefix begins the id of an imported call that has none in its file.
+const DerivedCallPrefix = "import-"
+
 // ConversationKeys returns the usual metadata keys under which an imported session has the id of its conversation.
 func ConversationKeys() []string {
 	return []string{"conversation_id", "conversationId", "thread_id", "threadId", "chat_id", "chatId", "session_id", "sessionId", "id"}

@@ -31,7 +31,7 @@ const (
 
 // Import records the traffic of an import message, and adds the outcome to done. After an error a part may be stored.
 func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRequest, done *pb.ImportResponse) error {
-	if len(req.Nodes)+len(req.Edges) > 0 || len(req.Traffic.Calls) > graph.MaxImportRecords {
+	if len(req.Nodes)+len(req.Edges) > 0 || len(req.Traffic.Calls)+len(req.Traffic.Answers) > graph.MaxImportRecords {
 		return graph.Invalidf("traffic", "allows no nodes or edges beside it, and at most %d calls", graph.MaxImportRecords)
 	}
 	t, err := e.Begin(ctx, action, nil)
@@ -56,7 +56,7 @@ func Import(ctx context.Context, e *txn.Engine, o otlp.Options, req *pb.ImportRe
 	if err := r.telemetry(ctx, req.Traffic, o); err != nil {
 		return err
 	}
-	if err := r.calls(ctx, req.Traffic.Calls); err != nil {
+	if err := r.calls(ctx, req.Traffic); err != nil {
 		return err
 	}
 	done.NodesCreated += t.Totals.Nodes
@@ -102,7 +102,11 @@ func (r recorder) telemetry(ctx context.Context, traffic *pb.ImportTraffic, o ot
 	return store(otlp.FromLogs(logs, o))
 }
 
-func (r recorder) calls(ctx context.Context, requests []*pb.RecordCallRequest) error {
+func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
+	requests := slices.Clone(traffic.Calls)
+	for _, a := range traffic.Answers {
+		requests = append(requests, cmp.Or(a.Call, &pb.RecordCallRequest{}))
+	}
 	refuse := func(i int, message string) {
 		r.warn(&pb.ImportWarning{Message: message, Call: new(int32(i)), Refused: true}) // #nosec G115 -- at most 1000
 	}
@@ -114,6 +118,9 @@ func (r recorder) calls(ctx context.Context, requests []*pb.RecordCallRequest) e
 			err = graph.Invalidf("call", "must have no input_json, tools_json, continuation or embedding in an import")
 		} else if err == nil && (len(call.Documents) > 0 || call.Labels.Stored() != nil) {
 			err = r.txn.RequireLevel(txn.TraceLevel, action)
+		}
+		if err == nil && i >= len(traffic.Calls) {
+			err = call.SetAnswer(traffic.Answers[i-len(traffic.Calls)])
 		}
 		if err != nil {
 			refuse(i, err.Error())

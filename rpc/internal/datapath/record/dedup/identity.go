@@ -21,6 +21,8 @@ func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
 	}
 	choice := strconv.Itoa(c.Choice)
 	switch {
+	case c.IsFromChat():
+		exact = recorded.CallKey(c.AnswerID, c.Choice)
 	case c.SpanID != "":
 		exact = c.ChoiceKey(c.SpanID)
 	case c.CallID == "":
@@ -33,6 +35,9 @@ func IdentityKeys(d *txn.Draft, c *request.Prepared) (exact, byID []byte) {
 
 // FindCall returns the response of an earlier report of a call, or nil. own is the session that the call names.
 func FindCall(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
+	if c.IsFromChat() {
+		return findAnswer(d, c, own)
+	}
 	exact, byID := IdentityKeys(d, c)
 	onlyContent := c.CallID == "" && c.SpanID == "" && c.Keyless()
 	for i, key := range [][]byte{exact, byID} {
@@ -144,6 +149,9 @@ func isOtherAttempt(c *request.Prepared, response *pb.Node, sameSpan bool) bool 
 // reuse ids. Two instrumentors may format one input differently, so for spans only its length is compared.
 func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
 	earlier := response.Recording.Call
+	if recorded.IsFromChat(response) {
+		return Differ(earlier.OutputDigest, c.OutputDigest) || !maySameModel(stored.Model(response), c.Model)
+	}
 	if earlier.InputCount > 0 && len(c.Turns) > 0 && int(earlier.InputCount) != len(c.Turns) {
 		return true
 	}

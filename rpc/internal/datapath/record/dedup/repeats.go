@@ -244,5 +244,11 @@ func sameKeptCall(d *txn.Draft, earlier, n *pb.Node) bool {
 	if isForeign && (sameTokens || graph.Time(earlier) == graph.Time(n)) {
 		kept.InputDigest, kept.OutputDigest = nil, nil
 	}
+	if recorded.IsFromChat(n) != recorded.IsFromChat(earlier) {
+		kept.InputDigest = nil
+	}
+	if recorded.IsFromChat(n) && !maySameModel(stored.Model(earlier), stored.Model(n)) {
+		return false
+	}
 	return sameCall(kept, recorded.KeptCall(stored.Call(n)))
 }

@@ -69,6 +69,9 @@ type Call struct {
 	UsageProblem string
 	// Incomplete marks an input that lacks something that the model saw.
 	Incomplete bool
+	// AnswerID is set if the call is an answer in an imported chat. It and PromptTime are as in ImportAnswer.
+	AnswerID   string
+	PromptTime time.Time
 
 	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.
 	Labels    recorded.Labels
@@ -99,6 +102,9 @@ type Call struct {
 	// MatchAll matches the input from its first message. Tests compare the result with that of resuming.
 	MatchAll bool
 }
+
+// IsFromChat reports whether the input is inferred from an imported chat.
+func (c *Call) IsFromChat() bool { return c.AnswerID != "" }
 
 // A Template is an existing template (ID), or one that is created on first use.
 type Template struct {

@@ -99,6 +99,24 @@ func (c *Call) addBodyUser(user string) {
 	}
 }
 
+// SetAnswer makes a call that of an answer in an imported chat.
+func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
+	v := &Validator{}
+	if a.Id == "" {
+		v.fail("id", "is required")
+	}
+	v.Name("id", a.Id)
+	c.AnswerID = a.Id
+	asked := v.time("prompt_time", a.PromptTime)
+	if asked.Unix() > 0 && asked.Before(cmp.Or(c.End, c.Start)) {
+		c.PromptTime = asked
+	}
+	for _, e := range c.Executions {
+		e.Echo = true
+	}
+	return v.Err
+}
+
 // UsageWarningMetadata is the custom metadata that describes the token counts that a response does not account for.
 const UsageWarningMetadata = "usage_warning"
 

@@ -1,0 +1,137 @@
+package dedup
+
+// This file recognizes the answers of imported chats. Their inputs are inferred, and so are not compared.
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/matching"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+const (
+	// maxSaveDelay is how far the time at which an application saved an answer may be from that of its recorded call.
+	maxSaveDelay = 5 * time.Minute
+	// minUniqueIDBytes is the length from which the id of a message is taken to be unique beyond its conversation.
+	minUniqueIDBytes = 16
+)
+
+// findAnswer returns the stored response of an answer, or nil: that of an earlier import, or else one that agrees with the
+// answer and has its call id or its position in the session own, which may be nil.
+func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
+	mayShare := func(n *pb.Node) bool {
+		return stored.Call(n) != nil && routing.MayShare(d, c, own, n.SessionId) && !routing.NamesOtherUser(d, n.SessionId, c)
+	}
+	if n := d.Newest(recorded.CallKey(c.AnswerID, c.Choice)); mayShare(n) {
+		return n
+	}
+	for _, n := range withCallID(d, c) {
+		isLive := !recorded.IsFromChat(n)
+		sameAnswer := hasModel(n, c) && !Differ(stored.Call(n).OutputDigest, c.OutputDigest)
+		if mayShare(n) && sameAnswer && (isLive || hasTimeAndTokens(d, n, c)) {
+			return n
+		}
+	}
+	n := atPosition(d, c, own)
+	if !mayShare(n) || !hasModel(n, c) || !hasTimeAndTokens(d, n, c) {
+		return nil
+	}
+	// An application's id of a message may differ from the provider's, but not from its own.
+	bothHaveIDs := c.CallID != c.AnswerID && !strings.HasPrefix(stored.Call(n).CallId, recorded.DerivedCallPrefix)
+	if bothHaveIDs && recorded.IsFromChat(n) {
+		return nil
+	}
+	return n
+}
+
+// withCallID returns the responses with the call id of an answer. Short ids recur in unrelated chats, which are left out.
+func withCallID(d *txn.Draft, c *request.Prepared) (found []*pb.Node) {
+	for n := range d.Lookup(recorded.CallKey(c.CallID, c.Choice), txn.MaxCandidates) {
+		isUnique := len(c.CallID) >= minUniqueIDBytes || !recorded.IsFromChat(n)
+		if stored.Call(n) != nil && (isUnique || routing.HasSessionKey(d, d.Session(n.SessionId), c)) {
+			found = append(found, n)
+		}
+	}
+	return found
+}
+
+// atPosition returns the response of a session that has the text of an answer and follows the same messages, or nil.
+func atPosition(d *txn.Draft, c *request.Prepared, session *txn.Session) *pb.Node {
+	if session == nil || c.OutputDigest == nil {
+		return nil
+	}
+	tree := matching.TreeOf(d, session)
+	var entryID string
+	var digests [][]byte
+	if c.PreviousCallID != "" {
+		previous := stored.Call(d.Newest(recorded.CallKey(c.PreviousCallID, 0)))
+		if previous.GetOutputDigest() == nil {
+			return nil
+		}
+		entryID = previous.ParentEntryId
+		digests = append(digests, previous.OutputDigest)
+	}
+	for _, turn := range c.Turns {
+		digests = append(digests, turn.Digest)
+	}
+	for _, digest := range digests {
+		entryID = tree.Child(entryID, digest).GetId()
+		if entryID == "" {
+			return nil
+		}
+	}
+	return d.Node(stored.Entry(tree.Child(entryID, c.OutputDigest)).GetNodeId())
+}
+
+// hasModel reports whether a response may be of an answer's model. A provider names the release, and a chat often does not.
+func hasModel(response *pb.Node, c *request.Prepared) bool {
+	model := stored.Model(response)
+	if recorded.IsFromChat(response) {
+		return model == "" || c.Model == "" || model == c.Model
+	}
+	return maySameModel(model, c.Model) || stored.Call(response).RequestedModel == c.Model
+}
+
+// hasTimeAndTokens reports whether a response and an answer agree in the time and the token counts that both state.
+func hasTimeAndTokens(d *txn.Draft, response *pb.Node, c *request.Prepared) bool {
+	tokens := recorded.TotalTokens(response)
+	if c.Usage != nil && tokens > 0 && tokens != c.Usage.Prompt+c.Usage.Completion {
+		return false
+	}
+	at := stored.FirstTime(c.End, c.Start)
+	if at.IsZero() {
+		return true
+	}
+	if recorded.IsFromChat(response) {
+		return stored.Call(response).StartTime == nil || d.TimeOf(response).Equal(at)
+	}
+	return d.TimeOf(response).Sub(at).Abs() <= maxSaveDelay
+}
+
+// CheckAnswer refuses an answer of a chat whose ids belong to another user or model. own is the session of its key, or nil.
+// A new answer whose id is stored with the same model is kept, as a likely duplicate.
+func (r *Report) CheckAnswer(d *txn.Draft, own *txn.Session) error {
+	c := r.call
+	if own != nil && routing.NamesOtherUser(d, own.ID, c) {
+		return &graph.Error{Kind: graph.Precondition, Message: "the id of the conversation belongs to another user, in session " + own.ID}
+	}
+	if r.Known != nil {
+		return nil
+	}
+	for _, n := range withCallID(d, c) {
+		if !hasModel(n, c) {
+			message := fmt.Sprintf("answer %q is stored with another model, %s", c.CallID, stored.Model(n))
+			return &graph.Error{Kind: graph.Precondition, Message: message}
+		}
+		r.LikelyDuplicateOf = n.Id
+	}
+	return nil
+}
