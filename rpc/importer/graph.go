@@ -24,12 +24,13 @@ type Graph struct {
 	// events are sent in place of the records, unless an earlier import has stored the session.
 	events       []records.Event
 	conversation records.Conversation
+	chat         *records.Chat
 }
 
 func graphOf(b records.Batch) Graph {
 	return Graph{
 		Shared: b.Shared, Nodes: b.Nodes, Edges: b.Edges, Keyed: b.Keyed,
-		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events, conversation: b.Conversation,
+		Where: b.Where, Lines: b.Lines, grownTo: b.GrownTo, events: b.Events, conversation: b.Conversation, chat: b.Chat,
 	}
 }
 

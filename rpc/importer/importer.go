@@ -59,6 +59,9 @@ type Options struct {
 	DateOrder string
 	// Meanings say what columns with unusual names hold. Each is NAME=MEANING, such as "Customer No=user".
 	Meanings []string
+	// AsCalls records each answer of a chat as a model call, with the conversation's id as its session key. Later calls of
+	// the application then continue the session.
+	AsCalls bool
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool
 	// Strict stops at the first problem.
@@ -329,7 +332,7 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 		if err != nil {
 			return err
 		}
-		err = r.graph(g, s.Name)
+		err = r.route(sourcedGraph{g, s.Name})
 		return err
 	})
 	if err := cmp.Or(err, ctx.Err()); err != nil {
@@ -347,9 +350,6 @@ func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) 
 // graph counts the records of one session and passes them on. Agents, templates and the records of a session that
 // several files describe count once.
 func (r *importRun) graph(g Graph, source string) error {
-	if g.events != nil {
-		return r.recorder.add(g, source)
-	}
 	for _, n := range g.Shared {
 		if r.counted.Add(n.Id) {
 			r.summary.count(n)

@@ -66,7 +66,7 @@ func (p *preview) add(
 	p.bytes = p.bytes + proto.Size(req)
 	p.events += len(events)
 	for _, e := range events {
-		if e.Call == nil {
+		if e.Call == nil && e.Answer == nil {
 			p.sources[e.Trace] = cmp.Or(p.sources[e.Trace], source)
 		}
 	}

@@ -29,7 +29,8 @@ const (
 )
 
 func eventSize(e records.Event) int {
-	return proto.Size(e.Call) + proto.Size(e.Span) + proto.Size(e.Resource) + proto.Size(e.Logs) + len(e.Scope) + 4*recordOverhead
+	return proto.Size(e.Call) + proto.Size(e.Answer) + proto.Size(e.Span) + proto.Size(e.Resource) + proto.Size(e.Logs) +
+		len(e.Scope) + 4*recordOverhead
 }
 
 // A recorder sends events, and counts what they give in a preview.
@@ -73,8 +74,11 @@ func (r *recorder) flush() error {
 	if err != nil {
 		return err
 	}
-	var fresh, known []records.Event
-	for _, g := range queue {
+	fresh, known, err := r.splitAnswers(queue)
+	if err != nil {
+		return err
+	}
+	for _, g := range slices.DeleteFunc(queue, Graph.hasAnswers) {
 		if earlier[g.sessionID()] != nil { // a request log continues in the form in which it is stored
 			g.events = nil
 			if err := r.run.graph(g, r.source); err != nil {
@@ -160,7 +164,8 @@ func nextBatch(events []records.Event) (n, size int) {
 	for _, e := range events {
 		grown := size + eventSize(e)
 		full := n == maxBatchEvents || grown > maxChunkBytes
-		if n > 0 && (e.Request != events[0].Request || full) {
+		isOtherKind := e.Request != events[0].Request || (e.Answer == nil) != (events[0].Answer == nil)
+		if n > 0 && (isOtherKind || full) {
 			break
 		}
 		n, size = n+1, grown
@@ -193,7 +198,10 @@ func (r *recorder) batch(events []records.Event, source string, isNew bool) erro
 		if w.Call != nil && *w.Call >= 0 && int(*w.Call) < len(positions) {
 			p.Where = positions[*w.Call]
 		}
-		r.report(p, w.Refused)
+		isRepeated := len(traffic.Answers) > 0 && !r.reported.Add(p.String()) // each answer has the position of its chat
+		if !isRepeated {
+			r.report(p, w.Refused)
+		}
 	}
 	return nil
 }
@@ -225,6 +233,9 @@ func (r *recorder) send(req *pb.ImportRequest) (*pb.ImportResponse, error) {
 	if err == nil && reply.Traffic == nil {
 		err = errors.New("the server cannot import spans or calls: upgrade it, or import with the program of its release")
 	}
+	if err == nil && len(req.Traffic.Answers) > 0 && proto.Size(reply.Traffic) == 0 {
+		err = errors.New("the server cannot import chats as calls: upgrade it to 0.6.0 or later")
+	}
 	return reply, err
 }
 
@@ -243,6 +254,9 @@ func encodeEvents(events []records.Event) (t *pb.ImportTraffic, positions []stri
 		switch {
 		case e.Call != nil:
 			t.Calls = append(t.Calls, e.Call)
+			positions = append(positions, e.Where)
+		case e.Answer != nil:
+			t.Answers = append(t.Answers, e.Answer)
 			positions = append(positions, e.Where)
 		case e.Logs != nil:
 			logs.ResourceLogs = append(logs.ResourceLogs, e.Logs)

@@ -132,6 +132,7 @@ func (w *world) step(step Step) {
 	w.comeBack()
 	w.share()
 	w.importChatFiles()
+	w.importAsCalls()
 	for _, read := range waysOut {
 		read(w)
 	}

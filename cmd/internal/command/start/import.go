@@ -27,6 +27,7 @@ type importFlags struct {
 	encoding  string
 	dateOrder string
 	timezone  string
+	asCalls   bool
 	dryRun    bool
 	strict    bool
 	follow    bool
@@ -55,6 +56,7 @@ links to files are followed; links to directories inside a directory are reporte
 reports every problem instead of only the first few. A warning names the keys whose text or token counts were not
 understood. The exit code is 1 if nothing usable was found.`,
 		Example: `  memory-graph import chats.jsonl
+  memory-graph import --as-calls history.jsonl
   memory-graph import --without-plugins graph.jsonl.gz
   memory-graph import runs/ more.json.gz -o json
   curl -s https://example.com/chat.json | memory-graph import -
@@ -67,6 +69,7 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "time zone for times without one: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().StringArrayVar(&f.columns, "column", nil,
 				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model or memory; may be repeated")
+			cmd.Flags().BoolVar(&f.asCalls, "as-calls", false, "record each answer of a chat as a model call, so that live calls continue its session")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
@@ -90,7 +93,7 @@ func importPaths(ctx context.Context, c *cli.Call, f importFlags, paths []string
 	options := importer.Options{
 		Format: format, Timezone: zone, Encoding: f.encoding, DateOrder: f.dateOrder,
 		DryRun: f.dryRun, Strict: f.strict, WithoutPlugins: f.withoutPlugins, Graph: c.Graph,
-		Memories: c.Conn, Namespace: f.namespace, Meanings: f.columns,
+		Memories: c.Conn, Namespace: f.namespace, Meanings: f.columns, AsCalls: f.asCalls,
 	}
 	return UntilInterrupted(ctx, func() error {
 		if f.follow {

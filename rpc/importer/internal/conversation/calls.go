@@ -19,6 +19,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -57,7 +58,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	session := records.WithUser(s.Spec.Metadata, userOf(c.rest))
 	sent := requestBody(c, call)
 	req := &pb.RecordCallRequest{
-		CallId: "import-" + id, PreviousCallId: call.previous, Input: jsonValue(sent), Output: jsonValue(body),
+		CallId: recorded.DerivedCallPrefix + id, PreviousCallId: call.previous, Input: jsonValue(sent), Output: jsonValue(body),
 		Model:        records.CutText(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
 		Agent:        records.CutText(answer.agent, graph.MaxNameBytes),
 		FinishReason: records.CutText(answer.finish, graph.MaxNameBytes), Error: answer.failure,
@@ -81,19 +82,12 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		}
 	}
 	if body == nil && (answer.failure == "" || answer.Parsed[0].Size() > 0) {
-		req.Output = jsonValue(chatForm(call.output))
+		req.Output = jsonValue(chatForm(messagesOf(call.output)))
 	} else if len(parsed.Messages) > 1 {
 		req.FinishReason = "" // each choice has its own
 	}
-	if u := answer.Usage; parsed.Usage == nil && u.Prompt+u.Completion > 0 {
-		req.Usage, _ = structpb.NewStruct(map[string]any{ // numbers always convert
-			"prompt_tokens": u.Prompt, "completion_tokens": u.Completion,
-			"prompt_tokens_details":     map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation},
-			"completion_tokens_details": map[string]any{"reasoning_tokens": u.Reasoning},
-		})
-		if u.HourWrites > 0 {
-			req.Usage.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
-		}
+	if parsed.Usage == nil {
+		req.Usage = usageValue(answer.Usage)
 	}
 	req.StartTime = call.start
 	if latency := time.Duration(answer.latencyMs) * time.Millisecond; latency > 0 {
@@ -102,6 +96,22 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	}
 	s.Graph.Events = append(s.Graph.Events, records.Event{Where: where, Call: req, Earlier: []string{s.Record.Id}})
 	return req
+}
+
+// usageValue returns token counts for a call, or nil if there are none.
+func usageValue(u records.Usage) *structpb.Struct {
+	if u.Prompt+u.Completion <= 0 {
+		return nil
+	}
+	counts, _ := structpb.NewStruct(map[string]any{ // numbers always convert
+		"prompt_tokens": u.Prompt, "completion_tokens": u.Completion,
+		"prompt_tokens_details":     map[string]any{"cached_tokens": u.Cached, "cache_write_tokens": u.CacheCreation},
+		"completion_tokens_details": map[string]any{"reasoning_tokens": u.Reasoning},
+	})
+	if u.HourWrites > 0 {
+		counts.Fields["ephemeral_1h_input_tokens"] = structpb.NewNumberValue(float64(u.HourWrites))
+	}
+	return counts
 }
 
 // logCalls adds the rows of a conversation to the events of its session, if all of them are calls.
@@ -136,7 +146,7 @@ func requestBody(c *Conversation, call modelCall) json.RawMessage {
 	if err == nil && c.hasRequest() && textOfAll(parsed.Messages) == textOfAll(messagesOf(call.input)) {
 		return logged
 	}
-	return body.Without(SystemKeys...).With("messages", chatForm(call.input)).Encode()
+	return body.Without(SystemKeys...).With("messages", chatForm(messagesOf(call.input))).Encode()
 }
 
 // providerBody returns the response body in an answer, if RecordCall finds the same text in it as the importer.
@@ -174,9 +184,9 @@ func textOfAll(messages []message.Message) string {
 	return b.String()
 }
 
-func chatForm(list []*Message) json.RawMessage {
+func chatForm(list []message.Message) json.RawMessage {
 	messages := []any{}
-	for _, m := range messagesOf(list) {
+	for _, m := range list {
 		m.Parts = slices.DeleteFunc(slices.Clone(m.Parts), func(p message.Part) bool { return p.Kind == "" })
 		messages = append(messages, m.Chat())
 	}

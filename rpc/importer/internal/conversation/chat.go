@@ -136,6 +136,7 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	}
 	if id := c.exportID(out.FormatName); id != "" {
 		spec.Key = []string{id}
+		spec.ExportID = id
 		spec.Where = it.Where
 	} else {
 		spec.Conversation.ID = c.id()
@@ -151,6 +152,7 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 		out.NoteLikelyUser(spec.Metadata)
 	}
 	t.Settings = call.settings
+	t.Graph.Chat.Settings = c.rest
 	t.countsKeys = out.FormatName == dialectGemini
 	t.adoptsResults = out.FormatName == dialectChatGPT || call.previous != ""
 	if out.FormatName == dialectAnthropic {
@@ -207,13 +209,19 @@ func (c *Conversation) metadata() jsonvalue.Fields {
 	return c.rest.Without(slices.Concat(SystemKeys, secretKeys, []string{"trajectory", "tools", "functions", "toolConfig"})...)
 }
 
-// readCall reads the messages and the answers of a conversation.
-func readCall(s *records.Builder, c *Conversation, name string) modelCall {
+// configOf returns the members of a request, with those of the objects that group its settings.
+func configOf(f jsonvalue.Fields) jsonvalue.Fields {
 	config := jsonvalue.Fields{}
 	for _, key := range []string{"options", "params", "model_parameters", "inferenceConfig", "config", "generation_config", "generationConfig"} {
-		maps.Copy(config, c.rest.Object(key))
+		maps.Copy(config, f.Object(key))
 	}
-	maps.Copy(config, c.rest)
+	maps.Copy(config, f)
+	return config
+}
+
+// readCall reads the messages and the answers of a conversation.
+func readCall(s *records.Builder, c *Conversation, name string) modelCall {
+	config := configOf(c.rest)
 	call := modelCall{
 		start: s.Time(c.rest, records.TimeKeys()...), settings: settingsIn(config), input: readInput(s, c, config, name),
 	}

@@ -81,7 +81,7 @@ func (t *Transcript) Add(m *Message) {
 	for _, p := range m.Parsed {
 		switch p.Role {
 		case message.System, message.Developer:
-			t.System(m.Where, p.Text())
+			t.Instruction(m.Where, p)
 		case message.User:
 			t.addPrompt(m, p)
 		case message.Assistant:
@@ -116,6 +116,7 @@ func (t *Transcript) addPrompt(m *Message, p message.Message) {
 	spec.Where = m.Where
 	spec.Key = t.key(m)
 	spec.Text = p.Text()
+	spec.Message = p
 	spec.Time = m.Time
 	spec.Root = t.at == nil
 	spec.Custom = append(m.customFor(p), spec.Custom...)
@@ -134,11 +135,12 @@ func (t *Transcript) addResponse(m *Message, p message.Message) {
 	}
 	if t.at == nil {
 		t.at = t.Opening()
+		t.at.Tip = nil
 	}
 	key := t.key(m)
 	spec := records.ResponseSpec{Where: m.Where, Key: key, Text: p.Text(), Time: m.Time,
 		Model: cmp.Or(m.Model, t.Settings.Model), Usage: m.billedUsage(), Provider: m.host,
-		LatencyMs: m.latencyMs, FinishReason: m.finish, Custom: m.customFor(p)}
+		LatencyMs: m.latencyMs, FinishReason: m.finish, Custom: m.customFor(p), Message: p}
 	if m.failure != "" {
 		spec.FinishReason = cmp.Or(m.finish, "error")
 		spec.Custom = append([]records.Pair{records.Entry("error", m.failure)}, slices.DeleteFunc(spec.Custom, func(p records.Pair) bool { return p.Key == "error" })...)
@@ -182,7 +184,7 @@ func (t *Transcript) addResult(m *Message, p message.Message, call *records.Call
 	case call == nil:
 		t.Problem(m.Where, "tool call %q: %v", records.CutLong(p.ToolCallID), ErrNoCall)
 	default:
-		spec := records.ResultSpec{Where: m.Where, Text: p.Text(), Failed: p.IsError, Time: m.Time}
+		spec := records.ResultSpec{Where: m.Where, Text: p.Text(), Failed: p.IsError, Time: m.Time, Message: p}
 		if len(m.Parsed) == 1 || m.Role == message.Tool {
 			spec.DurationMs = m.latencyMs
 			spec.Metadata = append(slices.Clone(m.custom), records.Flatten(m.rest.Without("is_error", "status"))...)
@@ -207,15 +209,23 @@ func (t *Transcript) extraCall(m *Message, spec records.CallSpec) *records.CallR
 func (t *Transcript) addAll(list []*Message) {
 	list, isTree := inTreeOrder(list)
 	after := map[string]*records.PromptRef{}
+	tips := map[string]*records.Turn{}
 	list = MergeItems(list)
 	for _, m := range list {
 		mayBeginBranch := m.parent == "" || m.Role == message.User
 		if at, known := after[m.parent]; isTree && (known || mayBeginBranch) {
 			t.at = at
+			// The results of parallel tool calls may all name the answer as their parent.
+			if at != nil && m.Role != message.Tool {
+				at.Tip = tips[m.parent]
+			}
 		}
 		t.Add(m)
 		for _, id := range m.ids {
 			after[id] = t.at
+			if t.at != nil {
+				tips[id] = t.at.Tip
+			}
 		}
 	}
 	for _, m := range list {

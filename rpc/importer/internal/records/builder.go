@@ -31,6 +31,7 @@ type Batch struct {
 	GrownTo      string  // the digest of the file, if the session is stored under that of a shorter version
 	Events       []Event // sent in place of the records, unless an earlier import has stored the session
 	Conversation Conversation
+	Chat         *Chat // nil unless the records are those of a session that was built message by message
 }
 
 // A Conversation says which stored session the records may continue.
@@ -206,6 +207,8 @@ type SessionSpec struct {
 	// this format reads, and every file must give the same record of it. Without id and key a session is known by its
 	// content: see Identifier.
 	Key []string
+	// ExportID is the application's id of a conversation whose records are not matched by Conversation.ID.
+	ExportID string
 	// Content identifies a session without a key among those of an item that is the whole file: its first row, say.
 	Content []byte
 	// Conversation has the users of the messages. Without any, Metadata names the user.
@@ -260,6 +263,7 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 	}
 	one.Record.Id = s.id(spec.ID, "session", one.identity...)
 	one.nameUser()
+	one.Graph.Chat = &Chat{ID: cmp.Or(one.Graph.Conversation.ID, spec.ExportID, spec.ID), Session: one.Record}
 	AddMetadata(one.Record.Metadata, one.Spec.Metadata)
 	one.Graph.Nodes = []*pb.Node{{Id: one.Record.Id, Type: pb.NodeType_NODE_TYPE_SESSION,
 		NodeData: &pb.Node_Session{Session: one.Record}}}

@@ -4,17 +4,21 @@ import (
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	resourcepb "go.opentelemetry.io/proto/otlp/resource/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// An Event is a call, a span, or the log records that one export request has of one trace.
+// An Event is a call, an answer in a chat, a span, or the log records that one export request has of one trace.
 type Event struct {
 	Where    string
 	Call     *pb.RecordCallRequest
+	Answer   *pb.ImportAnswer
 	Span     *tracepb.Span
 	Resource *resourcepb.Resource
 	Logs     *logspb.ResourceLogs
+	// Time is that of Answer, if the file states it.
+	Time *timestamppb.Timestamp
 	// Scope is the name of the instrumentation that made Span, if the file has it.
 	Scope string
 	Trace string

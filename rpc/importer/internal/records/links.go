@@ -7,6 +7,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // Values in templates and their edges.
@@ -61,10 +62,17 @@ func (s *Builder) Template(spec TemplateSpec) *TemplateRef {
 // System adds a system prompt: a template that is identified by its text alone, so that equal texts are one template whatever
 // format they come from. The next prompt of the session instantiates it, or the last one when none follows.
 func (s *Session) System(where, text string) *TemplateRef {
+	return s.Instruction(where, message.NewText(message.System, text))
+}
+
+// Instruction is System for a system or developer message.
+func (s *Session) Instruction(where string, m message.Message) *TemplateRef {
+	text := m.Text()
 	if text == "" {
 		return &TemplateRef{}
 	}
 	t := recorded.SystemPrompt(text)
+	s.Graph.Chat.addSystem(m)
 	told := &TemplateRef{node: t}
 	told.Ref = s.share(&s.Graph, s.Position(where),
 		&pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TEMPLATE, NodeData: &pb.Node_Template{Template: t}}, text)

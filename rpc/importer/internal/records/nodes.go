@@ -45,12 +45,16 @@ type PromptSpec struct {
 	// follows nothing has Root set.
 	Follows []*PromptRef
 	Root    bool
+	// Message has all parts of the message, if the reader has them. The specs of responses and results have the same.
+	Message message.Message
 }
 
 // A PromptRef is a prompt that was added.
 type PromptRef struct {
 	Ref
 	Node *pb.PromptNode
+	// Tip is the turn that the next answer to the prompt, or the next prompt, follows.
+	Tip *Turn
 }
 
 // Prompt adds a prompt, with its FOLLOWS edges, and INSTANTIATES edges to the system texts that were added before.
@@ -96,6 +100,7 @@ func (s *Session) addPrompt(spec PromptSpec, p *pb.PromptNode) *PromptRef {
 	for _, b := range before {
 		s.follows(added, b)
 	}
+	s.Graph.Chat.addPrompt(added, spec, before)
 	s.Last = added
 	s.InstantiateWaiting(added)
 	return added
@@ -135,6 +140,7 @@ type ResponseSpec struct {
 	LatencyMs    int64
 	FinishReason string // empty is stop
 	Custom       []Pair
+	Message      message.Message
 }
 
 // A ResponseRef is a response that was added.
@@ -143,11 +149,16 @@ type ResponseRef struct {
 	Node      *pb.ResponseNode
 	recording *pb.Recording
 	calls     int
+	prompt    *PromptRef
+	turn      *Turn
 }
 
 // SetUsage gives a response that was written without token counts those that came later.
 func (r *ResponseRef) SetUsage(u Usage) {
 	r.Node.TokenUsage = u.record()
+	if r.turn != nil {
+		r.turn.Spec.Usage = u
+	}
 	if u.Stated() && r.recording != nil {
 		r.recording.Unstated = slices.DeleteFunc(r.recording.Unstated, func(field string) bool { return field == "token_usage" })
 	}
@@ -183,6 +194,10 @@ func (s *Session) Response(to *PromptRef, spec ResponseSpec) *ResponseRef {
 		unless(u.Stated(), "token_usage"), unless(spec.LatencyMs > 0, "latency_ms"))}
 	added.Ref = s.add(spec.Where, &pb.Node{Id: r.Id, Type: pb.NodeType_NODE_TYPE_RESPONSE,
 		NodeData: &pb.Node_Response{Response: r}, Recording: added.recording}, r.Content)
+	if added.OK {
+		added.prompt = to
+		added.turn = s.Graph.Chat.addAnswer(to, r, spec)
+	}
 	s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_RESPONDS_TO, From: added.Ref, To: to.Ref, properties: map[string]string{
 		"latency_ms": strconv.FormatInt(meta.LatencyMs, 10), "model": meta.Model,
 	}})
@@ -210,6 +225,7 @@ type CallRef struct {
 	Node    *pb.ToolInvocationNode
 	whole   *pb.Node
 	edge    *pb.Edge
+	prompt  *PromptRef
 	Settled bool
 }
 
@@ -227,7 +243,7 @@ func (s *Session) Call(of *ResponseRef, spec CallSpec) *CallRef {
 	}
 	AddMetadata(t.Metadata, spec.Metadata)
 	t.Id = s.nodeID(spec.id, "tool", spec.Key)
-	added := &CallRef{Node: t, CallID: spec.CallID}
+	added := &CallRef{Node: t, CallID: spec.CallID, prompt: of.prompt}
 	added.whole = &pb.Node{Id: t.Id, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: t},
 		Recording: recording(len(t.Parameters) > graph.MaxContentBytes)}
 	added.Ref = s.add(spec.Where, added.whole, t.Parameters, t.ToolName)
@@ -235,6 +251,7 @@ func (s *Session) Call(of *ResponseRef, spec CallSpec) *CallRef {
 		of.calls++
 		return added
 	}
+	of.turn.Calls = append(of.turn.Calls, added)
 	added.edge = s.link(EdgeSpec{Kind: pb.EdgeType_EDGE_TYPE_INVOKES, From: of.Ref, To: added.Ref, properties: map[string]string{
 		"invocation_order": strconv.Itoa(of.calls), "success": "false",
 	}})
@@ -251,6 +268,7 @@ type ResultSpec struct {
 	DurationMs int64
 	Time       *timestamppb.Timestamp
 	Metadata   []Pair
+	Message    message.Message
 }
 
 // Result completes a call. The result of a call that was left out is left out, too.
@@ -262,6 +280,9 @@ func (s *Session) Result(of *CallRef, spec ResultSpec) {
 	spec.Text = s.bounded(spec.Where, spec.Text, MaxTextBytes)
 	if len(spec.Text) > graph.MaxContentBytes {
 		of.whole.Recording = &pb.Recording{}
+	}
+	if !of.Settled {
+		s.Graph.Chat.addResult(of, spec)
 	}
 	of.Settled = true
 	switch {

@@ -32,6 +32,7 @@ func (Taskmaster) Read(it *input.Item, out *records.Builder) error {
 	id, _ := it.Fields.Text("conversation_id")
 	where := fmt.Sprintf("%s, dialog %s", it.Where, records.CutLong(id))
 	spec := records.SessionSpec{Where: where, Metadata: records.Flatten(it.Fields.Without("utterances", "instructions"))}
+	spec.ExportID = it.Fields.FirstText("conversation_id")
 	if instructions, ok := it.Fields.Text("instructions"); ok {
 		spec.Metadata = append(spec.Metadata, longEntry("instructions", instructions)...)
 	}

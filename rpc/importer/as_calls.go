@@ -1,0 +1,115 @@
+package importer
+
+// This file decides which chats are sent as calls.
+
+import (
+	"slices"
+	"time"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+)
+
+// unorderedFormats do not have their messages in the order of a conversation.
+var unorderedFormats = []string{"arena-hard", "mt-bench", "vicuna-eval", "toolbench"}
+
+// route passes on what was read, as events or as records.
+func (r *importRun) route(g sourcedGraph) error {
+	chat := g.chat
+	g.chat = nil
+	noteOnce := func(text string) {
+		if r.recorder.reported.Add(text) {
+			r.note(Note(g.problem("%s", text)))
+		}
+	}
+	switch {
+	case g.events != nil:
+		return r.recorder.add(g.Graph, g.source)
+	case chat == nil:
+	case !r.options.AsCalls:
+		if g.conversation.ID != "" {
+			noteOnce("has a conversation id; if your application also records calls under such ids, import with --as-calls")
+		}
+	case slices.Contains(unorderedFormats, chat.Session.Metadata[records.FormatKey]):
+		noteOnce("a benchmark of this format is stored as chats, not as calls")
+	case len(g.conversation.Users) > 1:
+		r.note(Note(g.problem("has several users, so it is stored as a chat, not as calls")))
+	default:
+		if chat.ID == "" {
+			noteOnce("a conversation without an id gets a new session if it changes; name the id with --column NAME=conversation")
+		}
+		return r.addAsCalls(g, chat)
+	}
+	return r.graph(g.Graph, g.source)
+}
+
+func (r *importRun) addAsCalls(g sourcedGraph, chat *records.Chat) error {
+	agents := map[string]string{} // the names, by the id of an agent and of what it handled
+	for _, n := range g.Shared {
+		agents[n.Id] = n.GetAgent().GetName()
+	}
+	for _, e := range g.Edges {
+		if e.Type == pb.EdgeType_EDGE_TYPE_HANDLED_BY {
+			agents[e.FromNodeId] = agents[e.ToNodeId]
+		}
+	}
+	events, unanswered := conversation.AsCalls(chat, g.Where, agents)
+	if unanswered > 0 {
+		r.problem(g.problem("messages after the last answer belong to no call: %d not stored", unanswered))
+	}
+	if events == nil {
+		return nil
+	}
+	g.events = events
+	return r.recorder.add(g.Graph, g.source)
+}
+
+func (g Graph) hasAnswers() bool { return len(g.events) > 0 && g.events[0].Answer != nil }
+
+// splitAnswers returns the answers to send, and those that were erased or are stored as chats.
+func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, err error) {
+	stored := r.run.merger.stored
+	var batch []sourcedGraph
+	for _, g := range queue {
+		switch {
+		case !g.hasAnswers():
+		case stored == nil:
+			fresh = append(fresh, g.events...)
+		default:
+			batch = append(batch, sourcedGraph{g, r.source})
+		}
+	}
+	if batch == nil {
+		return fresh, nil, nil
+	}
+	found, err := findChains(stored, batch)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, g := range batch {
+		withID := found.results[i].GetSessionIds()
+		chain, _ := found.choose(&g.Graph, withID)
+		isIDStored := len(withID) > 0 && !records.IsCounter(g.conversation.ID)
+		if chain != nil || isIDStored {
+			r.run.note(Note(g.problem("is already stored as a chat, and skipped; delete its session first, or import it without --as-calls")))
+			known = append(known, g.events...)
+			continue
+		}
+		erasedAt := found.results[i].GetErasedAt()
+		erased := 0
+		for _, e := range g.events {
+			if erasedAt != nil && e.Time.AsTime().Before(erasedAt.AsTime()) { // the server would take an undated call for a new one
+				known = append(known, e)
+				erased++
+			} else {
+				fresh = append(fresh, e)
+			}
+		}
+		if erased > 0 {
+			const reason = "it or its user was erased at %s, and %d answers are not dated after that"
+			r.run.problem(g.problem(reason, erasedAt.AsTime().Format(time.RFC3339), erased))
+		}
+	}
+	return fresh, known, nil
+}
