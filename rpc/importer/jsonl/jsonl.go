@@ -1,6 +1,6 @@
 // Package jsonl implements the JSON Lines export format of a graph.
 //
-// It encodes and decodes a line in one pass without reflection, because files have millions of lines. A round trip
+// It encodes a line in one pass without reflection, because files have millions of lines. A round trip
 // preserves every field except the revision, which belongs to the source store. Encoding is deterministic, and each
 // line is valid protobuf JSON for its message, so other tools can read and write it. Files, streams and the order of
 // lines are left to the caller.
@@ -15,6 +15,7 @@
 package jsonl
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 // Version is the version of the format. A reader refuses a higher one.
@@ -90,40 +92,21 @@ func AppendEdge(b []byte, edge *pb.Edge) []byte {
 	return append(e.b, "}}\n"...)
 }
 
-var (
-	errShape = errors.New("is not spelled as this package spells it")
-	errLine  = errors.New("is no line of an export: it has none of memory_graph_export, node, edge, end")
-)
+var errLine = errors.New("is no line of an export: it has none of memory_graph_export, node, edge, end")
 
 // Decode reads a line, which must be valid UTF-8. What it returns shares no memory with it.
 func Decode(line []byte) (Line, error) {
-	var l Line
-	p := parser{in: line}
-	err := p.object(func(key []byte) error {
-		if l != (Line{}) {
-			return errShape
-		}
-		switch string(key) {
-		case "node":
-			l.Node = &pb.Node{}
-			return p.node(l.Node)
-		case "edge":
-			l.Edge = &pb.Edge{}
-			return p.edge(l.Edge)
-		case "memory_graph_export":
-			l.Header = &Header{}
-			return p.header(l.Header)
-		case "end":
-			l.Trailer = &Trailer{}
-			return p.trailer(l.Trailer)
-		}
-		return errShape
-	})
-	if err == nil && !p.atEnd() {
-		err = errShape
+	if !json.Valid(line) {
+		return Line{}, errors.New("is not JSON, or was cut off")
 	}
-	if err != nil {
-		return decodeSlowly(line)
+	var l Line
+	for key, body := range rawjson.Members(bytes.TrimSpace(line)) {
+		if l != (Line{}) || body[0] != '{' {
+			return Line{}, errLine
+		}
+		if err := l.decodeMember(key, body); err != nil {
+			return Line{}, err
+		}
 	}
 	if l == (Line{}) {
 		return l, errLine
@@ -132,7 +115,25 @@ func Decode(line []byte) (Line, error) {
 	return l, nil
 }
 
-// complete says what a line leaves out because it follows from the rest.
+func (l *Line) decodeMember(key string, body []byte) error {
+	switch key {
+	case "node":
+		l.Node = &pb.Node{}
+		return protojson.Unmarshal(body, l.Node)
+	case "edge":
+		l.Edge = &pb.Edge{}
+		return protojson.Unmarshal(body, l.Edge)
+	case "memory_graph_export":
+		return json.Unmarshal(body, &l.Header) // a later version may have more members
+	case "end":
+		d := json.NewDecoder(bytes.NewReader(body))
+		d.DisallowUnknownFields()
+		return d.Decode(&l.Trailer)
+	}
+	return errLine
+}
+
+// complete sets the fields that a line omits because they follow from the others.
 func complete(n *pb.Node) {
 	switch d := n.GetNodeData().(type) {
 	case *pb.Node_Session:
@@ -160,39 +161,4 @@ func complete(n *pb.Node) {
 		n.Type = pb.NodeType_NODE_TYPE_TEMPLATE
 		d.Template.Id = n.Id
 	}
-}
-
-// decodeSlowly reads protobuf JSON in any of its spellings, and says what is wrong with what is none.
-func decodeSlowly(line []byte) (Line, error) {
-	var l Line
-	if !json.Valid(line) {
-		return l, errors.New("is not JSON, or was cut off")
-	}
-	p := parser{in: line}
-	err := p.object(func(key []byte) error {
-		body, err := p.value()
-		switch {
-		case err != nil:
-			return err
-		case l != (Line{}):
-			return errLine
-		case string(key) == "node":
-			l.Node = &pb.Node{}
-			return protojson.Unmarshal(body, l.Node)
-		case string(key) == "edge":
-			l.Edge = &pb.Edge{}
-			return protojson.Unmarshal(body, l.Edge)
-		}
-		return errLine
-	})
-	switch {
-	case err != nil:
-		return Line{}, err
-	case l.Node == nil && l.Edge == nil || !p.atEnd():
-		return Line{}, errLine
-	}
-	if l.Node != nil {
-		complete(l.Node)
-	}
-	return l, nil
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -98,7 +97,7 @@ func anyEdge(t *rapid.T) *pb.Edge {
 		CreatedAt: anyTime(t, "created_at"), Properties: anyMap(t, "properties")}
 }
 
-// TestRecordsComeBackAsTheyWere encodes and decodes any record, and reads the line with protobuf's own JSON as well.
+// TestRecordsComeBackAsTheyWere encodes and decodes any record.
 func TestRecordsComeBackAsTheyWere(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n, e := anyNode(t), anyEdge(t)
@@ -106,40 +105,17 @@ func TestRecordsComeBackAsTheyWere(t *testing.T) {
 			if !json.Valid(line) || bytes.IndexByte(line, '\n') != len(line)-1 {
 				t.Fatalf("%q is not one line of JSON", line)
 			}
-			quick, err := Decode(line)
+			got, err := Decode(line)
 			if err != nil {
 				t.Fatalf("%s: %v", line, err)
 			}
-			slow, err := decodeSlowly(line)
-			if err != nil {
-				t.Fatalf("%s: protobuf's JSON: %v", line, err)
-			}
-			if diff := cmp.Diff(quick, slow, protocmp.Transform()); diff != "" {
-				t.Fatalf("%s: (-quick +protobuf):\n%s", line, diff)
-			}
 			want := Line{Node: n}
-			if quick.Edge != nil {
+			if got.Edge != nil {
 				want = Line{Edge: e}
 			}
-			if diff := cmp.Diff(want, quick, protocmp.Transform()); diff != "" {
+			if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 				t.Fatalf("%s: (-want +got):\n%s", line, diff)
 			}
-		}
-	})
-}
-
-// TestQuickAndSlowAgree: a line that this package writes is never read by the slow way.
-func TestQuickAndSlowAgree(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		line := AppendNode(nil, anyNode(t))
-		var l Line
-		p := parser{in: line}
-		err := p.object(func([]byte) error {
-			l.Node = &pb.Node{}
-			return p.node(l.Node)
-		})
-		if err != nil {
-			t.Fatalf("%s: %v", line, err)
 		}
 	})
 }
@@ -181,7 +157,7 @@ func TestBadLines(t *testing.T) {
 	for _, line := range []string{
 		"", "{}", "[]", `"node"`, `{"node":{"id":"x"}`, `{"node":{"id":"x"}} x`, `{"node":{"id":"x","wizard":{}}}`, `{"node":{"id":3}}`, `{"edge":{"type":"EDGE_TYPE_SIDEWAYS"}}`,
 		`{"node":{"prompt":{"metadata":{"max_tokens":1e99}}}}`, `{"node":{},"edge":{}}`, `{"other":{}}`, `{"node":{"id":"\ud800"}}`, `{"edge":{"created_at":"yesterday"}}`,
-		`{"node":{"prompt":{},"response":{}}}`, `{"end":{"nodes":"many"}}`, `{"node":{"id":"` + "\x01" + `"}}`,
+		`{"node":{"prompt":{},"response":{}}}`, `{"end":{"nodes":"many"}}`, `{"end":{"other":1}}`, `{"end":null}`, `{"node":{"id":"` + "\x01" + `"}}`,
 	} {
 		if got, err := Decode([]byte(line)); err == nil {
 			t.Errorf("%s: accepted as %v", line, got)
@@ -219,17 +195,9 @@ func BenchmarkDecode(b *testing.B) {
 		SessionId: "4c0a5f3e-8d53-4f0e-9d7e-0a1b2c3d4e50", Content: strings.Repeat("What is it? ", 21), Timestamp: timestamppb.New(time.Unix(1772355600, 123456789)),
 		Metadata: &pb.PromptMetadata{Model: "gpt-4", Temperature: 0.7}}}}
 	line := AppendNode(nil, n)
-	b.Run("quick", func(b *testing.B) {
+	b.Run("decode", func(b *testing.B) {
 		for b.Loop() {
 			if _, err := Decode(line); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
-	b.Run("protojson", func(b *testing.B) {
-		body := line[len(`{"node":`) : len(line)-2]
-		for b.Loop() {
-			if err := protojson.Unmarshal(body, &pb.Node{}); err != nil {
 				b.Fatal(err)
 			}
 		}
