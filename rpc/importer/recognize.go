@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/traces"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
@@ -46,6 +47,10 @@ func (r *reader) value(it *input.Item, depth int) error {
 	}
 	if conversation.IsEmptyCheckpoint(it.Fields) {
 		r.out.NoteOnce("checkpoint", it.Where, "is a checkpoint without messages")
+		return nil
+	}
+	if traces.IsByColumn(it.Fields) {
+		r.problem(it.Where, `holds traces column by column; save the data frame with to_json(orient="records")`)
 		return nil
 	}
 	row, c := choose(r.valueRows, it)

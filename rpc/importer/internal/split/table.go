@@ -38,7 +38,7 @@ func usualColumns() []string {
 	return strings.Fields(`act title prompt id role content text message messages conversation conversations conversationid
 		sessionid threadid chatid traceid timestamp createdat input inputs output outputs request response completion question
 		answer instruction model user assistant speaker sender namespace memory fact expiresat expectedoutput query
-		userinput`)
+		userinput spankind context.traceid context.spanid`)
 }
 
 // FindHeader finds the delimiter and the header in the beginning of a file: the row with the most usual or stated column names,

@@ -23,12 +23,13 @@ type Langfuse struct{ spanFormat }
 
 // Claims reports whether the head begins an item of this format.
 func (Langfuse) Claims(h input.Head) input.Claim {
-	f := h.First().Fields
+	f := langfuseRecord(h.First().Fields)
 	if isObservation(f) && f.FirstText("traceId") != "" {
 		return input.ClaimPart
 	}
 	t := traceOf(f)
-	if t == nil || !conversation.AnyMessage(t.observations, isObservation) &&
+	isListed := func(o jsonvalue.Fields) bool { return isObservation(langfuseRecord(o)) }
+	if t == nil || !conversation.AnyMessage(t.observations, isListed) &&
 		(len(t.observations) > 0 || !t.Present("timestamp")) {
 		return input.ClaimNone
 	}
@@ -47,7 +48,7 @@ type trace struct {
 
 // traceOf finds a trace and its observations, beside it or in it.
 func traceOf(f jsonvalue.Fields) *trace {
-	if inner := f.Object("trace"); inner.FirstText("id") != "" && f.Present("observations") {
+	if inner := langfuseSpelling.apply(f.Object("trace")); inner.FirstText("id") != "" && f.Present("observations") {
 		return &trace{Fields: inner, observations: jsonvalue.Elements(f["observations"])}
 	}
 	if f.FirstText("id") == "" || !f.Present("timestamp") {
@@ -84,10 +85,15 @@ func readTraces(list []json.RawMessage, out *records.Builder) error {
 	byID := map[string]*trace{}
 	for _, raw := range list {
 		f, _ := jsonvalue.ParseFields(raw)
+		f = langfuseRecord(f)
+		if strings.HasPrefix(f.FirstText("observations"), "[{") {
+			out.Problem(fmt.Sprintf("trace %q", records.CutLong(f.FirstText("id"))), "its observations are not JSON; export it as JSON")
+			continue
+		}
 		next := traceOf(f)
 		if next == nil || f.Present("traceId") {
-			next = &trace{Fields: f.Only("sessionId", "projectId", "userId").With("id", f["traceId"]).With("timestamp",
-				f["startTime"]), observations: []json.RawMessage{raw}}
+			fields := f.Only("sessionId", "projectId", "userId").With("id", f["traceId"]).With("timestamp", f["startTime"])
+			next = &trace{Fields: fields, observations: []json.RawMessage{raw}}
 		}
 		next.start = out.Time(next.Fields, "timestamp")
 		known := byID[next.FirstText("id")]
@@ -130,6 +136,7 @@ func (t *trace) events(out *records.Builder) (events []records.Event) {
 	add("trace-create", t.Without("observations", "scores"), records.Event{Where: name, Scores: t.scores(out, name)})
 	summary := t.With("startTime", t.Fields["timestamp"])
 	for where, o := range out.Objects(name+", observation", t.observations) {
+		o = langfuseRecord(o)
 		if o.FirstText("type") == "" {
 			out.Problem(where, "is no observation: it has no type")
 			continue

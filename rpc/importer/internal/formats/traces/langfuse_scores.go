@@ -18,6 +18,7 @@ func (t *trace) scores(out *records.Builder, where string) (scores []*pb.Score) 
 			out.NoteOnce("scores", where, "has only the ids of its scores, so they are not imported")
 			continue
 		}
+		f = langfuseSpelling.apply(f)
 		// An export has the number of a category, or 0, in place of a value that is text.
 		if text := cmp.Or(f.FirstText("longStringValue"), f.FirstText("stringValue")); text != "" &&
 			!slices.Contains([]string{"NUMERIC", "BOOLEAN"}, f.FirstText("dataType")) {

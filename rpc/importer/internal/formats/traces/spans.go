@@ -76,24 +76,40 @@ type Phoenix struct{ spanFormat }
 
 // Claims reports whether the head begins an item of this format.
 func (Phoenix) Claims(h input.Head) input.Claim {
-	f := h.First().Fields
-	return input.ClaimIf(f.Present("start_time") && (f.Present("context.trace_id") && f.Present("span_kind") ||
-		f.Object("context").Present("span_id") && f["attributes"] != nil))
+	f := phoenixSpelling.apply(h.First().Fields)
+	isSpan := f.Present("span_kind") && f.Present("start_time") && phoenixID(f, "trace_id") != "" && phoenixID(f, "span_id") != ""
+	return input.ClaimIf(isSpan || hasPhoenixNames(h.First().Fields))
+}
+
+func hasPhoenixNames(f jsonvalue.Fields) bool {
+	isRow := f.Present("context.trace_id") && f.Present("span_kind")
+	isObject := f.Object("context").Present("span_id") && f["attributes"] != nil
+	return f.Present("start_time") && (isRow || isObject)
 }
 
 // Read writes what the item holds to the builder.
 func (Phoenix) Read(it *input.Item, out *records.Builder) error {
-	f, attributes := it.Fields, jsonvalue.Fields{}
-	id := func(key string) string { return cmp.Or(f.Object("context").Value(key), f.Value("context."+key)) }
+	f := phoenixSpelling.apply(it.Fields)
+	attributes := jsonvalue.Fields{}
 	for _, key := range f.Keys() {
 		if name, ok := strings.CutPrefix(key+".", "attributes."); ok {
 			flattenAttribute(attributes, name, f[key])
 		}
 	}
+	if len(attributes) == 0 && f["attributes"] == nil && !hasPhoenixNames(it.Fields) {
+		out.Problem(it.Where, `is a span without "attributes" or columns such as "attributes.llm.model_name"; export it with those names`)
+		return nil
+	}
+	for _, key := range []string{"llm.input_messages", "llm.output_messages"} {
+		if strings.HasPrefix(attributes.FirstText(key), "[{'") { // such as NumPy's array(…)
+			out.Problem(it.Where, `%s holds printed Python objects; save the data frame with to_json(orient="records")`, key)
+			return nil
+		}
+	}
 	if !attributes.Filled("openinference.span.kind") {
 		attributes = attributes.With("openinference.span.kind", f["span_kind"])
 	}
-	e := spanEvent(it.Where, id("trace_id"), id("span_id"), f.FirstValue("parent_id", "parent_span_id"))
+	e := spanEvent(it.Where, phoenixID(f, "trace_id"), phoenixID(f, "span_id"), f.FirstValue("parent_id", "parent_span_id"))
 	s, status := e.Span, f.Object("status")
 	s.Name, s.Attributes = f.FirstText("name"), attributesOf(attributes)
 	s.StartTimeUnixNano, s.EndTimeUnixNano = nanos(out, f, "start_time"), nanos(out, f, "end_time")
