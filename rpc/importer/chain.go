@@ -4,6 +4,7 @@ package importer
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -102,36 +103,87 @@ func (cs *chains) add(s *records.StoredSession) *chain {
 }
 
 // choose returns the chain that a graph continues, or nil: that of its own session, or else the one among those with its
-// conversation id that has the most of its messages. The pairing is nil if the ids of the nodes decide.
+// conversation id that has the most of its messages. The pairing is nil if the ids of the nodes decide. The graph gets
+// other ids if another conversation has its own.
 func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing) {
 	own := cs.bySession[g.sessionID()]
 	if g.conversation.ID == "" {
 		return own, nil
 	}
-	var nodes []*records.NodeFacts
-	for _, n := range g.Nodes[1:] {
-		nodes = append(nodes, records.FactsOf(n))
-	}
-	if own != nil {
-		return own, own.pair(g, nodes)
-	}
+	nodes := g.facts()
 	candidates := slices.Clone(cs.begun[g.conversationKey()])
 	for _, id := range withID {
 		if c := cs.bySession[id]; c != nil && !slices.Contains(candidates, c) {
 			candidates = append(candidates, c)
 		}
 	}
-	for _, c := range candidates {
-		found := c.pair(g, nodes)
-		if found != nil && (best == nil || len(found) > len(pairs)) {
-			best = c
-			pairs = found
-		}
+	var idsTaken bool
+	if own != nil {
+		best = own
+		pairs = own.pair(g, nodes)
+		idsTaken = pairs == nil && !own.sessions[0].Legacy && own.hasOtherAnswer(g, nodes)
+	} else {
+		best, pairs = closest(candidates, g, nodes)
+		idsTaken = slices.ContainsFunc(candidates, func(c *chain) bool { return c != best && c.hasAnyID(nodes) })
 	}
-	if best != nil && len(pairs) == 0 {
+	if idsTaken {
+		g.deriveOtherIDs(nodes)
+		return cs.choose(g, withID)
+	}
+	if pairs != nil && len(pairs) == 0 {
 		pairs = appendTo(best.nodes(), g)
 	}
 	return best, pairs
+}
+
+// closest returns the chain that has the most messages of a graph, or nil. An exact copy counts more than a partial one.
+func closest(candidates []*chain, g *Graph, nodes []*records.NodeFacts) (best *chain, pairs pairing) {
+	most := -1
+	for _, c := range candidates {
+		found := c.pair(g, nodes)
+		score := len(found)
+		for _, n := range nodes {
+			if s := found[n.ID]; s != nil && s.Text == n.Text && s.Tokens == n.Tokens {
+				score++
+			}
+		}
+		if found != nil && score > most {
+			best = c
+			pairs = found
+			most = score
+		}
+	}
+	return best, pairs
+}
+
+func (c *chain) hasAnyID(nodes []*records.NodeFacts) bool {
+	ids := map[string]bool{}
+	for _, n := range nodes {
+		ids[n.ID] = true
+	}
+	return slices.ContainsFunc(c.nodes(), func(n *records.NodeFacts) bool { return ids[n.ID] })
+}
+
+func (g Graph) facts() (nodes []*records.NodeFacts) {
+	for _, n := range g.Nodes[1:] {
+		nodes = append(nodes, records.FactsOf(n))
+	}
+	return nodes
+}
+
+// deriveOtherIDs gives a graph ids that depend on all of its messages. Those of a table depend only on its first row,
+// which two runs of one test case share.
+func (g *Graph) deriveOtherIDs(nodes []*records.NodeFacts) {
+	var digest string
+	for _, n := range nodes {
+		digest = records.Sum(fmt.Appendln(nil, digest, n.Model, n.Time, n.Tokens, n.Origin, n.Result, n.Content))
+	}
+	ids := renaming{}
+	for _, n := range g.Nodes {
+		ids[n.Id] = records.DeriveID("1", "variant", n.Id, digest)
+		ids.node(n)
+	}
+	ids.edges(g.Edges)
 }
 
 func (g Graph) conversationKey() [2]string {

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -8,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
 // An action is what an import does with a node of a session that is stored.
@@ -18,7 +20,7 @@ const (
 	actionSend action = iota
 	// actionKeep leaves the stored node as it is.
 	actionKeep
-	// actionUpdate completes the stored node: a call has got its result, or a response more text or its token counts.
+	// actionUpdate completes the stored node: a call has got its result, or a response more text, tokens or its model.
 	actionUpdate
 	// actionReplace deletes a pending call and imports it again: only an import stores a text above the content limit.
 	actionReplace
@@ -37,7 +39,7 @@ type matcher struct {
 	byParent map[string][]*records.NodeFacts
 	claimed  map[string]bool
 	// renamed maps an id of the file to the id under which the node is stored, and storedAs holds the latter.
-	renamed  map[string]string
+	renamed  renaming
 	storedAs map[string]bool
 }
 
@@ -60,7 +62,7 @@ func newMatcher(c *chain, pairs pairing) *matcher {
 // match returns the action for each node of g, by id. It rewrites g to use the ids of the stored nodes.
 func (m *matcher) match(g Graph) map[string]action {
 	m.claimed = make(map[string]bool)
-	m.renamed = make(map[string]string)
+	m.renamed = renaming{}
 	m.storedAs = make(map[string]bool)
 	for _, n := range g.Nodes {
 		m.claimed[n.Id] = true
@@ -68,7 +70,7 @@ func (m *matcher) match(g Graph) map[string]action {
 	actions := map[string]action{m.ID: actionKeep}
 	last := 0
 	for i, n := range g.Nodes {
-		m.rename(n)
+		m.renamed.node(n)
 		given := records.FactsOf(n)
 		if given == nil {
 			continue
@@ -82,9 +84,12 @@ func (m *matcher) match(g Graph) map[string]action {
 			m.claimed[stored.ID] = true
 			m.storedAs[stored.ID] = true
 			m.renamed[n.Id] = stored.ID
-			m.rename(n)
+			m.renamed.node(n)
 		}
 		actions[n.Id] = m.compare(stored, given)
+		if actions[n.Id] == actionUpdate && given.Response != nil {
+			keepStated(given, stored)
+		}
 		last = i
 		// An earlier release took a tool result for the prompt of this response. It must not get a second prompt.
 		isKept := actions[n.Id] == actionKeep && stored.ID == given.ID && stored.Session == given.Session
@@ -98,12 +103,7 @@ func (m *matcher) match(g Graph) map[string]action {
 			}
 		}
 	}
-	for _, e := range g.Edges {
-		if m.renamed[e.FromNodeId] != "" || m.renamed[e.ToNodeId] != "" {
-			m.renameID(&e.FromNodeId, &e.ToNodeId)
-			withEdgeID(e)
-		}
-	}
+	m.renamed.edges(g.Edges)
 	if m.Legacy {
 		omitBefore(g.Nodes, last, actions)
 	}
@@ -126,23 +126,46 @@ func omitBefore(nodes []*pb.Node, last int, actions map[string]action) {
 	}
 }
 
-func (m *matcher) rename(n *pb.Node) {
-	m.renameID(&n.Id)
+// keepStated copies into a response what only the stored state of it has, which an update would delete.
+func keepStated(given, stored *records.NodeFacts) {
+	if given.Tokens == 0 {
+		given.Response.TokenUsage = stored.Response.TokenUsage
+	}
+	metadata := given.Response.Metadata
+	metadata.Model = cmp.Or(given.Model, stored.Model, metadata.Model)
+	metadata.LatencyMs = cmp.Or(metadata.LatencyMs, stored.Response.Metadata.GetLatencyMs())
+	recorded.AddMissing(metadata.Custom, stored.Response.Metadata.GetCustom())
+}
+
+// A renaming maps ids to the ids that replace them.
+type renaming map[string]string
+
+func (r renaming) node(n *pb.Node) {
+	r.ids(&n.Id, &n.SessionId)
 	switch d := n.NodeData.(type) {
+	case *pb.Node_Session:
+		r.ids(&d.Session.Id)
 	case *pb.Node_Prompt:
-		m.renameID(&d.Prompt.Id)
+		r.ids(&d.Prompt.Id, &d.Prompt.SessionId)
 	case *pb.Node_Response:
-		m.renameID(&d.Response.Id, &d.Response.PromptId)
+		r.ids(&d.Response.Id, &d.Response.PromptId)
 	case *pb.Node_ToolInvocation:
-		m.renameID(&d.ToolInvocation.Id, &d.ToolInvocation.ResponseId)
+		r.ids(&d.ToolInvocation.Id, &d.ToolInvocation.ResponseId)
 	}
 }
 
-func (m *matcher) renameID(ids ...*string) {
-	for _, id := range ids {
-		if stored := m.renamed[*id]; stored != "" {
-			*id = stored
+func (r renaming) edges(edges []*pb.Edge) {
+	for _, e := range edges {
+		if r[e.FromNodeId] != "" || r[e.ToNodeId] != "" {
+			r.ids(&e.FromNodeId, &e.ToNodeId)
+			withEdgeID(e)
 		}
+	}
+}
+
+func (r renaming) ids(ids ...*string) {
+	for _, id := range ids {
+		*id = cmp.Or(r[*id], *id)
 	}
 }
 
@@ -167,6 +190,9 @@ func (m *matcher) find(given *records.NodeFacts) *records.NodeFacts {
 	found := first(candidates, func(stored *records.NodeFacts) bool {
 		if stored.Origin != "" && given.Origin != "" { // holds even if a plugin has masked the text
 			return stored.Origin == given.Origin
+		}
+		if differentAnswers(turn{NodeFacts: given}, turn{NodeFacts: stored}) {
+			return false
 		}
 		if stored.Evicted {
 			return stored.Parent == given.Parent
@@ -194,15 +220,19 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 		m.pairs == nil && isRewritten
 	sameParent := stored.Parent == given.Parent
 	gainsTokens := !m.Legacy && given.Tokens > stored.Tokens && given.Text == stored.Text
+	gainsModel := !m.Legacy && given.Model != "" && stored.Model == "" && given.Text == stored.Text
+	hasSameCallID := len(given.Origin) >= records.MinUniqueIDBytes && given.Origin == stored.Origin
+	isSameCall := m.Legacy || isRewritten || hasSameCallID || sameText(given.Content, stored.Content)
+	gainsResult := isSameCall && stored.Result == "" && given.Result != ""
 	noNewResult := given.Result == "" || given.Result == stored.Result
 	switch {
 	case stored.Evicted:
 		return actionKeep
-	case stored.Kind != given.Kind:
+	case stored.Kind != given.Kind, !m.Legacy && differ(given.Model, stored.Model):
 		return actionSend
-	case sameParent && stored.Result == "" && given.Result != "",
+	case sameParent && gainsResult,
 		sameParent && extends && len(given.Text) > len(stored.Text),
-		sameParent && gainsTokens:
+		sameParent && (gainsTokens || gainsModel):
 		return actionUpdate
 	case m.Legacy, stored.ID != given.ID,
 		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) && noNewResult:

@@ -5,21 +5,14 @@ package importer
 import (
 	"cmp"
 	"slices"
-	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-const (
-	// maxStarts bounds the places at which two conversations are compared.
-	maxStarts = 100
-	// comparedBytes is how much is compared of a text that is stored in chunks.
-	comparedBytes = 1024
-)
+// maxStarts bounds the places at which two conversations are compared.
+const maxStarts = 100
 
 // A pairing has the stored node for the id of each node of a file that has one.
 type pairing map[string]*records.NodeFacts
@@ -44,9 +37,61 @@ func inOrder(nodes []*records.NodeFacts) (list []*records.NodeFacts) {
 	return list
 }
 
+// turnsOf returns the nodes of a conversation in order.
+func turnsOf(nodes []*records.NodeFacts, conversationID string) []turn {
+	ordered := inOrder(nodes)
+	turns := make([]turn, len(ordered))
+	var next *records.NodeFacts
+	for i, n := range slices.Backward(ordered) {
+		t := turn{NodeFacts: n, followed: next != nil}
+		sharesTime := t.followed && next.Time == n.Time
+		// Where release 0.5.0 replaced an answer with another, the time of the first remained.
+		t.ownTime = n.Dated && !sharesTime && !n.Updated
+		id := cmp.Or(n.Response.GetMetadata().GetCustom()["message_id"], n.Origin)
+		if id != conversationID && !records.IsCounter(id) {
+			t.messageID = id
+		}
+		turns[i] = t
+		if n.Kind != pb.NodeType_NODE_TYPE_TOOL_INVOCATION {
+			next = n
+		}
+	}
+	return turns
+}
+
+// turns returns the messages of a graph and those of the chain.
+func (c *chain) turns(g *Graph, nodes []*records.NodeFacts) (given, stored []turn) {
+	given = turnsOf(nodes, g.conversation.ID)
+	stored = turnsOf(c.nodes(), g.conversation.ID)
+	if len(given) == 0 || len(stored) == 0 {
+		return nil, nil
+	}
+	// Equal ids derive from equal first rows, so the file was read with another time zone or date order before.
+	hasSameStart := given[0].ID == stored[0].ID && !g.conversation.UndatedStart
+	if hasSameStart && given[0].Time != stored[0].Time {
+		for i := range given {
+			given[i].ownTime = false
+		}
+	}
+	return given, stored
+}
+
+// hasOtherAnswer reports whether the chain has another answer under the id of one of the nodes.
+func (c *chain) hasOtherAnswer(g *Graph, nodes []*records.NodeFacts) bool {
+	given, stored := c.turns(g, nodes)
+	byID := map[string]turn{}
+	for _, s := range stored {
+		byID[s.ID] = s
+	}
+	return slices.ContainsFunc(given, func(t turn) bool {
+		s, isStored := byID[t.ID]
+		return isStored && keepsBoth(t, s)
+	})
+}
+
 // overlap pairs the messages that two lists share. Either may begin or end earlier. It returns nil if they share none, or
 // differ where they overlap.
-func overlap(given, stored []*records.NodeFacts) pairing {
+func overlap(given, stored []turn) pairing {
 	if len(given) == 0 || len(stored) == 0 {
 		return nil
 	}
@@ -79,14 +124,14 @@ func overlap(given, stored []*records.NodeFacts) pairing {
 }
 
 // pairFrom pairs two lists until one ends, or returns nil. The file may have more messages between two stored ones.
-func pairFrom(given, stored []*records.NodeFacts) pairing {
+func pairFrom(given, stored []turn) pairing {
 	pairs := pairing{}
 	for i, g := range given {
 		s := stored[len(pairs)]
 		isLast := i == len(given)-1
 		switch {
 		case sameMessage(g, s), len(pairs) == len(stored)-1 && isCutOff(s, g), isLast && isCutOff(g, s):
-			pairs[g.ID] = s
+			pairs[g.ID] = s.NodeFacts
 		case i == 0, isLast, !isBefore(g, s):
 			return nil
 		}
@@ -97,33 +142,11 @@ func pairFrom(given, stored []*records.NodeFacts) pairing {
 	return pairs
 }
 
-func isBefore(a, b *records.NodeFacts) bool { return a.Dated && b.Dated && a.Time < b.Time }
-
-// isCutOff reports whether a response is the beginning of another.
-func isCutOff(part, whole *records.NodeFacts) bool {
-	return part.Text != "" && strings.HasPrefix(whole.Text, part.Text)
-}
-
-func sameMessage(given, stored *records.NodeFacts) bool {
-	switch {
-	case given.Kind != stored.Kind:
-		return false
-	case stored.Evicted:
-		return !isBefore(given, stored) && !isBefore(stored, given)
-	case given.Content == stored.Content:
-		return true
-	case len(given.Content) > graph.MaxContentBytes:
-		return strings.HasPrefix(stored.Content, given.Content[:comparedBytes])
-	}
-	return mask.Covers(stored.Content, given.Content)
-}
-
 // pair returns the nodes of a graph that the chain has, or nil if the graph is another conversation. It is empty if the
 // graph has only later messages.
 func (c *chain) pair(g *Graph, nodes []*records.NodeFacts) pairing {
-	all := c.nodes()
-	given, stored := inOrder(nodes), inOrder(all)
-	if len(given) == 0 || len(stored) == 0 {
+	given, stored := c.turns(g, nodes)
+	if given == nil {
 		return nil
 	}
 	isOwn := c.origin() == g.sessionID()
@@ -138,7 +161,7 @@ func (c *chain) pair(g *Graph, nodes []*records.NodeFacts) pairing {
 	case isLater, !isComparable && !isDistinct && !isNamed:
 		return nil
 	}
-	return withPlaceholders(overlap(given, stored), nodes, all)
+	return withPlaceholders(overlap(given, stored), nodes, c.nodes())
 }
 
 // withPlaceholders pairs each placeholder with the stored prompt of its answer. It returns nil if the ids of the nodes

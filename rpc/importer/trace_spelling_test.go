@@ -25,7 +25,9 @@ func TestTraceExportsAreReadInAnySpelling(t *testing.T) {
 			`"[{'message.role': 'assistant', 'message.content': 'Noon.'}]"` + "\n",
 	}}
 	camelCase := regexp.MustCompile(`[a-z]+[A-Z]\w+`)
-	spaced := func(key string) string { return strings.ToUpper(strings.ReplaceAll(jsonvalue.SnakeCase(key), "_", " ")) }
+	spaced := func(key string) string {
+		return strings.ToUpper(strings.ReplaceAll(jsonvalue.SnakeCase(key), "_", " "))
+	}
 	for _, text := range []string{
 		observation, table, trace + `"observations":[` + observation + `]}`, trace + `"htmlPath":"/t","input":"When?","output":"Noon."}`,
 	} {

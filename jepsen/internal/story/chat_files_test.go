@@ -22,6 +22,9 @@ var chatForms = []struct {
 	{"recent.csv", func(id, user string, messages []object) string {
 		return chatTable(id, user, messages[max(0, len(messages)-4):])
 	}},
+	{"other-model.csv", func(_, user string, messages []object) string {
+		return chatTable("ticket-1", user, messages) // the id of whole.csv
+	}},
 }
 
 func chatTable(id, user string, messages []object) string {

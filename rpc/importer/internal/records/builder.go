@@ -42,6 +42,8 @@ type Conversation struct {
 	Users []string
 	// Excerpt is set if the file may lack earlier messages, as a table of one day does.
 	Excerpt bool
+	// UndatedStart is set if the first row has no time of its own.
+	UndatedStart bool
 }
 
 // User returns the user of the session, or "".

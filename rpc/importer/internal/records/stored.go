@@ -99,8 +99,14 @@ type NodeFacts struct {
 	// Mark is the id of the observation or trace that an earlier release read the node from.
 	Mark   string
 	Tokens int64
-	// Result is the digest of a call's result; empty while it has none.
-	Result string
+	// Response is nil for other nodes. Model is its model, if that is stated.
+	Response *pb.ResponseNode
+	Model    string
+	// Updated says that the stored node was changed after its import.
+	Updated  bool
+	revision uint64
+	// Result is the digest of a call's result; empty while it has none. Output is its text.
+	Result, Output string
 	// Content is the text, or a call's name and parameters. An evicted node has none.
 	Content string
 	Evicted bool
@@ -113,7 +119,7 @@ type NodeFacts struct {
 
 // FactsOf returns nil for other types of node.
 func FactsOf(n *pb.Node) *NodeFacts {
-	f := &NodeFacts{ID: n.Id, Kind: n.Type, Session: n.SessionId, Evicted: stored.IsArchived(n)}
+	f := &NodeFacts{ID: n.Id, Kind: n.Type, Session: n.SessionId, Evicted: stored.IsArchived(n), revision: n.Revision}
 	var at *timestamppb.Timestamp
 	var custom map[string]string
 	switch d := n.NodeData.(type) {
@@ -131,6 +137,10 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		f.Parent = r.PromptId
 		f.Text = r.Content
 		f.Tokens = r.TokenUsage.GetTotalTokens()
+		f.Response = r
+		if model := r.Metadata.GetModel(); model != Unknown {
+			f.Model = model
+		}
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
 		f.Content = t.ToolName + " " + t.Parameters
@@ -140,6 +150,7 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		f.Digest = Sum([]byte(t.ToolName), []byte(t.Parameters))
 		if t.Status != StatusPending && t.Status != statusRunning {
 			f.Result = Sum([]byte(t.GetResult()), []byte(t.GetError()))
+			f.Output = t.GetResult() + t.GetError()
 		}
 	default:
 		return nil
@@ -184,16 +195,21 @@ func (s *StoredGraph) Load(sessions map[string]*StoredSession) error {
 	for _, one := range sessions {
 		one.edges = edges
 	}
+	byID := make(map[string]*NodeFacts)
 	for err == nil {
 		var part *pb.ExportResponse
 		part, err = stream.Recv()
 		for _, n := range part.GetNodes() {
 			if one, f := sessions[n.SessionId], FactsOf(n); one != nil && f != nil {
 				one.Nodes = append(one.Nodes, f)
+				byID[f.ID] = f
 			}
 		}
 		for _, e := range part.GetEdges() {
 			edges[edgeEnds{e.Type, e.FromNodeId, e.ToNodeId}] = true
+			if f := byID[e.FromNodeId]; f != nil && e.Type == pb.EdgeType_EDGE_TYPE_BELONGS_TO {
+				f.Updated = !f.Evicted && f.revision > e.Revision
+			}
 		}
 	}
 	if errors.Is(err, io.EOF) {
