@@ -27,7 +27,7 @@ const (
 func (k kind) isReadOnly() bool { return k == reads || k == feeds || k == readStreams }
 
 // kindOf returns the kind of a call by its full name, `/package.Service/Method`. The table of the API's calls is
-// generated from proto/retry.txt.
+// generated from proto/methods.txt.
 func kindOf(fullMethod string) kind {
 	switch fullMethod {
 	case grpc_health_v1.Health_Check_FullMethodName, grpc_health_v1.Health_List_FullMethodName:

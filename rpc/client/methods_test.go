@@ -45,7 +45,7 @@ func TestEveryCallHasAKind(t *testing.T) {
 }
 
 // TestRetryListsAreCurrent compares the generated lists of the three clients with the OpenAPI document, which
-// `make check-gen` compares with proto/retry.txt.
+// `make check-gen` compares with proto/methods.txt.
 func TestRetryListsAreCurrent(t *testing.T) {
 	read := func(name string) string {
 		text, err := os.ReadFile(name)

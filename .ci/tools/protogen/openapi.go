@@ -50,7 +50,7 @@ func writeOpenAPI(root string, files linker.Files) error {
 			}
 		}
 	}
-	classes, err := readRetryClasses(filepath.Join(root, "retry.txt"), methods)
+	classes, err := readRetryClasses(filepath.Join(root, "methods.txt"), methods)
 	if err != nil {
 		return err
 	}
