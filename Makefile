@@ -149,7 +149,9 @@ check-gen:
 	find $(BIN)/.gen -name '*.pb.go' -delete -o -name '*.binpb' -delete -o -name openapi.json -delete
 	$(GO) -C $(TOOLS) run ./protogen -root $(BIN)/.gen/proto -descriptor $(BIN)/.gen/$(CONTRACT)
 	git diff --no-index --exit-code proto $(BIN)/.gen/proto
-	git diff --no-index --exit-code graph/internal/fastpb/messages.pb.go $(BIN)/.gen/graph/internal/fastpb/messages.pb.go
+	for file in $$(cd $(BIN)/.gen && find . -path ./proto -prune -o -type f -print); do \
+		git diff --no-index --exit-code $$file $(BIN)/.gen/$$file || exit 1; \
+	done
 	rm -rf $(BIN)/.gen
 
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.

@@ -72,7 +72,7 @@ func (s *Server) newAuditRecord(ctx context.Context, c *call, chain string) *pb.
 
 // auditCall is the stage that records the calls that reach their handler, as their auditMode says.
 func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
-	mode := auditModeOf(c.fullMethod)
+	mode := auditModes[c.fullMethod]
 	if mode == auditNever {
 		return next.run(ctx, c)
 	}

@@ -155,7 +155,7 @@ func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) 
 			_, _ = reader.send(name, req)
 			want[reader.id+" reader "+shortName(name)+" PERMISSION_DENIED"] = true
 		}
-		if isAdminMode(auditModeOf(name)) {
+		if isAdminMode(auditModes[name]) {
 			_, err := operator.send(name, req)
 			outcome, _, _ := auditOutcome(err)
 			want[operator.id+" operator "+shortName(name)+" STARTED"] = true
@@ -178,10 +178,17 @@ func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) 
 
 func TestOnlyStatusCallsAreExemptFromAudit(t *testing.T) {
 	t.Parallel()
-	reports := []string{"List", "Show", "Status", "Members", "Health", "Debug", "Digest", "Jobs", "Key", "Model", "Usage", "Verify", "WhoAmI", "GetMetrics"}
-	for name, mode := range auditExceptions {
-		method := name[strings.LastIndexByte(name, '/')+1:]
-		if mode == auditNever && !slices.ContainsFunc(reports, func(prefix string) bool { return strings.HasPrefix(method, prefix) }) {
+	reports := []string{"List", "Show", "Status", "Members", "Health", "Debug", "Digest", "Jobs", "Key", "Model", "Usage", "Verify"}
+	readerReports := []string{"MemoryGraphService/GetMetrics", "KeyService/WhoAmI", "UsageService/ListPrices", "SearchService/Status"}
+	for name, role := range methodRoles {
+		own, isOwn := strings.CutPrefix(name, ownServices)
+		_, method, _ := strings.Cut(own, "/")
+		isReport := slices.ContainsFunc(reports, func(prefix string) bool { return strings.HasPrefix(method, prefix) })
+		switch mode := auditModes[name]; {
+		case !isOwn:
+		case role == auth.Reader && mode != auditRead && !slices.Contains(readerReports, own):
+			t.Errorf("%s is not audited as a read", name)
+		case role >= auth.Admin && mode == auditNever && !isReport:
 			t.Errorf("%s is not audited", name)
 		}
 	}

@@ -41,24 +41,6 @@ const (
 	maxDistantBytes = 64 << 10
 )
 
-// redirectable lists the methods that may run on the leader, and whether each can be repeated after a partial commit.
-var redirectable = map[string]bool{
-	graphgrpc.CallService_RecordCall_FullMethodName:  true,
-	graphgrpc.CallService_RecordCalls_FullMethodName: true,
-	exportTraces: true,
-	exportLogs:   true,
-	graphgrpc.CheckpointService_Put_FullMethodName:      false,
-	graphgrpc.MemoryService_Put_FullMethodName:          false,
-	graphgrpc.MemoryService_Delete_FullMethodName:       false,
-	graphgrpc.MemoryService_Batch_FullMethodName:        false,
-	graphgrpc.ScoreService_Put_FullMethodName:           false,
-	graphgrpc.ScoreService_Batch_FullMethodName:         false,
-	graphgrpc.DatasetService_PutItem_FullMethodName:     false,
-	graphgrpc.DatasetService_PutRun_FullMethodName:      false,
-	graphgrpc.PromptService_CreatePrompt_FullMethodName: false,
-	graphgrpc.PromptService_LabelPrompt_FullMethodName:  false,
-}
-
 // redirectToLeader is the stage that decides on which node the handler runs.
 func (s *Server) redirectToLeader(ctx context.Context, c *call, next chain) error {
 	repeatable, listed := redirectable[c.fullMethod]

@@ -7,30 +7,9 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
-
-// workClasses lists the writes whose work grows with their request.
-var workClasses = map[string]admission.Class{
-	exportTraces:  admission.Batch,
-	exportLogs:    admission.Batch,
-	exportMetrics: admission.Batch,
-
-	graphgrpc.CallService_RecordCalls_FullMethodName:             admission.Batch,
-	graphgrpc.DatasetService_AddItems_FullMethodName:             admission.Batch,
-	graphgrpc.GraphTransferService_Import_FullMethodName:         admission.Batch,
-	graphgrpc.MemoryGraphService_BatchCreateNodes_FullMethodName: admission.Batch,
-	graphgrpc.MemoryService_Batch_FullMethodName:                 admission.Batch,
-	graphgrpc.ScoreService_Batch_FullMethodName:                  admission.Batch,
-
-	graphgrpc.CallService_RecordCall_FullMethodName: admission.Single,
-	graphgrpc.CheckpointService_Put_FullMethodName:  admission.Single,
-	graphgrpc.DatasetService_PutItem_FullMethodName: admission.Single,
-	graphgrpc.DatasetService_PutRun_FullMethodName:  admission.Single,
-	graphgrpc.TraceService_PutMedia_FullMethodName:  admission.Single,
-}
 
 func isQueued(fullMethod string) bool { return workClasses[fullMethod] != admission.Unqueued }
 

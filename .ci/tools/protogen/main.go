@@ -1,5 +1,5 @@
 // Command protogen compiles the protocol files of this repository and writes their Go code and their OpenAPI
-// document, without protoc. It also writes the clients' lists of the calls that are safe to retry, and the generated
+// document, without protoc. It also writes the server's and the clients' tables from methods.txt, and the generated
 // part of graph/internal/fastpb.
 //
 // Messages go into the Go package that the file names. Services go into a package of their own beside it (graphgrpc), so

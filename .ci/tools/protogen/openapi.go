@@ -50,8 +50,11 @@ func writeOpenAPI(root string, files linker.Files) error {
 			}
 		}
 	}
-	classes, err := readRetryClasses(filepath.Join(root, "methods.txt"), methods)
+	rows, err := readMethodRows(filepath.Join(root, "methods.txt"), methods)
 	if err != nil {
+		return err
+	}
+	if err := writeMethodTables(filepath.Join(root, "..", "rpc", "method_tables.go"), rows); err != nil {
 		return err
 	}
 	slices.SortStableFunc(doc.Tags, func(a, b *openapi3.Tag) int { return tagRank(a) - tagRank(b) })
@@ -64,14 +67,14 @@ func writeOpenAPI(root string, files linker.Files) error {
 			}
 			op.Summary, op.Description = string(method.Name()), comment(method)
 			op.Extensions = map[string]any{
-				"x-grpc-method": fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name()),
-				"x-retry":       classes[key],
+				"x-grpc-method": fullMethod(method),
+				"x-retry":       rows[fullMethod(method)].retry,
 			}
 			adaptBody(op, method, doc.Components.Examples[op.OperationID])
 			adaptResponses(op, method)
 			renamed := adaptParameters(op, method, path)
 			addTimeZone(op, doc.Components)
-			addHeaders(op, method, verb, classes[key])
+			addHeaders(op, method, verb, rows[fullMethod(method)].retry)
 			doc.AddOperation(renamed, verb, op)
 		}
 	}
