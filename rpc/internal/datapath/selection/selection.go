@@ -91,8 +91,9 @@ func ArrivalOf(req proto.Message) (*Range, error) {
 // HasArrival reports whether the selection includes the records that arrived at an instant.
 func (s *Selection) HasArrival(t int64) bool { return s.Arrival == nil || s.Arrival.Contains(t) }
 
-// Copy sets each field of a request that another request has set under the same name and type. They share maps and lists.
-func Copy(to, from proto.Message) {
+// Copy sets each field of a request that another request has set under the same name and type, and returns the former.
+// They share maps and lists.
+func Copy[M proto.Message](to M, from proto.Message) M {
 	target := to.ProtoReflect()
 	for field, value := range from.ProtoReflect().Range {
 		same := target.Descriptor().Fields().ByName(field.Name())
@@ -100,6 +101,7 @@ func Copy(to, from proto.Message) {
 			target.Set(same, value)
 		}
 	}
+	return to
 }
 
 // Metadata has the entries that a record must have. An empty value also matches a record without the key.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 const (
@@ -57,7 +58,7 @@ func (*callsView) Duration(ms *int64) string {
 
 func (c *console) callsPage(v *visit) error {
 	return c.showCalls(v, "calls", "Calls", func(view *callsView, filters *pb.UsageRequest) error {
-		reply, err := c.usage.ListCalls(v.ctx, withFilters(&pb.ListCallsRequest{
+		reply, err := c.usage.ListCalls(v.ctx, selection.Copy(&pb.ListCallsRequest{
 			OrderBy: listOrder(v), Kind: v.Param("kind"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
 		view.Calls, view.NextPage, view.Warnings = reply.GetCalls(), reply.GetNextPageToken(), reply.GetWarnings()
@@ -67,7 +68,7 @@ func (c *console) callsPage(v *visit) error {
 
 func (c *console) toolCallsPage(v *visit) error {
 	return c.showCalls(v, "tool-calls", "Tool calls", func(view *callsView, filters *pb.UsageRequest) error {
-		reply, err := c.usage.ListToolInvocations(v.ctx, withFilters(&pb.ListToolInvocationsRequest{
+		reply, err := c.usage.ListToolInvocations(v.ctx, selection.Copy(&pb.ListToolInvocationsRequest{
 			OrderBy: listOrder(v), Contains: v.Param("contains"), Limit: callsPerPage, PageToken: v.Param("page"),
 		}, filters))
 		view.Tools, view.NextPage, view.Warnings = reply.GetToolInvocations(), reply.GetNextPageToken(), reply.GetWarnings()
@@ -95,20 +96,13 @@ func (c *console) showCalls(v *visit, page, title string, list func(*callsView, 
 
 // callFilter returns the selection with the filters that only calls have, whose parameters are named as in the API.
 func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
-	selected, err := c.selection(v)
+	req, err := c.selection(v)
 	if err != nil {
 		return nil, err
 	}
-	req := withFilters(&pb.UsageRequest{
-		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
-		TemplateVersion: v.filter("template_version"), FinishReason: v.filter("finish_reason"), Error: v.filter("error"),
-		CacheCause: v.filter("cache_cause"), TraceId: v.Param("trace_id"), Score: v.scoreFilters(),
-	}, selected)
-	if failed := v.Param("failed"); failed != "" {
-		req.Failed = new(failed != "0" && failed != "false")
-	}
+	req.Score = v.scoreFilters()
 	req.CallMetadata, err = v.filterEntries("call_metadata")
-	return req, err
+	return req, cmp.Or(err, v.readFilters(req))
 }
 
 // listOrder returns the order of a list. The form keeps an order of groups when its grouping is cleared.

@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 const (
@@ -61,7 +62,7 @@ func (c *console) newHealthView(v *visit) (*healthView, error) {
 	if days < 1 || days > maxHealthDays {
 		return nil, badRequest("days must be 1 to %d.", maxHealthDays)
 	}
-	period := withFilters(&pb.PeriodRequest{LowScore: v.filterList("low_score")}, selected)
+	period := selection.Copy(&pb.PeriodRequest{LowScore: v.filterList("low_score")}, selected)
 	view := &healthView{v: v, Period: period}
 	length := time.Duration(days) * 24 * time.Hour
 	end := time.Now().Truncate(time.Minute).Add(time.Minute)
@@ -69,7 +70,7 @@ func (c *console) newHealthView(v *visit) (*healthView, error) {
 		view.Days = days
 	}
 	if view.Days > 0 && v.Param("days") == "" {
-		latest, err := c.traces.ListTraces(v.ctx, withFilters(&pb.ListTracesRequest{Limit: 1, WithoutContent: true}, selected))
+		latest, err := c.traces.ListTraces(v.ctx, selection.Copy(&pb.ListTracesRequest{Limit: 1, WithoutContent: true}, selected))
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +94,7 @@ func (c *console) healthPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	req := withFilters(&pb.ListTracesRequest{Limit: latestTraces}, view.Period)
+	req := selection.Copy(&pb.ListTracesRequest{Limit: latestTraces}, view.Period)
 	latest, err := c.traces.ListTraces(v.ctx, req)
 	if err != nil {
 		return err

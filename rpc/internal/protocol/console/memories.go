@@ -44,7 +44,7 @@ func (c *console) memoriesPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	// Not withFilters: the session_key of this request names the conversation that reads, and is no filter.
+	// Not selection.Copy: the session_key of this request names the conversation that reads, and is no filter.
 	view.ListMemoriesResponse, err = c.memories.List(v.ctx, &pb.ListMemoriesRequest{
 		Namespace: prefix, Q: v.Param("q"), IncludeSuperseded: v.Param("superseded") != "", NewestFirst: true,
 		PinnedOnly: v.Param("pinned") != "", Limit: memoriesPerPage, PageToken: v.Param("page"), IncludeQuarantined: true,

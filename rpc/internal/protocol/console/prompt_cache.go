@@ -3,6 +3,7 @@ package console
 import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/textdiff"
 )
 
@@ -51,7 +52,7 @@ func (c *console) cachePage(v *visit) error {
 		return err
 	}
 	view := &cacheView{Range: days, calls: days.Figures()}
-	req := withFilters(&pb.GetCacheReportRequest{Model: v.filter("model")}, days.selected)
+	req := selection.Copy(&pb.GetCacheReportRequest{Model: v.filter("model")}, days.selected)
 	if req.Model != nil {
 		view.calls = view.calls.of(nil, "model", *req.Model)
 	}

@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -129,7 +130,7 @@ func (c *console) scoresPage(v *visit) error {
 		return err
 	}
 	scores := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
-	list, err := scores.List(v.ctx, withFilters(&pb.ListScoresRequest{
+	list, err := scores.List(v.ctx, selection.Copy(&pb.ListScoresRequest{
 		Name: v.Param("name"), Source: v.Param("source"), Limit: scoresPerPage, PageToken: v.Param("page"),
 	}, selected))
 	if err != nil {
@@ -147,7 +148,7 @@ func (c *console) scoresPage(v *visit) error {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}
 	if v.Param("name") != "" && v.Param("page")+v.Param("source") == "" {
-		req := withFilters(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call"}, selected)
+		req := selection.Copy(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call"}, selected)
 		setLow(req, v.Param("low"))
 		view.Sources, err = scores.Sources(v.ctx, req)
 		view.Problem = problem(err)

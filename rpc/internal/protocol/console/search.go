@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
@@ -95,7 +96,7 @@ func (c *console) searchRequest(v *visit) (*pb.SearchRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	req := withFilters(&pb.SearchRequest{
+	req := selection.Copy(&pb.SearchRequest{
 		Q: v.Param("q"), Limit: hitsPerPage, PageToken: v.Param("page"), OrderBy: v.Param("order"),
 		Model: v.Param("model"), Agent: v.Param("agent"), Status: v.Param("status"), MatchesOnly: true, SessionMetadata: selected.Metadata,
 		Types: []pb.NodeType{

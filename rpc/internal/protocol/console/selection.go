@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -28,7 +29,7 @@ var (
 	}
 )
 
-// selection translates the selectionParameters into the fields that list requests share. [withFilters] copies them.
+// selection translates the selectionParameters into the fields that list requests share.
 func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 	req := &pb.UsageRequest{
 		User: v.Param("user"), SessionId: v.Param("session_id"), SessionKey: v.Param("session_key"), TimeZone: v.Zone(),
@@ -57,15 +58,37 @@ func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 	return req, nil
 }
 
-// withFilters copies the filters of a request to the fields of a list request that have their names.
-func withFilters[M proto.Message](req M, filters proto.Message) M {
-	to := req.ProtoReflect()
-	for field, value := range filters.ProtoReflect().Range {
-		if same := to.Descriptor().Fields().ByName(field.Name()); same != nil {
-			to.Set(same, value)
+// pageFields are the fields of list requests that the pages set themselves.
+var pageFields = []string{
+	"limit", "offset", "page_token", "order_by", "oldest_first", "exclude_environment",
+	"with_total", "with_graph", "without_content", "whole_texts",
+}
+
+// readFilters sets each string, bool and int64 of a request from the parameter with its name, except for
+// selectionParameters and pageFields.
+func (v *visit) readFilters(req proto.Message) error {
+	m := req.ProtoReflect()
+	fields := m.Descriptor().Fields()
+	for i := range fields.Len() {
+		field := fields.Get(i)
+		name := string(field.Name())
+		if field.IsList() || slices.Contains(selectionParameters, name) || slices.Contains(pageFields, name) {
+			continue
+		}
+		switch text := v.Param(name); {
+		case field.Kind() == protoreflect.StringKind && v.filter(name) != nil:
+			m.Set(field, protoreflect.ValueOfString(text))
+		case field.Kind() == protoreflect.BoolKind && text != "":
+			m.Set(field, protoreflect.ValueOfBool(text != "0" && text != "false"))
+		case field.Kind() == protoreflect.Int64Kind && text != "":
+			n, err := v.number(name, 0)
+			if err != nil {
+				return err
+			}
+			m.Set(field, protoreflect.ValueOfInt64(int64(n)))
 		}
 	}
-	return req
+	return nil
 }
 
 // filter returns nil if a parameter is not set. `without` selects the calls that state no such value, which an empty form

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 const sessionsPerPage = 50
@@ -25,7 +26,7 @@ func (c *console) sessionFilter(v *visit) (*pb.ListSessionSummariesRequest, erro
 	if err != nil {
 		return nil, err
 	}
-	req := withFilters(&pb.ListSessionSummariesRequest{
+	req := selection.Copy(&pb.ListSessionSummariesRequest{
 		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
 		Score: v.scoreFilters(), HasFailedStep: v.Param("failed") != "", ActiveAfter: selected.After, ActiveBefore: selected.Before,
 		OrderBy: v.Param("order_by"), Limit: sessionsPerPage, PageToken: v.Param("page"),

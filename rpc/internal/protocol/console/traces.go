@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 const (
@@ -42,14 +43,11 @@ func (t traceRow) Comment() (comment string) {
 // traceFilter returns the request for all traces that the address selects.
 func (c *console) traceFilter(v *visit) (*pb.ListTracesRequest, error) {
 	filters, err := c.callFilter(v)
-	least, numberErr := v.number("min_duration_ms", 0)
-	if err := cmp.Or(err, numberErr); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return withFilters(&pb.ListTracesRequest{
-		Name: v.Param("name"), TraceIds: v.filterList("trace_id"), FailedStep: v.Param("failed_step"), Source: v.Param("source"),
-		MinDurationMs: int64(least), Edges: v.filterList("edge"),
-	}, filters), nil
+	req := selection.Copy(&pb.ListTracesRequest{TraceIds: v.filterList("trace_id"), Edges: v.filterList("edge")}, filters)
+	return req, v.readFilters(req)
 }
 
 // listTraces returns the page that the address names. It counts the traces unless that would read the documents of all.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 )
 
 const (
@@ -129,7 +130,7 @@ func (c *console) newUsageView(v *visit) (*usageView, error) {
 
 // findDates sets the first and the last date of a view to those of its selection. An open end is where the calls end.
 func (c *console) findDates(v *visit, view *usageView) error {
-	months, err := c.usage.Usage(v.ctx, withFilters(&pb.UsageRequest{GroupBy: []string{"month"}}, view.selected))
+	months, err := c.usage.Usage(v.ctx, selection.Copy(&pb.UsageRequest{GroupBy: []string{"month"}}, view.selected))
 	rows := months.GetRows()
 	after, before := view.selected.After, view.selected.Before
 	switch {
@@ -165,7 +166,7 @@ func (c *console) usagePage(v *visit) error {
 	}
 	view.Metric = metricNamed(v.Param("metric"))
 	ask := func(orderBy string, limit int32, groupBy ...string) (*pb.UsageResponse, error) {
-		return c.usage.Usage(v.ctx, withFilters(&pb.UsageRequest{GroupBy: groupBy, OrderBy: orderBy, Limit: limit}, view.selected))
+		return c.usage.Usage(v.ctx, selection.Copy(&pb.UsageRequest{GroupBy: groupBy, OrderBy: orderBy, Limit: limit}, view.selected))
 	}
 	period := periodFor(view.first, view.last)
 	overTime, err := ask("", 100_000, period, "model")
