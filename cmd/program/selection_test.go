@@ -215,6 +215,7 @@ func TestAnOlderServerIsNotSentFiltersThatItIgnores(t *testing.T) {
 		"calls --user a", "usage --user a", "cache --user a", "query --user a", "export --user a", "erase --user a",
 		"recall tea --user a", "memory list --user a", "search tea --release=", "score list --tag a", "score list --metadata a=b",
 		"score sources helpful --session " + storySession, "session list --session " + storySession,
+		"usage --exclude-environment a", "usage --exclude-asides", "traces --edge a", "calls --arrived-after 1h",
 	} {
 		r := execute(t, "", append(strings.Fields(line), "--address", older.address)...)
 		if r.code != exitFailed || r.out != "" || !strings.Contains(r.err, "too old") {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -20,69 +19,79 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
-// An older server is one without Resolve. It ignores the request fields that were added together with that call.
+// A release added request fields, which older servers ignore.
+type release struct {
+	// probe makes the cheapest valid call of a method that came with the release.
+	probe func(context.Context, grpc.ClientConnInterface) error
+	// requests are those that gained the field then, if others had it before.
+	requests []protoreflect.Name
+}
 
-// newerFilter returns the flag of a field in req that an older server would ignore, or "".
-func newerFilter(req proto.Message) string {
-	fields := []protoreflect.Name{"user"}
-	switch req.(type) {
-	case *pb.ListScoresRequest:
-		fields = append(fields, "metadata", "environment", "release", "tags")
-	case *pb.ScoreSourcesRequest:
-		fields = append(fields, "metadata", "environment", "release", "tags", "session_id", "time_of")
-	case *pb.ListSessionSummariesRequest:
-		fields = append(fields, "session_id")
-	case *pb.ListSpansRequest:
-		fields = append(fields, "order_by")
-	case *pb.RetentionPolicy:
-		fields = append(fields, "per_call")
-	case *pb.SearchRequest:
-		fields = append(fields, "without_labels")
-	}
-	flags := map[protoreflect.Name]string{
-		"tags": "--tag", "session_id": "--session", "without_labels": "an empty --environment, --release or --tag",
-		"time_of":  "--time-of",
-		"order_by": "--table spans", "per_call": "--per-call",
-	}
-	m := req.ProtoReflect()
-	for _, name := range fields {
-		if field := m.Descriptor().Fields().ByName(name); field != nil && m.Has(field) {
-			return cmp.Or(flags[name], "--"+string(name))
-		}
-	}
-	return ""
+// The releases 0.4.0 and 0.5.0.
+var (
+	release4         = &release{probe: probeResolve}
+	release4InScores = release4.in("ListScoresRequest", "ScoreSourcesRequest")
+	release5         = &release{probe: probeScoreDefinitions}
+)
+
+func (r *release) in(requests ...protoreflect.Name) *release {
+	return &release{probe: r.probe, requests: requests}
+}
+
+func (r *release) appliesTo(req proto.Message) bool {
+	return r != nil && (r.requests == nil || slices.Contains(r.requests, proto.MessageName(req).Name()))
+}
+
+// otherNewFields are checked like filters, but have no selection flag of their own.
+var otherNewFields = []filter{
+	{field: "time_of", flag: "time-of", since: release4},
+	{field: "order_by", flag: "table spans", since: release4.in("ListSpansRequest")},
+	{field: "per_call", flag: "per-call", since: release4},
+	{field: "without_labels", flag: "environment, --release or --tag with an empty value", since: release4},
 }
 
 // CheckFilters fails if a server would ignore a filter of req, and so return more than was asked for.
 func (c *Call) CheckFilters(ctx context.Context, req proto.Message) error {
-	flag := newerFilter(req)
-	if flag == "" {
-		return nil
+	checked := map[*release]bool{}
+	for _, row := range slices.Concat(filters, otherNewFields) {
+		field := row.fieldOf(req)
+		isSet := field != nil && req.ProtoReflect().Has(field)
+		if !isSet || !row.since.appliesTo(req) || checked[row.since] {
+			continue
+		}
+		checked[row.since] = true
+		err := row.since.probe(ctx, c.Conn)
+		if status.Code(err) == codes.Unimplemented || c.hasOlderAddress(ctx, row.since) {
+			return fmt.Errorf("the server is too old for --%s in this command; upgrade it, or name only upgraded nodes with --address", row.flag)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	err := probeResolve(ctx, c.Conn)
-	if status.Code(err) == codes.Unimplemented || c.hasOlderAddress(ctx) {
-		return fmt.Errorf("the server is too old for %s in this command; upgrade it, or name only upgraded nodes with --address", flag)
-	}
-	return err
+	return nil
 }
 
-// probeResolve makes the cheapest valid call of Resolve.
 func probeResolve(ctx context.Context, conn grpc.ClientConnInterface) error {
 	_, err := graphgrpc.NewUsageServiceClient(conn).Resolve(ctx, &pb.ResolveRequest{Ref: "-", Kind: TraceKind})
 	return err
 }
 
-// hasOlderAddress reports whether one of several addresses is an older server, to which the next call could go.
-func (c *Call) hasOlderAddress(ctx context.Context) bool {
+func probeScoreDefinitions(ctx context.Context, conn grpc.ClientConnInterface) error {
+	_, err := graphgrpc.NewScoreServiceClient(conn).ListDefinitions(ctx, &pb.ListScoreDefinitionsRequest{})
+	return err
+}
+
+// hasOlderAddress reports whether one of several addresses, to which the next call could go, predates a release.
+func (c *Call) hasOlderAddress(ctx context.Context, r *release) bool {
 	return slices.Contains(askEach(ctx, c.Program, c.addresses, func(ctx context.Context, conn grpc.ClientConnInterface) bool {
-		return status.Code(probeResolve(ctx, conn)) == codes.Unimplemented
+		return status.Code(r.probe(ctx, conn)) == codes.Unimplemented
 	}), true)
 }
 
 // uuidPrefix matches the first 4 to 35 characters of a UUID.
 var uuidPrefix = regexp.MustCompile(`^[0-9a-f]{4}[0-9a-f-]{0,31}$`)
 
-// resolveOnOlderServer finds sessions by key or id prefix with the calls that an older server has.
+// resolveOnOlderServer finds sessions by key or id prefix on a server without Resolve.
 func (c *Call) resolveOnOlderServer(ctx context.Context, ref string) (*pb.ResolveResponse, error) {
 	keyed, err := c.Usage().ListSessionSummaries(ctx, &pb.ListSessionSummariesRequest{SessionKey: ref})
 	reply := &pb.ResolveResponse{Warnings: keyed.GetWarnings(), Truncated: keyed.GetNextPageToken() != ""}

@@ -148,7 +148,7 @@ func (c *Call) findSessions(ctx context.Context, ref string) (r resolution, key 
 		}
 	}
 	r, err = c.resolveSessions(ctx, ref)
-	if err != nil || r.matches[0].MatchedBy != matchedByKey || r.olderServer || c.hasOlderAddress(ctx) {
+	if err != nil || r.matches[0].MatchedBy != matchedByKey || r.olderServer || c.hasOlderAddress(ctx, release4) {
 		return r, "", err
 	}
 	return r, ref, nil

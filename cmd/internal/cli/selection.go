@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -21,119 +23,189 @@ type Selection struct {
 	Session string
 	User    string
 
-	request proto.Message
-	// fields has the shared fields, until Fill copies them to the request.
-	fields        pb.UsageRequest
-	after, before string
-	metadata      []string
-	callMetadata  []string
+	// flags has the flags that the selection added, by name.
+	flags               map[string]*pflag.Flag
+	excludesExperiments bool
 }
 
-// AddSelectionFlags adds the selection flags for which a request has a field.
-func (p *Program) AddSelectionFlags(f *pflag.FlagSet, request proto.Message) *Selection {
-	s := &Selection{request: request}
-	has := func(name protoreflect.Name) bool {
-		return request.ProtoReflect().Descriptor().Fields().ByName(name) != nil
-	}
-	if has("session_id") {
-		f.StringVar(&s.Session, "session", "", SessionFlagHelp)
-	}
-	if has("user") {
-		f.StringVar(&s.User, "user", "", UserFlagHelp)
-	}
-	if has("after") {
-		beforeHelp := "up to this time, which is not included"
-		if s.includesBefore() {
-			beforeHelp = "up to and including this time"
-		}
-		f.StringVar(&s.after, "after", "", "from this time on: a date, yesterday, today, RFC 3339, or a duration ago such as 7d")
-		f.StringVar(&s.before, "before", "", beforeHelp)
+// AddSelectionFlags adds the flags of the filters that a request has, except those that are named or that f has already.
+func (p *Program) AddSelectionFlags(f *pflag.FlagSet, request proto.Message, except ...string) *Selection {
+	s := &Selection{flags: map[string]*pflag.Flag{}}
+	s.AddFlags(f, request, except...)
+	if s.flags["after"] != nil {
 		p.AddTimeZoneFlag(f)
-	}
-	if has("environment") {
-		f.Var(OptionalText{&s.fields.Environment}, "environment", "only this environment; '' selects those without one")
-		f.Var(OptionalText{&s.fields.Release}, "release", "only this release; '' selects those without one")
-		f.StringArrayVar(&s.fields.Tags, "tag", nil, "only those with this tag; may be repeated")
-	}
-	if has("metadata") || has("session_metadata") {
-		f.StringArrayVar(&s.metadata, "metadata", nil, "only sessions with this key=value; may be repeated")
 	}
 	return s
 }
 
-// AddTraceFilterFlags adds the selection flags, and those about a trace. modelFlag names the filter by model.
-func (p *Program) AddTraceFilterFlags(f *pflag.FlagSet, req *pb.ListTracesRequest, modelFlag string) *Selection {
-	selection := p.AddSelectionFlags(f, req)
-	f.StringVar(&req.Name, "name", "", "only traces with this name")
-	f.BoolFunc("failed", "only traces with a failed step; --failed=false leaves them out", func(text string) error {
-		failed, err := strconv.ParseBool(text)
-		req.Failed = &failed
-		return err
-	})
-	f.StringArrayVar(&req.Score, "score", nil, "only traces with such a score: "+ScoreConditionHelp)
-	f.Var(OptionalText{Value: &req.Model}, modelFlag, "only traces with a call of this model")
-	f.Var(OptionalText{Value: &req.Tool}, "tool", "only traces that invoked this tool")
-	f.Var(OptionalText{Value: &req.Template}, "template", "only traces with a call from this prompt or template")
-	f.Var(OptionalText{Value: &req.TemplateVersion}, "template-version", "only traces with a call from this version of it")
-	f.Var(OptionalText{Value: &req.Agent}, "agent", "only traces with a call of the agent with this name")
-	f.Var(OptionalText{Value: &req.FinishReason}, "finish-reason", "only traces with this finish reason, such as length")
-	f.Var(OptionalText{Value: &req.Error}, "error", "only traces with this error, ignoring ids and numbers in its text")
-	f.Var(OptionalText{Value: &req.CacheCause}, "cache-cause", "only traces with this result in the prompt cache, such as system_changed")
-	f.StringArrayVar(&selection.callMetadata, "call-metadata", nil, "only traces with a call that has this key=value; may be repeated")
-	f.StringVar(&req.Source, "source", "", "only traces in which a call had a document of this source")
-	return selection
+// AddFlags adds the flags of a further request, as AddSelectionFlags does.
+func (s *Selection) AddFlags(f *pflag.FlagSet, request proto.Message, except ...string) {
+	for _, row := range filters {
+		field := row.fieldOf(request)
+		if field == nil || f.Lookup(row.flag) != nil || slices.Contains(except, row.flag) {
+			continue
+		}
+		switch help := row.helpFor(request); {
+		case row.flag == "session":
+			f.StringVar(&s.Session, row.flag, "", help)
+		case row.flag == "user":
+			f.StringVar(&s.User, row.flag, "", help)
+		case field.Cardinality() == protoreflect.Repeated:
+			f.StringArray(row.flag, nil, help+"; may be repeated")
+		case field.Kind() == protoreflect.BoolKind:
+			f.Bool(row.flag, false, help)
+		case field.Kind() == protoreflect.Int64Kind:
+			f.Int64(row.flag, 0, help)
+		default:
+			f.String(row.flag, "", help)
+		}
+		s.flags[row.flag] = f.Lookup(row.flag)
+	}
 }
 
-// Help texts of selection flags, also for the commands whose requests have other fields.
-const (
-	SessionFlagHelp = "only this session: an id, a unique prefix, or a session_key for all sessions with that key"
-	UserFlagHelp    = "only this user: the value of the metadata user_id or user"
-)
+// ExcludeExperiments leaves out the environment experiment, unless a flag names an environment or a list of traces.
+func (s *Selection) ExcludeExperiments() {
+	s.excludesExperiments = true
+	s.flags["exclude-environment"].Usage = "leave out this environment instead of experiment; '' leaves out none"
+}
 
-func (s *Selection) includesBefore() bool {
-	switch s.request.(type) {
+// HasFilter reports whether a request has a field for a selection flag.
+func HasFilter(request proto.Message, flag string) bool {
+	return slices.ContainsFunc(filters, func(row filter) bool { return row.flag == flag && row.fieldOf(request) != nil })
+}
+
+// values returns the values of a flag, or nil if it was not given.
+func (s *Selection) values(name string) []string {
+	flag := s.flags[name]
+	if flag == nil || !flag.Changed {
+		return nil
+	}
+	if list, ok := flag.Value.(pflag.SliceValue); ok {
+		return list.GetSlice()
+	}
+	return []string{flag.Value.String()}
+}
+
+// Value returns the value of a flag that takes one, or "".
+func (s *Selection) Value(flag string) string { return cmp.Or(s.values(flag)...) }
+
+// Fill sets the fields of a request. It fails if the session is unknown, or if the server would ignore a field.
+func (s *Selection) Fill(ctx context.Context, c *Call, request proto.Message) error {
+	for _, row := range filters {
+		if err := s.fillField(ctx, c, request, row); err != nil {
+			return err
+		}
+	}
+	CopyFields(request, &pb.UsageRequest{User: s.User, TimeZone: c.zone.name})
+	if err := s.fillSession(ctx, c, request); err != nil {
+		return err
+	}
+	if search, ok := request.(*pb.SearchRequest); ok {
+		s.fillEmptyLabels(search)
+	}
+	if err := c.CheckFilters(ctx, request); err != nil {
+		return err
+	}
+	traces, _ := request.(*pb.ListTracesRequest)
+	named := slices.Concat(s.values("environment"), s.values("exclude-environment"), traces.GetTraceIds())
+	if s.excludesExperiments && len(named) == 0 { // after the check, because a default must not refuse an older server
+		CopyFields(request, &pb.UsageRequest{ExcludeEnvironment: "experiment"})
+	}
+	return nil
+}
+
+func (s *Selection) fillField(ctx context.Context, c *Call, request proto.Message, row filter) error {
+	field := row.fieldOf(request)
+	if prefix, isRange := strings.CutSuffix(row.flag, "after"); isRange && field != nil {
+		return s.fillRange(c, request, prefix)
+	}
+	values := s.values(row.flag)
+	isFilledElsewhere := row.flag == "session" || strings.HasSuffix(row.flag, "before")
+	if field == nil || values == nil || isFilledElsewhere {
+		return nil
+	}
+	m := request.ProtoReflect()
+	isEmpty := s.flags[row.flag].Value.String() == ""
+	switch {
+	case isEmpty && !field.HasPresence():
+		return nil
+	case field.IsMap():
+		entries, err := c.ParseFilterPairs(row.flag, values)
+		for key, value := range entries {
+			m.Mutable(field).Map().Set(protoreflect.ValueOf(key).MapKey(), protoreflect.ValueOf(value))
+		}
+		return err
+	}
+	for _, text := range values {
+		value, err := c.filterValue(ctx, row.flag, field.Kind(), text)
+		if err != nil {
+			return err
+		}
+		if field.IsList() {
+			m.Mutable(field).List().Append(protoreflect.ValueOf(value))
+		} else {
+			m.Set(field, protoreflect.ValueOf(value))
+		}
+	}
+	return nil
+}
+
+func (c *Call) filterValue(ctx context.Context, flag string, kind protoreflect.Kind, text string) (value any, err error) {
+	switch {
+	case kind == protoreflect.BoolKind:
+		return strconv.ParseBool(text)
+	case kind == protoreflect.Int64Kind:
+		return strconv.ParseInt(text, 10, 64)
+	case flag == "trace":
+		err = c.ResolveTrace(ctx, &text)
+	}
+	return text, err
+}
+
+// fillRange sets the times of the flags prefix+"after" and prefix+"before".
+func (s *Selection) fillRange(c *Call, request proto.Message, prefix string) (err error) {
+	var after, before *timestamppb.Timestamp
+	if includesBefore(request) {
+		after, before, err = c.ParseInclusiveRange(s.Value("after"), s.Value("before"))
+	} else {
+		after, before, err = c.ParseHalfOpenRange(prefix, s.Value(prefix+"after"), s.Value(prefix+"before"))
+	}
+	if err != nil {
+		return err
+	}
+	c.WarnIfFuture(prefix+"after", after)
+	bounds := map[string]*timestamppb.Timestamp{prefix + "after": after, prefix + "before": before}
+	for _, row := range filters {
+		if bound := bounds[row.flag]; bound != nil {
+			request.ProtoReflect().Set(row.fieldOf(request), protoreflect.ValueOf(bound.ProtoReflect()))
+		}
+	}
+	return nil
+}
+
+func includesBefore(request proto.Message) bool {
+	switch request.(type) {
 	case *pb.QueryRequest, *pb.SearchRequest:
 		return true
 	}
 	return false
 }
 
-// Fill sets the fields of the request. It fails if the session is unknown, or if the server would ignore a field.
-func (s *Selection) Fill(ctx context.Context, c *Call) (err error) {
-	fields := &s.fields
-	fields.User = s.User
-	fields.TimeZone = c.zone.name
-	if s.includesBefore() {
-		fields.After, fields.Before, err = c.ParseInclusiveRange(s.after, s.before)
-	} else {
-		fields.After, fields.Before, err = c.ParseHalfOpenRange("", s.after, s.before)
+func (s *Selection) fillSession(ctx context.Context, c *Call, request proto.Message) error {
+	if s.Session == "" {
+		return nil
 	}
+	id, key, err := c.SelectSessions(ctx, s.Session)
 	if err != nil {
 		return err
 	}
-	c.WarnIfFuture("after", fields.After)
-	if fields.Metadata, err = c.ParseFilterPairs("metadata", s.metadata); err != nil {
-		return err
-	}
-	fields.CallMetadata, err = c.ParseFilterPairs("call-metadata", s.callMetadata)
-	if err != nil {
-		return err
-	}
-	if s.Session != "" {
-		if fields.SessionId, fields.SessionKey, err = c.SelectSessions(ctx, s.Session); err != nil {
-			return err
-		}
-	}
-	if keyed, ok := s.request.(interface{ GetSessionKey() string }); ok && fields.SessionKey != "" {
-		if other := keyed.GetSessionKey(); other != "" && other != fields.SessionKey {
+	if keyed, ok := request.(interface{ GetSessionKey() string }); ok && key != "" {
+		if other := keyed.GetSessionKey(); other != "" && other != key {
 			return Usagef("--session and --session-key name different keys")
 		}
 	}
-	CopyFields(s.request, fields)
-	if search, ok := s.request.(*pb.SearchRequest); ok {
-		fillSearch(search, fields)
-	}
-	return c.CheckFilters(ctx, s.request)
+	CopyFields(request, &pb.UsageRequest{SessionId: id, SessionKey: key})
+	return nil
 }
 
 // ParseFilterPairs is ParsePairs for a filter. It warns of each entry that a later one with the same key replaces.
@@ -147,16 +219,14 @@ func (p *Program) ParseFilterPairs(flag string, pairs []string) (map[string]stri
 	return entries, err
 }
 
-// fillSearch sets the fields that a search names differently. An empty label would be no filter there.
-func fillSearch(search *pb.SearchRequest, fields *pb.UsageRequest) {
-	search.SessionMetadata = fields.Metadata
-	if fields.Environment != nil && *fields.Environment == "" {
-		search.WithoutLabels = append(search.WithoutLabels, "environment")
+// fillEmptyLabels translates the empty labels, which would be no filter in a search.
+func (s *Selection) fillEmptyLabels(search *pb.SearchRequest) {
+	for _, label := range []string{"environment", "release"} {
+		if slices.Contains(s.values(label), "") {
+			search.WithoutLabels = append(search.WithoutLabels, label)
+		}
 	}
-	if fields.Release != nil && *fields.Release == "" {
-		search.WithoutLabels = append(search.WithoutLabels, "release")
-	}
-	if slices.Contains(fields.Tags, "") {
+	if slices.Contains(search.Tags, "") {
 		search.WithoutLabels = append(search.WithoutLabels, "tags")
 		search.Tags = slices.DeleteFunc(search.Tags, func(tag string) bool { return tag == "" })
 	}

@@ -13,8 +13,12 @@ import (
 func TestTraceFlagsFilterBySteps(t *testing.T) {
 	req := &pb.ListTracesRequest{}
 	f := pflag.NewFlagSet("traces", pflag.ContinueOnError)
-	new(Program).AddTraceFilterFlags(f, req, "model")
-	err := f.Parse([]string{"--error=e", "--agent=a", "--finish-reason=f", "--cache-cause=c"})
+	p := &Program{Now: time.Now}
+	selection := p.AddSelectionFlags(f, req)
+	if err := f.Parse([]string{"--error=e", "--agent=a", "--finish-reason=f", "--cache-cause=c"}); err != nil {
+		t.Fatal(err)
+	}
+	err := selection.Fill(t.Context(), &Call{Program: p}, req)
 	want := &pb.ListTracesRequest{Error: new("e"), Agent: new("a"), FinishReason: new("f"), CacheCause: new("c")}
 	if err != nil || !proto.Equal(req, want) {
 		t.Errorf("got %v, %v", req, err)
@@ -25,11 +29,11 @@ func TestTraceFlagsFilterByCallMetadata(t *testing.T) {
 	req := &pb.ListTracesRequest{}
 	f := pflag.NewFlagSet("traces", pflag.ContinueOnError)
 	p := &Program{Now: time.Now}
-	selection := p.AddTraceFilterFlags(f, req, "model")
+	selection := p.AddSelectionFlags(f, req)
 	if err := f.Parse([]string{"--call-metadata=a=1", "--call-metadata=b=2"}); err != nil {
 		t.Fatal(err)
 	}
-	err := selection.Fill(t.Context(), &Call{Program: p})
+	err := selection.Fill(t.Context(), &Call{Program: p}, req)
 	want := &pb.ListTracesRequest{CallMetadata: map[string]string{"a": "1", "b": "2"}}
 	if err != nil || !proto.Equal(req, want) {
 		t.Errorf("got %v, %v", req, err)

@@ -93,7 +93,7 @@ func (q *queryFlags) complete(ctx context.Context, c *cli.Call) (err error) {
 	if err := checkSatisfiable(req, q.selection); err != nil {
 		return err
 	}
-	return q.selection.Fill(ctx, c)
+	return q.selection.Fill(ctx, c, req)
 }
 
 func queryPage(ctx context.Context, c *cli.Call, req *pb.QueryRequest) error {

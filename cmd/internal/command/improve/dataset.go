@@ -154,7 +154,7 @@ output is its answer unless you give another, and the item is erased with the ca
 
 func newDatasetCollectCommand(p *cli.Program) *cobra.Command {
 	req := &pb.AddDatasetItemsRequest{Calls: &pb.ListCallsRequest{}}
-	filter := &cli.CallFilter{}
+	var selection *cli.Selection
 	return p.Client(cli.Verb{
 		Use: "collect DATASET", Short: "Add all calls that match a filter to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(1),
 		Long: `Add the calls that "memory-graph calls" lists with the same filter, at most 10,000, and create the dataset if it is
@@ -163,17 +163,15 @@ correction, if it has one.`,
 		Example: "  memory-graph dataset collect support --score 'helpful<0.5' --after 7d",
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			filter.AddFlags(p, f, "only calls that invoked this tool")
+			selection = p.AddSelectionFlags(f, req.Calls)
+			selection.ExcludeExperiments()
 			f.Int32Var(&req.Calls.Limit, "limit", 0, "only this many of the newest calls, up to 1000; 0 means all")
 			f.BoolVar(&req.ExpectAnswers, "expect-answers", false, "without a correction, expect the call's own answer")
 			f.BoolVar(&req.SkipDuplicates, "skip-duplicates", false, "leave out calls with the same messages, tools and variables as another item")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			if err := filter.Fill(ctx, c, req.Calls); err != nil {
+			if err := selection.Fill(ctx, c, req.Calls); err != nil {
 				return err
-			}
-			if req.Calls.Environment == nil {
-				req.Calls.ExcludeEnvironment = "experiment"
 			}
 			req.Dataset = args[0]
 			_, err := datasets(c).GetDataset(ctx, &pb.DatasetRequest{Dataset: req.Dataset})

@@ -200,7 +200,7 @@ func newMemoryListCommand(p *cli.Program, byWords bool) *cobra.Command {
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
 			req.Q = strings.ToValidUTF8(strings.Join(args, " "), " ")
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := memories(c).List(ctx, req)
@@ -265,7 +265,7 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			if req.Q, err = c.TextOrInput(strings.Join(args, " ")); err != nil {
 				return err
 			}
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := memories(c).Recall(ctx, req)

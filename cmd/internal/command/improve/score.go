@@ -121,7 +121,6 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 				f.Lookup(name).Usage += ", or a call_id"
 			}
 			selection = p.AddSelectionFlags(f, req)
-			f.StringVar(&req.Name, "name", "", "only scores with this name")
 			f.Int32Var(&req.Limit, "limit", 0, "scores per page, up to 1000; 0 means 100")
 			f.StringVar(&req.PageToken, "page-token", "", "continue from the token that the previous page returned")
 		},
@@ -130,7 +129,7 @@ func newScoreListCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			cli.CopyFields(req, of)
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := scores(c).List(ctx, req)
@@ -173,7 +172,7 @@ the lower half of the scale.`,
   memory-graph score sources tone --label rude`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			selection = p.AddSelectionFlags(f, req)
+			selection = p.AddSelectionFlags(f, req, "name")
 			f.StringVar(&req.TimeOf, "time-of", "", "what --after and --before apply to: score, the default, for when it was given, or call")
 			f.Func("below", "an answer is low if its mean is below this `number`", optionalNumber(&req.Below))
 			f.Func("above", "an answer is low if its mean is above this `number`", optionalNumber(&req.Above))
@@ -182,7 +181,7 @@ the lower half of the scale.`,
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			req.Name = args[0]
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := scores(c).Sources(ctx, req)

@@ -32,8 +32,9 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			f := cmd.Flags()
 			given = f.Changed
 			flags.Add(cmd, "model of the judge (default: the one in its prompt's config)")
-			selection = p.AddTraceFilterFlags(f, req, "trace-model")
-			f.StringArrayVar(&req.TraceIds, "trace", nil, "only the trace with this id, or of the call with this call_id; may be repeated")
+			selection = p.AddSelectionFlags(f, req, "arrived-after", "arrived-before") // --follow selects by arrival
+			selection.ExcludeExperiments()
+			f.Var(cli.OptionalText{Value: &req.Model}, "trace-model", "only traces that have a call of this model")
 			f.Float64Var(&o.Sample, "sample", 1, "share of the traces to score, such as 0.1; every run picks the same ones")
 			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
 			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default 10s with --follow)")
@@ -52,16 +53,8 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			if o.Follow && !given("settle") {
 				o.Settle = followSettle
 			}
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
-			}
-			for i := range req.TraceIds {
-				if err := c.ResolveTrace(ctx, &req.TraceIds[i]); err != nil {
-					return err
-				}
-			}
-			if req.Environment == nil && len(req.TraceIds) == 0 {
-				req.ExcludeEnvironment = "experiment"
 			}
 			o.Judge = args[0]
 			o.ReviewScore = cmp.Or(o.ReviewScore, o.Judge)

@@ -25,7 +25,8 @@ func addSortFlag(f *pflag.FlagSet, order *string, values string) {
 }
 
 func newCallsCommand(p *cli.Program) *cobra.Command {
-	req, filter := &pb.ListCallsRequest{}, &cli.CallFilter{}
+	req := &pb.ListCallsRequest{}
+	var selection *cli.Selection
 	return p.Client(cli.Verb{
 		Use: "calls", Short: "List model calls: the latest, slowest, most expensive or failed", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
@@ -34,14 +35,12 @@ func newCallsCommand(p *cli.Program) *cobra.Command {
   memory-graph calls --score 'helpful<0.5' -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			filter.AddFlags(p, f, "only calls that invoked this tool")
-			f.Var(cli.OptionalText{Value: &req.CacheCause}, "cache-cause", cli.CacheCauseHelp)
-			f.StringVar(&req.Kind, "kind", "", "chat (the default), embedding, rerank or all")
+			selection = p.AddSelectionFlags(f, req)
 			addSortFlag(f, &req.OrderBy, "time (the default), latency, cost, tokens or lost_tokens")
 			addPageFlags(f, &req.Limit, &req.PageToken)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := filter.Fill(ctx, c, req); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := c.Usage().ListCalls(ctx, req)
@@ -54,7 +53,8 @@ func newCallsCommand(p *cli.Program) *cobra.Command {
 }
 
 func newToolCallsCommand(p *cli.Program) *cobra.Command {
-	req, filter := &pb.ListToolInvocationsRequest{}, &cli.CallFilter{}
+	req := &pb.ListToolInvocationsRequest{}
+	var selection *cli.Selection
 	cmd := p.Client(cli.Verb{
 		Use: "tool-calls", Short: "List tool invocations, and find those that contain a string", Args: cobra.NoArgs,
 		Formats: []render.Format{render.FormatCSV},
@@ -62,13 +62,13 @@ func newToolCallsCommand(p *cli.Program) *cobra.Command {
   memory-graph tool-calls --tool search --sort latency`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			filter.AddFlags(p, f, "only invocations of this tool")
-			f.StringVar(&req.Contains, "contains", "", "only those with this text in their parameters, result or error, in any case")
+			selection = p.AddSelectionFlags(f, req)
+			f.Lookup("tool").Usage = "only invocations of this tool"
 			addSortFlag(f, &req.OrderBy, "time (the default) or latency")
 			addPageFlags(f, &req.Limit, &req.PageToken)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := filter.Fill(ctx, c, req); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := c.Usage().ListToolInvocations(ctx, req)

@@ -28,16 +28,14 @@ The environment experiment is left out unless --environment names it.`,
 		Formats: []render.Format{render.FormatMarkdown},
 		Flags: func(cmd *cobra.Command) {
 			selection = p.AddSelectionFlags(cmd.Flags(), req)
+			selection.ExcludeExperiments()
 			cmd.Flags().StringArrayVar(&req.LowScore, "low-score", nil, "what counts as a low score, such as tone=rude; may be repeated")
 			cmd.Flags().BoolVar(&check.requested, "check", false, "exit with 1 if something got worse")
 			cmd.Flags().BoolVar(&check.requireEvidence, "require-evidence", false, "like --check, and also exit with 1 if there is too little evidence")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
-			}
-			if req.Environment == nil {
-				req.ExcludeEnvironment = "experiment"
 			}
 			reply, err := graphgrpc.NewUsageServiceClient(c.Conn).ListChanges(ctx, req)
 			if err != nil {

@@ -27,8 +27,6 @@ call_id, that call is compared with the earlier one that shares the longest pref
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			selection = p.AddSelectionFlags(f, req)
-			f.Var(cli.OptionalText{Value: &req.Model}, "model", "only calls of this model")
-			f.Var(cli.OptionalText{Value: &req.Agent}, "agent", "only calls of this agent")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			if len(args) == 0 {
@@ -66,7 +64,7 @@ func showCacheDiagnosis(ctx context.Context, c *cli.Call, id string) (shown bool
 }
 
 func showCacheReport(ctx context.Context, c *cli.Call, selection *cli.Selection, req *pb.GetCacheReportRequest) error {
-	if err := selection.Fill(ctx, c); err != nil {
+	if err := selection.Fill(ctx, c, req); err != nil {
 		return err
 	}
 	report, err := graphgrpc.NewPromptCacheServiceClient(c.Conn).GetReport(ctx, req)

@@ -68,8 +68,8 @@ func (s *searchFlags) add(p *cli.Program, cmd *cobra.Command) {
 	r := s.request
 	s.selection = p.AddSelectionFlags(f, r)
 	f.StringSliceVar(&s.types, "type", nil, "prompt, response, tool, template, memory, document, session, or message for system prompts; may be repeated")
-	f.StringVar(&r.Model, "model", "", "only prompts and responses of this model")
-	f.StringVar(&r.Agent, "agent", "", "only what the agent with this name or id handled")
+	f.Lookup("model").Usage = "only prompts and responses of this model"
+	f.Lookup("agent").Usage = "only what the agent with this name or id handled"
 	f.StringVar(&r.Status, "status", "", "only tool calls that are pending, running, success or failed; failed includes model calls")
 	f.StringVar(&r.OrderBy, "order-by", "", "relevance (the default), time (newest first) or time_asc; by time, a hit needs every word")
 	f.BoolVar(&r.GroupBySession, "sessions", false, "group the hits by session, and match titles and keys too")
@@ -94,5 +94,5 @@ func (s *searchFlags) complete(ctx context.Context, c *cli.Call, text string) er
 		}
 		r.Types = append(r.Types, t)
 	}
-	return s.selection.Fill(ctx, c)
+	return s.selection.Fill(ctx, c, r)
 }

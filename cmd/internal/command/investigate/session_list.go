@@ -13,11 +13,10 @@ import (
 
 // sessionFilter holds the flags with which `session list` lists summaries.
 type sessionFilter struct {
-	flags                     *pflag.FlagSet
-	req                       *pb.ListSessionSummariesRequest
-	totals                    bool
-	selection                 *cli.Selection
-	activeAfter, activeBefore string
+	flags     *pflag.FlagSet
+	req       *pb.ListSessionSummariesRequest
+	totals    bool
+	selection *cli.Selection
 }
 
 func newSessionFilter(p *cli.Program) *sessionFilter {
@@ -26,14 +25,6 @@ func newSessionFilter(p *cli.Program) *sessionFilter {
 	s.selection = p.AddSelectionFlags(f, s.req)
 	f.BoolVar(&s.totals, "totals", false, "show turns, calls, tokens, cost and failures; every filter implies it")
 	f.StringVar(&s.req.SessionKey, "session-key", "", "only sessions with this session_key")
-	f.StringVar(&s.activeAfter, "active-after", "", "only sessions with a call or tool invocation at or after this time")
-	f.StringVar(&s.activeBefore, "active-before", "", "only sessions with a call or tool invocation before this time")
-	f.BoolVar(&s.req.HasFailure, "failed", false, "only sessions with a failed step of any kind")
-	f.Var(cli.OptionalText{Value: &s.req.Model}, "model", "only sessions that used this model")
-	f.Var(cli.OptionalText{Value: &s.req.Agent}, "agent", "only sessions with a call of the agent with this name")
-	f.Var(cli.OptionalText{Value: &s.req.Tool}, "tool", "only sessions that invoked this tool")
-	f.Var(cli.OptionalText{Value: &s.req.Template}, "template", "only sessions with a call from the template with this name")
-	f.StringArrayVar(&s.req.Score, "score", nil, "only sessions with such a score: "+cli.ScoreConditionHelp)
 	addSortFlag(f, &s.req.OrderBy, "time (the default), cost, tokens or calls")
 	return s
 }
@@ -61,7 +52,6 @@ func newSessionListCommand(p *cli.Program) *cobra.Command {
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
 			if filter.isSet() {
-				filter.req.HasFailedStep = filter.req.HasFailure // an earlier release applies only the latter
 				return listSummaries(ctx, c, filter, req)
 			}
 			return cli.ShowReply(ctx, c, c.Graph.ListSessions, req, sessionRows)
@@ -69,18 +59,16 @@ func newSessionListCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-func listSummaries(ctx context.Context, c *cli.Call, f *sessionFilter, paging *pb.ListSessionsRequest) (err error) {
+func listSummaries(ctx context.Context, c *cli.Call, f *sessionFilter, paging *pb.ListSessionsRequest) error {
 	if paging.Offset != 0 {
 		return cli.Usagef("--offset does not work with totals or filters; use --page-token")
 	}
 	req := f.req
 	req.Limit, req.PageToken = paging.Limit, paging.PageToken
-	if req.ActiveAfter, req.ActiveBefore, err = c.ParseHalfOpenRange("active-", f.activeAfter, f.activeBefore); err != nil {
+	if err := f.selection.Fill(ctx, c, req); err != nil {
 		return err
 	}
-	if err := f.selection.Fill(ctx, c); err != nil {
-		return err
-	}
+	req.HasFailedStep = req.HasFailure // an earlier release applies only the latter
 	list, err := c.Usage().ListSessionSummaries(ctx, req)
 	if err != nil {
 		return err

@@ -5,7 +5,6 @@ package investigate
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -15,8 +14,6 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -37,12 +34,8 @@ type TableFlags struct {
 	// Table is empty for an export of the graph.
 	Table string
 
-	withText                    bool
-	name, kind, source          string
-	filter                      cli.CallFilter
-	cacheCause                  *string
-	arrivedAfter, arrivedBefore string
-	trace                       pflag.Value
+	withText  bool
+	selection *cli.Selection
 	// own has the flags that an export of the graph lacks.
 	own []*pflag.Flag
 }
@@ -52,14 +45,11 @@ func (t *TableFlags) Add(p *cli.Program, to *pflag.FlagSet) {
 	f := pflag.NewFlagSet("table", pflag.ContinueOnError)
 	f.StringVar(&t.Table, "table", "", "write a table instead of the graph: calls, traces, spans or scores")
 	f.BoolVar(&t.withText, "text", false, "include the text columns in a table")
-	f.StringVar(&t.name, "name", "", "only traces, spans or scores with this name")
-	f.StringVar(&t.kind, "kind", "", "only calls of this kind: chat, embedding or rerank")
-	f.StringVar(&t.source, "source", "", "only scores from this source")
-	f.StringVar(&t.arrivedAfter, "arrived-after", "", "only rows that the server stored from this time on, whenever they happened")
-	f.StringVar(&t.arrivedBefore, "arrived-before", "", "only rows that the server stored before this time")
-	f.Var(cli.OptionalText{Value: &t.cacheCause}, "cache-cause", cli.CacheCauseHelp)
-	t.filter.AddFlags(p, f, "only calls that invoked this tool")
-	t.trace = f.Lookup("trace").Value
+	t.selection = p.AddSelectionFlags(f, &pb.ListCallsRequest{})
+	t.selection.AddFlags(f, &pb.ListTracesRequest{})
+	f.Lookup("name").Usage = "only traces, spans or scores with this name"
+	f.Lookup("kind").Usage = "only calls of this kind: chat, embedding or rerank"
+	f.Lookup("source").Usage = "only scores from this source, or traces in which a call had a document of it"
 	f.VisitAll(func(flag *pflag.Flag) {
 		if to.Lookup(flag.Name) == nil {
 			to.AddFlag(flag)
@@ -77,13 +67,12 @@ func (t *TableFlags) Check() error {
 		return cli.Usagef("--table %q: want calls, traces, spans or scores", t.Table)
 	}
 	for _, flag := range t.own {
-		field := protoreflect.Name(strings.ReplaceAll(flag.Name, "-", "_"))
 		switch {
 		case !flag.Changed:
 		case request == nil:
 			return cli.Usagef("--%s needs --table calls, traces, spans or scores", flag.Name)
-		case slices.Contains([]string{"table", "text", "tag", "trace"}, flag.Name):
-		case request.ProtoReflect().Descriptor().Fields().ByName(field) == nil:
+		case flag.Name == "table" || flag.Name == "text":
+		case !cli.HasFilter(request, flag.Name):
 			return cli.Usagef("--%s does not apply to --table %s", flag.Name, t.Table)
 		}
 	}
@@ -100,24 +89,15 @@ type TableExport struct {
 	// Rows counts what Write has written.
 	Rows int
 
-	// arrival has only the bounds on the arrival, which have the same names in every list.
-	arrival pb.ListCallsRequest
 	columns []tableColumn
 	out     tablefile.Writer
 	warned  map[string]bool
-	// session is the entry of Sessions that is being written, or "".
-	session string
 	// selectedBy has the entry of Sessions that first selected a session, if there are several.
 	selectedBy map[string]string
 }
 
 // Write writes the table.
-func (e *TableExport) Write(ctx context.Context, w io.Writer) (err error) {
-	e.arrival.ArrivedAfter, e.arrival.ArrivedBefore, err = e.Call.ParseHalfOpenRange("arrived-", e.arrivedAfter, e.arrivedBefore)
-	if err != nil {
-		return err
-	}
-	e.Call.WarnIfFuture("arrived-after", e.arrival.ArrivedAfter)
+func (e *TableExport) Write(ctx context.Context, w io.Writer) error {
 	facts, texts := map[string]func() (facts, texts []tableColumn){
 		"calls": callColumns, "traces": traceColumns, "spans": spanColumns, "scores": scoreColumns,
 	}[e.Table]()
@@ -125,7 +105,8 @@ func (e *TableExport) Write(ctx context.Context, w io.Writer) (err error) {
 	if e.withText {
 		e.columns = append(e.columns, texts...)
 	}
-	if e.selectsByArrival() { // only then, so that the files of an existing job keep one schema
+	selectsByArrival := e.selection.Value("arrived-after")+e.selection.Value("arrived-before") != ""
+	if selectsByArrival { // only then, so that the files of an existing job keep one schema
 		e.columns = append(e.columns, arrivalColumn()...)
 	}
 	var header []tablefile.Column
@@ -142,8 +123,9 @@ func (e *TableExport) Write(ctx context.Context, w io.Writer) (err error) {
 	if len(refs) == 0 {
 		refs = []string{""}
 	}
+	e.selection.User = e.User
 	for _, ref := range refs {
-		e.session = ref
+		e.selection.Session = ref
 		if err := e.writeSelection(ctx); err != nil {
 			return err
 		}
@@ -159,39 +141,18 @@ func (e *TableExport) writeSelection(ctx context.Context) error {
 	traces := graphgrpc.NewTraceServiceClient(e.Call.Conn)
 	switch e.Table {
 	case "calls":
-		req := &pb.ListCallsRequest{Limit: limit, Kind: cmp.Or(e.kind, "all")}
+		req := &pb.ListCallsRequest{Limit: limit, Kind: "all"}
 		return writePages(ctx, e, e.Call.Usage().ListCalls, req, (*pb.ListCallsResponse).GetCalls)
 	case "traces":
-		req := &pb.ListTracesRequest{Limit: limit, Name: e.name, WithoutContent: !e.withText, WholeTexts: e.withText}
-		if id := e.trace.String(); id != "" {
-			if err := e.Call.ResolveTrace(ctx, &id); err != nil {
-				return err
-			}
-			req.TraceIds = []string{id}
-		}
+		req := &pb.ListTracesRequest{Limit: limit, WithoutContent: !e.withText, WholeTexts: e.withText}
 		return writePages(ctx, e, traces.ListTraces, req, (*pb.ListTracesResponse).GetTraces)
 	case "spans":
-		req := &pb.ListSpansRequest{PageSize: limit, Name: e.name, OrderBy: "time", WithContent: e.withText}
+		req := &pb.ListSpansRequest{PageSize: limit, OrderBy: "time", WithContent: e.withText}
 		return writePages(ctx, e, traces.ListSpans, req, (*pb.ListSpansResponse).GetSpans)
 	default:
-		req := &pb.ListScoresRequest{Limit: limit, Name: e.name, Source: e.source}
+		req := &pb.ListScoresRequest{Limit: limit}
 		return writePages(ctx, e, graphgrpc.NewScoreServiceClient(e.Call.Conn).List, req, (*pb.ListScoresResponse).GetScores)
 	}
-}
-
-// fill sets the filters of a request.
-func (e *TableExport) fill(ctx context.Context, req proto.Message) error {
-	err := e.filter.Fill(ctx, e.Call, req)
-	more := &pb.UsageRequest{User: e.User, CacheCause: e.cacheCause}
-	if err == nil && e.session != "" {
-		more.SessionId, more.SessionKey, err = e.Call.SelectSessions(ctx, e.session)
-	}
-	if err != nil {
-		return err
-	}
-	cli.CopyFields(req, more)
-	cli.CopyFields(req, &e.arrival)
-	return e.Call.CheckFilters(ctx, req)
 }
 
 type tableRequest interface {
@@ -208,7 +169,7 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 	ctx context.Context, e *TableExport,
 	list func(context.Context, Request, ...grpc.CallOption) (Reply, error), req Request, items func(Reply) []Item,
 ) error {
-	if err := e.fill(ctx, req); err != nil {
+	if err := e.selection.Fill(ctx, e.Call, req); err != nil {
 		return err
 	}
 	for page, err := range client.Pages(ctx, list, req) {
@@ -220,9 +181,6 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 		}
 		var rows []*tableRow
 		for _, item := range items(page) {
-			if e.selectsByArrival() && !e.includesArrival(arrivalOf(item)) {
-				return errors.New("the server is too old for --arrived-after and --arrived-before; upgrade it")
-			}
 			if !e.isRepeat(item.GetSessionId()) {
 				rows = append(rows, &tableRow{item: item, withText: e.withText})
 			}
@@ -234,23 +192,13 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 	return nil
 }
 
-func (e *TableExport) selectsByArrival() bool { return e.arrivedAfter+e.arrivedBefore != "" }
-
-// includesArrival reports whether a row has an arrival within the bounds, which an older server ignores.
-func (e *TableExport) includesArrival(at *timestamppb.Timestamp) bool {
-	after, before := e.arrival.ArrivedAfter, e.arrival.ArrivedBefore
-	tooEarly := after != nil && at.AsTime().Before(after.AsTime())
-	tooLate := before != nil && !at.AsTime().Before(before.AsTime())
-	return at != nil && !tooEarly && !tooLate
-}
-
 // isRepeat reports whether an earlier --session has selected a session too, by its key or its id.
 func (e *TableExport) isRepeat(sessionID string) bool {
 	if len(e.Sessions) < 2 || sessionID == "" {
 		return false
 	}
-	e.selectedBy[sessionID] = cmp.Or(e.selectedBy[sessionID], e.session)
-	return e.selectedBy[sessionID] != e.session
+	e.selectedBy[sessionID] = cmp.Or(e.selectedBy[sessionID], e.selection.Session)
+	return e.selectedBy[sessionID] != e.selection.Session
 }
 
 func (e *TableExport) warnOnce(warning string) {

@@ -25,13 +25,13 @@ turn. memory-graph trace ID shows the steps of one.`,
   memory-graph traces --session ticket-4711 --oldest-first -o csv`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
-			selection = p.AddTraceFilterFlags(f, req, "model")
+			selection = p.AddSelectionFlags(f, req)
 			f.BoolVar(&req.OldestFirst, "oldest-first", false, "reverse the order")
 			addSortFlag(f, &req.OrderBy, "time (the default), duration or cost")
 			addPageFlags(f, &req.Limit, &req.PageToken)
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := selection.Fill(ctx, c); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			reply, err := graphgrpc.NewTraceServiceClient(c.Conn).ListTraces(ctx, req)

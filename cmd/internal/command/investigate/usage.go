@@ -14,7 +14,8 @@ import (
 )
 
 func newUsageCommand(p *cli.Program) *cobra.Command {
-	req, filter := &pb.UsageRequest{}, &cli.CallFilter{}
+	req := &pb.UsageRequest{}
+	var selection *cli.Selection
 	var by []string
 	return p.Client(cli.Verb{
 		Use: "usage", Short: "Show calls, tokens, cost, latency and failures by model, agent, tool or time", Args: cobra.NoArgs,
@@ -31,13 +32,13 @@ else from the built-in list prices.`,
 			f.StringSliceVar(&by, "by", []string{"model"},
 				"group by model, agent, tool, template, template_version, session, user, environment, release, tag, finish_reason, "+
 					"error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
-			filter.AddFlags(p, f, "only invocations of this tool")
-			f.Var(cli.OptionalText{Value: &req.CacheCause}, "cache-cause", cli.CacheCauseHelp)
+			selection = p.AddSelectionFlags(f, req)
+			f.Lookup("tool").Usage = "only invocations of this tool"
 			addSortFlag(f, &req.OrderBy, "calls, total_tokens, cost, failures, failed_calls, tool_calls, tool_failures, lost_tokens or lost_cost")
 			f.Int32Var(&req.Limit, "limit", 0, "rows, up to 100000; 0 means 10000")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) error {
-			if err := filter.Fill(ctx, c, req); err != nil {
+			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
 			}
 			req.GroupBy = dimensions(by)

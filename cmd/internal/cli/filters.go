@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+)
+
+// A filter is a field of list requests, and its flag. The type of the field decides that of the flag.
+type filter struct {
+	field protoreflect.Name
+	flag  string
+	// since is nil if no server needs to be checked for the field.
+	since *release
+	// help may have the placeholders of helpFor.
+	help string
+}
+
+// Help texts of selection flags, also for the commands whose requests have other fields.
+const (
+	SessionFlagHelp = "only this session: an id, a unique prefix, or a session_key for all sessions with that key"
+	UserFlagHelp    = "only this user: the value of the metadata user_id or user"
+)
+
+// filters has the selection flags. A command gets each row whose field its request has.
+var filters = []filter{
+	{"session_id", "session", release4.in("ScoreSourcesRequest", "ListSessionSummariesRequest"), SessionFlagHelp},
+	{"user", "user", release4, UserFlagHelp},
+	{"metadata", "metadata", release4InScores, "only sessions with this key=value"},
+	{"session_metadata", "metadata", nil, "only sessions with this key=value"},
+
+	{"after", "after", nil, "from this time on: a date, yesterday, today, RFC 3339, or a duration ago such as 7d"},
+	{"before", "before", nil, "up to this time, which is not included"},
+	{"active_after", "active-after", nil, "only {records} with a call or tool invocation at or after this time"},
+	{"active_before", "active-before", nil, "only {records} with a call or tool invocation before this time"},
+	{"arrived_after", "arrived-after", release5, "only what the server stored from this time on, whenever it happened"},
+	{"arrived_before", "arrived-before", release5, "only what the server stored before this time"},
+
+	{"environment", "environment", release4InScores, "only this environment; '' selects those without one"},
+	{"exclude_environment", "exclude-environment", release4, "leave out this environment, such as experiment"},
+	{"release", "release", release4InScores, "only this release; '' selects those without one"},
+	{"tags", "tag", release4InScores, "only those with this tag"},
+
+	{"model", "model", nil, "only {calls} of this model"},
+	{"agent", "agent", nil, "only {calls} of the agent with this name"},
+	{"tool", "tool", nil, "only {records} that invoked this tool"},
+	{"template", "template", nil, "only {calls} from the prompt or template with this name"},
+	{"template_version", "template-version", nil, "only {calls} from this version of a prompt or template"},
+	{"call_metadata", "call-metadata", nil, "only {calls} with this key=value"},
+	{"finish_reason", "finish-reason", nil, "only {calls} with this finish reason, such as length"},
+	{"cache_cause", "cache-cause", nil, "only {calls} with this result in the prompt cache, such as system_changed"},
+	{"kind", "kind", nil, "chat (the default), embedding, rerank or all"},
+	{"exclude_asides", "exclude-asides", release5, "leave out replays, judges' calls and the calls of extraction"},
+	{"contains", "contains", nil, "only those with this text in their parameters, result or error, in any case"},
+	{"score", "score", nil, "only {records} with such a score: helpful, 'helpful<0.5', tone=rude, tone=@bad, or helpful= for none"},
+
+	{"failed", "failed", nil, "only those with a failure; --failed=false leaves them out"},
+	{"has_failure", "failed", nil, "only {records} with a failed step of any kind"},
+	{"failed_step", "failed-step", nil, "only traces in which a model, tool or span with this name failed"},
+	{"error", "error", nil, "only those with this error, ignoring ids and numbers in its text"},
+
+	{"name", "name", nil, "only {records} with this name"},
+	{"source", "source", nil, "only traces in which a call had a document of this source"},
+	{"min_duration_ms", "min-duration-ms", nil, "only traces that took at least this many milliseconds"},
+	{"edges", "edge", release5, `only traces with this edge of the agent graph, such as 'handoff "triage" "billing"'`},
+	{"trace_id", "trace", nil, "only the trace with this id, or of the call with this call_id"},
+	{"trace_ids", "trace", nil, "only the trace with this id, or of the call with this call_id"},
+}
+
+// fieldOf returns nil if a request lacks the filter.
+func (f filter) fieldOf(request proto.Message) protoreflect.FieldDescriptor {
+	return request.ProtoReflect().Descriptor().Fields().ByName(f.field)
+}
+
+func (f filter) helpFor(request proto.Message) string {
+	if f.field == "before" && includesBefore(request) {
+		return "up to and including this time"
+	}
+	records := "calls"
+	switch request.(type) {
+	case *pb.ListTracesRequest:
+		records = "traces"
+	case *pb.ListSessionSummariesRequest:
+		records = "sessions"
+	case *pb.ListScoresRequest:
+		records = "scores"
+	}
+	calls := "calls"
+	if records != calls {
+		calls = records + " that have a call"
+	}
+	return strings.NewReplacer("{records}", records, "{calls}", calls).Replace(f.help)
+}
