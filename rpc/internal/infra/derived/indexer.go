@@ -292,6 +292,7 @@ func (x *Indexer) reconcile(batch *store.DerivedBatch) (more bool, err error) {
 		// Not in the batch that deletes the last rows: the consumer's scans would have to skip all those deletions.
 		overlaps := func(set store.DerivedSet) bool { return set.FirstKind <= c.LastKind && c.FirstKind <= set.LastKind }
 		if !slices.ContainsFunc(batch.Sets, overlaps) {
+			x.logger.Debug("starting an empty index", "index", c.Name, "optional", c.Optional) // the upgrade tests read this
 			kept = append(kept, store.DerivedSet{FirstKind: c.FirstKind, LastKind: c.LastKind, Version: c.Version})
 		}
 	}

@@ -117,6 +117,9 @@ func (x *Indexer) read(ctx context.Context, consumer string, t graph.Tenant, bef
 	if err != nil {
 		return nil, err
 	}
+	if c.Optional {
+		return nil, fmt.Errorf("index %s is optional, so no read may wait for it: use RowsAt", c.Name)
+	}
 	s := newState(x.store.Snapshot())
 	w := &waiter{consumer: c, tenant: t, needs: s.nodes.System(), ready: make(chan *state, 1)}
 	cursor, ok, err := w.cursorIfCovers(s)

@@ -1,7 +1,9 @@
 package derived
 
 import (
+	"context"
 	"encoding/binary"
+	"errors"
 	"math/rand/v2"
 	"testing"
 
@@ -85,5 +87,17 @@ func TestAnOptionalConsumerIsBuiltAfterTheNodeIsReady(t *testing.T) {
 	if err := x.Ready(); err != nil {
 		t.Errorf("without the optional rows: %v", err)
 	}
-	wantMirror(t, x, 3, 1)
+	must(0, x.CatchUp())
+	sn := s.Snapshot()
+	defer sn.Close()
+	wantAllNodes(t, sn, must(x.consumers[1].StoredRows(sn, 1)), 3)
+}
+
+func TestNoReadWaitsForAnOptionalConsumer(t *testing.T) {
+	x := New(store.OpenMemory(), hclog.NewNullLogger(), optional(mirror(1, 1)))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := x.Read(ended, "1", 1); err == nil || errors.Is(err, ErrBehind) {
+		t.Errorf("got %v, want a refusal to wait", err)
+	}
 }
