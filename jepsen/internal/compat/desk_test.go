@@ -26,10 +26,18 @@ const expiredUsage = "/v1/usage?model=m-expired&group_by=day"
 
 // expireSession imports an old chat, and waits until only its daily total is left. The server needs expiryArgs.
 func expireSession(t *testing.T, client program, answer string) {
-	chat := fmt.Sprintf(`{"retention_policy": "brief", "messages": [{"role": "user", "content": "When?", "timestamp": %[1]q},
-		{"role": "assistant", "content": %[2]q, "model": "m-expired", "timestamp": %[1]q}]}`, "2025-03-01T09:00:00Z", answer)
+	importOldChat(t, client, "m-expired", answer, "brief")
+	awaitExpiry(t, client, "m-expired")
+}
+
+func importOldChat(t *testing.T, client program, model, answer, policy string) {
+	chat := fmt.Sprintf(`{"retention_policy": %[4]q, "messages": [{"role": "user", "content": "When?", "timestamp": %[1]q},
+		{"role": "assistant", "content": %[2]q, "model": %[3]q, "timestamp": %[1]q}]}`, "2025-03-01T09:00:00Z", answer, model, policy)
 	client.run(t, "import", writeFile(t, filepath.Join(t.TempDir(), "chat.json"), chat))
-	expired := func() bool { return len(list(client.read(t, "GET /v1/calls?model=m-expired")[0], "calls")) == 0 }
+}
+
+func awaitExpiry(t *testing.T, client program, model string) {
+	expired := func() bool { return len(list(client.read(t, "GET /v1/calls?model="+model)[0], "calls")) == 0 }
 	if !eventually(t, stepTimeout, expired) {
 		t.Fatal("the imported session does not expire")
 	}

@@ -59,6 +59,7 @@ func recordNode(t *testing.T, p program, f fixture) {
 	recordPriceTiers(t, client)
 	paths := slices.Concat(recordDeskSettings(t, client), shop{t, application, "ada"}.record())
 	expireSession(t, client, "At noon.")
+	paths = slices.Concat(paths, shop{t, application, "ada"}.recordLab(), recordFoldedCall(t, client))
 	populate(t, node.Address(), "erased")
 	shop{t, application, "erased"}.recordSession()
 	recordUser(t, application, "erased")
@@ -73,7 +74,11 @@ func recordNode(t *testing.T, p program, f fixture) {
 	archived := populate(t, node.Address(), "archived")
 	archivedPaths := shop{t, application, "archived"}.recordSession()
 	archivedShop := field(application.get(t, "/v1/responses/order-archived/context"), "session_id").(string)
-	f.record(t, client, "archived.txt", append(gets(archivedPaths), "export --session "+archived.session, "export --session "+archivedShop)...)
+	archivedPaths = append(archivedPaths, shop{t, application, "archived"}.recordLabSession()...)
+	archivedLab := field(application.get(t, "/v1/responses/route-archived/context"), "session_id").(string)
+	f.record(t, client, "archived.txt", append(gets(archivedPaths),
+		"export --session "+archived.session, "export --session "+archivedShop, "export --session "+archivedLab)...)
+	client.run(t, "archive", "now", archivedLab)
 	client.run(t, "archive", "now", archivedShop)
 	client.run(t, "archive", "now", archived.session)
 	backup()
@@ -81,17 +86,20 @@ func recordNode(t *testing.T, p program, f fixture) {
 	recordUser(t, application, "bob")
 	recordThread(t, application, "bob")
 	awaitVector(t, application, "bob")
-	paths = append(paths, shop{t, application, "bob"}.record()...)
+	paths = slices.Concat(paths, shop{t, application, "bob"}.record(), shop{t, application, "bob"}.recordLab())
 	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
 	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
 	backup()
 
 	client.run(t, "export", "-o", f.dir+"/export.jsonl")
 	expectEveryNodeType(t, readFile(t, f.dir+"/export.jsonl"))
+	expectLabFields(t, readFile(t, f.dir+"/export.jsonl"))
 	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), gets(paths), []string{
 		"archive show " + archived.session + " -o json", "archive list --held -o json", "archive policy list -o json",
 		"erase list -o json", "price list -o json", "usage --session chat-ada -o json",
 		"GET " + expiredUsage, "GET /v1/calls?session_key=shop-archived",
+		"GET /v1/traces?session_key=lab-archived", "GET /v1/traces/" + span{trace: "archived/pipeline"}.traceID(),
+		"why " + modelSpan + "-ada -o json",
 	})...)
 	must(t, node.Kill())
 	if applied, logged := progress(t, p, node); applied == 0 || applied >= logged {
@@ -120,6 +128,7 @@ func recordCluster(t *testing.T, p program, f fixture) {
 	first := populate(t, c.Nodes[0].Address(), "first")
 	recordPriceTiers(t, p.at(c.Addresses()...))
 	paths := slices.Concat(recordDeskSettings(t, p.at(c.Addresses()...)), shop{t, api{address: c.Nodes[0].Address()}, "ada"}.record())
+	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordLab()...)
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, node := range c.Nodes[:2] {
 		_, err := c.Snapshot(t.Context(), node)
@@ -149,7 +158,7 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	recordUser(t, tenant, "ada")
 	admin := operator.with("MEMORY_GRAPH_API_KEY=" + tenant.key)
 	recordPriceTiers(t, admin)
-	paths := slices.Concat(recordDeskSettings(t, admin), shop{t, tenant, "ada"}.record())
+	paths := slices.Concat(recordDeskSettings(t, admin), shop{t, tenant, "ada"}.record(), shop{t, tenant, "ada"}.recordLab())
 	awaitVector(t, tenant, "ada")
 	operator.run(t, "cluster", "snapshot")
 	backup()

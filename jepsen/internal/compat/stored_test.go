@@ -44,6 +44,7 @@ var checks = map[string]func(*testing.T, fixture){
 	"node": openNode, "node/encrypted": encryptNode, "node/continued": continueNode, "cluster": openCluster,
 	"backup": openBackup, "export": openExport, "plugin": openPlugin,
 	"encrypted": openEncrypted, "encrypted-backup": openEncryptedBackup, "node/shop": continueShop, "node/desk": continueDesk,
+	"node/lab": continueLab, "node/indexes": reuseIndexes,
 }
 
 // checksOf names the checks of each release. A compiled plugin takes 1 MB, so only a release that changed the plugin SDK
@@ -53,6 +54,10 @@ var checksOf = map[string][]string{
 	"6c8e0beb": {"node", "node/continued", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
 	"c65036f9": {"node", "node/continued", "node/shop", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
 	"3b05c07a": {"node", "node/continued", "node/shop", "node/desk", "cluster", "backup", "export", "encrypted", "encrypted-backup"},
+	"67b3b85f": {
+		"node", "node/continued", "node/shop", "node/desk", "node/lab", "node/indexes",
+		"cluster", "backup", "export", "encrypted", "encrypted-backup",
+	},
 }
 
 // TestStoredDataOpens runs the current binary on the fixture of every release.

@@ -20,13 +20,14 @@ const writesPerStep = 300
 // TestRollingUpgradeFromRelease upgrades three released nodes one at a time under load, rolls them back, upgrades them
 // again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests
 // and correct derived rows. Finalizing prevents a rollback only if the current binary supports a higher feature level.
-// An application with all addresses records and recalls throughout, without an error.
+// An application with all addresses records and recalls throughout, without an error. From 0.5.0 on, an upgraded node
+// must not build an index that reads wait for.
 func TestRollingUpgradeFromRelease(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs the released binary: run make upgrade-test")
 	}
 	// Frequent snapshots make each version start from a store and a snapshot that the other version wrote.
-	c := program{path: *released}.newCluster(t, t.TempDir(), cluster.Compacting()...)
+	c := program{path: *released}.newCluster(t, t.TempDir(), append(cluster.Compacting(), debugLog...)...)
 	must(t, c.Found(bounded(t)))
 	caller := client.New(client.Config{Addresses: c.Addresses, Dial: c.Dial, Attempt: 10 * time.Second, Deadline: stepTimeout})
 	defer caller.Close()
@@ -82,7 +83,14 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 				// The restarted node also leads the mixed cluster, so that each version replicates to the other.
 				makeLeader(t, c, node)
 				traced.change(node.Address())
+				checksIndexes := binary == current.path && releasedLevel >= stableIndexLevel
+				if checksIndexes {
+					awaitIndexes(t, node)
+				}
 				awaitWrites()
+				if checksIndexes {
+					expectNoBuilds(t, requiredBuilds(node))
+				}
 			}
 		}
 	}
