@@ -48,9 +48,9 @@ check-released-sdk-runner: $(RUFF) $(BIN)/sdk/lint/installed
 	$(SDK)/lint/bin/mypy --strict --cache-dir /dev/null .ci/released-sdk/run.py
 
 # CI must also work without history.
-test-answers: build ## compare the answers of every read with those of the last release (needs git history, or RELEASE_BIN)
+test-answers: build ## compare the answers to reads, writes and imports with those of the last release (needs git history, or RELEASE_BIN)
 	@if [ '$(origin RELEASE_BIN)' != file ] || [ -x $(RELEASE_BIN) ] || git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null; then \
-		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) -v -run '^TestAnswersMatchTheRelease$$' $(COMPAT) -released $(RELEASE_BIN); \
+		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) -v -run '^TestAnswersMatchTheRelease$$/$(CASE)' $(COMPAT) -released $(RELEASE_BIN); \
 	else \
 		echo '$(RELEASE): NOT TESTED: this clone lacks the commit (git fetch --unshallow)'; \
 	fi

@@ -3,6 +3,7 @@ package compat
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -11,33 +12,55 @@ import (
 	"testing"
 )
 
-// TestAnswersMatchTheRelease has the last release and this build open copies of one directory, and sends both the same
-// reads. Their answers may differ only by added fields, by the wording of errors and warnings, and by the exceptions.
+// readsCase names the comparison of reads in reports and corrections.
+const readsCase = "reads"
+
+// TestAnswersMatchTheRelease sends the last release and this build the same requests. Their answers may differ only by
+// added fields, by the wording of errors and warnings, in unstable fields, and by the corrections.
 func TestAnswersMatchTheRelease(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs the released binary: run make test-answers")
 	}
 	release := program{path: *released}
+	cases := writeCases(t)
+	corrected := readCorrections(t, append(slices.Collect(maps.Keys(cases)), readsCase))
+	t.Run(readsCase, func(t *testing.T) {
+		t.Parallel()
+		compareReads(t, release, corrected[readsCase])
+	})
+	t.Run("writes", func(t *testing.T) {
+		t.Parallel()
+		compareWrites(t, release, cases, corrected)
+	})
+}
+
+// compareReads has both binaries open copies of a directory that the release wrote, and sends them every read.
+func compareReads(t *testing.T, release program, corrected corrections) {
 	dir := t.TempDir()
 	examples := readExamples(t, recordExamples(t, release, dir))
-	c := comparison{release: release.serveCopy(t, dir), build: current.serveCopy(t, dir), corrections: corrections}
+	c := comparison{
+		release:     release.serveCopy(t, dir+"/node", vaultArgs(dir)...),
+		build:       current.serveCopy(t, dir+"/node", vaultArgs(dir)...),
+		corrections: corrected,
+	}
 	for _, reads := range planReads(t, operationsOf(t, c.release), examples) {
 		for i, r := range reads {
 			want, reports := c.compare(t, r)
 			if i == 0 && want.failed() {
 				t.Errorf("%s must succeed, but the release answers %d: %s", r, want.status, want.text)
 			}
-			for _, report := range reports {
-				t.Error(report)
-			}
+			failWith(t, reports)
 		}
 	}
-	for _, e := range corrections {
-		if !slices.Contains(c.used, e) {
-			t.Errorf("no answer needs the correction %q: remove it", e.reason)
-		}
-	}
+	failWith(t, corrected.unused())
 	t.Logf("compared the answers to %d requests", c.requests)
+}
+
+func failWith(t *testing.T, reports []string) {
+	t.Helper()
+	for _, report := range reports {
+		t.Error(report)
+	}
 }
 
 // A server is a running node, with the command line of its own binary.
@@ -46,11 +69,11 @@ type server struct {
 	address string
 }
 
-// serveCopy starts a node on a copy of dir/node, and waits for its indexes. The copies share the vault.
-func (p program) serveCopy(t *testing.T, dir string) server {
+// serveCopy starts a node on a copy of a data directory, and waits for its indexes.
+func (p program) serveCopy(t *testing.T, dataDir string, args ...string) server {
 	private := t.TempDir()
-	must(t, os.CopyFS(private, os.DirFS(dir+"/node")))
-	node := p.startNode(t, private, vaultArgs(dir)...)
+	must(t, os.CopyFS(private, os.DirFS(dataDir)))
+	node := p.startNode(t, private, args...)
 	ready := func() bool {
 		status, _, _ := request(t, "GET", "http://"+node.MetricsAddress()+"/ready", "")
 		return status == http.StatusOK
@@ -74,12 +97,14 @@ func (a answer) failed() bool {
 }
 
 func (s server) ask(t *testing.T, r read) answer {
+	const call = `{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": %q, "arguments": %s}}`
 	switch r.kind {
 	case kindCommand:
 		return s.runCommand(t, strings.Split(r.target, " "))
 	case kindTool:
-		const call = `{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": %q, "arguments": %s}}`
 		r = read{"POST", "/mcp?namespace=users/ada", fmt.Sprintf(call, r.target, r.body)}
+	case kindInvestigation:
+		r = read{"POST", "/mcp?tools=investigate", fmt.Sprintf(call, r.target, r.body)}
 	}
 	status, text := api{address: s.address}.exchange(t, r.kind, r.target, r.body)
 	return answer{status, text}
@@ -105,9 +130,20 @@ func (a answer) decode() any {
 	}
 	removeWording(all)
 	if len(all) == 1 {
+		decodeRecordedData(all[0])
 		return all[0]
 	}
 	return all
+}
+
+// decodeRecordedData decodes the JSON in the text of an MCP investigation tool, so that it may gain fields too.
+func decodeRecordedData(reply any) {
+	for _, content := range list(reply, "result", "content") {
+		_, rest, _ := strings.Cut(fmt.Sprint(field(content, "text")), "<recorded-data>")
+		if data, _, found := strings.Cut(rest, "</recorded-data>"); found {
+			object(content)["text"] = answer{text: data}.decode()
+		}
+	}
 }
 
 // removeWording deletes the texts that a release may reword. Codes, reasons and the number of warnings remain.
@@ -137,11 +173,11 @@ func removeWording(value any) {
 	}
 }
 
-// A comparison sends reads to two servers, and remembers which corrections it needed.
+// A comparison sends reads to two servers.
 type comparison struct {
-	release, build    server
-	corrections, used []exception
-	requests          int
+	release, build server
+	corrections    corrections
+	requests       int
 }
 
 // compare returns the release's answer and the differences from it. If the read has a limit, both servers also continue
@@ -165,54 +201,28 @@ func (c *comparison) compare(t *testing.T, r read) (answer, []string) {
 
 // comparePage asks again after a difference, because a range such as "yesterday" may have moved between the two answers.
 func (c *comparison) comparePage(t *testing.T, r read) (want answer, reports []string) {
-	const attempts, maxReports = 2, 3
+	const attempts = 2
 	c.requests++
-	var found []string
 	for range attempts {
 		want = c.release.ask(t, r)
-		found = c.unexplained(r, want, c.build.ask(t, withExperiments(r)))
-		if len(found) == 0 {
+		reports = c.unexplained(r, want, c.build.ask(t, r))
+		if len(reports) == 0 {
 			break
 		}
-	}
-	slices.Sort(found)
-	for _, difference := range found[:min(len(found), maxReports)] {
-		reports = append(reports, fmt.Sprintf("%s: %.300s", r, difference))
 	}
 	return want, reports
 }
 
-// withExperiments asks Recall for the turns of experiments, which the release wrongly returns by default.
-func withExperiments(r read) read {
-	switch {
-	case strings.HasPrefix(r.String(), "$ recall"):
-		return r.with(parameter{name: "include-experiments"}, "true")
-	case strings.HasPrefix(r.String(), "GET /v1/recall"):
-		return r.with(parameter{name: "include_experiments"}, "true")
-	case strings.HasPrefix(r.String(), "POST /v1/recall"):
-		r.body = strings.Replace(r.body, "{", `{"include_experiments": true, `, 1)
-	}
-	return r
-}
-
-// unexplained returns the differences between two answers that no exception covers.
-func (c *comparison) unexplained(r read, want, got answer) (found []string) {
+// unexplained reports the differences between two answers that are neither unstable nor corrected.
+func (c *comparison) unexplained(r read, want, got answer) []string {
 	if want == got {
 		return nil
 	}
-	all := differences("status", want.status, got.status)
-	if len(all) == 0 {
-		all = differences("", want.decode(), got.decode())
+	found := differences("status", want.status, got.status)
+	if len(found) == 0 {
+		found = differences("", want.decode(), got.decode())
 	}
-	for _, difference := range all {
-		covers := func(e exception) bool { return e.covers(r, difference) }
-		if i := slices.IndexFunc(c.corrections, covers); i >= 0 {
-			c.used = append(c.used, c.corrections[i])
-		} else if !slices.ContainsFunc(unstable, covers) {
-			found = append(found, difference)
-		}
-	}
-	return found
+	return c.corrections.unexplained(readsCase, r.String(), withoutUnstable(unstableInReads, r.String(), found))
 }
 
 func TestAnswerGuardReportsAChangedDefault(t *testing.T) {
@@ -221,13 +231,9 @@ func TestAnswerGuardReportsAChangedDefault(t *testing.T) {
 	calls := read{kind: kindCommand, target: "calls"}
 	c := comparison{release: server{current.at(address), address}}
 	c.build = server{altered(t, `exec "$real" "$@" --kind all`).at(address), address}
-	want := []string{"$ calls: .calls has 7 records, want 6"}
+	want := []string{"reads | $ calls | .calls has 7 records, want 6"}
 	if _, got := c.compare(t, calls); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
-	}
-	c.corrections = []exception{{`\$ traces`, ``, "another command"}, {`\$ calls`, `\.calls has`, "embeddings were missing"}}
-	if _, got := c.compare(t, calls); len(got) > 0 || !slices.Equal(c.used, c.corrections[1:]) {
-		t.Errorf("with a correction: got %q and used %v, want no report and the second one used", got, c.used)
 	}
 }
 

@@ -13,8 +13,7 @@ import (
 // recordExamples has a release fill dir/node and dir/vault with every kind of record, and returns the variables of
 // values.txt. The sample covers the two weeks before now, so a default time range finds records on any date.
 func recordExamples(t *testing.T, release program, dir string) map[string]any {
-	writeFile(t, dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
-	must(t, os.Mkdir(dir+"/vault", 0o700))
+	createVault(t, dir)
 	node := release.startNode(t, dir+"/node", slices.Concat(vaultArgs(dir), expiryArgs, extractionArgs(t), []string{"--sample"})...)
 	client := release.at(node.Address())
 	a := api{address: node.Address()}
@@ -39,9 +38,9 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	expectJSON(t, "the observation", reply, `{"successes": [{}]}`)
 	media := paths[slices.IndexFunc(paths, func(path string) bool { return strings.HasPrefix(path, "/v1/media/") })]
 	call := live.get("/v1/responses/refund-USER/context")
+	live.recordLab()
 	archived := shop{t, a, "archived"}
 	archived.recordSession()
-	deleteExtractionCalls(t, a)
 	archivedCall := archived.get("/v1/responses/refund-USER/context")
 	client.run(t, "archive", "now", field(archivedCall, "session_id").(string))
 
@@ -64,17 +63,17 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 		"erasure":           field(first("/v1/erasures", "erasures"), "erasure_id"),
 		"run":               field(first("/v1/dataset-runs?dataset=cases-USER", "runs"), "id"),
 		"dataset":           field(live.get("/v1/datasets/support-basics"), "id"),
+		"edge":              field(list(live.get("/v1/traces?with_graph=true"), "graph", "edges")[0], "id"),
 		"recently":          time.Now().UTC().AddDate(0, 0, -2).Format(time.RFC3339),
 	}
 	must(t, node.Stop(t.Context()))
 	return variables
 }
 
-// deleteExtractionCalls removes the calls that the release wrongly lists as traces. They would shift every row of those lists.
-func deleteExtractionCalls(t *testing.T, a api) {
-	for _, call := range list(a.get(t, "/v1/calls?agent=memory-extraction"), "calls") {
-		a.send(t, "DELETE", "/v1/nodes/"+field(call, "response_id").(string), "")
-	}
+// createVault prepares dir for vaultArgs.
+func createVault(t *testing.T, dir string) {
+	writeFile(t, dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
+	must(t, os.Mkdir(dir+"/vault", 0o700))
 }
 
 // recordGatewayCalls calls models that have list prices, at each kind of host.

@@ -15,7 +15,7 @@ import (
 // This file turns testdata/answers, and what the release says about its own interface, into requests.
 
 // The kinds of a read, besides the HTTP methods.
-const kindCommand, kindTool = "$", "MCP"
+const kindCommand, kindTool, kindInvestigation = "$", "MCP", "MCP-INVESTIGATE"
 
 // A read is one request. Its target is a path, a tool's name, or a command's arguments with one space between them.
 type read struct{ kind, target, body string }
@@ -79,6 +79,10 @@ func operationsOf(t *testing.T, s server) operations {
 		}
 		all[fmt.Sprint(kindTool, " ", field(tool, "name"))] = parameters
 	}
+	// These tools take the parameters of routes. They are not varied, because an added field moves the cut in a long reply.
+	for _, tool := range list(api{address: s.address}.mcp(t, "?tools=investigate", "tools/list", "{}"), "tools") {
+		all[fmt.Sprint(kindInvestigation, " ", field(tool, "name"))] = nil
+	}
 	return all
 }
 
@@ -110,7 +114,7 @@ func (o operations) addRoutes(document any) {
 
 // fixedFlags are never varied: they choose a server or a file, or make a command wait.
 var fixedFlags = regexp.MustCompile(`^(address|url|probe|tls.*|api-key-file|tenant|timeout|consistency|min-revision|` +
-	`idempotency-key|verbose|output|receipt|follow|wait)$`)
+	`idempotency-key|verbose|output|receipt|model-(url|key-file|timeout)|follow|wait)$`)
 
 // addCommands reads the result of observeCommand. A command without flags does nothing but group others, or print.
 func (o operations) addCommands(observed []string) {
@@ -157,15 +161,18 @@ func readExamples(t *testing.T, variables map[string]any) examples {
 	all := examples{}
 	for _, line := range answerLines(t, "values.txt") {
 		names, text, _ := strings.Cut(line, ":")
-		text = os.Expand(text, func(name string) string {
-			value, _ := variables[name].(string)
-			if value == "" {
-				t.Errorf("values.txt: recordExamples has no $%s", name)
-			}
-			return value
-		})
+		known := strings.Fields(text)
+		for i, word := range known {
+			known[i] = os.Expand(word, func(name string) string {
+				value, _ := variables[name].(string)
+				if value == "" {
+					t.Errorf("values.txt: recordExamples has no $%s", name)
+				}
+				return value
+			})
+		}
 		for _, name := range strings.Fields(names) {
-			all[name] = strings.Fields(text)
+			all[name] = known
 		}
 	}
 	return all
