@@ -142,3 +142,29 @@ func TestExperimentsEnterRecallAndExtractionOnlyOnRequest(t *testing.T) {
 	}
 	w.call("GET /v1/traces", "").want(200, "Nice boots").without("facts")
 }
+
+func TestATaskRecallsOnlyItsOwnExperimentTurns(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	w := r.web(nil)
+	r.record(obj{"session_key": "k", "input": "My boots are red.", "output": "Noted."})
+	for _, task := range []string{"first", "second"} {
+		history := []any{
+			obj{"role": "user", "content": "Shared boots."},
+			obj{"role": "assistant", "content": "Resent boots " + task},
+			obj{"role": "user", "content": "Asked boots " + task},
+		}
+		r.record(obj{"session_key": "k", "environment": "experiment", "trace_id": task, "input": history, "output": "Answered boots " + task})
+		r.record(obj{"session_key": "k", "environment": "experiment", "trace_id": task, "input": "Single boots " + task, "output": "Noted."})
+	}
+	const recall = "GET /v1/recall?q=boots&limit=50"
+	for own, other := range map[string]string{"first": "second", "second": "first"} {
+		w.call(recall+"&experiment_trace_ids="+own, "").
+			want(200, "are red", "Shared boots", "Resent boots "+own, "Asked boots "+own, "Answered boots "+own, "Single boots "+own).
+			without("boots " + other)
+	}
+	w.call(recall, "").want(200, "are red").without("Shared", "boots first", "boots second")
+	w.call(recall+"&experiment_trace_ids=first&user=bob", "").want(200).without("boots")
+	w.call(recall+strings.Repeat("&experiment_trace_ids=a", 17), "").want(400, "at most 16")
+	w.call("POST /v1/recall", `{"q": "boots", "experiment_trace_ids": [""]}`).want(400, "experiment_trace_ids")
+}

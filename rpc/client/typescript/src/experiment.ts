@@ -3,6 +3,7 @@ import type { Schemas } from "./api.js";
 import type { Client } from "./client.js";
 import { MemoryGraphError } from "./error.js";
 import { randomHex, repair, wellFormed } from "./json.js";
+import { evaluatorsSuffix } from "./recall.js";
 import { currentFields, withFields } from "./session.js";
 import { flush } from "./wrap.js";
 
@@ -108,7 +109,7 @@ async function runItem<Output>({ task, evaluators = {} }: Experiment<Output>, it
   for (const [name, evaluate] of Object.entries(evaluators)) {
     try {
       // The server erases this trace with the item, but does not add it to the task's cost.
-      const score = await withFields({ trace_id: `${traceId}-evaluators`, environment }, () => evaluate(output, item));
+      const score = await withFields({ trace_id: traceId + evaluatorsSuffix, environment }, () => evaluate(output, item));
       if (score === undefined || score === null) continue;
       if (typeof score === "number" ? !(Math.abs(score) <= maxScore) : !["string", "boolean"].includes(typeof score)) {
         throw new TypeError(`a score is a finite number, a boolean or a label, not ${String(score)}`);

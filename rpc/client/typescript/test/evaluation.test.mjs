@@ -114,3 +114,31 @@ test("an item can be compiled again in an experiment", async () => {
   const { calls } = await graph.get("/v1/calls", { query: { template: "rag" } });
   assert.deepEqual(calls.map((call) => call.environment), ["experiment", ""]);
 });
+
+test("concurrent tasks recall only their own turns, and an older server still answers", { timeout: 120_000 }, async (t) => {
+  const dataset = "boats";
+  const query = { q: "boat", user: "sailor" };
+  const boats = ({ text }) => text.match(/(?<=My boat is )\w+/g).sort().join(" ");
+  const recall = async (client) => boats(await client.post("/v1/recall", { body: query }));
+  const outputs = ({ items }) => items.map((result) => result.error || result.output).sort();
+  const say = async (boat) => {
+    await session({ key: "sailor", metadata: { user_id: "sailor" } }, () => ask([{ role: "user", content: `My boat is ${boat}.` }]));
+    assert.ok(await flush());
+  };
+  await say("Real");
+  await graph.post("/v1/datasets", { body: { name: dataset } });
+  for (const input of ["Heron", "Otter"]) await graph.post("/v1/dataset-items", { body: { dataset, input } });
+  const task = (item) => say(item.input).then(() => recall(graph));
+  const agrees = async (output) => output === boats(await graph.get("/v1/recall", { query }));
+  const page = await runExperiment(graph, { dataset, name: "a", task, evaluators: { agrees } });
+  assert.deepEqual(outputs(page), ["Heron Real", "Otter Real"]);
+  assert.equal(page.run.summary.scores.agrees.mean, 1);
+  assert.equal(await recall(graph), "Real");
+
+  const warn = t.mock.method(console, "warn", () => {});
+  const refusal = { status: "INVALID_ARGUMENT", reason: "INVALID_FIELD", field: "experiment_trace_ids", message: "is not a known field" };
+  const refuse = async (to, init) => (init.body.includes(refusal.field) ? globalThis.Response.json(refusal, { status: 400 }) : fetch(to, init));
+  const older = new Client(url, { apiKey, fetch: refuse });
+  assert.deepEqual(outputs(await runExperiment(graph, { dataset, name: "b", task: () => recall(older) })), ["Real", "Real"]);
+  assert.equal(warn.mock.callCount(), 1);
+});

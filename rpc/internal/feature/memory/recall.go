@@ -35,6 +35,8 @@ const (
 	maxUnranked = 3 * maxItems
 	// maxCorrections bounds the superseded memories that it reads for one source.
 	maxCorrections = 16
+	// maxExperimentTraces bounds experiment_trace_ids.
+	maxExperimentTraces = 16
 )
 
 const memoryKind = "memory"
@@ -48,6 +50,13 @@ func ValidateRecall(req *pb.RecallRequest) error {
 		return graph.Invalidf("limit", "must be 0 to %d, got %d", maxItems, req.Limit)
 	case !(floor >= 0 && floor <= 1):
 		return graph.Invalidf("min_relevance", "must be 0 to 1")
+	case len(req.GetExperimentTraceIds()) > maxExperimentTraces:
+		return graph.Invalidf("experiment_trace_ids", "must have at most %d ids, got %d", maxExperimentTraces, len(req.ExperimentTraceIds))
+	}
+	for _, id := range req.GetExperimentTraceIds() {
+		if id == "" || len(id) > graph.MaxNameBytes {
+			return graph.Invalidf("experiment_trace_ids", "must have ids of 1 to %d bytes, got one of %d", graph.MaxNameBytes, len(id))
+		}
 	}
 	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
 }
@@ -251,10 +260,14 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 	}
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
 	experiments := recorded.Experiments{View: r.View}
+	ofTask, err := turnsOfTraces(r.Run.State.Graph, req.ExperimentTraceIds)
+	if err != nil {
+		return nil, err
+	}
 	checks := recorded.Checks{View: r.Run.State.Graph}
 	remembered := func(n *pb.Node) bool {
 		forgotten, err := IsForgotten(r.Run.State, n)
-		isExperiment := !req.IncludeExperiments && experiments.Own(n)
+		isExperiment := !req.IncludeExperiments && !ofTask[n.Id] && experiments.Own(n)
 		isCheck, checkErr := checks.Repeats(n)
 		failed = cmp.Or(failed, err, experiments.Err, checkErr)
 		return !forgotten && !isExperiment && !isCheck

@@ -117,6 +117,8 @@ class Calls:
         if prompt:
             fields["template"] = with_variables(template_of(prompt), [fields.get("system"), input])
         if block := _blocks.current():  # the task of an experiment
+            if block.task_traces and fields.get("trace_id"):
+                block.task_traces.append(fields["trace_id"])
             fields.setdefault("trace_id", block.fields.get("trace_id"))
             if block.fields.get("trace_id") and environment is None:
                 fields["environment"] = block.fields.get("environment")
@@ -331,5 +333,6 @@ class Calls:
 
         `fill` uses the rest of `max_chars` for the other memories, newest first.
         `include_experiments=True` also returns turns in the environment `experiment`.
+        A task of `run_experiment` recalls its own turns without it.
         """
         return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, user=user, **fields)

@@ -21,6 +21,7 @@ from ._events import Feed
 from ._experiments import Evaluators, Experiment, Task
 from ._prompts import Cache, Consistency, Content, Lookup, Prompt, Query
 from ._retry import Attempts, Nodes, Request
+from ._task_recall import unless_traces_refused, with_task_traces
 from .types import Event, PromptVersion, RunPage
 
 _ENDED = "the node ended the event stream"
@@ -104,6 +105,9 @@ class Client(_Base, BlockingCalls):
         if request.derived and (run := _run.current()) and (sources := run.trail().sources()):
             with unless_sources_refused():
                 return self._send(_with_sources(request, sources), reply)
+        if in_task := with_task_traces(request):
+            with unless_traces_refused():
+                return self._send(in_task, reply)
         http = self._http()
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
@@ -225,6 +229,9 @@ class AsyncClient(_Base, AwaitingCalls):
         if request.derived and (run := _run.current()) and (sources := await run.trail().asources()):
             with unless_sources_refused():
                 return await self._send(_with_sources(request, sources), reply)
+        if in_task := with_task_traces(request):
+            with unless_traces_refused():
+                return await self._send(in_task, reply)
         attempts = Attempts(self._nodes, request, *self._timeouts)
         while True:
             try:

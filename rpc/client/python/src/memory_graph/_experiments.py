@@ -36,6 +36,7 @@ class _Result:
     def __init__(self, item: types.DatasetItem, repetition: int) -> None:
         self.fields: types.Json = {"item_id": item["id"], "item_as_of": item["updated_at"], "scores": {}}
         self.fields["trace_id"] = uuid.uuid4().hex
+        self._traces: list[str] = [self.fields["trace_id"]]
         if repetition:
             self.fields["repetition"] = repetition
 
@@ -53,10 +54,14 @@ class _Result:
             self.fail(name, error)
         self.fields.setdefault("latency_ms", (time.monotonic() - began) * 1000)  # the task is the first step
 
-    def block(self, suffix: str = "") -> _blocks._Session:
+    @contextmanager
+    def block(self, suffix: str = "") -> Iterator[None]:
         outer = _blocks.current()
         environment = outer.fields.get("environment", _ENVIRONMENT) if outer else _ENVIRONMENT
-        return _blocks._Session(lambda: {"trace_id": self.fields["trace_id"] + suffix, "environment": environment})
+        with _blocks._Session(lambda: {"trace_id": self.fields["trace_id"] + suffix, "environment": environment}):
+            if block := _blocks.current():
+                block.task_traces = self._traces
+            yield
 
     def set_output(self, output: Any) -> None:
         try:

@@ -27,6 +27,8 @@ class Block:
         self.thread = threading.get_ident()
         self.revoked = False  # copies of the context no longer have it
         self.ended = False
+        # In the task of an experiment, its trace and then those that its calls stated. Nested blocks share the list.
+        self.task_traces: list[str] = outer.task_traces if outer else []
         self._names_user = bool(_scope.users(fields))
 
     def fields_for(self, inner: _scope.Fields) -> _scope.Fields:
