@@ -16,22 +16,27 @@ import (
 )
 
 // addUnnamedSessions extends a subject with a metadata key along its conversations, up to a session with a user or with that
-// key. If the source is a scan, successors has the sessions that continue each session.
+// key. A request body's user that the subject replaced does not count. If the source is a scan, successors has the sessions that
+// continue each session.
 func (s *Subject) addUnnamedSessions(key string, successors map[string][]string) error {
 	f := newFinder(s.source.st, *s)
 	keys := append(subject.UserKeys(), key)
 	queue := slices.DeleteFunc(slices.Clone(s.Sessions), func(id string) bool { return len(f.session(id).users) == 0 })
 	var found []string
-	seen := map[string]bool{}
+	origins := map[string]*session{} // the subject's session from which each one was reached
+	for _, id := range s.Sessions {
+		origins[id] = f.session(id)
+	}
 	for ; len(queue) > 0; queue = queue[1:] {
 		from := f.session(queue[0])
+		origin := origins[from.id]
 		for _, id := range f.adjacent(from, successors) {
 			other := f.session(id)
-			isNewSession := !seen[id] && other.GetSession() != nil
-			if !isNewSession || f.hasAnyKey(other, keys) || !isSplitByServer(from, other) {
+			isNewSession := origins[id] == nil && other.GetSession() != nil
+			if !isNewSession || f.hasAnyKey(other, keys, origin.digests) || !isSplitByServer(from, other) {
 				continue
 			}
-			seen[id] = true
+			origins[id] = origin
 			found = append(found, id)
 			queue = append(queue, id)
 		}
@@ -57,9 +62,10 @@ func (f *finder) adjacent(s *session, successors map[string][]string) (ids []str
 	return ids
 }
 
-func (f *finder) hasAnyKey(s *session, keys []string) bool {
+// hasAnyKey ignores the users that ofSubject, the digests of another session, has as replaced.
+func (f *finder) hasAnyKey(s *session, keys, ofSubject []string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool {
-		return s.metadata[key] != "" || len(f.st.Digester().Under(key, s.digests)) > 0
+		return !f.st.Digester().HasOnlyReplaced(s.metadata, s.digests, key, ofSubject)
 	})
 }
 
@@ -80,7 +86,8 @@ func (f *finder) reviewClosedSessions() {
 		if previousID == "" || !f.isUser {
 			continue
 		}
-		if previous := f.session(previousID); previous.GetSession() != nil && !f.hasAnyKey(previous, subject.UserKeys()) {
+		previous := f.session(previousID)
+		if previous.GetSession() != nil && !f.hasAnyKey(previous, subject.UserKeys(), f.session(id).digests) {
 			f.review(previous, "names no user, and was closed before the subject continued it")
 		}
 	}
@@ -104,7 +111,7 @@ func (f *finder) reviewBeforeGaps() {
 		case afterGap[n.Id]:
 			followed[conversation] = true
 		case !followed[conversation] || f.erases(n.Id):
-		case f.hasAnyKey(f.session(n.Id), subject.UserKeys()):
+		case f.hasAnyKey(f.session(n.Id), subject.UserKeys(), nil):
 			delete(followed, conversation)
 		default:
 			f.review(f.session(n.Id), "names no user, and precedes a deleted part of the subject's conversation")

@@ -79,6 +79,7 @@ func scopeOfSpan(d *txn.Draft, s *request.Span) *request.Prepared {
 	c := &request.Call{
 		SessionKey:      s.SessionKey,
 		SessionMetadata: s.SessionMetadata,
+		BodyUser:        s.BodyUser,
 		TraceID:         s.TraceId,
 		Start:           stored.TimeOrZero(s.StartTime),
 		End:             stored.TimeOrZero(s.EndTime),

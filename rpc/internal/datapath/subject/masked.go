@@ -281,9 +281,12 @@ func (d Digester) Sought(key, value string) []string {
 
 // HasSeveral reports whether a session was sent more than one value under a key. digests is their stored form. A
 // value that a plugin replaced by anything but a known placeholder cannot be distinguished from a second one, and counts as such.
+// A replaced user does not count.
 func (d Digester) HasSeveral(metadata Resolved, digests, key string) bool {
-	value, _, masked := Split(metadata[key])
-	others := len(d.candidates(slices.Collect(Each(digests)), key, value))
+	value, original, masked := Split(metadata[key])
+	all := slices.Collect(Each(digests))
+	isFormer := func(digest string) bool { return digest != original && isReplaced(all, digest) }
+	others := len(slices.DeleteFunc(d.candidates(all, key, value), isFormer))
 	hasPlainValue := !masked && value != ""
 	return others > 1 || others == 1 && hasPlainValue
 }

@@ -85,7 +85,8 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 	}
 	lost := map[string]bool{}
 	for _, digest := range all {
-		if explained[string(digest)] || isOriginals(digest) {
+		isSubject := !isOriginals(digest) && keyOf(string(digest)) != replacedKey
+		if explained[string(digest)] || !isSubject {
 			continue
 		}
 		user, err := d.nameOf(n.Node, string(digest))

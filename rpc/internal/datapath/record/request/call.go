@@ -18,6 +18,8 @@ type Call struct {
 	// SessionKey or SessionID selects the session. With neither, the call joins one by its ids, trace or history.
 	SessionKey, SessionID string
 	SessionMetadata       map[string]string
+	// BodyUser is the user in the request body, if SessionMetadata names a user of its own.
+	BodyUser string
 	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
 	CallID, PreviousCallID string
 	// TraceID and SpanID are in hex.
@@ -154,6 +156,8 @@ type Span struct {
 	SessionKey, User string
 	// SessionMetadata is added to the session of a span without a User.
 	SessionMetadata map[string]string
+	// BodyUser is as in a Call.
+	BodyUser string
 	// Unattributed marks a span without a key in a trace that has one. It may belong to another conversation.
 	Unattributed bool
 	// SeveralUsers is as in [Call].

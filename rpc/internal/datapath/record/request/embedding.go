@@ -30,7 +30,7 @@ func EmbeddingSpan(c *Call) (*Span, error) {
 		tokens.TotalTokens = c.Usage.Prompt
 	}
 	sender := tally.Sender{Service: c.Service}
-	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, StoredSpan: &pb.StoredSpan{
+	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, BodyUser: c.BodyUser, StoredSpan: &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
 		StartTime: stored.Timestamp(c.Start), EndTime: stored.Timestamp(c.End), Failed: c.Error != "", Error: recorded.Clip(c.Error, recorded.MaxErrorBytes),
 		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(recorded.Labels{}).Stored(),

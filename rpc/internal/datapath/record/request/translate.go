@@ -83,15 +83,18 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	return c, v.Err
 }
 
-// addBodyUser gives a call without a user the one in its request body. That is often a hash, so it takes the key that a
-// session's user_id outranks.
+// addBodyUser gives a call without a user the one in its request body. Any other call keeps it as BodyUser.
 func (c *Call) addBodyUser(user string) {
-	if !subject.IsID(user) || subject.HasUserKey(c.SessionMetadata) {
+	if !subject.IsID(user) {
+		return
+	}
+	if subject.HasUserKey(c.SessionMetadata) {
+		c.BodyUser = user
 		return
 	}
 	metadata := map[string]string{}
 	maps.Copy(metadata, c.SessionMetadata)
-	metadata["user"] = user
+	metadata[subject.BodyUserKey] = user
 	limits := &Validator{}
 	limits.Metadata("session_metadata", metadata)
 	if limits.Err == nil {

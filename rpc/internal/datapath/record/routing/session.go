@@ -37,20 +37,24 @@ func CreateInSeries(d *txn.Draft, c *request.Prepared, previous *txn.Session, ro
 		data.Metadata[recorded.SessionKeyMetadata] = c.SessionKey
 	}
 	s := &txn.Session{Guard: txn.Guard{ID: id}, Active: true}
+	sent := metadataForSuccessor(d, previous, c)
 	if previous != nil {
 		data.Metadata[recorded.PreviousSessionMetadata] = previous.ID
 		old := d.Node(previous.ID)
 		n.Recording.SessionKeys = old.GetRecording().GetSessionKeys()
 		n.Recording.Keys = [][]byte{recorded.SuccessorKey(previous.ID)}
-		recorded.AddMissing(data.Metadata, c.SessionMetadata)
+		recorded.AddMissing(data.Metadata, sent)
 		recorded.AddMissing(data.Metadata, old.GetSession().GetMetadata())
 	}
-	recorded.AddMissing(data.Metadata, c.SessionMetadata)
+	recorded.AddMissing(data.Metadata, sent)
 	if err := screenSession(d, s, data); err != nil {
 		return nil, err
 	}
 	if previous != nil { // after its own, because a filter uses the first digest of a key
-		s.Subjects = subject.Join(s.Subjects, inheritedSubjects(d, previous, c))
+		s.Subjects = subject.Join(s.Subjects, inheritedSubjects(d, previous, sent))
+		if hasOnlyBodyUser(d, previous.ID, c) {
+			s.Subjects = d.Snap.Digester().AddReplaced(s.Subjects, c.BodyUser)
+		}
 	}
 	setSessionKeys(n, c)
 	if rollover != nil {
@@ -77,6 +81,9 @@ func setSessionKeys(n *pb.Node, c *request.Prepared) {
 // Annotate gives the session the call's metadata under the keys that it lacks. If no session has the call's key
 // (keyIsFree), a session without one takes it.
 func Annotate(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared, keyIsFree bool) error {
+	if err := replaceBodyUser(d, session, c); err != nil {
+		return err
+	}
 	current := d.Node(session.ID)
 	adopt := keyIsFree && c.SessionKey != "" && !d.IsKeyed(current.Id)
 	missing := map[string]string{}
@@ -171,17 +178,21 @@ func CopiedMetadata(d *txn.Draft, source *txn.Session) map[string]string {
 }
 
 // inheritedSubjects returns the digests that a session passes on to its successor. The call's user replaces a masked
-// user, as it replaces a visible one.
-func inheritedSubjects(d *txn.Draft, previous *txn.Session, c *request.Prepared) string {
+// user, as it replaces a visible one. Another user does not inherit a replaced one.
+func inheritedSubjects(d *txn.Draft, previous *txn.Session, ofCall map[string]string) string {
 	subjects := previous.Subjects
 	metadata := d.Node(previous.ID).GetSession().GetMetadata()
 	for _, key := range subject.UserKeys() {
-		sent := c.SessionMetadata[key]
+		sent := ofCall[key]
 		digests := d.Snap.Digester().Under(key, slices.Collect(subject.Each(subjects)))
 		replacesMasked := sent != "" && !mask.In(sent) && mask.In(metadata[key])
 		if replacesMasked && len(digests) > 0 {
 			subjects = strings.Replace(subjects, digests[0], "", 1)
 		}
+	}
+	named := &request.Prepared{Call: &request.Call{SessionMetadata: ofCall}}
+	if ofCall[subject.BodyUserKey] != "" && NamesOtherUser(d, previous.ID, named) {
+		return subject.WithoutReplaced(subjects)
 	}
 	return subjects
 }

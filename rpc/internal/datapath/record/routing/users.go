@@ -23,7 +23,7 @@ func HaveOtherUsers(d *txn.Draft, a, b *txn.Session) bool {
 // NamesOtherUser reports whether a session and a call each name a user, and not the same. Two users can have the same
 // trace, or the same history, such as a greeting.
 func NamesOtherUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
-	if !d.KeepsTraces() || !c.NamesUser() {
+	if !d.KeepsTraces() || !c.NamesUser() || hasOnlyBodyUser(d, sessionID, c) {
 		return false
 	}
 	for _, key := range subject.UserKeys() {

@@ -1,0 +1,73 @@
+package routing
+
+// A call that names a user and has another in its request body shows that both are one person.
+
+import (
+	"maps"
+	"slices"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+)
+
+// hasOnlyBodyUser reports whether a session knows the user that a call names only by the value in the call's body.
+func hasOnlyBodyUser(d *txn.Draft, sessionID string, c *request.Prepared) bool {
+	named := c.SessionMetadata[subject.BodyUserKey]
+	if c.BodyUser == "" || c.BodyUser == named {
+		return false
+	}
+	metadata := d.Node(sessionID).GetSession().GetMetadata()
+	kept := metadata[subject.BodyUserKey]
+	mayMatch := kept == c.BodyUser || mask.In(kept)
+	if !mayMatch || metadata[recorded.UserMetadata] != "" {
+		return false
+	}
+	digests := digestsOf(d.Session(sessionID))
+	digester := d.Snap.Digester()
+	return digester.HasBodyUser(metadata, digests, c.BodyUser) && !digester.IsReplaced(digests, named)
+}
+
+func digestsOf(s *txn.Session) []string {
+	if s == nil {
+		return nil
+	}
+	return slices.Collect(subject.Each(s.Subjects))
+}
+
+// replaceBodyUser puts the user that a call names in place of that of its body, unless the session is held.
+func replaceBodyUser(d *txn.Draft, session *txn.Session, c *request.Prepared) error {
+	if !hasOnlyBodyUser(d, session.ID, c) {
+		return nil
+	}
+	n := d.Edit(d.Node(session.ID))
+	if n == nil {
+		return nil
+	}
+	if user := c.SessionMetadata[subject.BodyUserKey]; user != "" { // a user_id outranks it in place
+		named := &pb.Session{Id: n.Id, Metadata: map[string]string{subject.BodyUserKey: user}}
+		screened := &txn.Session{}
+		if err := screenSession(d, screened, named); err != nil {
+			return err
+		}
+		delete(n.GetSession().Metadata, subject.BodyUserKey)
+		recorded.AddMissing(n.GetSession().Metadata, named.Metadata)
+		session.Subjects = subject.Join(screened.Subjects, session.Subjects) // a filter uses the first digest of a key
+	}
+	session.Subjects = d.Snap.Digester().AddReplaced(session.Subjects, c.BodyUser)
+	d.PutSession(session, n)
+	return nil
+}
+
+// metadataForSuccessor returns a call's session metadata without a user that was replaced in the previous session, which may be nil.
+func metadataForSuccessor(d *txn.Draft, previous *txn.Session, c *request.Prepared) map[string]string {
+	if !d.Snap.Digester().IsReplaced(digestsOf(previous), c.SessionMetadata[subject.BodyUserKey]) {
+		return c.SessionMetadata
+	}
+	metadata := maps.Clone(c.SessionMetadata)
+	delete(metadata, subject.BodyUserKey)
+	return metadata
+}
