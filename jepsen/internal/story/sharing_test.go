@@ -36,6 +36,7 @@ func (w *world) share() {
 	w.shareStore(users)
 	w.shareDataset(users)
 	w.forget(users)
+	w.signIn(users[0])
 }
 
 func (w *world) sharedText(role, owner string, erasedWith ...string) string {
