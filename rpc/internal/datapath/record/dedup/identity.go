@@ -152,6 +152,9 @@ func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
 	if recorded.IsFromChat(response) {
 		return Differ(earlier.OutputDigest, c.OutputDigest) || !maySameModel(stored.Model(response), c.Model)
 	}
+	if areLogsOfTwoModels(d, c, response) {
+		return true
+	}
 	if earlier.InputCount > 0 && len(c.Turns) > 0 && int(earlier.InputCount) != len(c.Turns) {
 		return true
 	}
@@ -159,6 +162,15 @@ func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
 		return s == nil
 	}
 	return Differ(earlier.OutputDigest, c.OutputDigest) || c.SpanID+earlier.SpanId == "" && Differ(earlier.InputDigest, c.InputDigest)
+}
+
+// areLogsOfTwoModels reports whether a call and a response were both imported, and state different models. Live reports are
+// not compared, because a gateway and its client may have different names for one model.
+func areLogsOfTwoModels(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
+	if c.SessionMetadata[recorded.ImportFormatMetadata] == "" {
+		return false
+	}
+	return stored.ImportFormat(d.Node(response.SessionId)) != "" && !hasModel(response, c)
 }
 
 // Differ reports whether two digests are known and unequal.
