@@ -27,6 +27,8 @@ type Config struct {
 	HTTP HTTPConfig
 	// Console configures the web console on the API port.
 	Console ConsoleConfig
+	// Commands lets the console do what otherwise needs the command line.
+	Commands Commands
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are

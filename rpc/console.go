@@ -24,6 +24,9 @@ type ConsoleConfig struct {
 	SignInSecrets func() [][]byte
 }
 
+// Commands is the code of the memory-graph command line that the server runs too. Other programs leave it zero.
+type Commands = console.Commands
+
 func (c Config) validateConsole() error {
 	switch o := c.Console; {
 	case o.OIDCClientID == "" && (o.OIDCClientSecret != nil || len(o.OIDCScopes) > 0):
@@ -59,7 +62,7 @@ func (s *Server) mountConsole() (err error) {
 	}
 	handler, err := console.New(console.Config{
 		Conn: s.gateway.Conn(), CookieKey: s.cookieKey, TLS: s.cfg.TLS.CertFile != "", OIDC: oidc, Logger: s.logger,
-		BasePath: s.cfg.HTTP.basePath(),
+		BasePath: s.cfg.HTTP.basePath(), Commands: s.cfg.Commands,
 	})
 	if err != nil {
 		return err

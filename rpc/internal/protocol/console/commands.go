@@ -5,6 +5,11 @@ import (
 	"strings"
 )
 
+// Commands is the code of the command line that pages run. It lives in the layer above, so the program passes it in. A page
+// does not offer what needs a nil function.
+type Commands struct {
+}
+
 var plainShellWord = regexp.MustCompile(`^[\w./:-]+$`)
 
 // Command returns a shell command to copy, for the server and the tenant of this page.

@@ -47,6 +47,8 @@ type Config struct {
 	// BasePath is the prefix that browsers see before [Path], or "". The gateway strips it from requests and adds it to
 	// redirects; the console adds it to links and cookies.
 	BasePath string
+	// Commands is the code that pages share with the command line.
+	Commands Commands
 	// TLS says that the port is encrypted.
 	TLS bool
 	// OIDC offers single sign-on if its ClientID is not empty.
