@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -53,6 +54,8 @@ type candidate struct {
 	arrived        time.Time
 	outcome        outcome
 	failures       int
+	// outages counts its calls that met an outage. Such a trace is visited after the others, in case it is the cause.
+	outages int
 	// done is true if the trace needs no attention until it gets another step.
 	done bool
 }
@@ -115,9 +118,15 @@ func (f *follower) run(ctx context.Context) error {
 		if err == nil {
 			err = f.visit(ctx)
 		}
+		pause := min(max(pollInterval, pauseFactor*listing), time.Minute)
 		switch {
 		case !f.Follow || f.flags.DryRun:
 			return err
+		case errors.Is(err, spend.ErrOutage):
+			if !errors.Is(previous, spend.ErrOutage) {
+				f.warn("waiting for the model endpoint", err)
+			}
+			pause = max(pause, f.caller.OutagePause(err))
 		case status.Code(err) == codes.Unavailable:
 			if previous == nil {
 				f.warn("waiting for the server", err)
@@ -129,7 +138,7 @@ func (f *follower) run(ctx context.Context) error {
 		}
 		previous = err
 		select {
-		case <-time.After(min(max(pollInterval, pauseFactor*listing), time.Minute)):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -186,11 +195,18 @@ func (c *candidate) update(t *pb.TraceSummary) {
 }
 
 func (f *follower) visit(ctx context.Context) error {
+	slices.SortStableFunc(f.candidates, func(a, b *candidate) int { return cmp.Compare(a.outages, b.outages) })
 	for i, c := range f.candidates {
 		if c.done {
 			continue
 		}
+		if f.Follow && f.caller.HasWorked() {
+			f.caller.ExpectOutages()
+		}
 		result, err := f.score(ctx, c)
+		if errors.Is(err, spend.ErrOutage) {
+			c.outages++
+		}
 		if concernsOneRecord(err) {
 			result = failed
 		}

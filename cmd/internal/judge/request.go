@@ -105,7 +105,7 @@ func (j *Judge) Call(model, about string, c Case) (spend.Call, error) {
 		aside.PromptName = j.Name
 		aside.PromptVersion = fmt.Sprint(j.Prompt.Version)
 	}
-	return spend.Call{Body: body, Adapt: true, OutputTokens: usualReplyTokens, Aside: aside}, j.Check(c)
+	return spend.Call{Body: body, OutputTokens: usualReplyTokens, Aside: aside}, j.Check(c)
 }
 
 // Transcript writes chat messages as text.

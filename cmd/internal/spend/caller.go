@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
@@ -15,31 +14,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
-const (
-	// A busy endpoint is asked again maxRetries times. Without Retry-After, the pause doubles from firstPause.
-	maxRetries = 4
-	firstPause = 250 * time.Millisecond
-	// maxFailures calls in a row that fail, other than for their content, end the command.
-	maxFailures = 10
-	// progressInterval is the least time between two lines of progress.
-	progressInterval = 2 * time.Second
-	// statusOverloaded is Anthropic's status for a busy endpoint.
-	statusOverloaded = 529
-)
+// progressInterval is the least time between two lines of progress.
+const progressInterval = 2 * time.Second
 
 var (
 	// ErrLimit means that --max-calls or --max-cost allows no further call.
 	ErrLimit = errors.New("spending limit reached")
 	// ErrEndpoint means that the endpoint is unreachable, refuses the key or the model, or keeps failing.
 	ErrEndpoint = errors.New("cannot use the model")
+	// ErrOutage is an [ErrEndpoint] that may end by itself and says nothing about the call; see [Caller.ExpectOutages].
+	ErrOutage = fmt.Errorf("%w at present", ErrEndpoint)
 )
 
 // A Call is one request to a model.
 type Call struct {
 	// Body is an OpenAI chat request, with "model" as a string. A json.RawMessage keeps the order of its members.
 	Body map[string]any
-	// Adapt allows changing max_tokens and the temperature for a reasoning model that refuses them.
-	Adapt bool
 	// OutputTokens is the expected length of the answer, for estimates; 0 if it is unknown.
 	OutputTokens int64
 	// Aside has the agent, what the call is about, and its prompt. The [Caller] sets the other fields in a copy.
@@ -65,7 +55,7 @@ type Caller struct {
 
 	totals       Totals
 	highestCost  float64
-	failures     int
+	health       health
 	lastProgress time.Time
 }
 
@@ -91,6 +81,15 @@ func (c *Caller) Complete(ctx context.Context, call Call) (Result, error) {
 	if c.flags.DryRun {
 		return Result{}, errors.New("a dry run calls no model")
 	}
+	result, err := c.send(ctx, call)
+	if err != nil {
+		return result, err
+	}
+	return result, c.checkEndpoint(ctx, call, result.Failure)
+}
+
+// send makes a call within the limits, and repeats it while the endpoint is busy.
+func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 	expected, err := c.estimate(ctx, call)
 	if err != nil {
 		return Result{}, err
@@ -101,8 +100,8 @@ func (c *Caller) Complete(ctx context.Context, call Call) (Result, error) {
 		}
 		result := c.attempt(ctx, call, expected)
 		pause, busy := retryPause(result.Failure, retries)
-		if !busy || retries == maxRetries {
-			return result, c.checkEndpoint(ctx, result.Failure)
+		if !busy || retries == maxRetries || c.health.expectsOutages {
+			return result, nil
 		}
 		if err := c.checkLimits(expected); err != nil {
 			return Result{}, fmt.Errorf("%w; the last call failed: %w", err, result.Failure)
@@ -119,7 +118,7 @@ func (c *Caller) Complete(ctx context.Context, call Call) (Result, error) {
 func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result {
 	began := time.Now()
 	c.totals.Calls++
-	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: call.Adapt, SkipBreaker: true})
+	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: true, SkipBreaker: true})
 	empty := reply.Text+reply.Refusal+reply.FinishReason == "" && len(reply.ToolCalls) == 0
 	if err == nil && empty {
 		err = errors.New("model endpoint: the reply has no answer")
@@ -141,42 +140,4 @@ func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result 
 		c.charge(ctx, expected, reply)
 	}
 	return result
-}
-
-// retryPause reports whether the endpoint was too busy for a call, and how long to wait. A call that timed out may have
-// been paid for, and is not repeated.
-func retryPause(failure error, retries int) (pause time.Duration, busy bool) {
-	s, ok := errors.AsType[*outbound.StatusError](failure)
-	if !ok || s.Code == "insufficient_quota" {
-		return 0, false
-	}
-	switch s.Status {
-	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, statusOverloaded:
-		return cmp.Or(s.RetryAfter, firstPause<<retries), true
-	}
-	return s.RetryAfter, s.RetryAfter > 0
-}
-
-// checkEndpoint returns an error if a failure makes further calls pointless.
-func (c *Caller) checkEndpoint(ctx context.Context, failure error) error {
-	if failure == nil || chat.IsBadRequest(failure) {
-		c.failures = 0
-		return nil
-	}
-	c.failures++
-	var status int
-	if s, ok := errors.AsType[*outbound.StatusError](failure); ok {
-		status = s.Status
-	}
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case status == http.StatusUnauthorized:
-		return fmt.Errorf("%w: %w; check the key in %s or --model-key-file", ErrEndpoint, failure, keyVariable)
-	case chat.IsOutage(failure) && status < http.StatusInternalServerError:
-		return fmt.Errorf("%w: %w", ErrEndpoint, failure)
-	case c.failures >= maxFailures:
-		return fmt.Errorf("%w: %d calls in a row failed: %w", ErrEndpoint, c.failures, failure)
-	}
-	return nil
 }
