@@ -145,7 +145,7 @@ def change_the_prompt(tour: Tour) -> None:
     page = tour.page
     tour.open("Prompts")
     tour.click("support")
-    page.get_by_text("New version").click()
+    page.get_by_text("Edit", exact=True).click()
     page.get_by_label("Content").first.fill("State every condition.\nPolicy: {{policy}}")
     page.get_by_role("button", name="Remove", exact=True).last.click()
     page.get_by_role("button", name="Add below").last.click()

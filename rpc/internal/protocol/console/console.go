@@ -29,7 +29,6 @@ const (
 	// Recorded text cannot run or load anything: there is no inline script or style, and no other origin.
 	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
 		"connect-src 'self'; form-action 'self'; base-uri 'self'; frame-ancestors 'none'"
-	maxFormBytes = 64 << 10
 	// maxRendering bounds the pages that are built at once, and so their memory. Further requests wait.
 	maxRendering = 16
 )
@@ -59,8 +58,9 @@ type Config struct {
 type console struct {
 	cfg Config
 	*site
-	rendering chan struct{}
-	issuer    issuer
+	rendering  chan struct{}
+	largeForms chan struct{}
+	issuer     issuer
 
 	graph      graphgrpc.MemoryGraphServiceClient
 	usage      graphgrpc.UsageServiceClient
@@ -82,7 +82,7 @@ func New(cfg Config) (http.Handler, error) {
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
 		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
-		memories: graphgrpc.NewMemoryServiceClient(cfg.Conn),
+		memories: graphgrpc.NewMemoryServiceClient(cfg.Conn), largeForms: make(chan struct{}, maxLargeForms),
 	}
 	routes := http.NewCrossOriginProtection().Handler(c.routes())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -93,7 +93,6 @@ func New(cfg Config) (http.Handler, error) {
 		h.Set("X-DNS-Prefetch-Control", "off")
 		h.Set("Cache-Control", "no-store")
 		h.Del("Access-Control-Allow-Origin") // the CORS origins of the API do not extend to pages
-		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		routes.ServeHTTP(w, r)
 	}), nil
 }

@@ -41,6 +41,9 @@ func (v *visit) field(name string) string {
 	return strings.ReplaceAll(v.r.PostForm.Get(name), "\r\n", "\n")
 }
 
+// asField returns what [visit.field] reads if a textarea shows the text and the user leaves it unchanged.
+var asField = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\x00", "\uFFFD").Replace
+
 // Submitted reports whether the page is shown again after a form with this field was refused.
 func (v *visit) Submitted(name string) bool { return v.r.PostForm.Has(name) }
 

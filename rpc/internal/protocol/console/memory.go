@@ -15,7 +15,7 @@ const (
 	// maxVersions bounds the history of a memory in each direction, and maxAnswers the nodes that it has reached.
 	maxVersions = 50
 	maxAnswers  = 50
-	// maxEditedBytes bounds a value that the page offers to correct. A form may take three bytes for each.
+	// maxEditedBytes bounds a value that the page offers to correct.
 	maxEditedBytes = 16 << 10
 )
 

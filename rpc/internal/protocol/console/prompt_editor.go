@@ -1,6 +1,6 @@
 package console
 
-// This file converts between the JSON of a chat prompt and the fields of its form.
+// This file converts between the JSON of a list of messages and the fields of the message editor.
 
 import (
 	"cmp"
@@ -18,6 +18,7 @@ const (
 )
 
 // An editedMessage is one message of the form. Members is a JSON object of what the form has no field for, or empty.
+// It includes the exact content if a textarea would alter that.
 type editedMessage struct{ Role, Content, Members string }
 
 // Roles returns the choices, which include the message's own role.
@@ -29,21 +30,37 @@ func (m editedMessage) Roles() []string {
 	return roles
 }
 
-// EditedMessages returns the messages of a refused form, or else those in a prompt's text and an empty one.
-func (v *visit) EditedMessages(text string) (all []editedMessage) {
+// EditedMessages returns the messages of the submitted form, or else those of a JSON array and an empty one.
+func (v *visit) EditedMessages(text string) []editedMessage {
+	if typed := v.typedMessages(); typed != nil {
+		return typed
+	}
+	return append(newEditedMessages(text), editedMessage{Role: "user"})
+}
+
+// BlankMessages returns the messages of the submitted form, or else the empty ones that begin a conversation.
+func (v *visit) BlankMessages() []editedMessage {
+	if typed := v.typedMessages(); typed != nil {
+		return typed
+	}
+	return []editedMessage{{Role: "system"}, {Role: "user"}}
+}
+
+func (v *visit) typedMessages() (all []editedMessage) {
 	form := v.r.PostForm
 	for i := range min(len(form["role"]), len(form["content"]), len(form["members"])) {
-		all = append(all, editedMessage{form["role"][i], strings.ReplaceAll(form["content"][i], "\r\n", "\n"), form["members"][i]})
+		all = append(all, editedMessage{form["role"][i], asField(form["content"][i]), form["members"][i]})
 	}
-	if all != nil {
-		return all
-	}
+	return all
+}
+
+func newEditedMessages(text string) (all []editedMessage) {
 	var messages []json.RawMessage
 	_ = json.Unmarshal([]byte(text), &messages) // the server has validated it
 	for _, raw := range messages {
 		all = append(all, newEditedMessage(raw))
 	}
-	return append(all, editedMessage{Role: "user"})
+	return all
 }
 
 func newEditedMessage(raw json.RawMessage) editedMessage {
@@ -55,29 +72,65 @@ func newEditedMessage(raw json.RawMessage) editedMessage {
 		roleKey, contentKey = "type", "name"
 	}
 	err = cmp.Or(err, json.Unmarshal(members[roleKey], &m.Role), json.Unmarshal(members[contentKey], &m.Content))
-	if err != nil || m.Content == "" && len(members) > 2 {
+	isReservedRole := roleKey == "role" && (m.Role == jsonChoice || m.Role == placeholderChoice)
+	if err != nil || m.isBlank() || isReservedRole {
 		return editedMessage{Role: jsonChoice, Content: indentedValue(raw)}
 	}
 	delete(members, roleKey)
-	delete(members, contentKey)
+	if asField(m.Content) == m.Content {
+		delete(members, contentKey)
+	}
+	m.Content = asField(m.Content)
 	if len(members) > 0 {
 		m.Members = indentedValue(members)
 	}
 	return m
 }
 
-func (m editedMessage) encode() string {
-	rest := "}"
-	if members, ok := strings.CutPrefix(m.Members, "{"); ok {
-		rest = "," + members
+func (m editedMessage) isBlank() bool { return strings.TrimSpace(m.Content) == "" }
+
+func (m editedMessage) encode() (raw json.RawMessage, err error) {
+	if m.Role == jsonChoice {
+		err = json.Unmarshal([]byte(m.Content), &raw)
+		return raw, err
 	}
-	switch m.Role {
-	case jsonChoice:
-		return m.Content
-	case placeholderChoice:
-		return `{"type":"placeholder","name":` + indentedValue(strings.TrimSpace(m.Content)) + rest
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(cmp.Or(m.Members, "{}")), &members); err != nil {
+		return nil, err
 	}
-	return `{"role":` + indentedValue(m.Role) + `,"content":` + indentedValue(m.Content) + rest
+	var exact string
+	if json.Unmarshal(members["content"], &exact) == nil && asField(exact) == m.Content {
+		m.Content = exact
+	}
+	delete(members, "content")
+	text := `{"role":` + indentedValue(m.Role) + `,"content":` + indentedValue(m.Content)
+	if m.Role == placeholderChoice {
+		delete(members, "name")
+		text = `{"type":"placeholder","name":` + indentedValue(strings.TrimSpace(m.Content))
+	}
+	if len(members) == 0 {
+		return []byte(text + "}"), nil
+	}
+	return []byte(text + "," + strings.TrimPrefix(indentedValue(members), "{")), nil
+}
+
+// encodeMessages returns the messages that are not blank as a JSON array.
+func encodeMessages(edited []editedMessage) (string, error) {
+	var messages []json.RawMessage
+	for i, m := range edited {
+		if m.isBlank() {
+			continue
+		}
+		raw, err := m.encode()
+		if err != nil {
+			return "", badRequest("Message %d is not valid JSON: %v.", i+1, err)
+		}
+		messages = append(messages, raw)
+	}
+	if len(messages) == 0 {
+		return "", badRequest("The form needs a message.")
+	}
+	return message.JSONText(messages), nil
 }
 
 // submittedPrompt returns the text of the form's prompt, which for a chat prompt is its messages as JSON.
@@ -85,19 +138,5 @@ func (v *visit) submittedPrompt() (string, error) {
 	if !v.Submitted("role") {
 		return v.field("text"), nil
 	}
-	var messages []json.RawMessage
-	for i, m := range v.EditedMessages("") {
-		if strings.TrimSpace(m.Content) == "" {
-			continue
-		}
-		var raw json.RawMessage
-		if err := json.Unmarshal([]byte(m.encode()), &raw); err != nil {
-			return "", badRequest("Message %d is not valid JSON: %v.", i+1, err)
-		}
-		messages = append(messages, raw)
-	}
-	if len(messages) == 0 {
-		return "", badRequest("A chat prompt needs a message.")
-	}
-	return message.JSONText(messages), nil
+	return encodeMessages(v.typedMessages())
 }

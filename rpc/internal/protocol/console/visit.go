@@ -99,7 +99,7 @@ func problem(err error) string {
 
 // serve runs a page function, which either calls [visit.show], or answers by itself, or returns an error.
 func (c *console) serve(page func(*visit) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+	return c.withForm(func(w http.ResponseWriter, r *http.Request, formErr error) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
 		v := &visit{
@@ -108,12 +108,12 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			origin: c.origin(r),
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
-		// Before a slot is taken, so that a slow sender holds none.
-		if r.Method == http.MethodPost && r.ParseForm() != nil {
-			http.Error(w, "the form is malformed or larger than 64 KiB", http.StatusBadRequest)
-			return
-		}
-		body, err := c.render(v, page)
+		body, err := c.render(v, func(v *visit) error {
+			if formErr != nil {
+				return formErr
+			}
+			return page(v)
+		})
 		if err != nil {
 			c.cfg.Logger.Warn("cannot render a console page", "page", v.template, "error", err)
 			http.Error(w, "cannot render this page; try again, and see the node's log", http.StatusServiceUnavailable)
@@ -122,7 +122,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			w.WriteHeader(cmp.Or(v.code, http.StatusOK))
 			_, _ = w.Write(body) // it fails only if the client is gone
 		}
-	}
+	})
 }
 
 func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
@@ -164,7 +164,7 @@ func (v *visit) showError(err error) {
 		title, advice = "Not found", "It may have been deleted or archived, or it may belong to another tenant."
 	case http.StatusForbidden:
 		title, advice = "Not allowed", "Sign in with another credential, or ask an administrator for one."
-	case http.StatusBadRequest:
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge:
 		title, advice = "This request cannot be served", "Go back and correct it."
 	}
 	v.code, v.Version, v.template, v.Title = code, "", "error", title
@@ -216,9 +216,11 @@ func (v *visit) withParams(pairs ...any) string {
 }
 
 // Can reports whether the user has a role or a higher one. It only decides what is offered; the API enforces roles.
-func (v *visit) Can(role string) bool {
+func (v *visit) Can(role string) bool { return hasRole(v.Who, role) }
+
+func hasRole(who *pb.WhoAmIResponse, role string) bool {
 	roles := []string{"reader", "writer", "admin", "operator"}
-	return slices.Index(roles, v.Who.GetRole()) >= slices.Index(roles, role)
+	return slices.Index(roles, who.GetRole()) >= slices.Index(roles, role)
 }
 
 // number returns a parameter that must be a whole number, or fallback if it is absent.

@@ -186,7 +186,7 @@ function editMessages(event) {
 
 function offerMessageButtons() {
   for (const button of document.querySelectorAll("[data-edit]")) button.removeAttribute("hidden");
-  document.querySelector(".messages")?.addEventListener("click", editMessages);
+  document.addEventListener("click", editMessages);
 }
 
 /** Returns an empty page if the request fails. @param {string | URL} url */
