@@ -1,18 +1,19 @@
 // Package chat calls an OpenAI-compatible chat endpoint, for extraction and for the commands that call a model.
 //
-// It does not retry a failure, because its callers count every attempt before it is made. It executes no tool.
+// It repeats only a request that was refused for its form, and so cost nothing: its callers count every paid attempt before it is
+// made. It never drops or raises the token limit, and executes no tool.
 package chat
 
 import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"maps"
+	"fmt"
 	"net"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
@@ -21,19 +22,25 @@ import (
 type Request struct {
 	// Body has the members of the JSON body. A json.RawMessage keeps the order of its own members.
 	Body map[string]any
-	// Adapt renames max_tokens and drops the temperature if the model refuses them, as OpenAI's reasoning models do.
+	// Adapt repeats a refused request in the form that the refusal asks for: without a sampling setting, with the token limit
+	// under its other name, with Gemini's placeholder signature, or through the Responses API. The client remembers what worked.
 	Adapt bool
 	// SkipBreaker keeps a failure from counting towards the circuit breaker, for a caller that has its own limit.
 	SkipBreaker bool
+	// KeepTemperature keeps the temperature until it is refused. Otherwise Adapt drops it as soon as max_tokens is refused.
+	KeepTemperature bool
 }
 
 // A Client calls one endpoint. It is safe for concurrent use.
 type Client struct {
-	host *outbound.Client
-	path string
-	// reasoning has the names of the models that have refused max_tokens or a temperature.
-	reasoning sync.Map
+	host                *outbound.Client
+	path, responsesPath string
+	// deployment is the one in an Azure URL. The Responses API takes it as the model, and not in its path.
+	deployment string
+	changes    changeCache
 }
+
+var azureDeployment = regexp.MustCompile(`^(.*/openai)/deployments/([\w.-]+)$`)
 
 // New returns a client of an endpoint that the user or the operator has named, and that may be in a private network.
 func New(c outbound.Config) (*Client, error) {
@@ -41,11 +48,18 @@ func New(c outbound.Config) (*Client, error) {
 	c.Retries = -1
 	c.Retryable = func(status int) bool { return status != http.StatusInternalServerError }
 	c, path := c.ForModel("/chat/completions")
-	host, err := outbound.New(c)
+	client := &Client{path: path, responsesPath: strings.Replace(path, "/chat/completions", "/responses", 1)}
+	if parts := azureDeployment.FindStringSubmatch(c.URL); parts != nil {
+		c.URL = parts[1]
+		client.deployment = parts[2]
+		client.path = "/deployments/" + client.deployment + path
+	}
+	var err error
+	client.host, err = outbound.New(c)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{host: host, path: path}, nil
+	return client, nil
 }
 
 // Close closes the idle connections.
@@ -53,38 +67,58 @@ func (c *Client) Close() { c.host.Close() }
 
 // Complete makes one call. Beside an error, it returns what could be read of the reply.
 func (c *Client) Complete(ctx context.Context, r Request) (Reply, error) {
-	model, _ := r.Body["model"].(string)
-	if _, reasoning := c.reasoning.Load(model); reasoning && r.Adapt {
-		r.Body = forReasoning(r.Body)
-		r.Adapt = false
+	a := &adaptation{Request: r}
+	if r.Adapt {
+		c.changes.load(a)
 	}
-	var body replyBody
-	post := outbound.Request{Operation: "complete", Method: http.MethodPost, Path: c.path, Try: r.SkipBreaker}
-	err := c.host.JSON(ctx, post, r.Body, &body)
-	if r.Adapt && refusesSampling(err) {
-		c.reasoning.Store(model, true)
-		return c.Complete(ctx, r)
+	var previous error
+	for { // each round adds one of allChanges
+		reply, refusal, err := c.send(ctx, a)
+		if err == nil {
+			c.changes.store(a)
+			return reply, nil
+		}
+		s, ok := errors.AsType[*outbound.StatusError](err)
+		notFound := ok && s.Status == http.StatusNotFound
+		if notFound && previous != nil && a.has(useResponses) {
+			return reply, fmt.Errorf("%w; the Responses API answered 404", previous)
+		}
+		mayAdapt := r.Adapt && reply.Tokens == nil && (IsBadRequest(err) || notFound)
+		if !mayAdapt || !a.learn(refusal) {
+			return reply, err
+		}
+		previous = err
 	}
-	return body.reply(), err
 }
 
-func refusesSampling(err error) bool {
-	s, ok := errors.AsType[*outbound.StatusError](err)
-	if !ok || s.Status != http.StatusBadRequest {
-		return false
+// send makes one request. refusal is the whole text of the endpoint's error, of which err has the beginning.
+func (c *Client) send(ctx context.Context, a *adaptation) (reply Reply, refusal string, err error) {
+	post := outbound.Request{Operation: "complete", Method: http.MethodPost, Path: c.path, Try: a.SkipBreaker}
+	post.OnRefusal = func(body string) { refusal = body }
+	body, reply := a.apply()
+	var received struct {
+		replyBody
+		responsesBody
 	}
-	return strings.Contains(s.Text, "'max_completion_tokens'") || strings.Contains(s.Text, "'temperature'")
-}
-
-// forReasoning adapts a body. It is not the default, because Ollama knows only max_tokens.
-func forReasoning(body map[string]any) map[string]any {
-	body = maps.Clone(body)
-	if limit, ok := body["max_tokens"]; ok {
-		body["max_completion_tokens"] = limit
+	var into any = &received.replyBody
+	if a.has(useResponses) {
+		body, err = responsesRequest(body, &reply)
+		if err != nil {
+			return reply, "", &outbound.StatusError{Status: http.StatusBadRequest, Text: "the model needs the Responses API: " + err.Error()}
+		}
+		if c.deployment != "" {
+			body["model"] = c.deployment
+		}
+		post.Path = c.responsesPath
+		into = &received
 	}
-	delete(body, "max_tokens")
-	delete(body, "temperature")
-	return body
+	err = c.host.JSON(ctx, post, body, into)
+	received.replyBody.read(&reply)
+	received.responsesBody.read(&reply)
+	if status, text := received.failure(); err == nil && status != 0 {
+		return reply, text, c.host.ErrorInReply(post, status, text)
+	}
+	return reply, refusal, err
 }
 
 // IsBadRequest reports whether a working endpoint refused a call for its content.

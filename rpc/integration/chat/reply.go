@@ -2,6 +2,8 @@ package chat
 
 import (
 	"encoding/json"
+	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -15,6 +17,15 @@ type Reply struct {
 	// Usage is as the endpoint reported it, and Tokens is its normal form. Tokens is nil without valid counts.
 	Usage  map[string]any
 	Tokens *message.Usage
+	// Dropped names the settings that [Request.Adapt] left out. Warnings describes all its changes.
+	Dropped, Warnings []string
+}
+
+func (r *Reply) warn(predicate string) { r.Warnings = append(r.Warnings, "the model "+predicate) }
+
+func (r *Reply) drop(setting string) {
+	r.Dropped = append(r.Dropped, setting)
+	r.warn("does not accept the setting " + setting + ", so it was left out")
 }
 
 // CutOff reports whether the endpoint ended the answer before the model did.
@@ -34,13 +45,16 @@ type replyBody struct {
 			ToolCalls        []any `json:"tool_calls"`
 		}
 		FinishReason string `json:"finish_reason"`
+		Error        any
 	}
+	Error any
 	Usage map[string]any
 }
 
-func (b replyBody) reply() Reply {
-	r := Reply{Model: b.Model, Usage: b.Usage}
-	r.Tokens, _ = message.ParseUsage(b.Usage) // without counts, callers charge their estimate
+func (b replyBody) read(r *Reply) {
+	r.Model = b.Model
+	r.Usage = b.Usage
+	r.Tokens = billedTokens(b.Usage)
 	if len(b.Choices) > 0 {
 		first := b.Choices[0]
 		r.Text = string(first.Message.Content)
@@ -48,7 +62,42 @@ func (b replyBody) reply() Reply {
 		r.ToolCalls = first.Message.ToolCalls
 		r.FinishReason = first.FinishReason
 	}
-	return r
+}
+
+// billedTokens counts a surplus in the total as reasoning, which Gemini bills as output and reports nowhere else.
+func billedTokens(usage map[string]any) *message.Usage {
+	counts, _ := message.ReadUsage(usage, false) // without counts, callers charge their estimate
+	if u := counts.Usage; u != nil {
+		surplus := max(0, counts.Total-u.Prompt-u.Completion)
+		u.Completion += surplus
+		u.Reasoning += surplus
+	}
+	return counts.Usage
+}
+
+// failure returns an error within a reply of status 200, as the status and the body of a refusal. Without one, the status is 0.
+func (b replyBody) failure() (status int, body string) {
+	reported := b.Error
+	if reported == nil && len(b.Choices) > 0 {
+		reported = b.Choices[0].Error
+	}
+	details, _ := reported.(map[string]any)
+	text, _ := reported.(string)
+	explanation, _ := details["message"].(string)
+	code := message.JSONText(details["code"])
+	status, _ = strconv.Atoi(code) // a code may be a name
+	switch {
+	case status/100 == 4, status/100 == 5:
+	case text+explanation == "":
+		return 0, ""
+	case code == "rate_limit_exceeded":
+		status = http.StatusTooManyRequests
+	case strings.HasPrefix(code, "invalid_"):
+		status = http.StatusBadRequest
+	default:
+		status = http.StatusInternalServerError
+	}
+	return status, message.JSONText(map[string]any{"error": reported})
 }
 
 // content is the text of a message, which is a string or a list of parts.

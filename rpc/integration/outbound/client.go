@@ -93,6 +93,8 @@ type Request struct {
 	Large bool
 	// Try is for a call that has another way when it fails: it is made once, and its failure is not held against the host.
 	Try bool
+	// OnRefusal, if set, gets up to 16 KiB of a reply that is no success, without the key. A [StatusError] has less of it.
+	OnRefusal func(body string)
 }
 
 // Client calls one host.
@@ -229,7 +231,7 @@ func (c *Client) send(caller context.Context, r Request) (status int, err error)
 	body := &reply{body: res.Body, left: c.config.MaxReplyBytes}
 	defer body.finish()
 	if res.StatusCode/100 != 2 {
-		return res.StatusCode, c.refusal(res, body)
+		return res.StatusCode, c.refusal(r, res, body)
 	}
 	if r.Read == nil {
 		return res.StatusCode, nil

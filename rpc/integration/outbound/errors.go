@@ -58,10 +58,19 @@ func Refused(err error) bool {
 		s.Status != http.StatusUnauthorized && s.Status != http.StatusForbidden
 }
 
+// ErrorInReply returns the error of a call that failed with a status, for a host that reports this within a successful reply.
+func (c *Client) ErrorInReply(r Request, status int, body string) error {
+	err := c.refusal(r, &http.Response{StatusCode: status}, strings.NewReader(body))
+	return fmt.Errorf("%s: %s: %w", c.config.Name, r.Operation, err)
+}
+
 // refusal reads a reply that is no success.
-func (c *Client) refusal(res *http.Response, body io.Reader) error {
+func (c *Client) refusal(r Request, res *http.Response, body io.Reader) error {
 	text, _ := io.ReadAll(io.LimitReader(body, maxRefusalBytes)) // what a torn refusal lacks does not matter
 	said := strings.ToValidUTF8(c.config.Key.hide(strings.TrimSpace(string(text))), "")
+	if r.OnRefusal != nil {
+		r.OnRefusal(said)
+	}
 	code := errorCodeIn(said)
 	if to := res.Header.Get("Location"); res.StatusCode/100 == 3 && to != "" {
 		said = "it redirects to " + c.config.Key.hide(to) + ", and redirects are not followed: set the URL to the target"

@@ -1,0 +1,182 @@
+package chat
+
+// This file derives changes to a request from an endpoint's refusals. It knows no model by name.
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+)
+
+// A change is one of these constants, or the name of a setting to drop. The two limits are renamed to each other.
+const (
+	useResponses    = "responses"
+	signToolCalls   = "thought_signature"
+	limit           = "max_tokens"
+	completionLimit = "max_completion_tokens"
+)
+
+// maxRemembered bounds the changes that a client remembers. Forgetting one costs a refused request.
+const maxRemembered = 4096
+
+var (
+	droppable = strings.Fields(`temperature top_p top_k min_p top_a typical_p stop seed n frequency_penalty presence_penalty
+		repetition_penalty repeat_penalty repeat_last_n length_penalty mirostat mirostat_tau mirostat_eta min_tokens
+		logit_bias logprobs top_logprobs reasoning_effort verbosity parallel_tool_calls`)
+	allChanges = append([]string{useResponses, signToolCalls, limit, completionLimit}, droppable...)
+
+	// spelling unifies the names in a lower-case refusal, which may be JSON within JSON. The patterns match its result.
+	spelling       = strings.NewReplacer(`\n`, " ", `\/`, "/", `\u0027`, "'", "reasoning.effort", "reasoningeffort", "stop_sequences", "stop", "_", "")
+	wantsResponses = regexp.MustCompile(`/responses|responses (api|endpoint)|not a chat model|operationnotsupported`)
+	wantsSignature = regexp.MustCompile(`thought ?signature`)
+	unsupported    = regexp.MustCompile(`unsupported|not supported|unrecognized|unknown|not permitted`)
+	word           = regexp.MustCompile(`\w+`)
+)
+
+func normalize(text string) string { return spelling.Replace(strings.ToLower(text)) }
+
+// An adaptation is a request with the changes that its model needs.
+type adaptation struct {
+	Request
+	changes []string
+}
+
+func (a *adaptation) has(change string) bool { return slices.Contains(a.changes, change) }
+
+// add reports whether a change is new, and applies to the request.
+func (a *adaptation) add(change string) bool {
+	_, sent := a.Body[change]
+	applies := sent || change == useResponses || change == signToolCalls
+	if !applies || a.has(change) {
+		return false
+	}
+	a.changes = append(a.changes, change)
+	return true
+}
+
+// learn adds the change that the body of a refusal asks for, and reports whether there is one.
+func (a *adaptation) learn(refusal string) bool {
+	text := normalize(refusal)
+	switch {
+	case wantsResponses.MatchString(text) && a.add(useResponses):
+		return true
+	case wantsSignature.MatchString(text):
+		return a.add(signToolCalls)
+	case strings.Contains(text, "both") && strings.Contains(text, "topp") && a.add("top_p"): // Claude takes it or a temperature
+		return true
+	}
+	var body struct{ Error struct{ Param string } }
+	_ = json.Unmarshal([]byte(refusal), &body) // only some providers name the parameter
+	for _, named := range word.FindAllString(cmp.Or(normalize(body.Error.Param), text), -1) {
+		at := slices.IndexFunc(droppable, func(setting string) bool { return normalize(setting) == named })
+		if at >= 0 && a.add(droppable[at]) {
+			return true
+		}
+	}
+	return a.learnLimit(text)
+}
+
+// learnLimit does not rename a limit that is merely too large, because the endpoint might ignore the other name.
+func (a *adaptation) learnLimit(text string) bool {
+	namesOld := strings.Contains(text, normalize(limit))
+	namesNew := strings.Contains(text, normalize(completionLimit))
+	isUnsupported := unsupported.MatchString(text)
+	refusesOld := namesNew || namesOld && isUnsupported
+	if refusesOld && a.add(limit) {
+		if !a.KeepTemperature {
+			a.add("temperature")
+		}
+		return true
+	}
+	refusesNew := namesNew && (namesOld || isUnsupported)
+	return refusesNew && a.add(completionLimit)
+}
+
+// apply returns the changed chat request, and a reply that only describes the changes.
+func (a *adaptation) apply() (body map[string]any, notes Reply) {
+	body = maps.Clone(a.Body)
+	for _, change := range a.changes {
+		switch change {
+		case useResponses:
+			notes.warn("needs the Responses API, so the call was translated")
+		case signToolCalls:
+			if sign(body) {
+				notes.warn("needs thought signatures, so earlier tool calls have a placeholder instead of their reasoning")
+			}
+		case limit, completionLimit:
+			other := map[string]string{limit: completionLimit, completionLimit: limit}[change]
+			body[other] = cmp.Or(body[completionLimit], body[limit])
+			delete(body, change)
+			notes.warn("refuses " + change + ", so it was sent as " + other)
+		default:
+			delete(body, change)
+			notes.drop(change)
+		}
+	}
+	return body, notes
+}
+
+// sign gives Gemini's placeholder to the tool calls without a signature, and reports whether there were any.
+func sign(body map[string]any) (signed bool) {
+	var messages []map[string]any
+	if convert(body["messages"], &messages) != nil {
+		return false
+	}
+	for _, m := range messages {
+		calls, _ := m["tool_calls"].([]any)
+		for _, value := range calls {
+			if call, ok := value.(map[string]any); ok && call["extra_content"] == nil {
+				call["extra_content"] = json.RawMessage(`{"google":{"thought_signature":"skip_thought_signature_validator"}}`)
+				signed = true
+			}
+		}
+	}
+	body["messages"] = messages
+	return signed
+}
+
+// key identifies the requests that need a change. It includes a setting's value, so that one caller's invalid temperature
+// does not remove another's valid one.
+func (a *adaptation) key(change string) [sha256.Size]byte {
+	var condition any
+	if change == useResponses {
+		condition = a.Body["tools"] != nil
+	} else if slices.Contains(droppable, change) {
+		condition = a.Body[change]
+	}
+	return sha256.Sum256([]byte(message.JSONText([]any{a.Body["model"], change, condition})))
+}
+
+// A changeCache remembers the changes with which calls have succeeded.
+type changeCache struct {
+	mu   sync.Mutex
+	keys map[[sha256.Size]byte]bool
+}
+
+func (c *changeCache) load(a *adaptation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, change := range allChanges {
+		if c.keys[a.key(change)] {
+			a.add(change)
+		}
+	}
+}
+
+func (c *changeCache) store(a *adaptation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.keys == nil || len(c.keys) >= maxRemembered {
+		c.keys = map[[sha256.Size]byte]bool{}
+	}
+	for _, change := range a.changes {
+		c.keys[a.key(change)] = true
+	}
+}
