@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -96,6 +97,9 @@ func (t *tester) replayOnce(ctx context.Context, v *variant) (sample, error) {
 	}
 	if result.Failure != nil {
 		return sample{Verdict: undecided, Reason: result.Failure.Error()}, nil
+	}
+	if t.deterministic && slices.Contains(result.Dropped, "temperature") {
+		return sample{}, fmt.Errorf("--repeat %d cannot rule out chance, because the model refuses temperature 0; use at least %d", t.replays, t.minReplays())
 	}
 	return t.criterion.decide(ctx, answerText(result), result.CutOff())
 }

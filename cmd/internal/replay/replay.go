@@ -137,7 +137,7 @@ func (r *Replayer) Replay(ctx context.Context, change PromptChange) error {
 	if err != nil {
 		return err
 	}
-	c.Warnings = r.warnings
+	c.Warnings = append(r.warnings, r.Caller.Warnings()...)
 	c.Spending = r.Caller.Totals()
 	return r.Server.Out.ShowValue(c, c.text)
 }

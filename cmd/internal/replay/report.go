@@ -84,7 +84,7 @@ func (t *tester) report(ctx context.Context, result outcome) *report {
 			Reached: reached, Quarantine: quarantineCommand(t.Server, source, "Caused the bad answer "+r.ResponseID),
 		})
 	}
-	r.Warnings = t.warnings
+	r.Warnings = append(t.warnings, t.Caller.Warnings()...)
 	return r
 }
 

@@ -32,8 +32,15 @@ type Call struct {
 	Body map[string]any
 	// OutputTokens is the expected length of the answer, for estimates; 0 if it is unknown.
 	OutputTokens int64
+	// ReasoningLimit, unless it is 0, replaces max_tokens once the model's reasoning has used that up. That call is repeated.
+	ReasoningLimit int64
 	// Aside has the agent, what the call is about, and its prompt. The [Caller] sets the other fields in a copy.
 	Aside *pb.RecordAsideRequest
+}
+
+func (c Call) model() string {
+	model, _ := c.Body["model"].(string)
+	return model
 }
 
 // A Result is the outcome of a call that was sent.
@@ -57,6 +64,8 @@ type Caller struct {
 	highestCost  float64
 	health       health
 	lastProgress time.Time
+
+	warnings, reasoningModels []string
 }
 
 // Close closes the connections to the endpoint.
@@ -81,9 +90,12 @@ func (c *Caller) Complete(ctx context.Context, call Call) (Result, error) {
 	if c.flags.DryRun {
 		return Result{}, errors.New("a dry run calls no model")
 	}
-	result, err := c.send(ctx, call)
+	result, err := c.sendForReasoning(ctx, call)
 	if err != nil {
 		return result, err
+	}
+	if result.Failure == nil {
+		c.warnOnce(call, result.Warnings...)
 	}
 	return result, c.checkEndpoint(ctx, call, result.Failure)
 }
@@ -118,7 +130,7 @@ func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result {
 	began := time.Now()
 	c.totals.Calls++
-	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: true, SkipBreaker: true})
+	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: true, KeepTemperature: true, SkipBreaker: true})
 	empty := reply.Text+reply.Refusal+reply.FinishReason == "" && len(reply.ToolCalls) == 0
 	if err == nil && empty {
 		err = errors.New("model endpoint: the reply has no answer")
@@ -127,7 +139,8 @@ func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result 
 	if err != nil {
 		c.totals.Failed++
 	}
-	if chat.IsOutage(err) {
+	billed := reply.Tokens != nil && reply.Tokens.Prompt+reply.Tokens.Completion > 0 // also beside an error
+	if chat.IsOutage(err) && !billed {
 		return result
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
@@ -136,7 +149,7 @@ func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result 
 	if result.RecordErr != nil {
 		c.countUnrecorded(result.RecordErr)
 	}
-	if _, refused := errors.AsType[*outbound.StatusError](err); !refused {
+	if _, refused := errors.AsType[*outbound.StatusError](err); billed || !refused {
 		c.charge(ctx, expected, reply)
 	}
 	return result

@@ -94,7 +94,7 @@ func isAmbiguous(failure error) bool {
 func probeFor(call Call) Call {
 	messages := []map[string]string{{"role": "user", "content": "Reply with OK."}}
 	return Call{
-		Body:  map[string]any{"model": call.Body["model"], "max_tokens": probeTokens, "messages": messages},
+		Body:  map[string]any{"model": call.model(), "max_tokens": probeTokens, "messages": messages},
 		Aside: &pb.RecordAsideRequest{Agent: call.Aside.GetAgent()},
 	}
 }

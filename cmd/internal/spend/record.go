@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -24,18 +25,28 @@ const recordTimeout = 10 * time.Second
 func (c *Caller) record(ctx context.Context, call Call, result Result, began time.Time) (*pb.RecordAsideResponse, error) {
 	aside := proto.CloneOf(call.Aside)
 	aside.CallId = rand.Text()
-	aside.Model, _ = call.Body["model"].(string)
+	aside.Model = call.model()
 	aside.Host = c.host
 	aside.FinishReason = fmt.Sprintf("%.64s", result.FinishReason)
 	aside.StartTime = timestamppb.New(began)
 	aside.EndTime = timestamppb.Now()
 	if result.Tokens != nil {
-		aside.Usage, _ = structpb.NewStruct(result.Usage) // it was decoded from JSON
+		aside.Usage, _ = structpb.NewStruct(billedUsage(result)) // it was decoded from JSON
 	}
 	if result.Failure != nil {
 		aside.Error = failureKind(result.Failure)
 	}
 	return c.server.Calls.RecordAside(ctx, aside)
+}
+
+// billedUsage adds the reasoning that a reply has only in its total, so that the recorded cost is the charged one.
+func billedUsage(result Result) map[string]any {
+	usage := maps.Clone(result.Usage)
+	if result.Tokens.Reasoning > 0 && usage["prompt_tokens"] != nil && usage["total_tokens"] != nil {
+		usage["completion_tokens"] = result.Tokens.Completion
+		usage["reasoning_tokens"] = result.Tokens.Reasoning
+	}
+	return usage
 }
 
 // failureKind leaves out the endpoint's own text, which may quote the request.

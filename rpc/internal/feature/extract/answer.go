@@ -17,6 +17,8 @@ type answer struct {
 	text, finishReason string
 	// usage is nil if the endpoint reported none.
 	usage *message.Usage
+	// warnings say how the request was changed for the model.
+	warnings []string
 }
 
 func (a answer) tokens() int64 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
@@ -58,6 +59,8 @@ type model struct {
 	client  *chat.Client
 	name    string
 	timeout time.Duration
+	// logged has the warnings that were logged.
+	logged sync.Map
 }
 
 func newModel(c Config) (*model, error) {
@@ -81,7 +84,7 @@ func (m *model) complete(ctx context.Context, input string, maxTokens int, retry
 		request["temperature"] = 0
 	}
 	reply, err := m.client.Complete(ctx, chat.Request{Body: request, Adapt: true})
-	return answer{text: reply.Text, finishReason: reply.FinishReason, usage: reply.Tokens}, err
+	return answer{text: reply.Text, finishReason: reply.FinishReason, usage: reply.Tokens, warnings: reply.Warnings}, err
 }
 
 // probe sends a request without messages, to find out whether a failure was caused by the batch or by the endpoint.

@@ -200,7 +200,8 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	start := a.Clock()
 	answer, err := a.model.complete(ctx, text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
-	if err != nil && !unprocessed {
+	a.logOnce(answer.warnings)
+	if err != nil && !unprocessed || isForbidden(err) {
 		tokens, works := a.model.probe(ctx)
 		a.correction.tokens += tokens
 		if !works {
@@ -307,6 +308,21 @@ func (a *attempt) record(ctx context.Context, input string, start time.Time, ans
 	return results.Calls[0].Err
 }
 
+func (a *attempt) logOnce(warnings []string) {
+	for _, warning := range warnings {
+		_, logged := a.model.logged.LoadOrStore(warning, true)
+		if !logged {
+			a.Logger.Warn("adapted the request of extraction", "change", warning)
+		}
+	}
+}
+
+// isForbidden is true for status 403, which may concern the key, or one input that moderation has flagged.
+func isForbidden(err error) bool {
+	status, ok := errors.AsType[*outbound.StatusError](err)
+	return ok && status.Status == http.StatusForbidden
+}
+
 // describe says why a model call failed, without text of the endpoint.
 func describe(err error, answer answer) string {
 	status, isStatus := errors.AsType[*outbound.StatusError](err)
@@ -330,7 +346,8 @@ func (a *attempt) modelError(err error, answer answer) error {
 	}
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
 		"%s; no memory has changed, and the call is recorded as %s", describe(err, answer), a.CallId)}
-	if chat.IsOutage(err) || a.probeFailed && a.byJob { // a request keeps the released reason
+	flagged := isForbidden(err) && !a.probeFailed
+	if chat.IsOutage(err) && !flagged || a.probeFailed && a.byJob { // a request keeps the released reason
 		refusal.Reason = reasonUnavailable
 	}
 	return jobfailure.WithCodeOf(refusal, err)
