@@ -2222,6 +2222,9 @@ func appendStoredDatasetRunItem(b []byte, m *v1.StoredDatasetRunItem) []byte {
 	if v := m.Repetition; v != 0 {
 		b = putVarint(putVarint(b, 2160), v)
 	}
+	if v := m.ScoreReasons; len(v) > 0 {
+		b = putString(putVarint(b, 3202), v)
+	}
 	return b
 }
 
@@ -7905,6 +7908,9 @@ func sizeStoredDatasetRunItem(s *sizer, m *v1.StoredDatasetRunItem) (n int) {
 	if v := m.Repetition; v != 0 {
 		n += 2 + s.ofVarint(uint64(v))
 	}
+	if v := m.ScoreReasons; len(v) > 0 {
+		n += 2 + s.ofString(v)
+	}
 	return n
 }
 
@@ -7934,6 +7940,8 @@ func decodeStoredDatasetRunItem(d *decoder, outerEnd int, m *v1.StoredDatasetRun
 			m.UpdatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
 		case 2160:
 			m.Repetition = int32(d.readVarint())
+		case 3202:
+			m.ScoreReasons = d.readString()
 		default:
 			d.fail()
 		}

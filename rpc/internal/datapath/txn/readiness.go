@@ -50,6 +50,9 @@ const ItemLevel = 4
 // RepetitionLevel is the feature level of the repetition of a result.
 const RepetitionLevel = 5
 
+// ReasonLevel is the feature level of the reasons for a result's scores.
+const ReasonLevel = 6
+
 // RolloverLevel is the feature level from which policies may be per call, and sessions have recording.rollover.
 const RolloverLevel = 4
 
@@ -103,6 +106,8 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 		}
 	}
 	switch level {
+	case ReasonLevel:
+		return e.RequireLevel(ctx, level, "storing the reason for a result's score")
 	case FoldedLevel:
 		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
 			"the order of schemas, the requested model or the omitted names of a request, "+
@@ -124,6 +129,8 @@ func levelOf(n *pb.Node) uint32 {
 	u := n.GetResponse().GetTokenUsage()
 	c := cmp.Or(r.GetCall(), &pb.ModelCall{})
 	switch {
+	case r.GetDatasetRunItem().GetScoreReasons() != "":
+		return ReasonLevel
 	case r.GetFolded(), r.GetFoldedDigests() != nil:
 		return FoldedLevel
 	case c.Aside:

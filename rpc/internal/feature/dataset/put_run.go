@@ -20,11 +20,12 @@ import (
 
 // Limits of a put, and of one result.
 const (
-	maxResults    = 1000
-	maxCalls      = 64
-	maxScores     = 64
-	maxNumber     = 1e12
-	maxRepetition = 1000
+	maxResults     = 1000
+	maxCalls       = 64
+	maxScores      = 64
+	maxNumber      = 1e12
+	maxRepetition  = 1000
+	maxReasonBytes = 16_000
 )
 
 func resultID(runID string, sent *pb.DatasetRunItem) string {
@@ -70,6 +71,14 @@ func checkResult(path string, sent *pb.DatasetRunItem) error {
 		}
 		err = cmp.Or(err, checkName(path+"scores.name", name, true))
 	}
+	for name, reason := range sent.ScoreReasons {
+		if sent.Scores[name] == nil {
+			return graph.Invalidf(path+"score_reasons", "%.80q is not among the scores that are sent", name)
+		}
+		if len(reason) > maxReasonBytes {
+			return graph.Invalidf(path+"score_reasons", "%.80q is %d bytes, at most %d", name, len(reason), maxReasonBytes)
+		}
+	}
 	return err
 }
 
@@ -86,6 +95,7 @@ func (s *Service) PutRun(ctx context.Context, req *pb.PutDatasetRunRequest) (*pb
 			if len(req.Items) > 1 || sent.Repetition == 0 { // with several texts the reply could exceed its limit
 				result.Output = nil
 				result.Error = ""
+				result.ScoreReasons = nil
 			}
 			reply.Items = append(reply.Items, result)
 		}
@@ -124,7 +134,7 @@ func putRun(req *pb.PutDatasetRunRequest, fromSpans bool) change[*pb.DatasetRunR
 			if !fromSpans || !p.isErased(recorded.TraceMark(sent.TraceId)) {
 				replaced.keepReplacedCalls(id, sent)
 				p.saveResult(run, sent, fromSpans)
-				for _, field := range []string{"output", "error", "scores"} {
+				for _, field := range []string{"output", "error", "scores", "score_reasons"} {
 					p.err = graph.Moved(p.err, field, txn.At("items", next)+"."+field)
 				}
 			}
@@ -191,6 +201,7 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 			result.SpanId = sent.SpanId
 		}
 		result.Output, result.Error, result.Scores, originOf(n).CallIds = "", "", "", nil
+		result.ScoreReasons = ""
 		result.LatencyMs, result.ItemAsOf = sent.LatencyMs, sent.ItemAsOf
 		if old != nil && sent.ItemAsOf == nil {
 			result.ItemAsOf = timestamppb.New(p.Now)
@@ -208,6 +219,22 @@ func (p *planner) saveResult(run *pb.StoredDatasetRun, sent *pb.DatasetRunItem, 
 		scores := storedResult(n).Scores
 		maps.Copy(scores, sent.Scores)
 		p.setValue(n, "scores", &result.Scores, structpb.NewStructValue(&structpb.Struct{Fields: scores}))
+		p.setReasons(n, sent)
 	}
 	p.save(old, n, &result.UpdatedAt, results.of(run.Id))
+}
+
+// setReasons replaces the reasons for the scores that are sent, and keeps the others.
+func (p *planner) setReasons(n *pb.Node, sent *pb.DatasetRunItem) {
+	result := resultOf(n)
+	reasons := reasonsOf(result)
+	for name := range sent.Scores {
+		reasons[name] = sent.ScoreReasons[name]
+	}
+	maps.DeleteFunc(reasons, func(_, reason string) bool { return reason == "" })
+	result.ScoreReasons = ""
+	if len(reasons) > 0 {
+		p.ok(p.txn.RequireLevel(txn.ReasonLevel, "storing the reason for a result's score"))
+		p.setJSON(n, "score_reasons", &result.ScoreReasons, p.encode(reasons))
+	}
 }

@@ -26,10 +26,19 @@ func storedResult(n *pb.Node) *pb.DatasetRunItem {
 	shown := &pb.DatasetRunItem{
 		Id: n.GetId(), ItemId: result.ItemId, Output: valueOf(result.Output), Error: result.Error, CreatedAt: n.GetCreatedAt(),
 		TraceId: origin.GetTraceId(), SpanId: result.SpanId, CallIds: origin.GetCallIds(), LatencyMs: result.LatencyMs,
-		ItemAsOf: result.ItemAsOf, Repetition: result.Repetition, Scores: map[string]*structpb.Value{},
+		ItemAsOf: result.ItemAsOf, Repetition: result.Repetition, Scores: map[string]*structpb.Value{}, ScoreReasons: reasonsOf(result),
 	}
 	maps.Copy(shown.Scores, valueOf(result.Scores).GetStructValue().GetFields())
 	return shown
+}
+
+// reasonsOf returns the reasons for a result's scores by name, in a new map.
+func reasonsOf(result *pb.StoredDatasetRunItem) map[string]string {
+	reasons := map[string]string{}
+	for name, reason := range valueOf(result.ScoreReasons).GetStructValue().GetFields() {
+		reasons[name] = reason.GetStringValue()
+	}
+	return reasons
 }
 
 // response returns the response with an id or a call id, or nil.

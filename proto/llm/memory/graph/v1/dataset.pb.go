@@ -1263,8 +1263,11 @@ type DatasetRunItem struct {
 	Repetition int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
 	// Only in a comparison: the number of repetitions that this result stands for. Its scores are then their means.
 	AveragedRepetitions int32 `protobuf:"varint,271,opt,name=averaged_repetitions,json=averagedRepetitions,proto3" json:"averaged_repetitions,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Set by the client: the reason for each of the scores that it sends, by name, in at most 16,000 bytes. A score that is
+	// sent again loses its earlier reason. Needs feature level 6.
+	ScoreReasons  map[string]string `protobuf:"bytes,400,rep,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DatasetRunItem) Reset() {
@@ -1428,6 +1431,13 @@ func (x *DatasetRunItem) GetAveragedRepetitions() int32 {
 		return x.AveragedRepetitions
 	}
 	return 0
+}
+
+func (x *DatasetRunItem) GetScoreReasons() map[string]string {
+	if x != nil {
+		return x.ScoreReasons
+	}
+	return nil
 }
 
 type PutDatasetRunRequest struct {
@@ -2636,7 +2646,7 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
 	"\x05value\x18\x02 \x01(\v2!.llm.memory.graph.v1.ScoreSummaryR\x05value:\x028\x01B\a\n" +
 	"\x05_costB\x12\n" +
-	"\x10_mean_latency_ms\"\xd9\x06\n" +
+	"\x10_mean_latency_ms\"\xf7\a\n" +
 	"\x0eDatasetRunItem\x12\x17\n" +
 	"\aitem_id\x18\x01 \x01(\tR\x06itemId\x12.\n" +
 	"\x06output\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x06output\x12\x14\n" +
@@ -2663,10 +2673,14 @@ const file_llm_memory_graph_v1_dataset_proto_rawDesc = "" +
 	"\n" +
 	"repetition\x18\x8e\x02 \x01(\x05R\n" +
 	"repetition\x122\n" +
-	"\x14averaged_repetitions\x18\x8f\x02 \x01(\x05R\x13averagedRepetitions\x1aQ\n" +
+	"\x14averaged_repetitions\x18\x8f\x02 \x01(\x05R\x13averagedRepetitions\x12[\n" +
+	"\rscore_reasons\x18\x90\x03 \x03(\v25.llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntryR\fscoreReasons\x1aQ\n" +
 	"\vScoresEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
-	"\x05value\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x05value:\x028\x01B\r\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.google.protobuf.ValueR\x05value:\x028\x01\x1a?\n" +
+	"\x11ScoreReasonsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_latency_msB\a\n" +
 	"\x05_cost\"\x84\x01\n" +
 	"\x14PutDatasetRunRequest\x121\n" +
@@ -2799,7 +2813,7 @@ func file_llm_memory_graph_v1_dataset_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_dataset_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_dataset_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_llm_memory_graph_v1_dataset_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_llm_memory_graph_v1_dataset_proto_goTypes = []any{
 	(*Dataset)(nil),                    // 0: llm.memory.graph.v1.Dataset
 	(*DatasetRequest)(nil),             // 1: llm.memory.graph.v1.DatasetRequest
@@ -2830,96 +2844,98 @@ var file_llm_memory_graph_v1_dataset_proto_goTypes = []any{
 	nil,                                // 26: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
 	nil,                                // 27: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
 	nil,                                // 28: llm.memory.graph.v1.DatasetRunItem.ScoresEntry
-	(*structpb.Value)(nil),             // 29: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
-	(*ChatRequest)(nil),                // 31: llm.memory.graph.v1.ChatRequest
-	(*ListCallsRequest)(nil),           // 32: llm.memory.graph.v1.ListCallsRequest
-	(*ListTracesRequest)(nil),          // 33: llm.memory.graph.v1.ListTracesRequest
-	(*ScoreSummary)(nil),               // 34: llm.memory.graph.v1.ScoreSummary
-	(*emptypb.Empty)(nil),              // 35: google.protobuf.Empty
+	nil,                                // 29: llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntry
+	(*structpb.Value)(nil),             // 30: google.protobuf.Value
+	(*timestamppb.Timestamp)(nil),      // 31: google.protobuf.Timestamp
+	(*ChatRequest)(nil),                // 32: llm.memory.graph.v1.ChatRequest
+	(*ListCallsRequest)(nil),           // 33: llm.memory.graph.v1.ListCallsRequest
+	(*ListTracesRequest)(nil),          // 34: llm.memory.graph.v1.ListTracesRequest
+	(*ScoreSummary)(nil),               // 35: llm.memory.graph.v1.ScoreSummary
+	(*emptypb.Empty)(nil),              // 36: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_dataset_proto_depIdxs = []int32{
-	29, // 0: llm.memory.graph.v1.Dataset.metadata:type_name -> google.protobuf.Value
-	29, // 1: llm.memory.graph.v1.Dataset.input_schema:type_name -> google.protobuf.Value
-	29, // 2: llm.memory.graph.v1.Dataset.expected_output_schema:type_name -> google.protobuf.Value
-	30, // 3: llm.memory.graph.v1.Dataset.created_at:type_name -> google.protobuf.Timestamp
-	30, // 4: llm.memory.graph.v1.Dataset.updated_at:type_name -> google.protobuf.Timestamp
+	30, // 0: llm.memory.graph.v1.Dataset.metadata:type_name -> google.protobuf.Value
+	30, // 1: llm.memory.graph.v1.Dataset.input_schema:type_name -> google.protobuf.Value
+	30, // 2: llm.memory.graph.v1.Dataset.expected_output_schema:type_name -> google.protobuf.Value
+	31, // 3: llm.memory.graph.v1.Dataset.created_at:type_name -> google.protobuf.Timestamp
+	31, // 4: llm.memory.graph.v1.Dataset.updated_at:type_name -> google.protobuf.Timestamp
 	0,  // 5: llm.memory.graph.v1.ListDatasetsResponse.datasets:type_name -> llm.memory.graph.v1.Dataset
-	29, // 6: llm.memory.graph.v1.DatasetItem.input:type_name -> google.protobuf.Value
-	29, // 7: llm.memory.graph.v1.DatasetItem.expected_output:type_name -> google.protobuf.Value
-	29, // 8: llm.memory.graph.v1.DatasetItem.metadata:type_name -> google.protobuf.Value
+	30, // 6: llm.memory.graph.v1.DatasetItem.input:type_name -> google.protobuf.Value
+	30, // 7: llm.memory.graph.v1.DatasetItem.expected_output:type_name -> google.protobuf.Value
+	30, // 8: llm.memory.graph.v1.DatasetItem.metadata:type_name -> google.protobuf.Value
 	5,  // 9: llm.memory.graph.v1.DatasetItem.json:type_name -> llm.memory.graph.v1.DatasetItemJson
-	30, // 10: llm.memory.graph.v1.DatasetItem.created_at:type_name -> google.protobuf.Timestamp
-	30, // 11: llm.memory.graph.v1.DatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	29, // 12: llm.memory.graph.v1.DatasetItem.variables:type_name -> google.protobuf.Value
-	31, // 13: llm.memory.graph.v1.DatasetItem.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
-	32, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
-	33, // 15: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
-	30, // 16: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
+	31, // 10: llm.memory.graph.v1.DatasetItem.created_at:type_name -> google.protobuf.Timestamp
+	31, // 11: llm.memory.graph.v1.DatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	30, // 12: llm.memory.graph.v1.DatasetItem.variables:type_name -> google.protobuf.Value
+	32, // 13: llm.memory.graph.v1.DatasetItem.chat_request:type_name -> llm.memory.graph.v1.ChatRequest
+	33, // 14: llm.memory.graph.v1.AddDatasetItemsRequest.calls:type_name -> llm.memory.graph.v1.ListCallsRequest
+	34, // 15: llm.memory.graph.v1.AddDatasetItemsRequest.traces:type_name -> llm.memory.graph.v1.ListTracesRequest
+	31, // 16: llm.memory.graph.v1.ListDatasetItemsRequest.as_of:type_name -> google.protobuf.Timestamp
 	4,  // 17: llm.memory.graph.v1.ListDatasetItemsResponse.items:type_name -> llm.memory.graph.v1.DatasetItem
-	29, // 18: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
-	30, // 19: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
-	30, // 20: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	30, // 18: llm.memory.graph.v1.DatasetRun.metadata:type_name -> google.protobuf.Value
+	31, // 19: llm.memory.graph.v1.DatasetRun.created_at:type_name -> google.protobuf.Timestamp
+	31, // 20: llm.memory.graph.v1.DatasetRun.updated_at:type_name -> google.protobuf.Timestamp
 	12, // 21: llm.memory.graph.v1.DatasetRun.summary:type_name -> llm.memory.graph.v1.DatasetRunSummary
 	26, // 22: llm.memory.graph.v1.DatasetRunSummary.scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.ScoresEntry
 	27, // 23: llm.memory.graph.v1.DatasetRunSummary.run_scores:type_name -> llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry
-	30, // 24: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
-	30, // 25: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
-	29, // 26: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
+	31, // 24: llm.memory.graph.v1.DatasetRunSummary.start_time:type_name -> google.protobuf.Timestamp
+	31, // 25: llm.memory.graph.v1.DatasetRunSummary.end_time:type_name -> google.protobuf.Timestamp
+	30, // 26: llm.memory.graph.v1.DatasetRunItem.output:type_name -> google.protobuf.Value
 	28, // 27: llm.memory.graph.v1.DatasetRunItem.scores:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoresEntry
-	30, // 28: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	30, // 29: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
-	29, // 30: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
-	29, // 31: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
-	11, // 32: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 33: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 34: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
-	13, // 35: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
-	11, // 36: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 37: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
-	11, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
-	24, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
-	21, // 40: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
-	23, // 41: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
-	22, // 42: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
-	13, // 43: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
-	13, // 44: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
-	34, // 45: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	34, // 46: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
-	29, // 47: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
-	0,  // 48: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
-	1,  // 49: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	2,  // 50: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
-	1,  // 51: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
-	4,  // 52: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
-	6,  // 53: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
-	8,  // 54: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	9,  // 55: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
-	8,  // 56: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
-	14, // 57: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
-	15, // 58: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
-	17, // 59: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
-	19, // 60: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
-	25, // 61: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
-	0,  // 62: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
-	0,  // 63: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
-	3,  // 64: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
-	35, // 65: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
-	4,  // 66: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
-	7,  // 67: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
-	4,  // 68: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
-	10, // 69: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
-	35, // 70: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
-	16, // 71: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	16, // 72: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
-	18, // 73: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
-	20, // 74: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
-	35, // 75: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
-	62, // [62:76] is the sub-list for method output_type
-	48, // [48:62] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	31, // 28: llm.memory.graph.v1.DatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	31, // 29: llm.memory.graph.v1.DatasetRunItem.created_at:type_name -> google.protobuf.Timestamp
+	30, // 30: llm.memory.graph.v1.DatasetRunItem.input:type_name -> google.protobuf.Value
+	30, // 31: llm.memory.graph.v1.DatasetRunItem.expected_output:type_name -> google.protobuf.Value
+	29, // 32: llm.memory.graph.v1.DatasetRunItem.score_reasons:type_name -> llm.memory.graph.v1.DatasetRunItem.ScoreReasonsEntry
+	11, // 33: llm.memory.graph.v1.PutDatasetRunRequest.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 34: llm.memory.graph.v1.PutDatasetRunRequest.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 35: llm.memory.graph.v1.DatasetRunResponse.run:type_name -> llm.memory.graph.v1.DatasetRun
+	13, // 36: llm.memory.graph.v1.DatasetRunResponse.items:type_name -> llm.memory.graph.v1.DatasetRunItem
+	11, // 37: llm.memory.graph.v1.ListDatasetRunsResponse.runs:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 38: llm.memory.graph.v1.CompareDatasetRunsResponse.baseline:type_name -> llm.memory.graph.v1.DatasetRun
+	11, // 39: llm.memory.graph.v1.CompareDatasetRunsResponse.candidate:type_name -> llm.memory.graph.v1.DatasetRun
+	24, // 40: llm.memory.graph.v1.CompareDatasetRunsResponse.pairs:type_name -> llm.memory.graph.v1.DatasetRunPair
+	21, // 41: llm.memory.graph.v1.CompareDatasetRunsResponse.verdict:type_name -> llm.memory.graph.v1.DatasetVerdict
+	23, // 42: llm.memory.graph.v1.DatasetVerdict.scores:type_name -> llm.memory.graph.v1.ScoreComparison
+	22, // 43: llm.memory.graph.v1.DatasetVerdict.missing_evidence:type_name -> llm.memory.graph.v1.EvidenceGap
+	13, // 44: llm.memory.graph.v1.DatasetRunPair.baseline:type_name -> llm.memory.graph.v1.DatasetRunItem
+	13, // 45: llm.memory.graph.v1.DatasetRunPair.candidate:type_name -> llm.memory.graph.v1.DatasetRunItem
+	35, // 46: llm.memory.graph.v1.DatasetRunSummary.ScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	35, // 47: llm.memory.graph.v1.DatasetRunSummary.RunScoresEntry.value:type_name -> llm.memory.graph.v1.ScoreSummary
+	30, // 48: llm.memory.graph.v1.DatasetRunItem.ScoresEntry.value:type_name -> google.protobuf.Value
+	0,  // 49: llm.memory.graph.v1.DatasetService.PutDataset:input_type -> llm.memory.graph.v1.Dataset
+	1,  // 50: llm.memory.graph.v1.DatasetService.GetDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	2,  // 51: llm.memory.graph.v1.DatasetService.ListDatasets:input_type -> llm.memory.graph.v1.ListDatasetsRequest
+	1,  // 52: llm.memory.graph.v1.DatasetService.DeleteDataset:input_type -> llm.memory.graph.v1.DatasetRequest
+	4,  // 53: llm.memory.graph.v1.DatasetService.PutItem:input_type -> llm.memory.graph.v1.DatasetItem
+	6,  // 54: llm.memory.graph.v1.DatasetService.AddItems:input_type -> llm.memory.graph.v1.AddDatasetItemsRequest
+	8,  // 55: llm.memory.graph.v1.DatasetService.GetItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	9,  // 56: llm.memory.graph.v1.DatasetService.ListItems:input_type -> llm.memory.graph.v1.ListDatasetItemsRequest
+	8,  // 57: llm.memory.graph.v1.DatasetService.DeleteItem:input_type -> llm.memory.graph.v1.DatasetItemRequest
+	14, // 58: llm.memory.graph.v1.DatasetService.PutRun:input_type -> llm.memory.graph.v1.PutDatasetRunRequest
+	15, // 59: llm.memory.graph.v1.DatasetService.GetRun:input_type -> llm.memory.graph.v1.GetDatasetRunRequest
+	17, // 60: llm.memory.graph.v1.DatasetService.ListRuns:input_type -> llm.memory.graph.v1.ListDatasetRunsRequest
+	19, // 61: llm.memory.graph.v1.DatasetService.CompareRuns:input_type -> llm.memory.graph.v1.CompareDatasetRunsRequest
+	25, // 62: llm.memory.graph.v1.DatasetService.DeleteRun:input_type -> llm.memory.graph.v1.DeleteDatasetRunRequest
+	0,  // 63: llm.memory.graph.v1.DatasetService.PutDataset:output_type -> llm.memory.graph.v1.Dataset
+	0,  // 64: llm.memory.graph.v1.DatasetService.GetDataset:output_type -> llm.memory.graph.v1.Dataset
+	3,  // 65: llm.memory.graph.v1.DatasetService.ListDatasets:output_type -> llm.memory.graph.v1.ListDatasetsResponse
+	36, // 66: llm.memory.graph.v1.DatasetService.DeleteDataset:output_type -> google.protobuf.Empty
+	4,  // 67: llm.memory.graph.v1.DatasetService.PutItem:output_type -> llm.memory.graph.v1.DatasetItem
+	7,  // 68: llm.memory.graph.v1.DatasetService.AddItems:output_type -> llm.memory.graph.v1.AddDatasetItemsResponse
+	4,  // 69: llm.memory.graph.v1.DatasetService.GetItem:output_type -> llm.memory.graph.v1.DatasetItem
+	10, // 70: llm.memory.graph.v1.DatasetService.ListItems:output_type -> llm.memory.graph.v1.ListDatasetItemsResponse
+	36, // 71: llm.memory.graph.v1.DatasetService.DeleteItem:output_type -> google.protobuf.Empty
+	16, // 72: llm.memory.graph.v1.DatasetService.PutRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	16, // 73: llm.memory.graph.v1.DatasetService.GetRun:output_type -> llm.memory.graph.v1.DatasetRunResponse
+	18, // 74: llm.memory.graph.v1.DatasetService.ListRuns:output_type -> llm.memory.graph.v1.ListDatasetRunsResponse
+	20, // 75: llm.memory.graph.v1.DatasetService.CompareRuns:output_type -> llm.memory.graph.v1.CompareDatasetRunsResponse
+	36, // 76: llm.memory.graph.v1.DatasetService.DeleteRun:output_type -> google.protobuf.Empty
+	63, // [63:77] is the sub-list for method output_type
+	49, // [49:63] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_dataset_proto_init() }
@@ -2942,7 +2958,7 @@ func file_llm_memory_graph_v1_dataset_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_dataset_proto_rawDesc), len(file_llm_memory_graph_v1_dataset_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

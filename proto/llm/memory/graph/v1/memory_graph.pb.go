@@ -1574,7 +1574,9 @@ type StoredDatasetRunItem struct {
 	ItemAsOf  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=item_as_of,json=itemAsOf,proto3" json:"item_as_of,omitempty"`
 	UpdatedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
 	// From feature level 5.
-	Repetition    int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
+	Repetition int32 `protobuf:"varint,270,opt,name=repetition,proto3" json:"repetition,omitempty"`
+	// A JSON object. From feature level 6.
+	ScoreReasons  string `protobuf:"bytes,400,opt,name=score_reasons,json=scoreReasons,proto3" json:"score_reasons,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1677,6 +1679,13 @@ func (x *StoredDatasetRunItem) GetRepetition() int32 {
 		return x.Repetition
 	}
 	return 0
+}
+
+func (x *StoredDatasetRunItem) GetScoreReasons() string {
+	if x != nil {
+		return x.ScoreReasons
+	}
+	return ""
 }
 
 // PromptNode is what was asked of a model.
@@ -8481,7 +8490,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\vdescription\x18\x04 \x01(\tR\vdescription\x12\x1a\n" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x129\n" +
 	"\n" +
-	"updated_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\"\xee\x02\n" +
+	"updated_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\"\x94\x03\n" +
 	"\x14StoredDatasetRunItem\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x17\n" +
 	"\aitem_id\x18\x02 \x01(\tR\x06itemId\x12\x17\n" +
@@ -8497,7 +8506,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"updated_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\x12\x1f\n" +
 	"\n" +
 	"repetition\x18\x8e\x02 \x01(\x05R\n" +
-	"repetitionB\r\n" +
+	"repetition\x12$\n" +
+	"\rscore_reasons\x18\x90\x03 \x01(\tR\fscoreReasonsB\r\n" +
 	"\v_latency_ms\"\xe2\x01\n" +
 	"\n" +
 	"PromptNode\x12\x0e\n" +
