@@ -1992,6 +1992,9 @@ func appendExtractionBudget(b []byte, m *v1.ExtractionBudget) []byte {
 	if v := m.Tokens; v != 0 {
 		b = putVarint(putVarint(b, 16), v)
 	}
+	if v := m.EvaluationTokens; v != 0 {
+		b = putVarint(putVarint(b, 24), v)
+	}
 	return b
 }
 
@@ -7490,6 +7493,9 @@ func sizeExtractionBudget(s *sizer, m *v1.ExtractionBudget) (n int) {
 	if v := m.Tokens; v != 0 {
 		n += 1 + s.ofVarint(uint64(v))
 	}
+	if v := m.EvaluationTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
 	return n
 }
 
@@ -7500,6 +7506,8 @@ func decodeExtractionBudget(d *decoder, outerEnd int, m *v1.ExtractionBudget) *v
 			m.Day = int64(d.readVarint())
 		case 16:
 			m.Tokens = int64(d.readVarint())
+		case 24:
+			m.EvaluationTokens = int64(d.readVarint())
 		default:
 			d.fail()
 		}

@@ -55,6 +55,17 @@ type Guard struct {
 	Updated int64
 }
 
+// WatchKey makes a plan stale if a node gets a lookup key in the meantime.
+func (p *Plan) WatchKey(st *Snapshot, key []byte) error {
+	condition := &logpb.KeyCondition{Key: key}
+	p.Keys = append(p.Keys, condition)
+	for at, err := range st.Graph.Lookup(0, key) {
+		condition.Newest = uint64(at)
+		return err
+	}
+	return nil
+}
+
 // Create returns the write that stores a new node.
 func Create(n *pb.Node) *logpb.RecordWrite {
 	return &logpb.RecordWrite{Operation: &logpb.RecordWrite_Create{Create: n}}

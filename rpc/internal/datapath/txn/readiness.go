@@ -80,6 +80,9 @@ const UndatedLevel = 5
 // UnlinkedLevel is the feature level from which a write can require that a node has no edges.
 const UnlinkedLevel = 6
 
+// EvaluationLevel is the feature level from which the server calls a model for evaluation.
+const EvaluationLevel = 6
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
@@ -146,7 +147,7 @@ func (h *harness) spent() int64 {
 	st := txntest.Must(h.BeginRead(h.t.Context()))(h.t)
 	defer st.Close()
 	st.Now = h.Now
-	return txntest.Must(readBudget(st))(h.t).spent.tokens
+	return txntest.Must(budget.Read(st, budget.Extraction))(h.t).Used()
 }
 
 func (h *harness) propose(c *logpb.Command) {

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
@@ -183,7 +184,7 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 	}
 	if s.exhausted[st.Tenant] {
 		st.Now = s.Clock()
-		if b, err := readBudget(st); err != nil || b.check(s.config.DailyTokens) != nil {
+		if b, err := budget.Read(st, budget.Extraction); err != nil || checkBudget(b, s.config.DailyTokens) != nil {
 			return nil, cmp.Or(err, errNotNow)
 		}
 		delete(s.exhausted, st.Tenant)

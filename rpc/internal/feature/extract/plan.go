@@ -59,7 +59,7 @@ func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o o
 	}
 	plan, err = memory.Plan(st, batch)
 	for _, put := range o.puts {
-		err = cmp.Or(err, watchKey(st, plan, graph.MemoryValueKey(put.Memory)))
+		err = cmp.Or(err, plan.WatchKey(st, graph.MemoryValueKey(put.Memory)))
 	}
 	return o, plan, err
 }

@@ -21,6 +21,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/budget"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -127,7 +128,7 @@ type attempt struct {
 	shown []string
 	// claimed is true once the batch is leased. correction is the difference of the tokens used to those reserved.
 	claimed    bool
-	correction charge
+	correction budget.Charge
 	// probeFailed is true if the endpoint fails without messages too, so that the failure does not count against the batch.
 	probeFailed bool
 }
@@ -203,7 +204,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	a.logOnce(answer.warnings)
 	if err != nil && !unprocessed || isForbidden(err) {
 		tokens, works := a.model.probe(ctx)
-		a.correction.tokens += tokens
+		a.correction.Tokens += tokens
 		if !works {
 			a.probeFailed = true
 			_, unprocessed = errors.AsType[*outbound.StatusError](err)
@@ -211,11 +212,11 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	}
 	switch {
 	case answer.tokens() > 0:
-		a.correction.tokens += answer.tokens() - reserved
+		a.correction.Tokens += answer.tokens() - reserved
 	case unprocessed:
-		a.correction.tokens -= reserved
+		a.correction.Tokens -= reserved
 	case err == nil:
-		a.correction.tokens += int64(len(answer.text))/3 - maxOutputTokens
+		a.correction.Tokens += int64(len(answer.text))/3 - maxOutputTokens
 	}
 	answer.text = answer.withoutReasoning()
 	var facts []fact
@@ -246,9 +247,9 @@ func (a *attempt) claim(tokens int64) error {
 	_, err := a.t.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
 		plan := &txn.Plan{Atomic: true}
 		state.LeasedUntil = timestamppb.New(st.Now.Add(a.config.Timeout + commitTime))
-		b, err := readBudget(st)
-		a.correction.day = b.spent.day
-		return plan, cmp.Or(err, a.write(st, plan, state), b.check(limit), b.add(st, plan, charge{b.spent.day, tokens}))
+		b, err := budget.Read(st, budget.Extraction)
+		a.correction.Day = b.Day
+		return plan, cmp.Or(err, a.write(st, plan, state), checkBudget(b, limit), b.Add(st, plan, budget.Charge{Day: b.Day, Tokens: tokens}))
 	})
 	if err == nil {
 		a.Extraction, a.claimed = state, true
@@ -360,8 +361,8 @@ func (a *attempt) settle(st *txn.Snapshot, plan *txn.Plan, done, failed bool) er
 	if a.claimed && !failed {
 		state.Failures--
 	}
-	b, err := readBudget(st)
-	return cmp.Or(err, a.write(st, plan, state), b.add(st, plan, a.correction))
+	b, err := budget.Read(st, budget.Extraction)
+	return cmp.Or(err, a.write(st, plan, state), b.Add(st, plan, a.correction))
 }
 
 // commit stores the facts that pass the checks, and marks the batch as done, in one command.

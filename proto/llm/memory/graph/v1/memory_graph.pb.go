@@ -79,7 +79,7 @@ const (
 	NodeType_NODE_TYPE_DOCUMENT NodeType = 108
 	// A batch of a session's messages for the extraction of memories, in recording.extraction.
 	NodeType_NODE_TYPE_EXTRACTION NodeType = 109
-	// What extraction has spent for a tenant, in recording.extraction_budget. It belongs to no session and is not exported.
+	// What the server has spent for a tenant, in recording.extraction_budget. It belongs to no session and is not exported.
 	NodeType_NODE_TYPE_EXTRACTION_BUDGET NodeType = 110
 	// A piece of a file that spans refer to, in recording.media.
 	NodeType_NODE_TYPE_MEDIA NodeType = 120
@@ -6681,14 +6681,17 @@ func (x *MessageRange) GetEnd() uint32 {
 	return 0
 }
 
-// ExtractionBudget is the tokens that extraction has spent or reserved for a tenant on one day.
+// ExtractionBudget is the tokens that the server has spent or reserved for a tenant on one day.
 type ExtractionBudget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Days since 1970-01-01, in UTC.
-	Day           int64 `protobuf:"varint,1,opt,name=day,proto3" json:"day,omitempty"`
-	Tokens        int64 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Day int64 `protobuf:"varint,1,opt,name=day,proto3" json:"day,omitempty"`
+	// For extraction.
+	Tokens int64 `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	// For evaluation. Needs feature level 6.
+	EvaluationTokens int64 `protobuf:"varint,3,opt,name=evaluation_tokens,json=evaluationTokens,proto3" json:"evaluation_tokens,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ExtractionBudget) Reset() {
@@ -6731,6 +6734,13 @@ func (x *ExtractionBudget) GetDay() int64 {
 func (x *ExtractionBudget) GetTokens() int64 {
 	if x != nil {
 		return x.Tokens
+	}
+	return 0
+}
+
+func (x *ExtractionBudget) GetEvaluationTokens() int64 {
+	if x != nil {
+		return x.EvaluationTokens
 	}
 	return 0
 }
@@ -9039,10 +9049,11 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\fMessageRange\x12\x1b\n" +
 	"\tprompt_id\x18\x01 \x01(\tR\bpromptId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\rR\x05start\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\rR\x03end\"<\n" +
+	"\x03end\x18\x03 \x01(\rR\x03end\"i\n" +
 	"\x10ExtractionBudget\x12\x10\n" +
 	"\x03day\x18\x01 \x01(\x03R\x03day\x12\x16\n" +
-	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\"\xb9\x02\n" +
+	"\x06tokens\x18\x02 \x01(\x03R\x06tokens\x12+\n" +
+	"\x11evaluation_tokens\x18\x03 \x01(\x03R\x10evaluationTokens\"\xb9\x02\n" +
 	"\x10CheckpointRecord\x12\x16\n" +
 	"\x06thread\x18\x01 \x01(\tR\x06thread\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12#\n" +
