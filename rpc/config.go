@@ -122,6 +122,8 @@ type Config struct {
 	Embedding EmbeddingConfig
 	// Extraction enables the extraction of memories if its URL is not empty. See [Server.RunExtraction].
 	Extraction ExtractionConfig
+	// Evaluation lets score rules and the console call a model if its URL is not empty.
+	Evaluation EvaluationConfig
 	// Registry implements RegistryService; nil if no model registry is configured.
 	Registry *Registry
 	// Tracing exports spans of calls; nil for none.

@@ -62,7 +62,7 @@ func (s *Server) mountConsole() (err error) {
 	}
 	handler, err := console.New(console.Config{
 		Conn: s.gateway.Conn(), CookieKey: s.cookieKey, TLS: s.cfg.TLS.CertFile != "", OIDC: oidc, Logger: s.logger,
-		BasePath: s.cfg.HTTP.basePath(), Commands: s.cfg.Commands,
+		BasePath: s.cfg.HTTP.basePath(), Evaluation: s.evaluation, Commands: s.cfg.Commands,
 	})
 	if err != nil {
 		return err

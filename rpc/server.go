@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/auditlog"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/embedding"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
@@ -89,13 +90,14 @@ type Server struct {
 	erasures     *erase.Service
 	sessionIndex selection.Index
 	// embedding is nil unless an embedding endpoint is configured.
-	embedding *embedding.Job
-	extractor *extract.Extractor
-	grpc      *admission.GRPCServer
-	gateway   *gateway.Gateway
-	web       *http.Server
-	tls       *serverTLS
-	started   time.Time
+	embedding  *embedding.Job
+	extractor  *extract.Extractor
+	evaluation *evaluation.Endpoint
+	grpc       *admission.GRPCServer
+	gateway    *gateway.Gateway
+	web        *http.Server
+	tls        *serverTLS
+	started    time.Time
 	// served is true once the node has been seen ready. lostLeader is when it was first seen without a leader, in
 	// nanoseconds since started, and 0 while it has one.
 	served     atomic.Bool
@@ -144,12 +146,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 		OnPartialClose: func() { s.metrics.Closed(telemetry.PartialRequests) },
 		OnUnreadClose:  func() { s.metrics.Closed(telemetry.UntakenReplies) },
 	})
-	s.embedding, err = s.newEmbeddingJob()
-	if err != nil {
-		return nil, fmt.Errorf("rpc configuration: %w", err)
-	}
-	s.extractor, err = extract.New(cfg.Extraction)
-	if err != nil {
+	if err := s.openModelEndpoints(); err != nil {
 		return nil, fmt.Errorf("rpc configuration: %w", err)
 	}
 	s.tls = newServerTLS(certs, s.logger, s.metrics.Registry())
@@ -166,6 +163,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.web = s.newGatewayServer()
 	s.stop, s.beginStop = context.WithCancel(context.Background())
 	s.engine = s.newEngine()
+	s.evaluation.Engine = s.engine
 	s.audit = auditlog.NewWriter(s.engine, cfg.AuditRetention)
 	s.metrics.Registry().MustRegister(s.audit.Gauge())
 	s.streams.Go(func() { s.tenants.Run(s.stop) })
@@ -188,6 +186,19 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
+}
+
+func (s *Server) openModelEndpoints() (err error) {
+	s.embedding, err = s.newEmbeddingJob()
+	if err != nil {
+		return err
+	}
+	s.extractor, err = extract.New(s.cfg.Extraction)
+	if err != nil {
+		return err
+	}
+	s.evaluation, err = evaluation.New(s.cfg.Evaluation)
+	return err
 }
 
 func (s *Server) grpcOptions() []grpc.ServerOption {
@@ -257,6 +268,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.embedding.Client.Close()
 	}
 	s.extractor.Close()
+	s.evaluation.Close()
 	s.audit.Close()
 	return err
 }

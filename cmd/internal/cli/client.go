@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -110,6 +111,8 @@ type Call struct {
 	Out        *render.Printer
 	// addresses are the servers behind Conn.
 	addresses []string
+	// warn, if not nil, receives each warning.
+	warn func(string)
 }
 
 // Addresses returns the servers that the command was given.
@@ -154,18 +157,34 @@ func (p *Program) Client(v Verb) *cobra.Command {
 		addresses, _ := client.ParseAddresses(address) // Dial has checked them
 		ctx, cancel := c.Context(cmd.Context())
 		defer cancel()
-		return v.Run(ctx, &Call{
-			Program: p, Connection: c, Conn: conn, Out: &render.Printer{W: p.Stdout, Format: format, Width: cmp.Or(p.TerminalWidth(), render.DefaultWidth)},
-			Graph: graphgrpc.NewMemoryGraphServiceClient(conn), Transfer: graphgrpc.NewGraphTransferServiceClient(conn),
-			Cluster: graphgrpc.NewClusterServiceClient(conn), Backup: graphgrpc.NewBackupServiceClient(conn),
-			Plugins: graphgrpc.NewPluginServiceClient(conn), Registry: graphgrpc.NewRegistryServiceClient(conn),
-			Audit:    graphgrpc.NewAuditServiceClient(conn),
-			Archives: graphgrpc.NewArchiveServiceClient(conn), Erasures: graphgrpc.NewErasureServiceClient(conn),
-			Calls: graphgrpc.NewCallServiceClient(conn), Tenants: graphgrpc.NewTenantServiceClient(conn), Keys: graphgrpc.NewKeyServiceClient(conn),
-			Encryption: graphgrpc.NewEncryptionServiceClient(conn), addresses: addresses,
-		}, args)
+		call := p.newCall(conn, format)
+		call.Connection = c
+		call.addresses = addresses
+		return v.Run(ctx, call, args)
 	}
 	return cmd
+}
+
+// InProcess returns a call on which the server runs the code of a command. out receives the result as JSON. The call has no
+// environment, so the credential and the tenant must come from conn or from the context.
+func InProcess(conn grpc.ClientConnInterface, out io.Writer, warn func(string)) *Call {
+	p := &Program{Stdin: strings.NewReader(""), Stdout: out, Stderr: io.Discard, Getenv: func(string) string { return "" }}
+	call := p.newCall(conn, render.FormatJSON)
+	call.warn = warn
+	return call
+}
+
+func (p *Program) newCall(conn grpc.ClientConnInterface, format render.Format) *Call {
+	return &Call{
+		Program: p, Conn: conn, Out: &render.Printer{W: p.Stdout, Format: format, Width: cmp.Or(p.TerminalWidth(), render.DefaultWidth)},
+		Graph: graphgrpc.NewMemoryGraphServiceClient(conn), Transfer: graphgrpc.NewGraphTransferServiceClient(conn),
+		Cluster: graphgrpc.NewClusterServiceClient(conn), Backup: graphgrpc.NewBackupServiceClient(conn),
+		Plugins: graphgrpc.NewPluginServiceClient(conn), Registry: graphgrpc.NewRegistryServiceClient(conn),
+		Audit:    graphgrpc.NewAuditServiceClient(conn),
+		Archives: graphgrpc.NewArchiveServiceClient(conn), Erasures: graphgrpc.NewErasureServiceClient(conn),
+		Calls: graphgrpc.NewCallServiceClient(conn), Tenants: graphgrpc.NewTenantServiceClient(conn), Keys: graphgrpc.NewKeyServiceClient(conn),
+		Encryption: graphgrpc.NewEncryptionServiceClient(conn),
+	}
 }
 
 // ShowReply makes one call and prints its reply. text formats the reply for a table.

@@ -152,7 +152,8 @@ func (j *leaderJobs) erasureListeners() (all []erasure.Listener) {
 	if j.observatory != nil {
 		all = append(all, erasure.Listener{Name: observatoryJob})
 	}
-	for _, endpoint := range []struct{ kind, url string }{{"embedding", j.embedding.URL}, {"extraction", j.extraction.URL}} {
+	endpoints := []struct{ kind, url string }{{"embedding", j.embedding.URL}, {"extraction", j.extraction.URL}, {"evaluation", j.evaluation.URL}}
+	for _, endpoint := range endpoints {
 		if u, err := url.Parse(endpoint.url); err == nil && u.Host != "" { // any other part of the URL may hold a credential
 			all = append(all, erasure.Listener{Name: endpoint.kind + " endpoint " + u.Scheme + "://" + u.Host})
 		}

@@ -91,4 +91,8 @@ func TestReceiptsNameTheModelEndpointsWithoutCredentials(t *testing.T) {
 	if got := j.erasureListeners(); len(got) != 2 || got[1].Name != "extraction endpoint https://chat.example" {
 		t.Errorf("with both endpoints: %v", got)
 	}
+	j.evaluation.URL = "https://judge.example/secret/v1"
+	if got := j.erasureListeners(); len(got) != 3 || got[2].Name != "evaluation endpoint https://judge.example" {
+		t.Errorf("with an evaluation endpoint: %v", got)
+	}
 }

@@ -38,9 +38,10 @@ type leaderJobs struct {
 	// observatory is nil unless configured.
 	observatory *observatory.Sender
 
-	// embedding and extraction have no URL unless configured. server is set by start.
+	// embedding, extraction and evaluation have no URL unless configured. server is set by start.
 	embedding  rpc.EmbeddingConfig
 	extraction rpc.ExtractionConfig
+	evaluation rpc.EvaluationConfig
 	server     *rpc.Server
 
 	// archiver and vault are nil unless a vault is configured.
@@ -75,6 +76,10 @@ func (j *leaderJobs) prepare() (err error) {
 		return err
 	}
 	if j.extraction, err = j.config.Extraction.Endpoint(); err != nil {
+		return err
+	}
+	j.evaluation, err = j.config.Evaluation.Endpoint()
+	if err != nil {
 		return err
 	}
 	onRegistryAttempt := func(a outbound.Attempt) { j.metrics.RegistryCalled(a.Operation, a.Status) }

@@ -176,6 +176,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.NodeID, api.History = node.Identity().NodeID, node
 	api.Plugins, api.Fleet = plugins.host, plugins.fleet
 	api.Registry, api.Embedding, api.Extraction = jobs.registryService(), jobs.embedding, jobs.extraction
+	api.Evaluation = jobs.evaluation
 	api.Commands = consoleCommands()
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api

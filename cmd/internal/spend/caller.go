@@ -57,7 +57,7 @@ type Result struct {
 type Caller struct {
 	server *cli.Call
 	flags  *Flags
-	client *chat.Client
+	client completer
 	host   string
 
 	totals       Totals
@@ -70,13 +70,17 @@ type Caller struct {
 
 // Close closes the connections to the endpoint.
 func (c *Caller) Close() {
-	if c.client != nil {
-		c.client.Close()
+	if client, ok := c.client.(*chat.Client); ok {
+		client.Close()
 	}
 }
 
 // Progress prints how far the command is and what it has spent, unless it has just done so.
 func (c *Caller) Progress(format string, args ...any) {
+	if c.flags.OnProgress != nil {
+		c.flags.OnProgress(fmt.Sprintf(format, args...), c.totals)
+		return
+	}
 	if time.Since(c.lastProgress) < progressInterval {
 		return
 	}
@@ -111,6 +115,9 @@ func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 			return Result{}, err
 		}
 		result := c.attempt(ctx, call, expected)
+		if isUnsent(result.Failure) {
+			return unsentOutcome(result.Failure)
+		}
 		pause, busy := retryPause(result.Failure, retries)
 		if !busy || retries == maxRetries || c.health.expectsOutages {
 			return result, nil
@@ -129,8 +136,11 @@ func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 // attempt sends a call once. If a model may have seen it, it is charged and recorded, even after an interruption.
 func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result {
 	began := time.Now()
-	c.totals.Calls++
 	reply, err := c.client.Complete(ctx, chat.Request{Body: call.Body, Adapt: true, KeepTemperature: true, SkipBreaker: true})
+	if isUnsent(err) {
+		return Result{Failure: err}
+	}
+	c.totals.Calls++
 	empty := reply.Text+reply.Refusal+reply.FinishReason == "" && len(reply.ToolCalls) == 0
 	if err == nil && empty {
 		err = errors.New("model endpoint: the reply has no answer")

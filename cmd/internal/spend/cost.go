@@ -108,6 +108,11 @@ func (c *Caller) estimate(ctx context.Context, call Call) (quote, error) {
 	if err != nil {
 		return quote{}, err
 	}
+	if account := c.flags.Account; account != nil {
+		if err := account.CheckModel(size.CallModel); err != nil {
+			return quote{}, err
+		}
+	}
 	size.CallHost = c.host
 	price, err := c.server.Usage().ListPrices(ctx, size)
 	if err != nil {

@@ -1,6 +1,6 @@
 // Package spend makes the model calls of the commands that spend the user's money.
 //
-// It calls only the endpoint that the user names. It prices each call with the server's prices, enforces --max-calls and
+// It calls only the endpoint that the user or the operator names. It prices each call with the server's prices, enforces --max-calls and
 // --max-cost, waits as Retry-After asks, reports progress on standard error, and records each call on the server.
 package spend
 
@@ -34,12 +34,16 @@ type Flags struct {
 	Model string
 	// DryRun asks the command to call [Caller.Plan] instead of [Caller.Complete], and to store nothing.
 	DryRun bool
+	// Account replaces the endpoint and the limits when the server runs a command's code.
+	Account Account
+	// OnProgress, if not nil, receives all progress instead of standard error.
+	OnProgress func(text string, spent Totals)
 
 	url, keyFile string
 	timeout      time.Duration
 	maxCalls     int
 	maxCost      float64
-	given        func(flag string) bool
+	changed      func(flag string) bool
 }
 
 // Add adds the flags to a command. modelHelp describes --model.
@@ -53,14 +57,20 @@ func (f *Flags) Add(cmd *cobra.Command, modelHelp string) {
 	set.IntVar(&f.maxCalls, "max-calls", 0, "stop after this many model calls, retries included (default no limit)")
 	set.Float64Var(&f.maxCost, "max-cost", 0, "stop before the cost would exceed this amount, in the currency of the prices (default no limit)")
 	_ = cmd.MarkFlagFilename("model-key-file")
-	f.given = set.Changed
+	f.changed = set.Changed
 }
+
+func (f *Flags) given(flag string) bool { return f.changed != nil && f.changed(flag) }
 
 // Open checks the flags and returns a caller, which must be closed. A dry run needs no endpoint.
 func (f *Flags) Open(c *cli.Call) (*Caller, error) {
 	address := cmp.Or(f.url, c.Getenv(urlVariable))
 	caller := &Caller{server: c, flags: f, totals: Totals{DryRun: f.DryRun}}
 	switch {
+	case f.Account != nil:
+		caller.client = f.Account
+		caller.host = f.Account.Host()
+		return caller, nil
 	case f.timeout <= 0:
 		return nil, cli.Usagef("--model-timeout must be positive")
 	case f.maxCalls < 0:
@@ -86,6 +96,14 @@ func (f *Flags) Open(c *cli.Call) (*Caller, error) {
 		caller.host = parsed.Scheme + "://" + parsed.Host
 	}
 	return caller, nil
+}
+
+// keySource names the settings that hold the endpoint's key.
+func (f *Flags) keySource() string {
+	if f.Account != nil {
+		return "the server's EVALUATION_API_KEY or --evaluation-api-key-file"
+	}
+	return keyVariable + " or --model-key-file"
 }
 
 // readKey takes the key from the flag's file, else from the variable with the key, else from the variable with a file.

@@ -101,6 +101,9 @@ func probeFor(call Call) Call {
 
 // checkEndpoint returns an error if a failure makes further calls pointless. Where the failure does not show that, a probe does.
 func (c *Caller) checkEndpoint(ctx context.Context, call Call, failure error) error {
+	if isUnsent(failure) {
+		return nil
+	}
 	if mayConcernKey(failure) || c.health.expectsOutages && isAmbiguous(failure) {
 		probe, err := c.send(ctx, probeFor(call))
 		if err != nil {
@@ -111,7 +114,7 @@ func (c *Caller) checkEndpoint(ctx context.Context, call Call, failure error) er
 	c.health.worked = c.health.worked || failure == nil
 	status := refusalOf(failure).Status
 	if status == http.StatusUnauthorized || mayConcernKey(failure) {
-		return fmt.Errorf("%w: %w; check the key in %s or --model-key-file", ErrEndpoint, failure, keyVariable)
+		return fmt.Errorf("%w: %w; check the key in %s", ErrEndpoint, failure, c.flags.keySource())
 	}
 	if failure == nil || chat.IsBadRequest(failure) || exceedsRateLimit(failure) {
 		c.health.failures = 0

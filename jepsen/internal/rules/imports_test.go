@@ -113,6 +113,8 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule, hclog, uuid},
 	},
 	{dir: "rpc/internal/datapath/selection", dirs: feature(), modules: []string{protobuf}},
+	{dir: "rpc/internal/datapath/budget", dirs: feature()},
+	{dir: "rpc/internal/feature/evaluation", dirs: feature("rpc/internal/datapath/budget", "rpc/integration/chat", "rpc/integration/outbound")},
 	{dir: "rpc/internal/datapath/keyed", dirs: feature("rpc/internal/infra/message")},
 	{dir: "rpc/internal/datapath/recorded", dirs: feature("rpc/internal/infra/message", "rpc/internal/infra/python", "rpc/internal/infra/rawjson"), modules: []string{protobuf, uuid}},
 	{dir: "rpc/internal/datapath/facts", dirs: feature(), modules: []string{protobuf, "github.com/klauspost/compress"}},
@@ -218,7 +220,7 @@ var layers = []layer{
 	},
 	// The console is a client of the API: it reads no store.
 	{
-		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/infra/message", "rpc/internal/datapath/selection", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "graph/transcript", "proto"},
+		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/feature/evaluation", "rpc/internal/infra/message", "rpc/internal/datapath/selection", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "graph/transcript", "proto"},
 		modules: []string{
 			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
 			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 )
 
 // Path is where the console must be mounted.
@@ -40,6 +41,8 @@ var embedded embed.FS
 type Config struct {
 	// Conn makes unary calls of the API. The context of a call derives from that of its HTTP request.
 	Conn grpc.ClientConnInterface
+	// Evaluation is the endpoint of the pages that call a model.
+	Evaluation *evaluation.Endpoint
 	// CookieKey returns the 32-byte key that encrypts cookies, which must be the same on every node, or nil while this
 	// node has none.
 	CookieKey func() []byte
