@@ -77,7 +77,7 @@ func usedTokens(reply chat.Reply, err error, reserved int64) int64 {
 		return t.Prompt + t.Completion
 	}
 	const statusCloudflareTimeout = 524
-	mayHaveRun := []int{http.StatusOK, http.StatusRequestTimeout, http.StatusGatewayTimeout, statusCloudflareTimeout}
+	mayHaveRun := []int{http.StatusRequestTimeout, http.StatusGatewayTimeout, statusCloudflareTimeout}
 	s, hasStatus := errors.AsType[*outbound.StatusError](err)
 	refused := hasStatus && !slices.Contains(mayHaveRun, s.Status)
 	if reply.Text == "" && (refused || chat.IsOutage(err)) {
