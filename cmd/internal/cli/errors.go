@@ -210,6 +210,8 @@ func ReasonAdvice(reason string) string {
 		return "the server cannot reach its registry; see: memory-graph registry status"
 	case "EXTRACTION_OFF", "EXTRACTION_UNAVAILABLE", "EXTRACTION_BUDGET":
 		return "check the server's --extraction flags (docs/memory/extraction.md)"
+	case "EVALUATION_OFF", "EVALUATION_BUDGET":
+		return "check the server's --evaluation flags (docs/reference/configuration.md)"
 	case "EXTRACTION_FAILED":
 		return "see what the model was sent and answered with: memory-graph context CALL_ID"
 	case "EXTRACTION_IN_PROGRESS":

@@ -20,7 +20,7 @@ func newDoctorCommand(p *cli.Program) *cobra.Command {
 		Use: "doctor", Args: cobra.NoArgs,
 		Short: "Check a node's machine and settings, and say what to change",
 		Long: `doctor checks the settings, ports, limit on open files, memory, clock, disk space, fsync latency, certificates,
-peers, vault, backup age and embedding endpoint of a node. Run it on the node's machine as the server's user, with
+peers, vault, backup age and model endpoints of a node. Run it on the node's machine as the server's user, with
 the flags, environment and --config file of the server. It changes nothing.
 
 It works before the first start. If the node is running, doctor also asks it for its limits, the cluster's health
