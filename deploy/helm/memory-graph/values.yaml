@@ -12,6 +12,7 @@ image:
 #   operator.key               with auth.required
 #   data.key                   with encryption.enabled
 #   registry.key               with registry.url
+#   evaluation.key             with evaluation.url, unless evaluation.useKey is false
 #   archive.key                with vault.url
 #   vault.key                  with a vault.url of http or https
 existingSecret: ""
@@ -86,6 +87,13 @@ registry:
 
 vault:
   url: ""
+
+# The OpenAI-compatible endpoint that score rules and the console call. It receives recorded text.
+evaluation:
+  url: "" # such as https://api.openai.com/v1
+  models: [] # those that may be called; required with url
+  dailyTokens: 1000000 # for each tenant
+  useKey: true
 
 plugins:
   # A volume source with plugin files, from `memory-graph plugin build`, that all pods mount:

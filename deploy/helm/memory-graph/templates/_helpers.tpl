@@ -51,6 +51,13 @@ metadata:
   {{- $_ := merge $c (dict "vault-url" . "archive-key-file" "/secrets/archive.key") -}}
   {{- if hasPrefix "http" . }}{{ $_ := set $c "vault-api-key-file" "/secrets/vault.key" }}{{ end -}}
 {{- end -}}
+{{- /* The values of an earlier release, which --reuse-values keeps, have no evaluation. */ -}}
+{{- with ($v.evaluation).url -}}
+  {{- $e := $v.evaluation -}}
+  {{- if not $e.models }}{{ fail "evaluation.url needs evaluation.models" }}{{ end -}}
+  {{- $_ := merge $c (dict "evaluation-url" . "evaluation-models" $e.models "evaluation-daily-tokens" (int64 $e.dailyTokens)) -}}
+  {{- if $e.useKey }}{{ $_ := set $c "evaluation-api-key-file" "/secrets/evaluation.key" }}{{ end -}}
+{{- end -}}
 {{- with $v.plugins.volume -}}
   {{- /* The server refuses plugins that are symbolic links. The kubelet makes those, and keeps the files in ..data. */ -}}
   {{- $linked := or (hasKey . "configMap") (hasKey . "secret") (hasKey . "projected") -}}
