@@ -45,6 +45,10 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 		if err != nil {
 			return err
 		}
+		if req.NeighborsOf != "" && l.cursor == nil {
+			reply.PreviousTraceId, reply.NextTraceId, err = l.findNeighbors()
+			return err
+		}
 		reply.Graph, err = l.agentGraph()
 		if err != nil {
 			return err
@@ -77,6 +81,8 @@ type traceListing struct {
 	unscored unscoredFilter
 	// lowest, unless it is nil, is the lowest rank that can still be on the page.
 	lowest *graph.Place
+	// neighbors, unless it is nil, takes the matches instead of a page.
+	neighbors *neighbors
 }
 
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.

@@ -50,23 +50,32 @@ func (l *traceListing) findRanked() error {
 func (l *traceListing) rankByCost(traces []rankedTrace) error {
 	slices.SortFunc(traces, func(a, b rankedTrace) int { return bytes.Compare(a.key[:], b.key[:]) })
 	for _, trace := range traces {
-		var sum subtotal
-		err := l.eachTraceTotal(trace.key, func(of line, t *totals) {
-			cost, priced := of.cost(t)
-			sum.sum += cost
-			sum.priced += priced
-		})
+		rank, err := l.traceCostRank(trace.key)
 		if err := cmp.Or(err, l.ctx.Err()); err != nil {
 			return err
 		}
-		l.addRanked(trace.start, costRank(sum.sum, sum.priced > 0))
+		l.addRanked(trace.start, rank)
 	}
 	return nil
+}
+
+func (r *Reader) traceCostRank(trace traceKey) (int64, error) {
+	var sum subtotal
+	err := r.eachTraceTotal(trace, func(of line, t *totals) {
+		cost, priced := of.cost(t)
+		sum.sum += cost
+		sum.priced += priced
+	})
+	return costRank(sum.sum, sum.priced > 0), err
 }
 
 // addRanked keeps a trace for as long as it can be on the page.
 func (l *traceListing) addRanked(start graph.Place, rank int64) {
 	place := graph.Place{Time: rank, Position: start.Position}
+	if l.neighbors != nil {
+		l.neighbors.add(place)
+		return
+	}
 	isOnEarlierPage := l.cursor != nil && txn.ComparePlaces(place, *l.cursor) >= 0
 	isOnLaterPage := l.lowest != nil && txn.ComparePlaces(place, *l.lowest) < 0
 	if isOnEarlierPage || isOnLaterPage {

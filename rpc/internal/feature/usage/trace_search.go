@@ -75,7 +75,7 @@ func (s *traceSearch) begin(st *txn.Snapshot, req traceRequest, ids []string) (e
 	}
 	s.from = graph.Place{Time: max(s.Time.From, min(earliest, s.Time.To))}
 	s.to = graph.Place{Time: s.Time.To}
-	s.tokens = st.PageTokens(req, "offset", "with_total", "with_graph")
+	s.tokens = st.PageTokens(req, "offset", "with_total", "with_graph", "neighbors_of")
 	s.newest = graph.Position(st.System().Position)
 	if err := s.readToken(req.GetPageToken()); err != nil {
 		return err

@@ -61,7 +61,7 @@ func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 // pageFields are the fields of list requests that the pages set themselves.
 var pageFields = []string{
 	"limit", "offset", "page_token", "order_by", "oldest_first", "exclude_environment",
-	"with_total", "with_graph", "without_content", "whole_texts",
+	"with_total", "with_graph", "without_content", "whole_texts", "neighbors_of",
 }
 
 // readFilters sets each string, bool and int64 of a request from the parameter with its name, except for

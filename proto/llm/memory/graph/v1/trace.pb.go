@@ -90,7 +90,10 @@ type ListTracesRequest struct {
 	// Ids of AgentEdge that a trace must all have; at most 16.
 	Edges []string `protobuf:"bytes,360,rep,name=edges,proto3" json:"edges,omitempty"`
 	// Also return the agents and tools of the matches. Ignored with a page_token.
-	WithGraph     bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
+	WithGraph bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
+	// Instead of a page, return only the ids of the matches before and after this trace. It must be in a selected session, but
+	// need not match the other filters. Ignored with a page_token.
+	NeighborsOf   string `protobuf:"bytes,470,opt,name=neighbors_of,json=neighborsOf,proto3" json:"neighbors_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -391,6 +394,13 @@ func (x *ListTracesRequest) GetWithGraph() bool {
 	return false
 }
 
+func (x *ListTracesRequest) GetNeighborsOf() string {
+	if x != nil {
+		return x.NeighborsOf
+	}
+	return ""
+}
+
 type ListTracesResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Traces []*TraceSummary        `protobuf:"bytes,1,rep,name=traces,proto3" json:"traces,omitempty"`
@@ -401,9 +411,12 @@ type ListTracesResponse struct {
 	// Only if with_total was set.
 	Total *int64 `protobuf:"varint,4,opt,name=total,proto3,oneof" json:"total,omitempty"`
 	// Only if with_graph was set.
-	Graph         *AgentGraph `protobuf:"bytes,360,opt,name=graph,proto3" json:"graph,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Graph *AgentGraph `protobuf:"bytes,360,opt,name=graph,proto3" json:"graph,omitempty"`
+	// Only if neighbors_of was set. Each is empty if there is no such trace.
+	PreviousTraceId string `protobuf:"bytes,470,opt,name=previous_trace_id,json=previousTraceId,proto3" json:"previous_trace_id,omitempty"`
+	NextTraceId     string `protobuf:"bytes,471,opt,name=next_trace_id,json=nextTraceId,proto3" json:"next_trace_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListTracesResponse) Reset() {
@@ -469,6 +482,20 @@ func (x *ListTracesResponse) GetGraph() *AgentGraph {
 		return x.Graph
 	}
 	return nil
+}
+
+func (x *ListTracesResponse) GetPreviousTraceId() string {
+	if x != nil {
+		return x.PreviousTraceId
+	}
+	return ""
+}
+
+func (x *ListTracesResponse) GetNextTraceId() string {
+	if x != nil {
+		return x.NextTraceId
+	}
+	return ""
 }
 
 // AgentGraph sums how work passed between the agents and tools of some traces.
@@ -1970,7 +1997,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xa2\r\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xc6\r\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -2019,7 +2046,8 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"wholeTexts\x12\x15\n" +
 	"\x05edges\x18\xe8\x02 \x03(\tR\x05edges\x12\x1e\n" +
 	"\n" +
-	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x1a;\n" +
+	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x12\"\n" +
+	"\fneighbors_of\x18\xd6\x03 \x01(\tR\vneighborsOf\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2037,13 +2065,15 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x11_template_versionB\x10\n" +
 	"\x0e_finish_reasonB\b\n" +
 	"\x06_errorB\x0e\n" +
-	"\f_cache_cause\"\xf0\x01\n" +
+	"\f_cache_cause\"\xc2\x02\n" +
 	"\x12ListTracesResponse\x129\n" +
 	"\x06traces\x18\x01 \x03(\v2!.llm.memory.graph.v1.TraceSummaryR\x06traces\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x19\n" +
 	"\x05total\x18\x04 \x01(\x03H\x00R\x05total\x88\x01\x01\x126\n" +
-	"\x05graph\x18\xe8\x02 \x01(\v2\x1f.llm.memory.graph.v1.AgentGraphR\x05graphB\b\n" +
+	"\x05graph\x18\xe8\x02 \x01(\v2\x1f.llm.memory.graph.v1.AgentGraphR\x05graph\x12+\n" +
+	"\x11previous_trace_id\x18\xd6\x03 \x01(\tR\x0fpreviousTraceId\x12#\n" +
+	"\rnext_trace_id\x18\xd7\x03 \x01(\tR\vnextTraceIdB\b\n" +
 	"\x06_total\"\xc4\x01\n" +
 	"\n" +
 	"AgentGraph\x124\n" +
