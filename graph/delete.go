@@ -42,6 +42,9 @@ func (c *Change) DeleteNode(id string, cascade bool) error {
 	if n.Type == scoreDefinition && c.Credential != "" { // that needs the role admin
 		return invalid("node_id", "%s is a score definition: use ScoreService.DeleteDefinition", id)
 	}
+	if n.Type == scoreRule && c.Credential != "" { // that needs the role admin
+		return invalid("node_id", "%s is a score rule: use ScoreService.DeleteRule", id)
+	}
 	if n.Type == quarantine && c.Credential != "" { // or any writer could lift it
 		return invalid("node_id", "%s is a source quarantine: use QuarantineService.Delete", id)
 	}

@@ -42,6 +42,7 @@ var recordKinds = []recordKind{
 	{pb.NodeType_NODE_TYPE_FORGOTTEN, "forgotten", inTenant},
 	{foldedDigests, "folded_digests", inTenant},
 	{scoreDefinition, "score_definition", inTenant},
+	{scoreRule, "score_rule", inTenant},
 }
 
 // typesPlaced returns the types of recordKinds that have one of the placements.

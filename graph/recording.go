@@ -31,6 +31,7 @@ const (
 	dailyTotal       = pb.NodeType_NODE_TYPE_DAILY_TOTAL
 	foldedDigests    = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
 	scoreDefinition  = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
+	scoreRule        = pb.NodeType_NODE_TYPE_SCORE_RULE
 )
 
 var hiddenTypes = append([]pb.NodeType{

@@ -139,6 +139,9 @@ http:
     - {selector: llm.memory.graph.v1.ScoreService.ListDefinitions, get: "/v1/score-definitions"}
     - {selector: llm.memory.graph.v1.ScoreService.DeleteDefinition, delete: "/v1/score-definitions/{name}"}
     - {selector: llm.memory.graph.v1.ScoreService.FoldLabel, post: "/v1/score-labels:fold", body: "*"}
+    - {selector: llm.memory.graph.v1.ScoreService.SetRule, post: "/v1/score-rules", body: "*"}
+    - {selector: llm.memory.graph.v1.ScoreService.ListRules, get: "/v1/score-rules"}
+    - {selector: llm.memory.graph.v1.ScoreService.DeleteRule, delete: "/v1/score-rules/{name}"}
 
     - {selector: llm.memory.graph.v1.QuarantineService.Create, post: "/v1/quarantines", body: "*"}
     - {selector: llm.memory.graph.v1.QuarantineService.Get, get: "/v1/quarantines/{id}"}

@@ -115,6 +115,12 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendScoreDefinition(b, m), true
 	case *v1.ScoreLabel:
 		return appendScoreLabel(b, m), true
+	case *v1.StoredScoreRule:
+		return appendStoredScoreRule(b, m), true
+	case *v1.ScoreRuleCheckpoint:
+		return appendScoreRuleCheckpoint(b, m), true
+	case *v1.ScoreRuleStatus:
+		return appendScoreRuleStatus(b, m), true
 	case *v1.Ownership:
 		return appendOwnership(b, m), true
 	case *v1.ArchivedNode:
@@ -403,6 +409,12 @@ func sizeAny(s *sizer, m any) int {
 		return sizeScoreDefinition(s, m)
 	case *v1.ScoreLabel:
 		return sizeScoreLabel(s, m)
+	case *v1.StoredScoreRule:
+		return sizeStoredScoreRule(s, m)
+	case *v1.ScoreRuleCheckpoint:
+		return sizeScoreRuleCheckpoint(s, m)
+	case *v1.ScoreRuleStatus:
+		return sizeScoreRuleStatus(s, m)
 	case *v1.Ownership:
 		return sizeOwnership(s, m)
 	case *v1.ArchivedNode:
@@ -636,6 +648,12 @@ func decodeAny(d *decoder, m any) {
 		decodeScoreDefinition(d, d.end, m)
 	case *v1.ScoreLabel:
 		decodeScoreLabel(d, d.end, m)
+	case *v1.StoredScoreRule:
+		decodeStoredScoreRule(d, d.end, m)
+	case *v1.ScoreRuleCheckpoint:
+		decodeScoreRuleCheckpoint(d, d.end, m)
+	case *v1.ScoreRuleStatus:
+		decodeScoreRuleStatus(d, d.end, m)
 	case *v1.Ownership:
 		decodeOwnership(d, d.end, m)
 	case *v1.ArchivedNode:
@@ -1276,6 +1294,10 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	if w, _ := m.Kind.(*v1.Recording_ScoreDefinition); w != nil {
 		v := w.ScoreDefinition
 		b = putMessage(putVarint(b, 1226), v, appendScoreDefinition)
+	}
+	if w, _ := m.Kind.(*v1.Recording_ScoreRule); w != nil {
+		v := w.ScoreRule
+		b = putMessage(putVarint(b, 1242), v, appendStoredScoreRule)
 	}
 	if v := m.Ownership; v != nil {
 		b = putMessage(putVarint(b, 1274), v, appendOwnership)
@@ -2490,6 +2512,117 @@ func appendScoreLabel(b []byte, m *v1.ScoreLabel) []byte {
 	if m.Value != nil {
 		v := *m.Value
 		b = putDouble(putVarint(b, 25), v)
+	}
+	return b
+}
+
+func appendStoredScoreRule(b []byte, m *v1.StoredScoreRule) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Name; len(v) > 0 {
+		b = putString(putVarint(b, 10), v)
+	}
+	if v := m.Judge; len(v) > 0 {
+		b = putString(putVarint(b, 18), v)
+	}
+	if v := m.Model; len(v) > 0 {
+		b = putString(putVarint(b, 26), v)
+	}
+	if v := m.Sample; !isPositiveZero(v) {
+		b = putDouble(putVarint(b, 33), v)
+	}
+	if v := m.Selection; len(v) > 0 {
+		b = putString(putVarint(b, 42), v)
+	}
+	if m.SettleMs != nil {
+		v := *m.SettleMs
+		b = putVarint(putVarint(b, 48), v)
+	}
+	if m.MaxWaitMs != nil {
+		v := *m.MaxWaitMs
+		b = putVarint(putVarint(b, 56), v)
+	}
+	if v := m.CreatedAt; v != nil {
+		b = putMessage(putVarint(b, 66), v, appendTimestamp)
+	}
+	if v := m.UpdatedAt; v != nil {
+		b = putMessage(putVarint(b, 74), v, appendTimestamp)
+	}
+	if v := m.Checkpoint; v != nil {
+		b = putMessage(putVarint(b, 82), v, appendScoreRuleCheckpoint)
+	}
+	return b
+}
+
+func appendScoreRuleCheckpoint(b []byte, m *v1.ScoreRuleCheckpoint) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Cursor; v != nil {
+		b = putMessage(putVarint(b, 10), v, appendTimestamp)
+	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.Finished) {
+		v := m.Finished[k]
+		b = reserveLength(putVarint(b, 18))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putVarint(putVarint(b, 16), v)
+		b = setLength(b, start)
+	}
+	for _, v := range m.Failed {
+		b = putBytes(putVarint(b, 26), v)
+	}
+	if v := m.Status; v != nil {
+		b = putMessage(putVarint(b, 34), v, appendScoreRuleStatus)
+	}
+	return b
+}
+
+func appendScoreRuleStatus(b []byte, m *v1.ScoreRuleStatus) []byte {
+	if m == nil {
+		return b
+	}
+	if v := m.Backlog; v != 0 {
+		b = putVarint(putVarint(b, 8), v)
+	}
+	if v := m.OldestWaitingAt; v != nil {
+		b = putMessage(putVarint(b, 18), v, appendTimestamp)
+	}
+	for _, k := range sortedStringKeys(make([]string, 0, stackKeys), m.Traces) {
+		v := m.Traces[k]
+		b = reserveLength(putVarint(b, 26))
+		start := len(b)
+		b = putString(putVarint(b, 10), k)
+		b = putVarint(putVarint(b, 16), v)
+		b = setLength(b, start)
+	}
+	if v := m.Calls; v != 0 {
+		b = putVarint(putVarint(b, 32), v)
+	}
+	if v := m.InputTokens; v != 0 {
+		b = putVarint(putVarint(b, 40), v)
+	}
+	if v := m.OutputTokens; v != 0 {
+		b = putVarint(putVarint(b, 48), v)
+	}
+	if v := m.Cost; !isPositiveZero(v) {
+		b = putDouble(putVarint(b, 57), v)
+	}
+	if v := m.Currency; len(v) > 0 {
+		b = putString(putVarint(b, 66), v)
+	}
+	if v := m.LastError; len(v) > 0 {
+		b = putString(putVarint(b, 74), v)
+	}
+	if v := m.LastErrorAt; v != nil {
+		b = putMessage(putVarint(b, 82), v, appendTimestamp)
+	}
+	if v := m.Failing; v {
+		b = putBool(putVarint(b, 88), v)
+	}
+	if v := m.SkipReason; len(v) > 0 {
+		b = putString(putVarint(b, 98), v)
 	}
 	return b
 }
@@ -5997,6 +6130,10 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 		v := w.ScoreDefinition
 		n += 2 + delimited(sizeScoreDefinition(s, v))
 	}
+	if w, _ := m.Kind.(*v1.Recording_ScoreRule); w != nil {
+		v := w.ScoreRule
+		n += 2 + delimited(sizeStoredScoreRule(s, v))
+	}
 	if v := m.Ownership; v != nil {
 		n += 2 + delimited(sizeOwnership(s, v))
 	}
@@ -6140,6 +6277,9 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 		case 1226:
 			d.require(m.Kind == nil)
 			m.Kind = &v1.Recording_ScoreDefinition{ScoreDefinition: decodeScoreDefinition(d, d.enter(), new(v1.ScoreDefinition))}
+		case 1242:
+			d.require(m.Kind == nil)
+			m.Kind = &v1.Recording_ScoreRule{ScoreRule: decodeStoredScoreRule(d, d.enter(), new(v1.StoredScoreRule))}
 		case 1274:
 			d.require(m.Ownership == nil)
 			m.Ownership = decodeOwnership(d, d.enter(), new(v1.Ownership))
@@ -8455,6 +8595,214 @@ func decodeScoreLabel(d *decoder, outerEnd int, m *v1.ScoreLabel) *v1.ScoreLabel
 		case 25:
 			v := d.readDouble()
 			m.Value = &v
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeStoredScoreRule(s *sizer, m *v1.StoredScoreRule) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Name; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Judge; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Model; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.Sample; !isPositiveZero(v) {
+		n += 1 + s.ofDouble(v)
+	}
+	if v := m.Selection; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if m.SettleMs != nil {
+		v := *m.SettleMs
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if m.MaxWaitMs != nil {
+		v := *m.MaxWaitMs
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.CreatedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.UpdatedAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.Checkpoint; v != nil {
+		n += 1 + delimited(sizeScoreRuleCheckpoint(s, v))
+	}
+	return n
+}
+
+func decodeStoredScoreRule(d *decoder, outerEnd int, m *v1.StoredScoreRule) *v1.StoredScoreRule {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Name = d.readString()
+		case 18:
+			m.Judge = d.readString()
+		case 26:
+			m.Model = d.readString()
+		case 33:
+			m.Sample = d.readDouble()
+		case 42:
+			m.Selection = d.readString()
+		case 48:
+			v := int64(d.readVarint())
+			m.SettleMs = &v
+		case 56:
+			v := int64(d.readVarint())
+			m.MaxWaitMs = &v
+		case 66:
+			d.require(m.CreatedAt == nil)
+			m.CreatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 74:
+			d.require(m.UpdatedAt == nil)
+			m.UpdatedAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 82:
+			d.require(m.Checkpoint == nil)
+			m.Checkpoint = decodeScoreRuleCheckpoint(d, d.enter(), new(v1.ScoreRuleCheckpoint))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeScoreRuleCheckpoint(s *sizer, m *v1.ScoreRuleCheckpoint) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Cursor; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	for k, v := range m.Finished {
+		n += 1 + delimited(2+s.ofString(k)+s.ofVarint(uint64(v)))
+	}
+	for _, v := range m.Failed {
+		n += 1 + s.ofBytes(v)
+	}
+	if v := m.Status; v != nil {
+		n += 1 + delimited(sizeScoreRuleStatus(s, v))
+	}
+	return n
+}
+
+func decodeScoreRuleCheckpoint(d *decoder, outerEnd int, m *v1.ScoreRuleCheckpoint) *v1.ScoreRuleCheckpoint {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			d.require(m.Cursor == nil)
+			m.Cursor = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 18:
+			end := d.enter()
+			d.require(d.readVarint() == 10)
+			k := d.readString()
+			d.require(d.readVarint() == 16)
+			setEntry(&m.Finished, k, int64(d.readVarint()))
+			d.leave(end)
+		case 26:
+			m.Failed = append(m.Failed, d.readBytes())
+		case 34:
+			d.require(m.Status == nil)
+			m.Status = decodeScoreRuleStatus(d, d.enter(), new(v1.ScoreRuleStatus))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeScoreRuleStatus(s *sizer, m *v1.ScoreRuleStatus) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	if v := m.Backlog; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.OldestWaitingAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	for k, v := range m.Traces {
+		n += 1 + delimited(2+s.ofString(k)+s.ofVarint(uint64(v)))
+	}
+	if v := m.Calls; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.InputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.OutputTokens; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
+	if v := m.Cost; !isPositiveZero(v) {
+		n += 1 + s.ofDouble(v)
+	}
+	if v := m.Currency; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.LastError; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	if v := m.LastErrorAt; v != nil {
+		n += 1 + delimited(sizeTimestamp(s, v))
+	}
+	if v := m.Failing; v {
+		n += 1 + s.ofBool(v)
+	}
+	if v := m.SkipReason; len(v) > 0 {
+		n += 1 + s.ofString(v)
+	}
+	return n
+}
+
+func decodeScoreRuleStatus(d *decoder, outerEnd int, m *v1.ScoreRuleStatus) *v1.ScoreRuleStatus {
+	for d.more() {
+		switch d.readVarint() {
+		case 8:
+			m.Backlog = int64(d.readVarint())
+		case 18:
+			d.require(m.OldestWaitingAt == nil)
+			m.OldestWaitingAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 26:
+			end := d.enter()
+			d.require(d.readVarint() == 10)
+			k := d.readString()
+			d.require(d.readVarint() == 16)
+			setEntry(&m.Traces, k, int64(d.readVarint()))
+			d.leave(end)
+		case 32:
+			m.Calls = int64(d.readVarint())
+		case 40:
+			m.InputTokens = int64(d.readVarint())
+		case 48:
+			m.OutputTokens = int64(d.readVarint())
+		case 57:
+			m.Cost = d.readDouble()
+		case 66:
+			m.Currency = d.readString()
+		case 74:
+			m.LastError = d.readString()
+		case 82:
+			d.require(m.LastErrorAt == nil)
+			m.LastErrorAt = decodeTimestamp(d, d.enter(), new(timestamppb.Timestamp))
+		case 88:
+			m.Failing = d.readBool()
+		case 98:
+			m.SkipReason = d.readString()
 		default:
 			d.fail()
 		}

@@ -38,6 +38,7 @@ const (
 	DailyTotalType = pb.NodeType_NODE_TYPE_DAILY_TOTAL
 	FoldedType     = pb.NodeType_NODE_TYPE_FOLDED_DIGESTS
 	DefinitionType = pb.NodeType_NODE_TYPE_SCORE_DEFINITION
+	ScoreRuleType  = pb.NodeType_NODE_TYPE_SCORE_RULE
 )
 
 // originIDs are the identifiers of a record that has an origin.
@@ -195,6 +196,12 @@ var kinds = []*Kind{{
 }, {
 	Type: FoldedType, Owner: Server, Subjects: NoSubjects, Screening: EachText,
 	Opaque: paths("recording.folded_digests.keys"),
+}, {
+	Type: ScoreRuleType, Owner: Server, Subjects: OwnAndSources, Screening: EachText,
+	Text: paths("recording.score_rule.selection recording.origin.metadata"),
+	Identifiers: paths("recording.score_rule.{name,judge,model,checkpoint.finished} " +
+		"recording.score_rule.checkpoint.status.{traces,currency,last_error,skip_reason}" + originIDs),
+	Opaque: paths("recording.{keys,subject_digests} recording.score_rule.checkpoint.failed"),
 }, {
 	Type: DefinitionType, Owner: Standalone, Subjects: NoSubjects, Screening: EachText,
 	Text:        paths("recording.score_definition.{description,labels.label}"),

@@ -105,6 +105,8 @@ const (
 	NodeType_NODE_TYPE_FOLDED_DIGESTS NodeType = 129
 	// What the values of a score mean, in recording.score_definition.
 	NodeType_NODE_TYPE_SCORE_DEFINITION NodeType = 130
+	// A rule of ScoreService, in recording.score_rule. It belongs to no session, is not exported, and needs feature level 6.
+	NodeType_NODE_TYPE_SCORE_RULE NodeType = 132
 )
 
 // Enum value maps for NodeType.
@@ -141,6 +143,7 @@ var (
 		128: "NODE_TYPE_FORGOTTEN",
 		129: "NODE_TYPE_FOLDED_DIGESTS",
 		130: "NODE_TYPE_SCORE_DEFINITION",
+		132: "NODE_TYPE_SCORE_RULE",
 	}
 	NodeType_value = map[string]int32{
 		"NODE_TYPE_UNSPECIFIED":       0,
@@ -174,6 +177,7 @@ var (
 		"NODE_TYPE_FORGOTTEN":         128,
 		"NODE_TYPE_FOLDED_DIGESTS":    129,
 		"NODE_TYPE_SCORE_DEFINITION":  130,
+		"NODE_TYPE_SCORE_RULE":        132,
 	}
 )
 
@@ -4570,6 +4574,7 @@ type Recording struct {
 	//	*Recording_DailyTotal
 	//	*Recording_FoldedDigests
 	//	*Recording_ScoreDefinition
+	//	*Recording_ScoreRule
 	Kind isRecording_Kind `protobuf_oneof:"kind"`
 	// Of a record outside sessions, and in an export also of a session. Only exports return it. Needs feature level 4.
 	Ownership *Ownership `protobuf:"bytes,159,opt,name=ownership,proto3" json:"ownership,omitempty"`
@@ -4982,6 +4987,15 @@ func (x *Recording) GetScoreDefinition() *ScoreDefinition {
 	return nil
 }
 
+func (x *Recording) GetScoreRule() *StoredScoreRule {
+	if x != nil {
+		if x, ok := x.Kind.(*Recording_ScoreRule); ok {
+			return x.ScoreRule
+		}
+	}
+	return nil
+}
+
 func (x *Recording) GetOwnership() *Ownership {
 	if x != nil {
 		return x.Ownership
@@ -5081,6 +5095,10 @@ type Recording_ScoreDefinition struct {
 	ScoreDefinition *ScoreDefinition `protobuf:"bytes,153,opt,name=score_definition,json=scoreDefinition,proto3,oneof"`
 }
 
+type Recording_ScoreRule struct {
+	ScoreRule *StoredScoreRule `protobuf:"bytes,155,opt,name=score_rule,json=scoreRule,proto3,oneof"`
+}
+
 func (*Recording_Extraction) isRecording_Kind() {}
 
 func (*Recording_ExtractionBudget) isRecording_Kind() {}
@@ -5110,6 +5128,8 @@ func (*Recording_DailyTotal) isRecording_Kind() {}
 func (*Recording_FoldedDigests) isRecording_Kind() {}
 
 func (*Recording_ScoreDefinition) isRecording_Kind() {}
+
+func (*Recording_ScoreRule) isRecording_Kind() {}
 
 // Rollover is the place of a session among those of one conversation.
 type Rollover struct {
@@ -8381,6 +8401,334 @@ func (x *Ownership) GetReaderDigests() [][]byte {
 	return nil
 }
 
+// The stored form of ScoreRule.
+type StoredScoreRule struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Judge  string                 `protobuf:"bytes,2,opt,name=judge,proto3" json:"judge,omitempty"`
+	Model  string                 `protobuf:"bytes,3,opt,name=model,proto3" json:"model,omitempty"`
+	Sample float64                `protobuf:"fixed64,4,opt,name=sample,proto3" json:"sample,omitempty"`
+	// A ListTracesRequest as JSON, so that a new filter needs no feature level.
+	Selection     string                 `protobuf:"bytes,5,opt,name=selection,proto3" json:"selection,omitempty"`
+	SettleMs      *int64                 `protobuf:"varint,6,opt,name=settle_ms,json=settleMs,proto3,oneof" json:"settle_ms,omitempty"`
+	MaxWaitMs     *int64                 `protobuf:"varint,7,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	UpdatedAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	Checkpoint    *ScoreRuleCheckpoint   `protobuf:"bytes,10,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredScoreRule) Reset() {
+	*x = StoredScoreRule{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredScoreRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredScoreRule) ProtoMessage() {}
+
+func (x *StoredScoreRule) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredScoreRule.ProtoReflect.Descriptor instead.
+func (*StoredScoreRule) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *StoredScoreRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StoredScoreRule) GetJudge() string {
+	if x != nil {
+		return x.Judge
+	}
+	return ""
+}
+
+func (x *StoredScoreRule) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *StoredScoreRule) GetSample() float64 {
+	if x != nil {
+		return x.Sample
+	}
+	return 0
+}
+
+func (x *StoredScoreRule) GetSelection() string {
+	if x != nil {
+		return x.Selection
+	}
+	return ""
+}
+
+func (x *StoredScoreRule) GetSettleMs() int64 {
+	if x != nil && x.SettleMs != nil {
+		return *x.SettleMs
+	}
+	return 0
+}
+
+func (x *StoredScoreRule) GetMaxWaitMs() int64 {
+	if x != nil && x.MaxWaitMs != nil {
+		return *x.MaxWaitMs
+	}
+	return 0
+}
+
+func (x *StoredScoreRule) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *StoredScoreRule) GetUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UpdatedAt
+	}
+	return nil
+}
+
+func (x *StoredScoreRule) GetCheckpoint() *ScoreRuleCheckpoint {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+// Where a new leader continues a rule.
+type ScoreRuleCheckpoint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The traces that arrived before this time are finished, and `finished` counts them by outcome.
+	Cursor   *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Finished map[string]int64       `protobuf:"bytes,2,rep,name=finished,proto3" json:"finished,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Digests of the later answers that could not be judged, which are not paid for again.
+	Failed        [][]byte         `protobuf:"bytes,3,rep,name=failed,proto3" json:"failed,omitempty"`
+	Status        *ScoreRuleStatus `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreRuleCheckpoint) Reset() {
+	*x = ScoreRuleCheckpoint{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreRuleCheckpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreRuleCheckpoint) ProtoMessage() {}
+
+func (x *ScoreRuleCheckpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreRuleCheckpoint.ProtoReflect.Descriptor instead.
+func (*ScoreRuleCheckpoint) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *ScoreRuleCheckpoint) GetCursor() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *ScoreRuleCheckpoint) GetFinished() map[string]int64 {
+	if x != nil {
+		return x.Finished
+	}
+	return nil
+}
+
+func (x *ScoreRuleCheckpoint) GetFailed() [][]byte {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *ScoreRuleCheckpoint) GetStatus() *ScoreRuleStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+// What a rule has done since it was created.
+type ScoreRuleStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sampled traces that wait for a score, and when the first of them arrived.
+	Backlog         int64                  `protobuf:"varint,1,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	OldestWaitingAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=oldest_waiting_at,json=oldestWaitingAt,proto3" json:"oldest_waiting_at,omitempty"`
+	// The other sampled traces by outcome: scored, failed, skipped, too_old, without_answer or archived_or_deleted.
+	Traces       map[string]int64 `protobuf:"bytes,3,rep,name=traces,proto3" json:"traces,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Calls        int64            `protobuf:"varint,4,opt,name=calls,proto3" json:"calls,omitempty"`
+	InputTokens  int64            `protobuf:"varint,5,opt,name=input_tokens,json=inputTokens,proto3" json:"input_tokens,omitempty"`
+	OutputTokens int64            `protobuf:"varint,6,opt,name=output_tokens,json=outputTokens,proto3" json:"output_tokens,omitempty"`
+	// The cost of the calls whose model has a price.
+	Cost     float64 `protobuf:"fixed64,7,opt,name=cost,proto3" json:"cost,omitempty"`
+	Currency string  `protobuf:"bytes,8,opt,name=currency,proto3" json:"currency,omitempty"`
+	// The last error, which stays after a recovery. It has none of the endpoint's or the model's text.
+	LastError   string                 `protobuf:"bytes,9,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	LastErrorAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_error_at,json=lastErrorAt,proto3" json:"last_error_at,omitempty"`
+	// The rule has not recovered from its last error.
+	Failing bool `protobuf:"varint,11,opt,name=failing,proto3" json:"failing,omitempty"`
+	// Why the judge last skipped a trace.
+	SkipReason    string `protobuf:"bytes,12,opt,name=skip_reason,json=skipReason,proto3" json:"skip_reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreRuleStatus) Reset() {
+	*x = ScoreRuleStatus{}
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreRuleStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreRuleStatus) ProtoMessage() {}
+
+func (x *ScoreRuleStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_memory_graph_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreRuleStatus.ProtoReflect.Descriptor instead.
+func (*ScoreRuleStatus) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *ScoreRuleStatus) GetBacklog() int64 {
+	if x != nil {
+		return x.Backlog
+	}
+	return 0
+}
+
+func (x *ScoreRuleStatus) GetOldestWaitingAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OldestWaitingAt
+	}
+	return nil
+}
+
+func (x *ScoreRuleStatus) GetTraces() map[string]int64 {
+	if x != nil {
+		return x.Traces
+	}
+	return nil
+}
+
+func (x *ScoreRuleStatus) GetCalls() int64 {
+	if x != nil {
+		return x.Calls
+	}
+	return 0
+}
+
+func (x *ScoreRuleStatus) GetInputTokens() int64 {
+	if x != nil {
+		return x.InputTokens
+	}
+	return 0
+}
+
+func (x *ScoreRuleStatus) GetOutputTokens() int64 {
+	if x != nil {
+		return x.OutputTokens
+	}
+	return 0
+}
+
+func (x *ScoreRuleStatus) GetCost() float64 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+func (x *ScoreRuleStatus) GetCurrency() string {
+	if x != nil {
+		return x.Currency
+	}
+	return ""
+}
+
+func (x *ScoreRuleStatus) GetLastError() string {
+	if x != nil {
+		return x.LastError
+	}
+	return ""
+}
+
+func (x *ScoreRuleStatus) GetLastErrorAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastErrorAt
+	}
+	return nil
+}
+
+func (x *ScoreRuleStatus) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *ScoreRuleStatus) GetSkipReason() string {
+	if x != nil {
+		return x.SkipReason
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_memory_graph_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
@@ -8803,7 +9151,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xd8\x14\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa0\x15\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -8862,7 +9210,9 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\vdaily_total\x18\x97\x01 \x01(\v2\x1f.llm.memory.graph.v1.DailyTotalH\x00R\n" +
 	"dailyTotal\x12L\n" +
 	"\x0efolded_digests\x18\x98\x01 \x01(\v2\".llm.memory.graph.v1.FoldedDigestsH\x00R\rfoldedDigests\x12R\n" +
-	"\x10score_definition\x18\x99\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12=\n" +
+	"\x10score_definition\x18\x99\x01 \x01(\v2$.llm.memory.graph.v1.ScoreDefinitionH\x00R\x0fscoreDefinition\x12F\n" +
+	"\n" +
+	"score_rule\x18\x9b\x01 \x01(\v2$.llm.memory.graph.v1.StoredScoreRuleH\x00R\tscoreRule\x12=\n" +
 	"\townership\x18\x9f\x01 \x01(\v2\x1e.llm.memory.graph.v1.OwnershipR\townership\x12>\n" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
@@ -9232,7 +9582,53 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\tR\x05users\x12\x16\n" +
 	"\x06shared\x18\x02 \x01(\bR\x06shared\x12\x18\n" +
 	"\aderived\x18\x03 \x01(\bR\aderived\x12%\n" +
-	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests*\xac\x06\n" +
+	"\x0ereader_digests\x18\x04 \x03(\fR\rreaderDigests\"\xac\x03\n" +
+	"\x0fStoredScoreRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05judge\x18\x02 \x01(\tR\x05judge\x12\x14\n" +
+	"\x05model\x18\x03 \x01(\tR\x05model\x12\x16\n" +
+	"\x06sample\x18\x04 \x01(\x01R\x06sample\x12\x1c\n" +
+	"\tselection\x18\x05 \x01(\tR\tselection\x12 \n" +
+	"\tsettle_ms\x18\x06 \x01(\x03H\x00R\bsettleMs\x88\x01\x01\x12#\n" +
+	"\vmax_wait_ms\x18\a \x01(\x03H\x01R\tmaxWaitMs\x88\x01\x01\x129\n" +
+	"\n" +
+	"created_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x129\n" +
+	"\n" +
+	"updated_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\x12H\n" +
+	"\n" +
+	"checkpoint\x18\n" +
+	" \x01(\v2(.llm.memory.graph.v1.ScoreRuleCheckpointR\n" +
+	"checkpointB\f\n" +
+	"\n" +
+	"_settle_msB\x0e\n" +
+	"\f_max_wait_ms\"\xb0\x02\n" +
+	"\x13ScoreRuleCheckpoint\x122\n" +
+	"\x06cursor\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06cursor\x12R\n" +
+	"\bfinished\x18\x02 \x03(\v26.llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntryR\bfinished\x12\x16\n" +
+	"\x06failed\x18\x03 \x03(\fR\x06failed\x12<\n" +
+	"\x06status\x18\x04 \x01(\v2$.llm.memory.graph.v1.ScoreRuleStatusR\x06status\x1a;\n" +
+	"\rFinishedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa0\x04\n" +
+	"\x0fScoreRuleStatus\x12\x18\n" +
+	"\abacklog\x18\x01 \x01(\x03R\abacklog\x12F\n" +
+	"\x11oldest_waiting_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0foldestWaitingAt\x12H\n" +
+	"\x06traces\x18\x03 \x03(\v20.llm.memory.graph.v1.ScoreRuleStatus.TracesEntryR\x06traces\x12\x14\n" +
+	"\x05calls\x18\x04 \x01(\x03R\x05calls\x12!\n" +
+	"\finput_tokens\x18\x05 \x01(\x03R\vinputTokens\x12#\n" +
+	"\routput_tokens\x18\x06 \x01(\x03R\foutputTokens\x12\x12\n" +
+	"\x04cost\x18\a \x01(\x01R\x04cost\x12\x1a\n" +
+	"\bcurrency\x18\b \x01(\tR\bcurrency\x12\x1d\n" +
+	"\n" +
+	"last_error\x18\t \x01(\tR\tlastError\x12>\n" +
+	"\rlast_error_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\vlastErrorAt\x12\x18\n" +
+	"\afailing\x18\v \x01(\bR\afailing\x12\x1f\n" +
+	"\vskip_reason\x18\f \x01(\tR\n" +
+	"skipReason\x1a9\n" +
+	"\vTracesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01*\xc7\x06\n" +
 	"\bNodeType\x12\x19\n" +
 	"\x15NODE_TYPE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NODE_TYPE_SESSION\x10\x01\x12\x14\n" +
@@ -9264,7 +9660,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x15NODE_TYPE_DAILY_TOTAL\x10}\x12\x18\n" +
 	"\x13NODE_TYPE_FORGOTTEN\x10\x80\x01\x12\x1d\n" +
 	"\x18NODE_TYPE_FOLDED_DIGESTS\x10\x81\x01\x12\x1f\n" +
-	"\x1aNODE_TYPE_SCORE_DEFINITION\x10\x82\x01*\x8c\x02\n" +
+	"\x1aNODE_TYPE_SCORE_DEFINITION\x10\x82\x01\x12\x19\n" +
+	"\x14NODE_TYPE_SCORE_RULE\x10\x84\x01*\x8c\x02\n" +
 	"\bEdgeType\x12\x19\n" +
 	"\x15EDGE_TYPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EDGE_TYPE_BELONGS_TO\x10\x01\x12\x19\n" +
@@ -9344,7 +9741,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_v1_memory_graph_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_llm_memory_graph_v1_memory_graph_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(NodeType)(0),                      // 0: llm.memory.graph.v1.NodeType
 	(EdgeType)(0),                      // 1: llm.memory.graph.v1.EdgeType
@@ -9438,35 +9835,40 @@ var file_llm_memory_graph_v1_memory_graph_proto_goTypes = []any{
 	(*PromptHead)(nil),                 // 89: llm.memory.graph.v1.PromptHead
 	(*PromptLabelMove)(nil),            // 90: llm.memory.graph.v1.PromptLabelMove
 	(*Ownership)(nil),                  // 91: llm.memory.graph.v1.Ownership
-	nil,                                // 92: llm.memory.graph.v1.Session.MetadataEntry
-	nil,                                // 93: llm.memory.graph.v1.Origin.MetadataEntry
-	nil,                                // 94: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	nil,                                // 95: llm.memory.graph.v1.AgentNode.MetadataEntry
-	nil,                                // 96: llm.memory.graph.v1.TemplateNode.MetadataEntry
-	nil,                                // 97: llm.memory.graph.v1.Edge.PropertiesEntry
-	nil,                                // 98: llm.memory.graph.v1.PromptMetadata.CustomEntry
-	nil,                                // 99: llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	nil,                                // 100: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
-	nil,                                // 101: llm.memory.graph.v1.QueryRequest.FiltersEntry
-	nil,                                // 102: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
-	nil,                                // 103: llm.memory.graph.v1.StoredSpan.AttributesEntry
-	nil,                                // 104: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	nil,                                // 105: llm.memory.graph.v1.ArchivedNode.InContextEntry
-	nil,                                // 106: llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	nil,                                // 107: llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	nil,                                // 108: llm.memory.graph.v1.DailyTotal.CountersEntry
-	nil,                                // 109: llm.memory.graph.v1.DailyTotal.DurationsEntry
-	nil,                                // 110: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	nil,                                // 111: llm.memory.graph.v1.Memory.MetadataEntry
-	(*timestamppb.Timestamp)(nil),      // 112: google.protobuf.Timestamp
-	(*emptypb.Empty)(nil),              // 113: google.protobuf.Empty
+	(*StoredScoreRule)(nil),            // 92: llm.memory.graph.v1.StoredScoreRule
+	(*ScoreRuleCheckpoint)(nil),        // 93: llm.memory.graph.v1.ScoreRuleCheckpoint
+	(*ScoreRuleStatus)(nil),            // 94: llm.memory.graph.v1.ScoreRuleStatus
+	nil,                                // 95: llm.memory.graph.v1.Session.MetadataEntry
+	nil,                                // 96: llm.memory.graph.v1.Origin.MetadataEntry
+	nil,                                // 97: llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	nil,                                // 98: llm.memory.graph.v1.AgentNode.MetadataEntry
+	nil,                                // 99: llm.memory.graph.v1.TemplateNode.MetadataEntry
+	nil,                                // 100: llm.memory.graph.v1.Edge.PropertiesEntry
+	nil,                                // 101: llm.memory.graph.v1.PromptMetadata.CustomEntry
+	nil,                                // 102: llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	nil,                                // 103: llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	nil,                                // 104: llm.memory.graph.v1.QueryRequest.FiltersEntry
+	nil,                                // 105: llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	nil,                                // 106: llm.memory.graph.v1.StoredSpan.AttributesEntry
+	nil,                                // 107: llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	nil,                                // 108: llm.memory.graph.v1.ArchivedNode.InContextEntry
+	nil,                                // 109: llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	nil,                                // 110: llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	nil,                                // 111: llm.memory.graph.v1.DailyTotal.CountersEntry
+	nil,                                // 112: llm.memory.graph.v1.DailyTotal.DurationsEntry
+	nil,                                // 113: llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	nil,                                // 114: llm.memory.graph.v1.Memory.MetadataEntry
+	nil,                                // 115: llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	nil,                                // 116: llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	(*timestamppb.Timestamp)(nil),      // 117: google.protobuf.Timestamp
+	(*emptypb.Empty)(nil),              // 118: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
-	112, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
-	112, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
-	92,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
+	117, // 0: llm.memory.graph.v1.Session.created_at:type_name -> google.protobuf.Timestamp
+	117, // 1: llm.memory.graph.v1.Session.updated_at:type_name -> google.protobuf.Timestamp
+	95,  // 2: llm.memory.graph.v1.Session.metadata:type_name -> llm.memory.graph.v1.Session.MetadataEntry
 	0,   // 3: llm.memory.graph.v1.Node.type:type_name -> llm.memory.graph.v1.NodeType
-	112, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
+	117, // 4: llm.memory.graph.v1.Node.created_at:type_name -> google.protobuf.Timestamp
 	16,  // 5: llm.memory.graph.v1.Node.prompt:type_name -> llm.memory.graph.v1.PromptNode
 	17,  // 6: llm.memory.graph.v1.Node.response:type_name -> llm.memory.graph.v1.ResponseNode
 	18,  // 7: llm.memory.graph.v1.Node.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
@@ -9474,33 +9876,33 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	20,  // 9: llm.memory.graph.v1.Node.template:type_name -> llm.memory.graph.v1.TemplateNode
 	7,   // 10: llm.memory.graph.v1.Node.session:type_name -> llm.memory.graph.v1.Session
 	57,  // 11: llm.memory.graph.v1.Node.recording:type_name -> llm.memory.graph.v1.Recording
-	93,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
-	112, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
-	112, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
-	112, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
-	112, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
+	96,  // 12: llm.memory.graph.v1.Origin.metadata:type_name -> llm.memory.graph.v1.Origin.MetadataEntry
+	117, // 13: llm.memory.graph.v1.StoredScore.timestamp:type_name -> google.protobuf.Timestamp
+	117, // 14: llm.memory.graph.v1.StoredScore.created_at:type_name -> google.protobuf.Timestamp
+	117, // 15: llm.memory.graph.v1.StoredScore.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 16: llm.memory.graph.v1.StoredDataset.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 17: llm.memory.graph.v1.StoredDatasetItem.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 18: llm.memory.graph.v1.StoredDatasetRun.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 19: llm.memory.graph.v1.StoredDatasetRunItem.item_as_of:type_name -> google.protobuf.Timestamp
+	117, // 20: llm.memory.graph.v1.StoredDatasetRunItem.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 21: llm.memory.graph.v1.PromptNode.timestamp:type_name -> google.protobuf.Timestamp
 	23,  // 22: llm.memory.graph.v1.PromptNode.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
-	112, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
+	117, // 23: llm.memory.graph.v1.ResponseNode.timestamp:type_name -> google.protobuf.Timestamp
 	22,  // 24: llm.memory.graph.v1.ResponseNode.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 25: llm.memory.graph.v1.ResponseNode.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
-	112, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
-	94,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
-	112, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
-	95,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
+	117, // 26: llm.memory.graph.v1.ToolInvocationNode.timestamp:type_name -> google.protobuf.Timestamp
+	97,  // 27: llm.memory.graph.v1.ToolInvocationNode.metadata:type_name -> llm.memory.graph.v1.ToolInvocationNode.MetadataEntry
+	117, // 28: llm.memory.graph.v1.AgentNode.created_at:type_name -> google.protobuf.Timestamp
+	98,  // 29: llm.memory.graph.v1.AgentNode.metadata:type_name -> llm.memory.graph.v1.AgentNode.MetadataEntry
 	25,  // 30: llm.memory.graph.v1.TemplateNode.variables:type_name -> llm.memory.graph.v1.VariableSpec
-	112, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
-	96,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
+	117, // 31: llm.memory.graph.v1.TemplateNode.created_at:type_name -> google.protobuf.Timestamp
+	99,  // 32: llm.memory.graph.v1.TemplateNode.metadata:type_name -> llm.memory.graph.v1.TemplateNode.MetadataEntry
 	1,   // 33: llm.memory.graph.v1.Edge.type:type_name -> llm.memory.graph.v1.EdgeType
-	112, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
-	97,  // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
-	98,  // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
-	99,  // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
-	100, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
+	117, // 34: llm.memory.graph.v1.Edge.created_at:type_name -> google.protobuf.Timestamp
+	100, // 35: llm.memory.graph.v1.Edge.properties:type_name -> llm.memory.graph.v1.Edge.PropertiesEntry
+	101, // 36: llm.memory.graph.v1.PromptMetadata.custom:type_name -> llm.memory.graph.v1.PromptMetadata.CustomEntry
+	102, // 37: llm.memory.graph.v1.ResponseMetadata.custom:type_name -> llm.memory.graph.v1.ResponseMetadata.CustomEntry
+	103, // 38: llm.memory.graph.v1.CreateSessionRequest.metadata:type_name -> llm.memory.graph.v1.CreateSessionRequest.MetadataEntry
 	7,   // 39: llm.memory.graph.v1.ListSessionsResponse.sessions:type_name -> llm.memory.graph.v1.Session
 	8,   // 40: llm.memory.graph.v1.CreateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
 	8,   // 41: llm.memory.graph.v1.UpdateNodeRequest.node:type_name -> llm.memory.graph.v1.Node
@@ -9512,19 +9914,19 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	1,   // 47: llm.memory.graph.v1.GetEdgesRequest.type:type_name -> llm.memory.graph.v1.EdgeType
 	21,  // 48: llm.memory.graph.v1.GetEdgesResponse.edges:type_name -> llm.memory.graph.v1.Edge
 	0,   // 49: llm.memory.graph.v1.QueryRequest.node_type:type_name -> llm.memory.graph.v1.NodeType
-	112, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
-	112, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
-	101, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
+	117, // 50: llm.memory.graph.v1.QueryRequest.after:type_name -> google.protobuf.Timestamp
+	117, // 51: llm.memory.graph.v1.QueryRequest.before:type_name -> google.protobuf.Timestamp
+	104, // 52: llm.memory.graph.v1.QueryRequest.filters:type_name -> llm.memory.graph.v1.QueryRequest.FiltersEntry
 	8,   // 53: llm.memory.graph.v1.QueryResponse.nodes:type_name -> llm.memory.graph.v1.Node
 	23,  // 54: llm.memory.graph.v1.AddPromptRequest.metadata:type_name -> llm.memory.graph.v1.PromptMetadata
 	22,  // 55: llm.memory.graph.v1.AddResponseRequest.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
 	24,  // 56: llm.memory.graph.v1.AddResponseRequest.metadata:type_name -> llm.memory.graph.v1.ResponseMetadata
 	18,  // 57: llm.memory.graph.v1.AddToolInvocationRequest.tool_invocation:type_name -> llm.memory.graph.v1.ToolInvocationNode
 	20,  // 58: llm.memory.graph.v1.CreateTemplateRequest.template:type_name -> llm.memory.graph.v1.TemplateNode
-	102, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
+	105, // 59: llm.memory.graph.v1.InstantiateTemplateRequest.variable_values:type_name -> llm.memory.graph.v1.InstantiateTemplateRequest.VariableValuesEntry
 	3,   // 60: llm.memory.graph.v1.StreamEventsRequest.event_types:type_name -> llm.memory.graph.v1.EventType
 	3,   // 61: llm.memory.graph.v1.Event.type:type_name -> llm.memory.graph.v1.EventType
-	112, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
+	117, // 62: llm.memory.graph.v1.Event.timestamp:type_name -> google.protobuf.Timestamp
 	51,  // 63: llm.memory.graph.v1.SessionEvent.event:type_name -> llm.memory.graph.v1.Event
 	5,   // 64: llm.memory.graph.v1.HealthResponse.status:type_name -> llm.memory.graph.v1.HealthResponse.ServingStatus
 	81,  // 65: llm.memory.graph.v1.Recording.attachments:type_name -> llm.memory.graph.v1.Attachment
@@ -9553,108 +9955,118 @@ var file_llm_memory_graph_v1_memory_graph_proto_depIdxs = []int32{
 	64,  // 88: llm.memory.graph.v1.Recording.daily_total:type_name -> llm.memory.graph.v1.DailyTotal
 	65,  // 89: llm.memory.graph.v1.Recording.folded_digests:type_name -> llm.memory.graph.v1.FoldedDigests
 	66,  // 90: llm.memory.graph.v1.Recording.score_definition:type_name -> llm.memory.graph.v1.ScoreDefinition
-	91,  // 91: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
-	63,  // 92: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
-	58,  // 93: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
-	112, // 94: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
-	112, // 95: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
-	103, // 96: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
-	70,  // 97: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
-	73,  // 98: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	71,  // 99: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
-	22,  // 100: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	69,  // 101: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
-	104, // 102: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
-	4,   // 103: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	4,   // 104: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	22,  // 105: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	62,  // 106: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
-	0,   // 107: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
-	105, // 108: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
-	106, // 109: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
-	107, // 110: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
-	108, // 111: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
-	109, // 112: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
-	110, // 113: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
-	67,  // 114: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
-	112, // 115: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 116: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
-	112, // 117: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
-	75,  // 118: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
-	112, // 119: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
-	111, // 120: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
-	112, // 121: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
-	112, // 122: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 123: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
-	112, // 124: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
-	86,  // 125: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
-	71,  // 126: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
-	73,  // 127: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
-	112, // 128: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
-	84,  // 129: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
-	83,  // 130: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
-	112, // 131: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
-	85,  // 132: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
-	6,   // 133: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
-	90,  // 134: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
-	90,  // 135: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
-	112, // 136: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
-	112, // 137: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
-	26,  // 138: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
-	27,  // 139: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
-	28,  // 140: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
-	29,  // 141: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
-	31,  // 142: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
-	32,  // 143: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
-	33,  // 144: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
-	34,  // 145: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
-	35,  // 146: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
-	37,  // 147: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
-	39,  // 148: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
-	40,  // 149: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
-	42,  // 150: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
-	43,  // 151: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
-	43,  // 152: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
-	45,  // 153: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
-	46,  // 154: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
-	47,  // 155: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
-	48,  // 156: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
-	49,  // 157: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
-	50,  // 158: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
-	52,  // 159: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
-	113, // 160: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
-	113, // 161: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
-	56,  // 162: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
-	7,   // 163: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
-	7,   // 164: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
-	113, // 165: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
-	30,  // 166: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
-	8,   // 167: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 168: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
-	8,   // 169: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
-	113, // 170: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
-	36,  // 171: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
-	38,  // 172: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
-	21,  // 173: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
-	41,  // 174: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
-	113, // 175: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
-	44,  // 176: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
-	8,   // 177: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
-	16,  // 178: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
-	17,  // 179: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
-	18,  // 180: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
-	20,  // 181: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
-	16,  // 182: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
-	51,  // 183: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
-	53,  // 184: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
-	54,  // 185: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
-	55,  // 186: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
-	7,   // 187: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
-	163, // [163:188] is the sub-list for method output_type
-	138, // [138:163] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	92,  // 91: llm.memory.graph.v1.Recording.score_rule:type_name -> llm.memory.graph.v1.StoredScoreRule
+	91,  // 92: llm.memory.graph.v1.Recording.ownership:type_name -> llm.memory.graph.v1.Ownership
+	63,  // 93: llm.memory.graph.v1.Recording.archived:type_name -> llm.memory.graph.v1.ArchivedNode
+	58,  // 94: llm.memory.graph.v1.Recording.rollover:type_name -> llm.memory.graph.v1.Rollover
+	117, // 95: llm.memory.graph.v1.StoredSpan.start_time:type_name -> google.protobuf.Timestamp
+	117, // 96: llm.memory.graph.v1.StoredSpan.end_time:type_name -> google.protobuf.Timestamp
+	106, // 97: llm.memory.graph.v1.StoredSpan.attributes:type_name -> llm.memory.graph.v1.StoredSpan.AttributesEntry
+	70,  // 98: llm.memory.graph.v1.StoredSpan.warnings:type_name -> llm.memory.graph.v1.Warning
+	73,  // 99: llm.memory.graph.v1.StoredSpan.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	71,  // 100: llm.memory.graph.v1.StoredSpan.labels:type_name -> llm.memory.graph.v1.Labels
+	22,  // 101: llm.memory.graph.v1.StoredSpan.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	69,  // 102: llm.memory.graph.v1.StoredSpan.shared:type_name -> llm.memory.graph.v1.SharedText
+	107, // 103: llm.memory.graph.v1.StoredSpan.field_times:type_name -> llm.memory.graph.v1.StoredSpan.FieldTimesEntry
+	4,   // 104: llm.memory.graph.v1.StoredSpan.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	4,   // 105: llm.memory.graph.v1.StoredSpan.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	22,  // 106: llm.memory.graph.v1.StoredSpan.stated_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	62,  // 107: llm.memory.graph.v1.ArchivedFacts.ranges:type_name -> llm.memory.graph.v1.ArchivedRange
+	0,   // 108: llm.memory.graph.v1.ArchivedRange.type:type_name -> llm.memory.graph.v1.NodeType
+	108, // 109: llm.memory.graph.v1.ArchivedNode.in_context:type_name -> llm.memory.graph.v1.ArchivedNode.InContextEntry
+	109, // 110: llm.memory.graph.v1.ArchivedNode.altered:type_name -> llm.memory.graph.v1.ArchivedNode.AlteredEntry
+	110, // 111: llm.memory.graph.v1.DailyTotal.dimensions:type_name -> llm.memory.graph.v1.DailyTotal.DimensionsEntry
+	111, // 112: llm.memory.graph.v1.DailyTotal.counters:type_name -> llm.memory.graph.v1.DailyTotal.CountersEntry
+	112, // 113: llm.memory.graph.v1.DailyTotal.durations:type_name -> llm.memory.graph.v1.DailyTotal.DurationsEntry
+	113, // 114: llm.memory.graph.v1.DailyTotal.first_tokens:type_name -> llm.memory.graph.v1.DailyTotal.FirstTokensEntry
+	67,  // 115: llm.memory.graph.v1.ScoreDefinition.labels:type_name -> llm.memory.graph.v1.ScoreLabel
+	117, // 116: llm.memory.graph.v1.ScoreDefinition.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 117: llm.memory.graph.v1.ScoreDefinition.created_at:type_name -> google.protobuf.Timestamp
+	117, // 118: llm.memory.graph.v1.StoredDocument.retrieved_at:type_name -> google.protobuf.Timestamp
+	75,  // 119: llm.memory.graph.v1.Extraction.messages:type_name -> llm.memory.graph.v1.MessageRange
+	117, // 120: llm.memory.graph.v1.Extraction.leased_until:type_name -> google.protobuf.Timestamp
+	114, // 121: llm.memory.graph.v1.Memory.metadata:type_name -> llm.memory.graph.v1.Memory.MetadataEntry
+	117, // 122: llm.memory.graph.v1.Memory.created_at:type_name -> google.protobuf.Timestamp
+	117, // 123: llm.memory.graph.v1.Memory.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 124: llm.memory.graph.v1.Memory.expires_at:type_name -> google.protobuf.Timestamp
+	117, // 125: llm.memory.graph.v1.Memory.said_at:type_name -> google.protobuf.Timestamp
+	86,  // 126: llm.memory.graph.v1.ModelCall.context:type_name -> llm.memory.graph.v1.ContextRun
+	71,  // 127: llm.memory.graph.v1.ModelCall.labels:type_name -> llm.memory.graph.v1.Labels
+	73,  // 128: llm.memory.graph.v1.ModelCall.documents:type_name -> llm.memory.graph.v1.DocumentUse
+	117, // 129: llm.memory.graph.v1.ModelCall.start_time:type_name -> google.protobuf.Timestamp
+	84,  // 130: llm.memory.graph.v1.ModelCall.sent:type_name -> llm.memory.graph.v1.SentRequest
+	83,  // 131: llm.memory.graph.v1.ModelCall.reports:type_name -> llm.memory.graph.v1.CallReport
+	117, // 132: llm.memory.graph.v1.ModelCall.arrived_at:type_name -> google.protobuf.Timestamp
+	85,  // 133: llm.memory.graph.v1.SentRequest.breakpoints:type_name -> llm.memory.graph.v1.CacheBreakpoint
+	6,   // 134: llm.memory.graph.v1.CacheBreakpoint.part:type_name -> llm.memory.graph.v1.CacheBreakpoint.Part
+	90,  // 135: llm.memory.graph.v1.PromptHead.labels:type_name -> llm.memory.graph.v1.PromptLabelMove
+	90,  // 136: llm.memory.graph.v1.PromptHead.moves:type_name -> llm.memory.graph.v1.PromptLabelMove
+	117, // 137: llm.memory.graph.v1.PromptHead.updated_at:type_name -> google.protobuf.Timestamp
+	117, // 138: llm.memory.graph.v1.PromptLabelMove.time:type_name -> google.protobuf.Timestamp
+	117, // 139: llm.memory.graph.v1.StoredScoreRule.created_at:type_name -> google.protobuf.Timestamp
+	117, // 140: llm.memory.graph.v1.StoredScoreRule.updated_at:type_name -> google.protobuf.Timestamp
+	93,  // 141: llm.memory.graph.v1.StoredScoreRule.checkpoint:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint
+	117, // 142: llm.memory.graph.v1.ScoreRuleCheckpoint.cursor:type_name -> google.protobuf.Timestamp
+	115, // 143: llm.memory.graph.v1.ScoreRuleCheckpoint.finished:type_name -> llm.memory.graph.v1.ScoreRuleCheckpoint.FinishedEntry
+	94,  // 144: llm.memory.graph.v1.ScoreRuleCheckpoint.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
+	117, // 145: llm.memory.graph.v1.ScoreRuleStatus.oldest_waiting_at:type_name -> google.protobuf.Timestamp
+	116, // 146: llm.memory.graph.v1.ScoreRuleStatus.traces:type_name -> llm.memory.graph.v1.ScoreRuleStatus.TracesEntry
+	117, // 147: llm.memory.graph.v1.ScoreRuleStatus.last_error_at:type_name -> google.protobuf.Timestamp
+	26,  // 148: llm.memory.graph.v1.MemoryGraphService.CreateSession:input_type -> llm.memory.graph.v1.CreateSessionRequest
+	27,  // 149: llm.memory.graph.v1.MemoryGraphService.GetSession:input_type -> llm.memory.graph.v1.GetSessionRequest
+	28,  // 150: llm.memory.graph.v1.MemoryGraphService.DeleteSession:input_type -> llm.memory.graph.v1.DeleteSessionRequest
+	29,  // 151: llm.memory.graph.v1.MemoryGraphService.ListSessions:input_type -> llm.memory.graph.v1.ListSessionsRequest
+	31,  // 152: llm.memory.graph.v1.MemoryGraphService.CreateNode:input_type -> llm.memory.graph.v1.CreateNodeRequest
+	32,  // 153: llm.memory.graph.v1.MemoryGraphService.GetNode:input_type -> llm.memory.graph.v1.GetNodeRequest
+	33,  // 154: llm.memory.graph.v1.MemoryGraphService.UpdateNode:input_type -> llm.memory.graph.v1.UpdateNodeRequest
+	34,  // 155: llm.memory.graph.v1.MemoryGraphService.DeleteNode:input_type -> llm.memory.graph.v1.DeleteNodeRequest
+	35,  // 156: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:input_type -> llm.memory.graph.v1.BatchCreateNodesRequest
+	37,  // 157: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:input_type -> llm.memory.graph.v1.BatchGetNodesRequest
+	39,  // 158: llm.memory.graph.v1.MemoryGraphService.CreateEdge:input_type -> llm.memory.graph.v1.CreateEdgeRequest
+	40,  // 159: llm.memory.graph.v1.MemoryGraphService.GetEdges:input_type -> llm.memory.graph.v1.GetEdgesRequest
+	42,  // 160: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:input_type -> llm.memory.graph.v1.DeleteEdgeRequest
+	43,  // 161: llm.memory.graph.v1.MemoryGraphService.Query:input_type -> llm.memory.graph.v1.QueryRequest
+	43,  // 162: llm.memory.graph.v1.MemoryGraphService.StreamQuery:input_type -> llm.memory.graph.v1.QueryRequest
+	45,  // 163: llm.memory.graph.v1.MemoryGraphService.AddPrompt:input_type -> llm.memory.graph.v1.AddPromptRequest
+	46,  // 164: llm.memory.graph.v1.MemoryGraphService.AddResponse:input_type -> llm.memory.graph.v1.AddResponseRequest
+	47,  // 165: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:input_type -> llm.memory.graph.v1.AddToolInvocationRequest
+	48,  // 166: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:input_type -> llm.memory.graph.v1.CreateTemplateRequest
+	49,  // 167: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:input_type -> llm.memory.graph.v1.InstantiateTemplateRequest
+	50,  // 168: llm.memory.graph.v1.MemoryGraphService.StreamEvents:input_type -> llm.memory.graph.v1.StreamEventsRequest
+	52,  // 169: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:input_type -> llm.memory.graph.v1.SubscribeRequest
+	118, // 170: llm.memory.graph.v1.MemoryGraphService.Health:input_type -> google.protobuf.Empty
+	118, // 171: llm.memory.graph.v1.MemoryGraphService.GetMetrics:input_type -> google.protobuf.Empty
+	56,  // 172: llm.memory.graph.v1.MemoryGraphService.CloseSession:input_type -> llm.memory.graph.v1.CloseSessionRequest
+	7,   // 173: llm.memory.graph.v1.MemoryGraphService.CreateSession:output_type -> llm.memory.graph.v1.Session
+	7,   // 174: llm.memory.graph.v1.MemoryGraphService.GetSession:output_type -> llm.memory.graph.v1.Session
+	118, // 175: llm.memory.graph.v1.MemoryGraphService.DeleteSession:output_type -> google.protobuf.Empty
+	30,  // 176: llm.memory.graph.v1.MemoryGraphService.ListSessions:output_type -> llm.memory.graph.v1.ListSessionsResponse
+	8,   // 177: llm.memory.graph.v1.MemoryGraphService.CreateNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 178: llm.memory.graph.v1.MemoryGraphService.GetNode:output_type -> llm.memory.graph.v1.Node
+	8,   // 179: llm.memory.graph.v1.MemoryGraphService.UpdateNode:output_type -> llm.memory.graph.v1.Node
+	118, // 180: llm.memory.graph.v1.MemoryGraphService.DeleteNode:output_type -> google.protobuf.Empty
+	36,  // 181: llm.memory.graph.v1.MemoryGraphService.BatchCreateNodes:output_type -> llm.memory.graph.v1.BatchCreateNodesResponse
+	38,  // 182: llm.memory.graph.v1.MemoryGraphService.BatchGetNodes:output_type -> llm.memory.graph.v1.BatchGetNodesResponse
+	21,  // 183: llm.memory.graph.v1.MemoryGraphService.CreateEdge:output_type -> llm.memory.graph.v1.Edge
+	41,  // 184: llm.memory.graph.v1.MemoryGraphService.GetEdges:output_type -> llm.memory.graph.v1.GetEdgesResponse
+	118, // 185: llm.memory.graph.v1.MemoryGraphService.DeleteEdge:output_type -> google.protobuf.Empty
+	44,  // 186: llm.memory.graph.v1.MemoryGraphService.Query:output_type -> llm.memory.graph.v1.QueryResponse
+	8,   // 187: llm.memory.graph.v1.MemoryGraphService.StreamQuery:output_type -> llm.memory.graph.v1.Node
+	16,  // 188: llm.memory.graph.v1.MemoryGraphService.AddPrompt:output_type -> llm.memory.graph.v1.PromptNode
+	17,  // 189: llm.memory.graph.v1.MemoryGraphService.AddResponse:output_type -> llm.memory.graph.v1.ResponseNode
+	18,  // 190: llm.memory.graph.v1.MemoryGraphService.AddToolInvocation:output_type -> llm.memory.graph.v1.ToolInvocationNode
+	20,  // 191: llm.memory.graph.v1.MemoryGraphService.CreateTemplate:output_type -> llm.memory.graph.v1.TemplateNode
+	16,  // 192: llm.memory.graph.v1.MemoryGraphService.InstantiateTemplate:output_type -> llm.memory.graph.v1.PromptNode
+	51,  // 193: llm.memory.graph.v1.MemoryGraphService.StreamEvents:output_type -> llm.memory.graph.v1.Event
+	53,  // 194: llm.memory.graph.v1.MemoryGraphService.SubscribeToSession:output_type -> llm.memory.graph.v1.SessionEvent
+	54,  // 195: llm.memory.graph.v1.MemoryGraphService.Health:output_type -> llm.memory.graph.v1.HealthResponse
+	55,  // 196: llm.memory.graph.v1.MemoryGraphService.GetMetrics:output_type -> llm.memory.graph.v1.MetricsResponse
+	7,   // 197: llm.memory.graph.v1.MemoryGraphService.CloseSession:output_type -> llm.memory.graph.v1.Session
+	173, // [173:198] is the sub-list for method output_type
+	148, // [148:173] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_memory_graph_proto_init() }
@@ -9699,18 +10111,20 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_DailyTotal)(nil),
 		(*Recording_FoldedDigests)(nil),
 		(*Recording_ScoreDefinition)(nil),
+		(*Recording_ScoreRule)(nil),
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[75].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[85].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_memory_graph_proto_rawDesc), len(file_llm_memory_graph_v1_memory_graph_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   105,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

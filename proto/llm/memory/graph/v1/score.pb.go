@@ -1371,11 +1371,269 @@ func (x *FoldScoreLabelResponse) GetScores() int64 {
 	return 0
 }
 
+// A rule lets a judge score the traces that begin after its creation. A tenant has at most 20.
+type ScoreRule struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By default, the judge. This and the next two fields have at most 256 bytes.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// A built-in judge, or the name of a prompt.
+	Judge string `protobuf:"bytes,2,opt,name=judge,proto3" json:"judge,omitempty"`
+	// One of the server's evaluation models.
+	Model string `protobuf:"bytes,3,opt,name=model,proto3" json:"model,omitempty"`
+	// The share of the selected traces to judge, at most 1. 0 means all.
+	Sample float64 `protobuf:"fixed64,4,opt,name=sample,proto3" json:"sample,omitempty"`
+	// Filters only: no times, trace ids, order or paging. At most 16 KiB as JSON.
+	Selection *ListTracesRequest `protobuf:"bytes,5,opt,name=selection,proto3" json:"selection,omitempty"`
+	// The time without a new step before a trace is judged: 10 seconds by default, and at most a day.
+	SettleMs *int64 `protobuf:"varint,6,opt,name=settle_ms,json=settleMs,proto3,oneof" json:"settle_ms,omitempty"`
+	// The same for a trace that lacks its root span or ends in a tool call: 10 minutes by default.
+	MaxWaitMs *int64 `protobuf:"varint,7,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`
+	// This and the following fields are set by the server.
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	UpdatedAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	Status        *ScoreRuleStatus       `protobuf:"bytes,10,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreRule) Reset() {
+	*x = ScoreRule{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreRule) ProtoMessage() {}
+
+func (x *ScoreRule) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreRule.ProtoReflect.Descriptor instead.
+func (*ScoreRule) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ScoreRule) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ScoreRule) GetJudge() string {
+	if x != nil {
+		return x.Judge
+	}
+	return ""
+}
+
+func (x *ScoreRule) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *ScoreRule) GetSample() float64 {
+	if x != nil {
+		return x.Sample
+	}
+	return 0
+}
+
+func (x *ScoreRule) GetSelection() *ListTracesRequest {
+	if x != nil {
+		return x.Selection
+	}
+	return nil
+}
+
+func (x *ScoreRule) GetSettleMs() int64 {
+	if x != nil && x.SettleMs != nil {
+		return *x.SettleMs
+	}
+	return 0
+}
+
+func (x *ScoreRule) GetMaxWaitMs() int64 {
+	if x != nil && x.MaxWaitMs != nil {
+		return *x.MaxWaitMs
+	}
+	return 0
+}
+
+func (x *ScoreRule) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *ScoreRule) GetUpdatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UpdatedAt
+	}
+	return nil
+}
+
+func (x *ScoreRule) GetStatus() *ScoreRuleStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
+type ListScoreRulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListScoreRulesRequest) Reset() {
+	*x = ListScoreRulesRequest{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListScoreRulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListScoreRulesRequest) ProtoMessage() {}
+
+func (x *ListScoreRulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListScoreRulesRequest.ProtoReflect.Descriptor instead.
+func (*ListScoreRulesRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{16}
+}
+
+type ListScoreRulesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Rules []*ScoreRule           `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	// Why the rules may not be running.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListScoreRulesResponse) Reset() {
+	*x = ListScoreRulesResponse{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListScoreRulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListScoreRulesResponse) ProtoMessage() {}
+
+func (x *ListScoreRulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListScoreRulesResponse.ProtoReflect.Descriptor instead.
+func (*ListScoreRulesResponse) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ListScoreRulesResponse) GetRules() []*ScoreRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *ListScoreRulesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+type DeleteScoreRuleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteScoreRuleRequest) Reset() {
+	*x = DeleteScoreRuleRequest{}
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteScoreRuleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteScoreRuleRequest) ProtoMessage() {}
+
+func (x *DeleteScoreRuleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_score_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteScoreRuleRequest.ProtoReflect.Descriptor instead.
+func (*DeleteScoreRuleRequest) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_score_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *DeleteScoreRuleRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 var File_llm_memory_graph_v1_score_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a$llm/memory/graph/v1/provenance.proto\"\xb8\a\n" +
+	"\x1fllm/memory/graph/v1/score.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a$llm/memory/graph/v1/provenance.proto\x1a\x1fllm/memory/graph/v1/trace.proto\"\xb8\a\n" +
 	"\x05Score\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +
@@ -1517,7 +1775,30 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\"0\n" +
 	"\x16FoldScoreLabelResponse\x12\x16\n" +
-	"\x06scores\x18\x01 \x01(\x03R\x06scores2\x87\a\n" +
+	"\x06scores\x18\x01 \x01(\x03R\x06scores\"\xc2\x03\n" +
+	"\tScoreRule\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05judge\x18\x02 \x01(\tR\x05judge\x12\x14\n" +
+	"\x05model\x18\x03 \x01(\tR\x05model\x12\x16\n" +
+	"\x06sample\x18\x04 \x01(\x01R\x06sample\x12D\n" +
+	"\tselection\x18\x05 \x01(\v2&.llm.memory.graph.v1.ListTracesRequestR\tselection\x12 \n" +
+	"\tsettle_ms\x18\x06 \x01(\x03H\x00R\bsettleMs\x88\x01\x01\x12#\n" +
+	"\vmax_wait_ms\x18\a \x01(\x03H\x01R\tmaxWaitMs\x88\x01\x01\x129\n" +
+	"\n" +
+	"created_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x129\n" +
+	"\n" +
+	"updated_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tupdatedAt\x12<\n" +
+	"\x06status\x18\n" +
+	" \x01(\v2$.llm.memory.graph.v1.ScoreRuleStatusR\x06statusB\f\n" +
+	"\n" +
+	"_settle_msB\x0e\n" +
+	"\f_max_wait_ms\"\x17\n" +
+	"\x15ListScoreRulesRequest\"j\n" +
+	"\x16ListScoreRulesResponse\x124\n" +
+	"\x05rules\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.ScoreRuleR\x05rules\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\",\n" +
+	"\x16DeleteScoreRuleRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name2\x8b\t\n" +
 	"\fScoreService\x12=\n" +
 	"\x03Put\x12\x1a.llm.memory.graph.v1.Score\x1a\x1a.llm.memory.graph.v1.Score\x12Z\n" +
 	"\x05Batch\x12'.llm.memory.graph.v1.BatchScoresRequest\x1a(.llm.memory.graph.v1.BatchScoresResponse\x12D\n" +
@@ -1528,7 +1809,11 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\rSetDefinition\x12$.llm.memory.graph.v1.ScoreDefinition\x1a$.llm.memory.graph.v1.ScoreDefinition\x12v\n" +
 	"\x0fListDefinitions\x120.llm.memory.graph.v1.ListScoreDefinitionsRequest\x1a1.llm.memory.graph.v1.ListScoreDefinitionsResponse\x12]\n" +
 	"\x10DeleteDefinition\x121.llm.memory.graph.v1.DeleteScoreDefinitionRequest\x1a\x16.google.protobuf.Empty\x12d\n" +
-	"\tFoldLabel\x12*.llm.memory.graph.v1.FoldScoreLabelRequest\x1a+.llm.memory.graph.v1.FoldScoreLabelResponseBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
+	"\tFoldLabel\x12*.llm.memory.graph.v1.FoldScoreLabelRequest\x1a+.llm.memory.graph.v1.FoldScoreLabelResponse\x12I\n" +
+	"\aSetRule\x12\x1e.llm.memory.graph.v1.ScoreRule\x1a\x1e.llm.memory.graph.v1.ScoreRule\x12d\n" +
+	"\tListRules\x12*.llm.memory.graph.v1.ListScoreRulesRequest\x1a+.llm.memory.graph.v1.ListScoreRulesResponse\x12Q\n" +
+	"\n" +
+	"DeleteRule\x12+.llm.memory.graph.v1.DeleteScoreRuleRequest\x1a\x16.google.protobuf.EmptyBVZTgithub.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1;graphpbb\x06proto3"
 
 var (
 	file_llm_memory_graph_v1_score_proto_rawDescOnce sync.Once
@@ -1542,7 +1827,7 @@ func file_llm_memory_graph_v1_score_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_score_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_llm_memory_graph_v1_score_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_llm_memory_graph_v1_score_proto_goTypes = []any{
 	(*Score)(nil),                        // 0: llm.memory.graph.v1.Score
 	(*BatchScoresRequest)(nil),           // 1: llm.memory.graph.v1.BatchScoresRequest
@@ -1559,60 +1844,77 @@ var file_llm_memory_graph_v1_score_proto_goTypes = []any{
 	(*DeleteScoreDefinitionRequest)(nil), // 12: llm.memory.graph.v1.DeleteScoreDefinitionRequest
 	(*FoldScoreLabelRequest)(nil),        // 13: llm.memory.graph.v1.FoldScoreLabelRequest
 	(*FoldScoreLabelResponse)(nil),       // 14: llm.memory.graph.v1.FoldScoreLabelResponse
-	nil,                                  // 15: llm.memory.graph.v1.ListScoresRequest.MetadataEntry
-	nil,                                  // 16: llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
-	(*structpb.Value)(nil),               // 17: google.protobuf.Value
-	(*timestamppb.Timestamp)(nil),        // 18: google.protobuf.Timestamp
-	(*ProvenanceNode)(nil),               // 19: llm.memory.graph.v1.ProvenanceNode
-	(*ScoreDefinition)(nil),              // 20: llm.memory.graph.v1.ScoreDefinition
-	(*emptypb.Empty)(nil),                // 21: google.protobuf.Empty
+	(*ScoreRule)(nil),                    // 15: llm.memory.graph.v1.ScoreRule
+	(*ListScoreRulesRequest)(nil),        // 16: llm.memory.graph.v1.ListScoreRulesRequest
+	(*ListScoreRulesResponse)(nil),       // 17: llm.memory.graph.v1.ListScoreRulesResponse
+	(*DeleteScoreRuleRequest)(nil),       // 18: llm.memory.graph.v1.DeleteScoreRuleRequest
+	nil,                                  // 19: llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	nil,                                  // 20: llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	(*structpb.Value)(nil),               // 21: google.protobuf.Value
+	(*timestamppb.Timestamp)(nil),        // 22: google.protobuf.Timestamp
+	(*ProvenanceNode)(nil),               // 23: llm.memory.graph.v1.ProvenanceNode
+	(*ScoreDefinition)(nil),              // 24: llm.memory.graph.v1.ScoreDefinition
+	(*ListTracesRequest)(nil),            // 25: llm.memory.graph.v1.ListTracesRequest
+	(*ScoreRuleStatus)(nil),              // 26: llm.memory.graph.v1.ScoreRuleStatus
+	(*emptypb.Empty)(nil),                // 27: google.protobuf.Empty
 }
 var file_llm_memory_graph_v1_score_proto_depIdxs = []int32{
-	17, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
-	17, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
-	18, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
-	18, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
-	18, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
-	18, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
+	21, // 0: llm.memory.graph.v1.Score.value:type_name -> google.protobuf.Value
+	21, // 1: llm.memory.graph.v1.Score.metadata:type_name -> google.protobuf.Value
+	22, // 2: llm.memory.graph.v1.Score.timestamp:type_name -> google.protobuf.Timestamp
+	22, // 3: llm.memory.graph.v1.Score.created_at:type_name -> google.protobuf.Timestamp
+	22, // 4: llm.memory.graph.v1.Score.updated_at:type_name -> google.protobuf.Timestamp
+	22, // 5: llm.memory.graph.v1.Score.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 6: llm.memory.graph.v1.BatchScoresRequest.scores:type_name -> llm.memory.graph.v1.Score
 	3,  // 7: llm.memory.graph.v1.BatchScoresResponse.results:type_name -> llm.memory.graph.v1.ScoreResult
-	18, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
-	18, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
-	15, // 10: llm.memory.graph.v1.ListScoresRequest.metadata:type_name -> llm.memory.graph.v1.ListScoresRequest.MetadataEntry
-	18, // 11: llm.memory.graph.v1.ListScoresRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	18, // 12: llm.memory.graph.v1.ListScoresRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	22, // 8: llm.memory.graph.v1.ListScoresRequest.after:type_name -> google.protobuf.Timestamp
+	22, // 9: llm.memory.graph.v1.ListScoresRequest.before:type_name -> google.protobuf.Timestamp
+	19, // 10: llm.memory.graph.v1.ListScoresRequest.metadata:type_name -> llm.memory.graph.v1.ListScoresRequest.MetadataEntry
+	22, // 11: llm.memory.graph.v1.ListScoresRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	22, // 12: llm.memory.graph.v1.ListScoresRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	0,  // 13: llm.memory.graph.v1.ListScoresResponse.scores:type_name -> llm.memory.graph.v1.Score
-	18, // 14: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
-	18, // 15: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
-	16, // 16: llm.memory.graph.v1.ScoreSourcesRequest.metadata:type_name -> llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
+	22, // 14: llm.memory.graph.v1.ScoreSourcesRequest.after:type_name -> google.protobuf.Timestamp
+	22, // 15: llm.memory.graph.v1.ScoreSourcesRequest.before:type_name -> google.protobuf.Timestamp
+	20, // 16: llm.memory.graph.v1.ScoreSourcesRequest.metadata:type_name -> llm.memory.graph.v1.ScoreSourcesRequest.MetadataEntry
 	9,  // 17: llm.memory.graph.v1.ScoreSourcesResponse.sources:type_name -> llm.memory.graph.v1.ScoreSource
-	19, // 18: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
-	20, // 19: llm.memory.graph.v1.ListScoreDefinitionsResponse.definitions:type_name -> llm.memory.graph.v1.ScoreDefinition
-	0,  // 20: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
-	1,  // 21: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
-	4,  // 22: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
-	5,  // 23: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
-	4,  // 24: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
-	7,  // 25: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
-	20, // 26: llm.memory.graph.v1.ScoreService.SetDefinition:input_type -> llm.memory.graph.v1.ScoreDefinition
-	10, // 27: llm.memory.graph.v1.ScoreService.ListDefinitions:input_type -> llm.memory.graph.v1.ListScoreDefinitionsRequest
-	12, // 28: llm.memory.graph.v1.ScoreService.DeleteDefinition:input_type -> llm.memory.graph.v1.DeleteScoreDefinitionRequest
-	13, // 29: llm.memory.graph.v1.ScoreService.FoldLabel:input_type -> llm.memory.graph.v1.FoldScoreLabelRequest
-	0,  // 30: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
-	2,  // 31: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
-	0,  // 32: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
-	6,  // 33: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
-	21, // 34: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
-	8,  // 35: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
-	20, // 36: llm.memory.graph.v1.ScoreService.SetDefinition:output_type -> llm.memory.graph.v1.ScoreDefinition
-	11, // 37: llm.memory.graph.v1.ScoreService.ListDefinitions:output_type -> llm.memory.graph.v1.ListScoreDefinitionsResponse
-	21, // 38: llm.memory.graph.v1.ScoreService.DeleteDefinition:output_type -> google.protobuf.Empty
-	14, // 39: llm.memory.graph.v1.ScoreService.FoldLabel:output_type -> llm.memory.graph.v1.FoldScoreLabelResponse
-	30, // [30:40] is the sub-list for method output_type
-	20, // [20:30] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	23, // 18: llm.memory.graph.v1.ScoreSource.node:type_name -> llm.memory.graph.v1.ProvenanceNode
+	24, // 19: llm.memory.graph.v1.ListScoreDefinitionsResponse.definitions:type_name -> llm.memory.graph.v1.ScoreDefinition
+	25, // 20: llm.memory.graph.v1.ScoreRule.selection:type_name -> llm.memory.graph.v1.ListTracesRequest
+	22, // 21: llm.memory.graph.v1.ScoreRule.created_at:type_name -> google.protobuf.Timestamp
+	22, // 22: llm.memory.graph.v1.ScoreRule.updated_at:type_name -> google.protobuf.Timestamp
+	26, // 23: llm.memory.graph.v1.ScoreRule.status:type_name -> llm.memory.graph.v1.ScoreRuleStatus
+	15, // 24: llm.memory.graph.v1.ListScoreRulesResponse.rules:type_name -> llm.memory.graph.v1.ScoreRule
+	0,  // 25: llm.memory.graph.v1.ScoreService.Put:input_type -> llm.memory.graph.v1.Score
+	1,  // 26: llm.memory.graph.v1.ScoreService.Batch:input_type -> llm.memory.graph.v1.BatchScoresRequest
+	4,  // 27: llm.memory.graph.v1.ScoreService.Get:input_type -> llm.memory.graph.v1.ScoreRequest
+	5,  // 28: llm.memory.graph.v1.ScoreService.List:input_type -> llm.memory.graph.v1.ListScoresRequest
+	4,  // 29: llm.memory.graph.v1.ScoreService.Delete:input_type -> llm.memory.graph.v1.ScoreRequest
+	7,  // 30: llm.memory.graph.v1.ScoreService.Sources:input_type -> llm.memory.graph.v1.ScoreSourcesRequest
+	24, // 31: llm.memory.graph.v1.ScoreService.SetDefinition:input_type -> llm.memory.graph.v1.ScoreDefinition
+	10, // 32: llm.memory.graph.v1.ScoreService.ListDefinitions:input_type -> llm.memory.graph.v1.ListScoreDefinitionsRequest
+	12, // 33: llm.memory.graph.v1.ScoreService.DeleteDefinition:input_type -> llm.memory.graph.v1.DeleteScoreDefinitionRequest
+	13, // 34: llm.memory.graph.v1.ScoreService.FoldLabel:input_type -> llm.memory.graph.v1.FoldScoreLabelRequest
+	15, // 35: llm.memory.graph.v1.ScoreService.SetRule:input_type -> llm.memory.graph.v1.ScoreRule
+	16, // 36: llm.memory.graph.v1.ScoreService.ListRules:input_type -> llm.memory.graph.v1.ListScoreRulesRequest
+	18, // 37: llm.memory.graph.v1.ScoreService.DeleteRule:input_type -> llm.memory.graph.v1.DeleteScoreRuleRequest
+	0,  // 38: llm.memory.graph.v1.ScoreService.Put:output_type -> llm.memory.graph.v1.Score
+	2,  // 39: llm.memory.graph.v1.ScoreService.Batch:output_type -> llm.memory.graph.v1.BatchScoresResponse
+	0,  // 40: llm.memory.graph.v1.ScoreService.Get:output_type -> llm.memory.graph.v1.Score
+	6,  // 41: llm.memory.graph.v1.ScoreService.List:output_type -> llm.memory.graph.v1.ListScoresResponse
+	27, // 42: llm.memory.graph.v1.ScoreService.Delete:output_type -> google.protobuf.Empty
+	8,  // 43: llm.memory.graph.v1.ScoreService.Sources:output_type -> llm.memory.graph.v1.ScoreSourcesResponse
+	24, // 44: llm.memory.graph.v1.ScoreService.SetDefinition:output_type -> llm.memory.graph.v1.ScoreDefinition
+	11, // 45: llm.memory.graph.v1.ScoreService.ListDefinitions:output_type -> llm.memory.graph.v1.ListScoreDefinitionsResponse
+	27, // 46: llm.memory.graph.v1.ScoreService.DeleteDefinition:output_type -> google.protobuf.Empty
+	14, // 47: llm.memory.graph.v1.ScoreService.FoldLabel:output_type -> llm.memory.graph.v1.FoldScoreLabelResponse
+	15, // 48: llm.memory.graph.v1.ScoreService.SetRule:output_type -> llm.memory.graph.v1.ScoreRule
+	17, // 49: llm.memory.graph.v1.ScoreService.ListRules:output_type -> llm.memory.graph.v1.ListScoreRulesResponse
+	27, // 50: llm.memory.graph.v1.ScoreService.DeleteRule:output_type -> google.protobuf.Empty
+	38, // [38:51] is the sub-list for method output_type
+	25, // [25:38] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_score_proto_init() }
@@ -1622,16 +1924,18 @@ func file_llm_memory_graph_v1_score_proto_init() {
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_init()
 	file_llm_memory_graph_v1_provenance_proto_init()
+	file_llm_memory_graph_v1_trace_proto_init()
 	file_llm_memory_graph_v1_score_proto_msgTypes[5].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[7].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_score_proto_msgTypes[8].OneofWrappers = []any{}
+	file_llm_memory_graph_v1_score_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_score_proto_rawDesc), len(file_llm_memory_graph_v1_score_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

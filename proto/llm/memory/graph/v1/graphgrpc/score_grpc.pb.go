@@ -31,6 +31,9 @@ const (
 	ScoreService_ListDefinitions_FullMethodName  = "/llm.memory.graph.v1.ScoreService/ListDefinitions"
 	ScoreService_DeleteDefinition_FullMethodName = "/llm.memory.graph.v1.ScoreService/DeleteDefinition"
 	ScoreService_FoldLabel_FullMethodName        = "/llm.memory.graph.v1.ScoreService/FoldLabel"
+	ScoreService_SetRule_FullMethodName          = "/llm.memory.graph.v1.ScoreService/SetRule"
+	ScoreService_ListRules_FullMethodName        = "/llm.memory.graph.v1.ScoreService/ListRules"
+	ScoreService_DeleteRule_FullMethodName       = "/llm.memory.graph.v1.ScoreService/DeleteRule"
 )
 
 // ScoreServiceClient is the client API for ScoreService service.
@@ -60,6 +63,13 @@ type ScoreServiceClient interface {
 	// FoldLabel counts a label as `other` in the daily totals of expired sessions, which cannot be undone. It needs the
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(ctx context.Context, in *v1.FoldScoreLabelRequest, opts ...grpc.CallOption) (*v1.FoldScoreLabelResponse, error)
+	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
+	// It needs the role admin, feature level 6 and an evaluation endpoint.
+	SetRule(ctx context.Context, in *v1.ScoreRule, opts ...grpc.CallOption) (*v1.ScoreRule, error)
+	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
+	ListRules(ctx context.Context, in *v1.ListScoreRulesRequest, opts ...grpc.CallOption) (*v1.ListScoreRulesResponse, error)
+	// DeleteRule removes a rule, and no score. It needs the role admin. NOT_FOUND if there is none.
+	DeleteRule(ctx context.Context, in *v1.DeleteScoreRuleRequest, opts ...grpc.CallOption) (*emptypb.Empty, error)
 }
 
 type scoreServiceClient struct {
@@ -170,6 +180,36 @@ func (c *scoreServiceClient) FoldLabel(ctx context.Context, in *v1.FoldScoreLabe
 	return out, nil
 }
 
+func (c *scoreServiceClient) SetRule(ctx context.Context, in *v1.ScoreRule, opts ...grpc.CallOption) (*v1.ScoreRule, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ScoreRule)
+	err := c.cc.Invoke(ctx, ScoreService_SetRule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scoreServiceClient) ListRules(ctx context.Context, in *v1.ListScoreRulesRequest, opts ...grpc.CallOption) (*v1.ListScoreRulesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListScoreRulesResponse)
+	err := c.cc.Invoke(ctx, ScoreService_ListRules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *scoreServiceClient) DeleteRule(ctx context.Context, in *v1.DeleteScoreRuleRequest, opts ...grpc.CallOption) (*emptypb.Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(emptypb.Empty)
+	err := c.cc.Invoke(ctx, ScoreService_DeleteRule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ScoreServiceServer is the server API for ScoreService service.
 // All implementations must embed UnimplementedScoreServiceServer
 // for forward compatibility.
@@ -197,6 +237,13 @@ type ScoreServiceServer interface {
 	// FoldLabel counts a label as `other` in the daily totals of expired sessions, which cannot be undone. It needs the
 	// role admin. NOT_FOUND if no total has the label.
 	FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error)
+	// SetRule stores a rule by which the leader judges new traces. A rule with the same name is replaced, and its progress kept.
+	// It needs the role admin, feature level 6 and an evaluation endpoint.
+	SetRule(context.Context, *v1.ScoreRule) (*v1.ScoreRule, error)
+	// ListRules returns the tenant's rules with their status, ordered by name. It needs the role admin.
+	ListRules(context.Context, *v1.ListScoreRulesRequest) (*v1.ListScoreRulesResponse, error)
+	// DeleteRule removes a rule, and no score. It needs the role admin. NOT_FOUND if there is none.
+	DeleteRule(context.Context, *v1.DeleteScoreRuleRequest) (*emptypb.Empty, error)
 	mustEmbedUnimplementedScoreServiceServer()
 }
 
@@ -236,6 +283,15 @@ func (UnimplementedScoreServiceServer) DeleteDefinition(context.Context, *v1.Del
 }
 func (UnimplementedScoreServiceServer) FoldLabel(context.Context, *v1.FoldScoreLabelRequest) (*v1.FoldScoreLabelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FoldLabel not implemented")
+}
+func (UnimplementedScoreServiceServer) SetRule(context.Context, *v1.ScoreRule) (*v1.ScoreRule, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRule not implemented")
+}
+func (UnimplementedScoreServiceServer) ListRules(context.Context, *v1.ListScoreRulesRequest) (*v1.ListScoreRulesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRules not implemented")
+}
+func (UnimplementedScoreServiceServer) DeleteRule(context.Context, *v1.DeleteScoreRuleRequest) (*emptypb.Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRule not implemented")
 }
 func (UnimplementedScoreServiceServer) mustEmbedUnimplementedScoreServiceServer() {}
 func (UnimplementedScoreServiceServer) testEmbeddedByValue()                      {}
@@ -438,6 +494,60 @@ func _ScoreService_FoldLabel_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ScoreService_SetRule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ScoreRule)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).SetRule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_SetRule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).SetRule(ctx, req.(*v1.ScoreRule))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScoreService_ListRules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListScoreRulesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).ListRules(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_ListRules_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).ListRules(ctx, req.(*v1.ListScoreRulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ScoreService_DeleteRule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.DeleteScoreRuleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScoreServiceServer).DeleteRule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScoreService_DeleteRule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScoreServiceServer).DeleteRule(ctx, req.(*v1.DeleteScoreRuleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ScoreService_ServiceDesc is the grpc.ServiceDesc for ScoreService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -484,6 +594,18 @@ var ScoreService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FoldLabel",
 			Handler:    _ScoreService_FoldLabel_Handler,
+		},
+		{
+			MethodName: "SetRule",
+			Handler:    _ScoreService_SetRule_Handler,
+		},
+		{
+			MethodName: "ListRules",
+			Handler:    _ScoreService_ListRules_Handler,
+		},
+		{
+			MethodName: "DeleteRule",
+			Handler:    _ScoreService_DeleteRule_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
