@@ -39,6 +39,7 @@ var filters = []filter{
 	{"arrived_after", "arrived-after", release5, "only what the server stored from this time on, whenever it happened"},
 	{"arrived_before", "arrived-before", release5, "only what the server stored before this time"},
 
+	{"service", "service", release6, "only this application, by its service.name; '' selects those without one"},
 	{"environment", "environment", release4InScores, "only this environment; '' selects those without one"},
 	{"exclude_environment", "exclude-environment", release4, "leave out this environment, such as experiment"},
 	{"release", "release", release4InScores, "only this release; '' selects those without one"},
@@ -56,6 +57,7 @@ var filters = []filter{
 	{"exclude_asides", "exclude-asides", release5, "leave out replays, judges' calls and the calls of extraction"},
 	{"contains", "contains", nil, "only those with this text in their parameters, result or error, in any case"},
 	{"score", "score", nil, "only {records} with such a score: helpful, 'helpful<0.5', tone=rude, tone=@bad, or helpful= for none"},
+	{"with_session_scores", "with-session-scores", release6, "also use the scores of whole sessions"},
 
 	{"failed", "failed", nil, "only those with a failure; --failed=false leaves them out"},
 	{"has_failure", "failed", nil, "only {records} with a failed step of any kind"},
@@ -66,6 +68,7 @@ var filters = []filter{
 	{"source", "source", nil, "only traces in which a call had a document of this source"},
 	{"min_duration_ms", "min-duration-ms", nil, "only traces that took at least this many milliseconds"},
 	{"edges", "edge", release5, `only traces with this edge of the agent graph, such as 'handoff "triage" "billing"'`},
+	{"infer_agents", "infer-agents", release6, "for --edge, name a call without an agent by its speaker or its LangGraph node"},
 	{"trace_id", "trace", nil, "only the trace with this id, or of the call with this call_id"},
 	{"trace_ids", "trace", nil, "only the trace with this id, or of the call with this call_id"},
 }

@@ -27,11 +27,12 @@ type release struct {
 	requests []protoreflect.Name
 }
 
-// The releases 0.4.0 and 0.5.0.
+// The releases 0.4.0 to 0.6.0.
 var (
 	release4         = &release{probe: probeResolve}
 	release4InScores = release4.in("ListScoresRequest", "ScoreSourcesRequest")
 	release5         = &release{probe: probeScoreDefinitions}
+	release6         = &release{probe: probeUsageByService}
 )
 
 func (r *release) in(requests ...protoreflect.Name) *release {
@@ -78,6 +79,15 @@ func probeResolve(ctx context.Context, conn grpc.ClientConnInterface) error {
 
 func probeScoreDefinitions(ctx context.Context, conn grpc.ClientConnInterface) error {
 	_, err := graphgrpc.NewScoreServiceClient(conn).ListDefinitions(ctx, &pb.ListScoreDefinitionsRequest{})
+	return err
+}
+
+// probeUsageByService reports an unknown dimension as an unknown method. The trace id keeps the query from reading totals.
+func probeUsageByService(ctx context.Context, conn grpc.ClientConnInterface) error {
+	_, err := graphgrpc.NewUsageServiceClient(conn).Usage(ctx, &pb.UsageRequest{GroupBy: []string{"service"}, TraceId: "-"})
+	if status.Code(err) == codes.InvalidArgument {
+		return status.Error(codes.Unimplemented, "usage by service")
+	}
 	return err
 }
 

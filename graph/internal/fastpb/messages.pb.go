@@ -1444,6 +1444,9 @@ func appendModelCall(b []byte, m *v1.ModelCall) []byte {
 	if v := m.Aside; v {
 		b = putBool(putVarint(b, 3080), v)
 	}
+	if v := m.ServiceIndexed; v {
+		b = putBool(putVarint(b, 4960), v)
+	}
 	return b
 }
 
@@ -1827,6 +1830,10 @@ func appendStoredSpan(b []byte, m *v1.StoredSpan) []byte {
 	}
 	if v := m.StatedUsage; v != nil {
 		b = putMessage(putVarint(b, 1170), v, appendTokenUsage)
+	}
+	if m.Service != nil {
+		v := *m.Service
+		b = putString(putVarint(b, 4962), v)
 	}
 	return b
 }
@@ -6445,6 +6452,9 @@ func sizeModelCall(s *sizer, m *v1.ModelCall) (n int) {
 	if v := m.Aside; v {
 		n += 2 + s.ofBool(v)
 	}
+	if v := m.ServiceIndexed; v {
+		n += 2 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -6534,6 +6544,8 @@ func decodeModelCall(d *decoder, outerEnd int, m *v1.ModelCall) *v1.ModelCall {
 			m.Omitted = append(m.Omitted, d.readString())
 		case 3080:
 			m.Aside = d.readBool()
+		case 4960:
+			m.ServiceIndexed = d.readBool()
 		default:
 			d.fail()
 		}
@@ -7192,6 +7204,10 @@ func sizeStoredSpan(s *sizer, m *v1.StoredSpan) (n int) {
 	if v := m.StatedUsage; v != nil {
 		n += 2 + delimited(sizeTokenUsage(s, v))
 	}
+	if m.Service != nil {
+		v := *m.Service
+		n += 2 + s.ofString(v)
+	}
 	return n
 }
 
@@ -7268,6 +7284,9 @@ func decodeStoredSpan(d *decoder, outerEnd int, m *v1.StoredSpan) *v1.StoredSpan
 		case 1170:
 			d.require(m.StatedUsage == nil)
 			m.StatedUsage = decodeTokenUsage(d, d.enter(), new(v1.TokenUsage))
+		case 4962:
+			v := d.readString()
+			m.Service = &v
 		default:
 			d.fail()
 		}

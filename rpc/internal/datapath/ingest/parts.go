@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tally"
 )
 
 // A Link is a span without its content. Its JSON is stored while it waits.
@@ -22,12 +23,13 @@ type Link struct {
 	Span   string `json:"span"`
 	Parent string `json:"parent,omitempty"`
 	Scope
-	Name   string    `json:"name,omitempty"`
-	Kind   string    `json:"kind,omitempty"`
-	Start  time.Time `json:"start,omitzero"`
-	End    time.Time `json:"end,omitzero"`
-	Failed bool      `json:"failed,omitempty"`
-	Error  string    `json:"error,omitempty"`
+	Name    string    `json:"name,omitempty"`
+	Kind    string    `json:"kind,omitempty"`
+	Start   time.Time `json:"start,omitzero"`
+	End     time.Time `json:"end,omitzero"`
+	Failed  bool      `json:"failed,omitempty"`
+	Error   string    `json:"error,omitempty"`
+	Service string    `json:"service,omitempty"`
 	// The rest is set for a model span.
 	Call      bool   `json:"call,omitempty"`
 	Model     string `json:"model,omitempty"`
@@ -44,7 +46,7 @@ type Link struct {
 
 // Bare returns what is kept of any span.
 func (l *Link) Bare(traceID string) *request.Span {
-	return &request.Span{StoredSpan: &pb.StoredSpan{
+	return &request.Span{Sender: tally.Sender{Service: l.Service}, StoredSpan: &pb.StoredSpan{
 		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
 		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
 	}}

@@ -41,7 +41,8 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	if n != nil && c.IsFromChat() {
 		c = withoutStated(c, n)
 	}
-	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice)})
+	indexesService := w.draft.Snap.System().FeatureLevel >= txn.ServiceLevel
+	modelCall := cmp.Or(n.GetRecording().GetCall(), &pb.ModelCall{Choice: uint32(c.Choice), ServiceIndexed: indexesService})
 	// In a chat, an answer may come first or directly after another, and so have no input of its own.
 	addsInput := len(modelCall.Context) == 0 && (len(c.Messages) > 0 || c.IsFromChat())
 	addsOutput := modelCall.OutputDigest == nil && c.Reply != nil
@@ -284,6 +285,7 @@ func (w *callWriter) absorb(n, redundant *pb.Node) {
 	to, from := n.Recording.Call, redundant.Recording.Call
 	to.Labels = recorded.LabelsOf(to.Labels).Or(recorded.LabelsOf(from.Labels)).Stored()
 	to.Host = message.Host(to.Host, from.Host)
+	to.Service = cmp.Or(to.Service, from.Service)
 	to.Cost = cmp.Or(to.Cost, from.Cost)
 	to.RequestedModel = cmp.Or(to.RequestedModel, from.RequestedModel)
 	if to.ToolsEntryId == "" {

@@ -114,6 +114,9 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 	if !plugins.Files(n) || !plugins.Node(n, nil, "span") {
 		n.Recording.Span = withoutTexts(s.StoredSpan)
 	}
+	if d.Snap.System().FeatureLevel >= txn.ServiceLevel {
+		n.Recording.Span.Service = new(s.Sender.Service)
+	}
 	if !d.Balances() {
 		n.Recording.Span.StatedUsage = nil
 	}
@@ -141,7 +144,7 @@ func withoutTexts(s *pb.StoredSpan) *pb.StoredSpan {
 	return &pb.StoredSpan{
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
-		StatedUsage: s.StatedUsage,
+		StatedUsage: s.StatedUsage, Service: s.Service,
 	}
 }
 

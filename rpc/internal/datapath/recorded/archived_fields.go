@@ -115,6 +115,10 @@ func KeptCall(c *pb.ModelCall) *pb.ModelCall {
 		StartTime: c.StartTime, TimeToFirstTokenMs: c.TimeToFirstTokenMs, ArrivedAt: c.ArrivedAt, Aside: c.Aside,
 		Cost: c.Cost, ServiceTier: c.ServiceTier, Host: c.Host, HourCacheTokens: c.HourCacheTokens,
 	}
+	if c.ServiceIndexed {
+		kept.ServiceIndexed = true
+		kept.RequestedModel = c.RequestedModel
+	}
 	if c.CallId != "" {
 		kept.InputDigest = KeptDigest(c.InputDigest)
 		kept.OutputDigest = KeptDigest(c.OutputDigest)
@@ -129,7 +133,7 @@ func keptSpan(s *pb.StoredSpan) *pb.StoredSpan {
 	return &pb.StoredSpan{
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, Error: keptError(s.Error), Documents: s.Documents,
-		Labels: s.Labels, Agent: s.Agent, Model: s.Model, TokenUsage: s.TokenUsage, Host: s.Host,
+		Labels: s.Labels, Agent: s.Agent, Model: s.Model, TokenUsage: s.TokenUsage, Host: s.Host, Service: s.Service,
 		Attributes:     only(s.Attributes, keptAttributes...),
 		JsonAttributes: slices.DeleteFunc(slices.Clone(s.JsonAttributes), func(key string) bool { return !slices.Contains(keptAttributes, key) }),
 	}

@@ -40,14 +40,16 @@ type Selection struct {
 }
 
 // Of validates the selection in a request. It reads those of the fields session_id, session_key, user, metadata (or
-// session_metadata), after, before, arrived_after, arrived_before, environment, exclude_environment, release and tags
-// that the request has.
+// session_metadata), after, before, arrived_after, arrived_before, environment, exclude_environment, release, tags
+// and service that the request has.
 func Of(req proto.Message) (*Selection, error) {
 	var fields pb.UsageRequest
 	Copy(&fields, req)
 	s := &Selection{Labels: Labels{Environment: fields.Environment, Release: fields.Release, Tags: fields.Tags}}
 	s.Labels.ExcludedEnvironment = fields.ExcludeEnvironment
-	err := cmp.Or(CheckMetadata("metadata", fields.Metadata), checkName("exclude_environment", fields.ExcludeEnvironment))
+	s.Labels.Service = fields.Service
+	err := cmp.Or(CheckMetadata("metadata", fields.Metadata), checkName("exclude_environment", fields.ExcludeEnvironment),
+		checkName("service", fields.GetService()))
 	if err != nil {
 		return nil, err
 	}
@@ -191,8 +193,8 @@ func (r Range) Contains(t int64) bool { return r.From <= t && t < r.To }
 
 // Labels are the conditions on the labels of a call. Nil matches any call, and an empty value those without the label.
 type Labels struct {
-	Environment, Release *string
-	Tags                 []string
+	Environment, Release, Service *string
+	Tags                          []string
 	// ExcludedEnvironment is left out, unless it is empty.
 	ExcludedEnvironment string
 }
@@ -201,9 +203,14 @@ type Labels struct {
 func (l Labels) IsZero() bool { return !l.NeedsCall() && l.ExcludedEnvironment == "" }
 
 // NeedsCall reports whether there is a condition that only a call can meet. A record without a call is never excluded.
-func (l Labels) NeedsCall() bool { return l.Environment != nil || l.Release != nil || len(l.Tags) > 0 }
+func (l Labels) NeedsCall() bool {
+	return cmp.Or(l.Environment, l.Release, l.Service) != nil || len(l.Tags) > 0
+}
 
-// Match reports whether a call's labels meet the conditions.
+// MatchService reports whether the service of a call meets its condition.
+func (l Labels) MatchService(service string) bool { return l.Service == nil || *l.Service == service }
+
+// Match reports whether a call's labels meet the conditions other than Service.
 func (l Labels) Match(environment, release string, tags []string) bool {
 	if environment != "" && stored.InEnvironment(environment, l.ExcludedEnvironment) {
 		return false
@@ -218,8 +225,11 @@ func (l Labels) Match(environment, release string, tags []string) bool {
 	return inEnvironment && inRelease
 }
 
-// MatchResponse is Match for the call of a response. Any other node matches unless a condition needs a call.
+// MatchResponse applies all conditions to the call of a response. Any other node matches unless a condition needs a call.
 func (l Labels) MatchResponse(n *pb.Node) bool {
+	if !l.MatchService(stored.Call(n).GetService()) {
+		return false
+	}
 	labels := stored.Call(n).GetLabels()
 	return (n.GetResponse() != nil || !l.NeedsCall()) && l.Match(labels.GetEnvironment(), labels.GetRelease(), labels.GetTags())
 }

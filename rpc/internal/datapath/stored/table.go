@@ -136,7 +136,7 @@ var kinds = []*Kind{{
 	Type: SpanType, Owner: Session, Subjects: OfSession, Screening: EachText,
 	Text: paths("recording.span.{name,error,input,output,attributes,json_attributes,warnings.message,agent,model} " +
 		"recording.span.labels.{environment,release,tags}"),
-	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,host,kind,warnings.reason,documents.node_id} " +
+	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,host,service,kind,warnings.reason,documents.node_id} " +
 		"recording.span.shared.base_id"),
 	Opaque: paths("recording.keys recording.span.field_times"),
 }, {

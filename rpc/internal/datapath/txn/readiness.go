@@ -83,6 +83,9 @@ const UnlinkedLevel = 6
 // EvaluationLevel is the feature level from which the server calls a model for evaluation.
 const EvaluationLevel = 6
 
+// ServiceLevel is the feature level of ModelCall.service_indexed, and of the service of a span.
+const ServiceLevel = 6
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -110,7 +113,7 @@ func (e *Engine) checkNodeFields(ctx context.Context, c *logpb.Command) error {
 	}
 	switch level {
 	case ReasonLevel:
-		return e.RequireLevel(ctx, level, "storing the reason for a result's score")
+		return e.RequireLevel(ctx, level, "storing the reason for a result's score, or a call or span that was recorded at level 6,")
 	case FoldedLevel:
 		return e.RequireLevel(ctx, level, "storing a score definition, the arrived_at of a call, the stated tokens of a span, "+
 			"the order of schemas, the requested model or the omitted names of a request, "+
@@ -134,6 +137,8 @@ func levelOf(n *pb.Node) uint32 {
 	switch {
 	case r.GetDatasetRunItem().GetScoreReasons() != "":
 		return ReasonLevel
+	case c.ServiceIndexed, r.GetSpan() != nil && r.Span.Service != nil:
+		return ServiceLevel
 	case r.GetFolded(), r.GetFoldedDigests() != nil:
 		return FoldedLevel
 	case c.Aside:

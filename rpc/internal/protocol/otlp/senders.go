@@ -61,6 +61,7 @@ func (c *counter) remember(s *span, kept bool) {
 func (c *counter) addSpan(got reading) {
 	c.remember(got.span, got.link.Kind != "")
 	got.kept.Sender = c.sender
+	got.link.Service = c.sender.Service
 	if got.call != nil {
 		got.call.Instrumentation = c.sender.Instrumentation
 	} else {

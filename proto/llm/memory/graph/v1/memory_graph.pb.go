@@ -5326,7 +5326,9 @@ type StoredSpan struct {
 	// Of an embedding or reranker span: as in ModelCall. Needs feature level 4.
 	Host string `protobuf:"bytes,145,opt,name=host,proto3" json:"host,omitempty"`
 	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them. Needs feature level 5.
-	StatedUsage   *TokenUsage `protobuf:"bytes,146,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
+	StatedUsage *TokenUsage `protobuf:"bytes,146,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
+	// The application that sent it. Present, even if empty, on the spans that are recorded from feature level 6 on.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5548,6 +5550,13 @@ func (x *StoredSpan) GetStatedUsage() *TokenUsage {
 		return x.StatedUsage
 	}
 	return nil
+}
+
+func (x *StoredSpan) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
 }
 
 // ArchivedFacts is a block of the nodes and edges of an archived session, without their texts.
@@ -7327,9 +7336,11 @@ type ModelCall struct {
 	Omitted []string `protobuf:"bytes,383,rep,name=omitted,proto3" json:"omitted,omitempty"`
 	// The call was made about recorded data, and is no part of a conversation; see CallService.RecordAside. The calls of the
 	// service `memory-extraction` are asides without this field. Needs feature level 5.
-	Aside         bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Aside bool `protobuf:"varint,385,opt,name=aside,proto3" json:"aside,omitempty"`
+	// The usage index has the service and the requested model. Set on the calls that are recorded from feature level 6 on.
+	ServiceIndexed bool `protobuf:"varint,620,opt,name=service_indexed,json=serviceIndexed,proto3" json:"service_indexed,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ModelCall) Reset() {
@@ -7610,6 +7621,13 @@ func (x *ModelCall) GetOmitted() []string {
 func (x *ModelCall) GetAside() bool {
 	if x != nil {
 		return x.Aside
+	}
+	return false
+}
+
+func (x *ModelCall) GetServiceIndexed() bool {
+	if x != nil {
+		return x.ServiceIndexed
 	}
 	return false
 }
@@ -9231,7 +9249,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xa0\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xcc\n" +
 	"\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
@@ -9270,13 +9288,16 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\voutput_form\x18\x89\x01 \x01(\x0e2 .llm.memory.graph.v1.ContentFormR\n" +
 	"outputForm\x12\x13\n" +
 	"\x04host\x18\x91\x01 \x01(\tR\x04host\x12C\n" +
-	"\fstated_usage\x18\x92\x01 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x1a=\n" +
+	"\fstated_usage\x18\x92\x01 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x00R\aservice\x88\x01\x01\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
 	"\x0fFieldTimesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xdc\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\n" +
+	"\n" +
+	"\b_service\"\xdc\x01\n" +
 	"\rArchivedFacts\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
@@ -9458,7 +9479,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\n" +
 	"Attachment\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x1b\n" +
-	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\x86\v\n" +
+	"\tchunk_ids\x18\x02 \x03(\tR\bchunkIds\"\xb0\v\n" +
 	"\tModelCall\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\tR\x06callId\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12\x19\n" +
@@ -9502,7 +9523,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x10parameters_order\x18\xfd\x02 \x01(\fR\x0fparametersOrder\x12(\n" +
 	"\x0frequested_model\x18\xfe\x02 \x01(\tR\x0erequestedModel\x12\x19\n" +
 	"\aomitted\x18\xff\x02 \x03(\tR\aomitted\x12\x15\n" +
-	"\x05aside\x18\x81\x03 \x01(\bR\x05asideB\x19\n" +
+	"\x05aside\x18\x81\x03 \x01(\bR\x05aside\x12(\n" +
+	"\x0fservice_indexed\x18\xec\x04 \x01(\bR\x0eserviceIndexedB\x19\n" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_cost\"\x97\x02\n" +
 	"\n" +
@@ -10113,6 +10135,7 @@ func file_llm_memory_graph_v1_memory_graph_proto_init() {
 		(*Recording_ScoreDefinition)(nil),
 		(*Recording_ScoreRule)(nil),
 	}
+	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[53].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[59].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[60].OneofWrappers = []any{}
 	file_llm_memory_graph_v1_memory_graph_proto_msgTypes[66].OneofWrappers = []any{}

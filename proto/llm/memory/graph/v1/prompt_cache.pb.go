@@ -309,8 +309,10 @@ type GetCacheReportRequest struct {
 	User string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// As in UsageRequest.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetCacheReportRequest) Reset() {
@@ -423,6 +425,13 @@ func (x *GetCacheReportRequest) GetUser() string {
 func (x *GetCacheReportRequest) GetExcludeEnvironment() string {
 	if x != nil {
 		return x.ExcludeEnvironment
+	}
+	return ""
+}
+
+func (x *GetCacheReportRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
 	}
 	return ""
 }
@@ -812,7 +821,7 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\tR\x05after\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kindB\b\n" +
-	"\x06_index\"\xd5\x04\n" +
+	"\x06_index\"\x81\x05\n" +
 	"\x15GetCacheReportRequest\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x1d\n" +
@@ -828,7 +837,8 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\bmetadata\x18\n" +
 	" \x03(\v28.llm.memory.graph.v1.GetCacheReportRequest.MetadataEntryR\bmetadata\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x04R\aservice\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -836,7 +846,9 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\x06_agentB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xde\x01\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\xde\x01\n" +
 	"\vCacheReport\x127\n" +
 	"\x06causes\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.CacheCauseR\x06causes\x125\n" +
 	"\x05total\x18\x02 \x01(\v2\x1f.llm.memory.graph.v1.CacheCauseR\x05total\x12\x1a\n" +

@@ -527,6 +527,8 @@ type ListScoresRequest struct {
 	// Bounds on updated_at: arrived_after is inclusive, arrived_before is exclusive.
 	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	// As in UsageRequest.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +710,13 @@ func (x *ListScoresRequest) GetArrivedBefore() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ListScoresRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
 type ListScoresResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scores        []*Score               `protobuf:"bytes,1,rep,name=scores,proto3" json:"scores,omitempty"`
@@ -799,8 +808,12 @@ type ScoreSourcesRequest struct {
 	TimeOf string `protobuf:"bytes,15,opt,name=time_of,json=timeOf,proto3" json:"time_of,omitempty"`
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// As in UsageRequest.
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// Count a session that has the score as one answer, with the sources of all its calls. Its time is that of the score.
+	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ScoreSourcesRequest) Reset() {
@@ -945,6 +958,20 @@ func (x *ScoreSourcesRequest) GetExcludeEnvironment() string {
 	return ""
 }
 
+func (x *ScoreSourcesRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *ScoreSourcesRequest) GetWithSessionScores() bool {
+	if x != nil {
+		return x.WithSessionScores
+	}
+	return false
+}
+
 type ScoreSourcesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ordered by their share of the low answers minus their share of the others.
@@ -962,7 +989,9 @@ type ScoreSourcesResponse struct {
 	// The condition with which ListTraces selects the low answers, such as `hallucination>0.5`.
 	Condition string `protobuf:"bytes,8,opt,name=condition,proto3" json:"condition,omitempty"`
 	// What was assumed because neither the request nor a definition states it.
-	Assumption    string `protobuf:"bytes,9,opt,name=assumption,proto3" json:"assumption,omitempty"`
+	Assumption string `protobuf:"bytes,9,opt,name=assumption,proto3" json:"assumption,omitempty"`
+	// How many of low_responses are whole sessions.
+	LowSessions   int32 `protobuf:"varint,620,opt,name=low_sessions,json=lowSessions,proto3" json:"low_sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1087,13 @@ func (x *ScoreSourcesResponse) GetAssumption() string {
 		return x.Assumption
 	}
 	return ""
+}
+
+func (x *ScoreSourcesResponse) GetLowSessions() int32 {
+	if x != nil {
+		return x.LowSessions
+	}
+	return 0
 }
 
 type ScoreSource struct {
@@ -1679,7 +1715,7 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12*\n" +
 	"\x11awaits_restore_of\x18\x03 \x01(\tR\x0fawaitsRestoreOf\"\x1e\n" +
 	"\fScoreRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xef\x06\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x9b\a\n" +
 	"\x11ListScoresRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1f\n" +
@@ -1706,17 +1742,20 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x04tags\x18\x12 \x03(\tR\x04tags\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
-	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x02R\aservice\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\x8c\x01\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\x8c\x01\n" +
 	"\x12ListScoresResponse\x122\n" +
 	"\x06scores\x18\x01 \x03(\v2\x1a.llm.memory.graph.v1.ScoreR\x06scores\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xac\x05\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\x89\x06\n" +
 	"\x13ScoreSourcesRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05below\x18\x02 \x01(\x01H\x00R\x05below\x88\x01\x01\x12\x19\n" +
@@ -1736,7 +1775,9 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\arelease\x18\r \x01(\tH\x03R\arelease\x88\x01\x01\x12\x12\n" +
 	"\x04tags\x18\x0e \x03(\tR\x04tags\x12\x17\n" +
 	"\atime_of\x18\x0f \x01(\tR\x06timeOf\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x04R\aservice\x88\x01\x01\x12/\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -1744,7 +1785,9 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\x06_aboveB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xe2\x02\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\x86\x03\n" +
 	"\x14ScoreSourcesResponse\x12:\n" +
 	"\asources\x18\x01 \x03(\v2 .llm.memory.graph.v1.ScoreSourceR\asources\x12#\n" +
 	"\rlow_responses\x18\x02 \x01(\x05R\flowResponses\x12'\n" +
@@ -1756,7 +1799,8 @@ const file_llm_memory_graph_v1_score_proto_rawDesc = "" +
 	"\tcondition\x18\b \x01(\tR\tcondition\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\t \x01(\tR\n" +
-	"assumptionB\b\n" +
+	"assumption\x12\"\n" +
+	"\flow_sessions\x18\xec\x04 \x01(\x05R\vlowSessionsB\b\n" +
 	"\x06_belowB\b\n" +
 	"\x06_above\"\xd9\x01\n" +
 	"\vScoreSource\x12\x12\n" +

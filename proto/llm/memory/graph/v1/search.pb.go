@@ -74,6 +74,8 @@ type SearchRequest struct {
 	// Only what belongs to a call that lacks these labels: `environment`, `release` or `tags`. Other lists take an empty
 	// value for that, which here means no filter.
 	WithoutLabels []string `protobuf:"bytes,21,rep,name=without_labels,json=withoutLabels,proto3" json:"without_labels,omitempty"`
+	// Only what belongs to a call of this application, as in UsageRequest.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -255,6 +257,13 @@ func (x *SearchRequest) GetWithoutLabels() []string {
 	return nil
 }
 
+func (x *SearchRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
 type SearchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order of order_by. Empty if nothing matches.
@@ -340,7 +349,9 @@ type SearchHit struct {
 	Highlights []*TextRange `protobuf:"bytes,5,rep,name=highlights,proto3" json:"highlights,omitempty"`
 	// The text that the snippet is from: content, tool_name, parameters, result, error, name, template_text, key, source,
 	// id, title or session_key.
-	Field         string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
+	Field string `protobuf:"bytes,6,opt,name=field,proto3" json:"field,omitempty"`
+	// For a prompt, a response or a tool invocation: the trace that ListTraces shows for its call, if there is one.
+	TraceId       string `protobuf:"bytes,620,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +424,13 @@ func (x *SearchHit) GetHighlights() []*TextRange {
 func (x *SearchHit) GetField() string {
 	if x != nil {
 		return x.Field
+	}
+	return ""
+}
+
+func (x *SearchHit) GetTraceId() string {
+	if x != nil {
+		return x.TraceId
 	}
 	return ""
 }
@@ -645,7 +663,7 @@ var File_llm_memory_graph_v1_search_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xab\x06\n" +
+	" llm/memory/graph/v1/search.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xd7\x06\n" +
 	"\rSearchRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -672,15 +690,18 @@ const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\vsession_key\x18\x13 \x01(\tR\n" +
 	"sessionKey\x12\x12\n" +
 	"\x04user\x18\x14 \x01(\tR\x04user\x12%\n" +
-	"\x0ewithout_labels\x18\x15 \x03(\tR\rwithoutLabels\x1aB\n" +
+	"\x0ewithout_labels\x18\x15 \x03(\tR\rwithoutLabels\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x00R\aservice\x88\x01\x01\x1aB\n" +
 	"\x14SessionMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\n" +
+	"\n" +
+	"\b_service\"\xc8\x01\n" +
 	"\x0eSearchResponse\x122\n" +
 	"\x04hits\x18\x01 \x03(\v2\x1e.llm.memory.graph.v1.SearchHitR\x04hits\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12>\n" +
 	"\bsessions\x18\x03 \x03(\v2\".llm.memory.graph.v1.SearchSessionR\bsessions\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xc3\x02\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xdf\x02\n" +
 	"\tSearchHit\x12-\n" +
 	"\x04node\x18\x01 \x01(\v2\x19.llm.memory.graph.v1.NodeR\x04node\x12\x14\n" +
 	"\x05score\x18\x02 \x01(\x01R\x05score\x12\x18\n" +
@@ -689,7 +710,8 @@ const file_llm_memory_graph_v1_search_proto_rawDesc = "" +
 	"\n" +
 	"highlights\x18\x05 \x03(\v2\x1e.llm.memory.graph.v1.TextRangeR\n" +
 	"highlights\x12\x14\n" +
-	"\x05field\x18\x06 \x01(\tR\x05field\x1a:\n" +
+	"\x05field\x18\x06 \x01(\tR\x05field\x12\x1a\n" +
+	"\btrace_id\x18\xec\x04 \x01(\tR\atraceId\x1a:\n" +
 	"\fSignalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"3\n" +
@@ -768,6 +790,7 @@ func file_llm_memory_graph_v1_search_proto_init() {
 		return
 	}
 	file_llm_memory_graph_v1_memory_graph_proto_init()
+	file_llm_memory_graph_v1_search_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -93,7 +93,13 @@ type ListTracesRequest struct {
 	WithGraph bool `protobuf:"varint,361,opt,name=with_graph,json=withGraph,proto3" json:"with_graph,omitempty"`
 	// Instead of a page, return only the ids of the matches before and after this trace. It must be in a selected session, but
 	// need not match the other filters. Ignored with a page_token.
-	NeighborsOf   string `protobuf:"bytes,470,opt,name=neighbors_of,json=neighborsOf,proto3" json:"neighbors_of,omitempty"`
+	NeighborsOf string `protobuf:"bytes,470,opt,name=neighbors_of,json=neighborsOf,proto3" json:"neighbors_of,omitempty"`
+	// Only the traces with a step of this application, as in UsageRequest. Empty selects those that name none.
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// In `score`, a trace without a score of the name takes that of its whole session. `helpful=` is not affected.
+	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
+	// In `edges` and the graph, a call that names no agent takes the speaker of its reply, or else its LangGraph node.
+	InferAgents   bool `protobuf:"varint,622,opt,name=infer_agents,json=inferAgents,proto3" json:"infer_agents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +405,27 @@ func (x *ListTracesRequest) GetNeighborsOf() string {
 		return x.NeighborsOf
 	}
 	return ""
+}
+
+func (x *ListTracesRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *ListTracesRequest) GetWithSessionScores() bool {
+	if x != nil {
+		return x.WithSessionScores
+	}
+	return false
+}
+
+func (x *ListTracesRequest) GetInferAgents() bool {
+	if x != nil {
+		return x.InferAgents
+	}
+	return false
 }
 
 type ListTracesResponse struct {
@@ -758,8 +785,10 @@ type TraceSummary struct {
 	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
 	// The steps state no times from which a duration follows, and duration_ms is 0.
 	DurationUnknown bool `protobuf:"varint,300,opt,name=duration_unknown,json=durationUnknown,proto3" json:"duration_unknown,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The applications of its steps, sorted; at most 100.
+	Services      []string `protobuf:"bytes,620,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TraceSummary) Reset() {
@@ -951,6 +980,13 @@ func (x *TraceSummary) GetDurationUnknown() bool {
 		return x.DurationUnknown
 	}
 	return false
+}
+
+func (x *TraceSummary) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
 }
 
 type GetTraceRequest struct {
@@ -1422,6 +1458,8 @@ type ListSpansRequest struct {
 	// Bounds on arrived_at: arrived_after is inclusive, arrived_before is exclusive.
 	ArrivedAfter  *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_after,json=arrivedAfter,proto3" json:"arrived_after,omitempty"`
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
+	// Only the spans of the traces that ListTracesRequest.service selects.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1601,6 +1639,13 @@ func (x *ListSpansRequest) GetArrivedBefore() *timestamppb.Timestamp {
 		return x.ArrivedBefore
 	}
 	return nil
+}
+
+func (x *ListSpansRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
 }
 
 type ListSpansResponse struct {
@@ -1997,7 +2042,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xc6\r\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xc7\x0e\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -2047,7 +2092,10 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x05edges\x18\xe8\x02 \x03(\tR\x05edges\x12\x1e\n" +
 	"\n" +
 	"with_graph\x18\xe9\x02 \x01(\bR\twithGraph\x12\"\n" +
-	"\fneighbors_of\x18\xd6\x03 \x01(\tR\vneighborsOf\x1a;\n" +
+	"\fneighbors_of\x18\xd6\x03 \x01(\tR\vneighborsOf\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12\"\n" +
+	"\finfer_agents\x18\xee\x04 \x01(\bR\vinferAgents\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2065,7 +2113,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x11_template_versionB\x10\n" +
 	"\x0e_finish_reasonB\b\n" +
 	"\x06_errorB\x0e\n" +
-	"\f_cache_cause\"\xc2\x02\n" +
+	"\f_cache_causeB\n" +
+	"\n" +
+	"\b_service\"\xc2\x02\n" +
 	"\x12ListTracesResponse\x129\n" +
 	"\x06traces\x18\x01 \x03(\v2!.llm.memory.graph.v1.TraceSummaryR\x06traces\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -2095,7 +2145,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04cost\x18\n" +
 	" \x01(\x01H\x00R\x04cost\x88\x01\x01\x12,\n" +
 	"\x12has_unpriced_calls\x18\v \x01(\bR\x10hasUnpricedCallsB\a\n" +
-	"\x05_cost\"\xf6\x05\n" +
+	"\x05_cost\"\x93\x06\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2129,7 +2179,8 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
 	"\n" +
 	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12*\n" +
-	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\"\xaa\x01\n" +
+	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\x12\x1b\n" +
+	"\bservices\x18\xec\x04 \x03(\tR\bservices\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -2185,7 +2236,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
 	"\n" +
 	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAtB\a\n" +
-	"\x05_cost\"\xfb\x06\n" +
+	"\x05_cost\"\xa7\a\n" +
 	"\x10ListSpansRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x17\n" +
@@ -2211,13 +2262,16 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"with_total\x18q \x01(\bR\twithTotal\x12\"\n" +
 	"\fwith_content\x18\x82\x01 \x01(\bR\vwithContent\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
-	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x1a;\n" +
+	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x02R\aservice\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xad\x01\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\xad\x01\n" +
 	"\x11ListSpansResponse\x12/\n" +
 	"\x05spans\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.SpanR\x05spans\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +

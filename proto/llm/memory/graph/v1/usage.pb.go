@@ -29,7 +29,7 @@ const (
 type UsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 8 of: model, agent, tool, template (or prompt), template_version (or prompt_version), session, user, environment, release,
-	// tag (or tags), finish_reason, error, cache_cause, metadata.KEY (of the session), call_metadata.KEY, and one of minute, hour,
+	// service, tag (or tags), finish_reason, error, cache_cause, metadata.KEY (of the session), call_metadata.KEY, and one of minute, hour,
 	// day, week and month. An entry may be a comma-separated list. With `tool`, only tool invocations are counted, and with
 	// `cache_cause` only chat calls. A call is in the row of each of its tags, and once in the total.
 	GroupBy []string `protobuf:"bytes,1,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
@@ -79,8 +79,12 @@ type UsageRequest struct {
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
 	// Leave out replays, judges' calls and the calls of extraction.
 	ExcludeAsides bool `protobuf:"varint,280,opt,name=exclude_asides,json=excludeAsides,proto3" json:"exclude_asides,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The application: OpenTelemetry's service.name, or the service of RecordCall.
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// In `score`, a call without a score of the name takes that of its whole session. `helpful=` is not affected.
+	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *UsageRequest) Reset() {
@@ -298,6 +302,20 @@ func (x *UsageRequest) GetExcludeEnvironment() string {
 func (x *UsageRequest) GetExcludeAsides() bool {
 	if x != nil {
 		return x.ExcludeAsides
+	}
+	return false
+}
+
+func (x *UsageRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *UsageRequest) GetWithSessionScores() bool {
+	if x != nil {
+		return x.WithSessionScores
 	}
 	return false
 }
@@ -810,8 +828,12 @@ type ListCallsRequest struct {
 	ArrivedBefore *timestamppb.Timestamp `protobuf:"bytes,261,opt,name=arrived_before,json=arrivedBefore,proto3" json:"arrived_before,omitempty"`
 	// Leave out replays, judges' calls and the calls of extraction.
 	ExcludeAsides bool `protobuf:"varint,280,opt,name=exclude_asides,json=excludeAsides,proto3" json:"exclude_asides,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// As in UsageRequest.
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// As in UsageRequest.
+	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListCallsRequest) Reset() {
@@ -1047,6 +1069,20 @@ func (x *ListCallsRequest) GetExcludeAsides() bool {
 	return false
 }
 
+func (x *ListCallsRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *ListCallsRequest) GetWithSessionScores() bool {
+	if x != nil {
+		return x.WithSessionScores
+	}
+	return false
+}
+
 type ListCallsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Calls []*CallSummary         `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
@@ -1159,7 +1195,9 @@ type CallSummary struct {
 	// The trace that ListTraces shows for the call: trace_id, or else the id of its turn.
 	ListedTraceId string `protobuf:"bytes,191,opt,name=listed_trace_id,json=listedTraceId,proto3" json:"listed_trace_id,omitempty"`
 	// When the server stored the first report of the call.
-	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	// The application that made the call.
+	Service       string `protobuf:"bytes,620,opt,name=service,proto3" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1453,6 +1491,13 @@ func (x *CallSummary) GetArrivedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *CallSummary) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
 // ListToolInvocationsRequest selects tool invocations. The times, `failed` and `error` are the invocation's own; the model,
 // the labels, the scores and the like are those of the call that made it.
 type ListToolInvocationsRequest struct {
@@ -1488,8 +1533,12 @@ type ListToolInvocationsRequest struct {
 	User string `protobuf:"bytes,24,opt,name=user,proto3" json:"user,omitempty"`
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// As in UsageRequest.
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// As in UsageRequest.
+	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListToolInvocationsRequest) Reset() {
@@ -1695,6 +1744,20 @@ func (x *ListToolInvocationsRequest) GetExcludeEnvironment() string {
 		return x.ExcludeEnvironment
 	}
 	return ""
+}
+
+func (x *ListToolInvocationsRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *ListToolInvocationsRequest) GetWithSessionScores() bool {
+	if x != nil {
+		return x.WithSessionScores
+	}
+	return false
 }
 
 type ListToolInvocationsResponse struct {
@@ -2036,6 +2099,8 @@ type ListSessionSummariesRequest struct {
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
 	// The session has a failed step of any kind, such as a retrieval. It takes the place of has_failure. False is no filter.
 	HasFailedStep bool `protobuf:"varint,121,opt,name=has_failed_step,json=hasFailedStep,proto3" json:"has_failed_step,omitempty"`
+	// Only the sessions with a call of this application, as in UsageRequest.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2222,6 +2287,13 @@ func (x *ListSessionSummariesRequest) GetHasFailedStep() bool {
 		return x.HasFailedStep
 	}
 	return false
+}
+
+func (x *ListSessionSummariesRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
 }
 
 type ListSessionSummariesResponse struct {
@@ -3249,7 +3321,9 @@ type PeriodRequest struct {
 	Tags               []string          `protobuf:"bytes,11,rep,name=tags,proto3" json:"tags,omitempty"`
 	// For ListChanges: at most 16 conditions that define a low score, such as `toxicity>0.8` or `tone=rude`. They override a score's
 	// definition. Without either, the reply's warnings state what was assumed.
-	LowScore      []string `protobuf:"bytes,12,rep,name=low_score,json=lowScore,proto3" json:"low_score,omitempty"`
+	LowScore []string `protobuf:"bytes,12,rep,name=low_score,json=lowScore,proto3" json:"low_score,omitempty"`
+	// As in ListTracesRequest.
+	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3366,6 +3440,13 @@ func (x *PeriodRequest) GetLowScore() []string {
 		return x.LowScore
 	}
 	return nil
+}
+
+func (x *PeriodRequest) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
 }
 
 type HealthReport struct {
@@ -3664,7 +3745,7 @@ type ChangeFinding struct {
 	// This period and the one before. For a canary or runaway, its traces and the rest.
 	Current  *TraceMeasure `protobuf:"bytes,8,opt,name=current,proto3" json:"current,omitempty"`
 	Baseline *TraceMeasure `protobuf:"bytes,9,opt,name=baseline,proto3" json:"baseline,omitempty"`
-	// As in Rise, with the further kinds agent, environment, name (of the trace) and tag. A canary has one, itself, without a share.
+	// As in Rise, with the further kinds agent, environment, service, name (of the trace) and tag. A canary has one, itself, without a share.
 	Causes []*RiseCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
 	// One-sided, before the correction for the number of tests. Absent for a runaway.
 	PValue *float64 `protobuf:"fixed64,11,opt,name=p_value,json=pValue,proto3,oneof" json:"p_value,omitempty"`
@@ -4096,7 +4177,8 @@ var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf4\t\n" +
+	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd1\n" +
+	"\n" +
 	"\fUsageRequest\x12\x19\n" +
 	"\bgroup_by\x18\x01 \x03(\tR\agroupBy\x120\n" +
 	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
@@ -4129,7 +4211,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"sessionKey\x12\x12\n" +
 	"\x04user\x18\x19 \x01(\tR\x04user\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
-	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x1a;\n" +
+	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4147,7 +4231,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x0e_finish_reasonB\t\n" +
 	"\a_failedB\b\n" +
 	"\x06_errorB\x0e\n" +
-	"\f_cache_cause\"\xc0\x02\n" +
+	"\f_cache_causeB\n" +
+	"\n" +
+	"\b_service\"\xc0\x02\n" +
 	"\rUsageResponse\x121\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1d.llm.memory.graph.v1.UsageRowR\x04rows\x123\n" +
 	"\x05total\x18\x02 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05total\x12\x1c\n" +
@@ -4211,7 +4297,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\a\n" +
-	"\x05_mean\"\x81\v\n" +
+	"\x05_mean\"\xde\v\n" +
 	"\x10ListCallsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -4247,7 +4333,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12@\n" +
 	"\rarrived_after\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\farrivedAfter\x12B\n" +
 	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12&\n" +
-	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x1a;\n" +
+	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4265,11 +4353,13 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\a_failedB\b\n" +
 	"\x06_errorB\a\n" +
 	"\x05_toolB\x0e\n" +
-	"\f_cache_cause\"\x8f\x01\n" +
+	"\f_cache_causeB\n" +
+	"\n" +
+	"\b_service\"\x8f\x01\n" +
 	"\x11ListCallsResponse\x126\n" +
 	"\x05calls\x18\x01 \x03(\v2 .llm.memory.graph.v1.CallSummaryR\x05calls\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xc0\f\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xdb\f\n" +
 	"\vCallSummary\x12\x1f\n" +
 	"\vresponse_id\x18\x01 \x01(\tR\n" +
 	"responseId\x12\x17\n" +
@@ -4315,7 +4405,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12'\n" +
 	"\x0flisted_trace_id\x18\xbf\x01 \x01(\tR\rlistedTraceId\x12:\n" +
 	"\n" +
-	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x1a?\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12\x19\n" +
+	"\aservice\x18\xec\x04 \x01(\tR\aservice\x1a?\n" +
 	"\x11CallMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\\\n" +
@@ -4326,7 +4417,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_costB\f\n" +
 	"\n" +
-	"_lost_cost\"\xc3\t\n" +
+	"_lost_cost\"\xa0\n" +
+	"\n" +
 	"\x1aListToolInvocationsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -4356,7 +4448,10 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x04tool\x18\x16 \x01(\tH\tR\x04tool\x88\x01\x01\x12\x1a\n" +
 	"\bcontains\x18\x17 \x01(\tR\bcontains\x12\x12\n" +
 	"\x04user\x18\x18 \x01(\tR\x04user\x12/\n" +
-	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x1a;\n" +
+	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\n" +
+	"R\aservice\x88\x01\x01\x12/\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4373,7 +4468,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x0e_finish_reasonB\t\n" +
 	"\a_failedB\b\n" +
 	"\x06_errorB\a\n" +
-	"\x05_tool\"\xb8\x01\n" +
+	"\x05_toolB\n" +
+	"\n" +
+	"\b_service\"\xb8\x01\n" +
 	"\x1bListToolInvocationsResponse\x12U\n" +
 	"\x10tool_invocations\x18\x01 \x03(\v2*.llm.memory.graph.v1.ToolInvocationSummaryR\x0ftoolInvocations\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -4406,7 +4503,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06p50_ms\x18\x03 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x04 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p95_ms\x18\x05 \x01(\x01R\x05p95Ms\x12\x15\n" +
-	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xe0\a\n" +
+	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\x8c\b\n" +
 	"\x1bListSessionSummariesRequest\x12Z\n" +
 	"\bmetadata\x18\x01 \x03(\v2>.llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntryR\bmetadata\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
@@ -4434,7 +4531,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x14 \x01(\tR\tsessionId\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
-	"\x0fhas_failed_step\x18y \x01(\bR\rhasFailedStep\x1a;\n" +
+	"\x0fhas_failed_step\x18y \x01(\bR\rhasFailedStep\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x06R\aservice\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -4444,7 +4542,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\t_templateB\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xa3\x01\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\xa3\x01\n" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -4555,7 +4655,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"matched_by\x18\x03 \x01(\tR\tmatchedBy\"\xb5\x04\n" +
+	"matched_by\x18\x03 \x01(\tR\tmatchedBy\"\xe1\x04\n" +
 	"\rPeriodRequest\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x1b\n" +
@@ -4571,13 +4671,16 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\arelease\x18\n" +
 	" \x01(\tH\x01R\arelease\x88\x01\x01\x12\x12\n" +
 	"\x04tags\x18\v \x03(\tR\x04tags\x12\x1b\n" +
-	"\tlow_score\x18\f \x03(\tR\blowScore\x1a;\n" +
+	"\tlow_score\x18\f \x03(\tR\blowScore\x12\x1e\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x02R\aservice\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
 	"\f_environmentB\n" +
 	"\n" +
-	"\b_release\"\xcc\x02\n" +
+	"\b_releaseB\n" +
+	"\n" +
+	"\b_service\"\xcc\x02\n" +
 	"\fHealthReport\x126\n" +
 	"\x05total\x18\x01 \x01(\v2 .llm.memory.graph.v1.HealthPointR\x05total\x12G\n" +
 	"\x0eprevious_total\x18\x02 \x01(\v2 .llm.memory.graph.v1.HealthPointR\rpreviousTotal\x12\x1a\n" +

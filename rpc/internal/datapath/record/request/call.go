@@ -168,7 +168,7 @@ type Span struct {
 	Move bool
 	// Update, if not nil, merges the span into the one that is kept.
 	Update *Update
-	// Sender is whom an embedding or reranking call is counted for.
+	// Sender has the service of the span, and is whom an embedding or reranking call is counted for.
 	Sender tally.Sender
 }
 
