@@ -16,17 +16,19 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 )
 
-// An answer is a response with its scores of one name.
+// An answer is a response, or a whole session, with its scores of one name.
 type answer struct {
 	call usage.ScoredCall
 	// id is empty for an answer from the index.
 	id string
+	// responses has the ids of the selected calls of a session, newest first.
+	responses []string
 	// newest is the position of its newest score.
 	newest  graph.Position
 	ratings scoring.Ratings
 }
 
-// An answerKey is the position of a response, or the id of one that is gone.
+// An answerKey is the position of a response or a session, or the id of a response that is gone.
 type answerKey struct {
 	position graph.Position
 	id       string
@@ -40,6 +42,9 @@ type answerSet struct {
 	callTime  *selection.Range
 	answers   map[answerKey]*answer
 	truncated bool
+	// withSessions counts the scores of whole sessions. sessionCalls is the number of their calls, also bounded by maxAnswers.
+	withSessions bool
+	sessionCalls int
 }
 
 func newAnswerSet(f *filter, scale *scoring.Scale, clock usage.Clock) *answerSet {
@@ -85,10 +90,13 @@ func (s *answerSet) readIndex(ctx context.Context, index *usage.Reader) error {
 }
 
 func (s *answerSet) addNode(n stored.Node) error {
+	score := n.Recording.GetScore()
+	if s.withSessions && n.SessionId != "" && score.GetResponseId()+score.GetTraceId() == "" {
+		return s.addSessionScore(n)
+	}
 	if ok, err := s.accepts(n); err != nil || !ok || n.SessionId == "" {
 		return err
 	}
-	score := n.Recording.GetScore()
 	id, err := s.responseOf(score)
 	if err != nil || id == "" {
 		return err
@@ -105,6 +113,45 @@ func (s *answerSet) addNode(n stored.Node) error {
 		Number: *cmp.Or(score.Number, new(math.NaN())), Label: score.Label,
 	}, id)
 	return nil
+}
+
+// addSessionScore adds the score of a whole session, if one of its calls is selected.
+func (s *answerSet) addSessionScore(n stored.Node) error {
+	score := n.Recording.GetScore()
+	session := n.Record.Session
+	inRange := s.callTime == nil || s.callTime.Contains(score.GetTimestamp().AsTime().UnixNano())
+	inScope, err := s.Scope.Contains(session)
+	if err != nil || !inScope || !inRange || !s.hasFields(n) {
+		return err
+	}
+	key := answerKey{position: session}
+	if s.answers[key] == nil {
+		s.truncated = max(len(s.answers), s.sessionCalls) >= maxAnswers
+		responses, err := s.callsOf(session)
+		if err != nil || s.truncated || len(responses) == 0 {
+			return err
+		}
+		s.sessionCalls += len(responses)
+		s.answers[key] = &answer{call: usage.ScoredCall{Session: session}, responses: responses}
+	}
+	s.add(usage.IndexedScore{
+		Position: n.Record.Position, Call: usage.ScoredCall{Position: session},
+		Number: *cmp.Or(score.Number, new(math.NaN())), Label: score.Label,
+	}, "")
+	return nil
+}
+
+// callsOf returns the ids of the newest selected calls of a session.
+func (s *answerSet) callsOf(session graph.Position) (ids []string, _ error) {
+	for n, err := range stored.Walk(s.view, graph.Walk{Session: session, Type: stored.ResponseType}) {
+		if err != nil || len(ids) == maxAnswers {
+			return ids, err
+		}
+		if stored.IsCall(n.Node) && !stored.IsAside(stored.Call(n.Node)) && s.selected.Labels.MatchResponse(n.Node) {
+			ids = append(ids, n.Id)
+		}
+	}
+	return ids, nil
 }
 
 func (s *answerSet) add(score usage.IndexedScore, responseID string) {

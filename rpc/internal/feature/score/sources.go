@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -47,6 +48,7 @@ func (s *Service) Sources(ctx context.Context, req *pb.ScoreSourcesRequest) (*pb
 		return nil, err
 	}
 	set := newAnswerSet(f, scale, clocks[req.TimeOf])
+	set.withSessions = req.WithSessionScores
 	if s.Index != nil && f.selected.SessionID == "" && len(f.selected.Metadata) == 0 {
 		reply, err := s.compareIndexed(ctx, set, req)
 		if !errors.Is(err, derived.ErrBehind) && !txn.HasReason(err, "FEATURE_LEVEL") {
@@ -77,6 +79,17 @@ type inputReader struct {
 }
 
 func (r inputReader) of(a *answer) (responseID string, inputs map[provenance.InputKey]*pb.ProvenanceNode, err error) {
+	if len(a.responses) > 0 {
+		inputs = map[provenance.InputKey]*pb.ProvenanceNode{}
+		for _, id := range a.responses {
+			more, err := r.Inputs(id)
+			if err != nil {
+				return "", nil, err
+			}
+			maps.Copy(inputs, more)
+		}
+		return a.responses[0], inputs, nil
+	}
 	if a.id == "" {
 		return r.index.Inputs(r.InputReader, a.call)
 	}
@@ -167,6 +180,9 @@ func countSources(reader inputReader, answers []*answer, reply *pb.ScoreSourcesR
 			reply.LowResponses++
 		} else {
 			reply.OtherResponses++
+		}
+		if low && len(a.responses) > 0 {
+			reply.LowSessions++
 		}
 		for key, node := range inputs {
 			if sources[key] == nil {

@@ -38,7 +38,7 @@ type callFilter struct {
 	*index
 	view   stored.View
 	wanted selection.Labels
-	// responses is nil if a label must be absent, which the index cannot decide.
+	// responses is nil for a service, and for a label that must be absent, which the index cannot decide.
 	responses *postings
 	// decoded caches the lists of responses by segment, and retrieved the documents of those responses by session.
 	decoded   map[int][]posting
@@ -54,7 +54,7 @@ func (f *filter) restrictCalls(view stored.View, req *pb.SearchRequest, wanted s
 		decoded: map[int][]posting{}, retrieved: map[graph.Position]map[graph.Position]bool{},
 	}
 	f.tests = append(f.tests, calls.admits)
-	if len(req.WithoutLabels) > 0 {
+	if len(req.WithoutLabels) > 0 || wanted.Service != nil {
 		return nil
 	}
 	var labels []term
@@ -151,6 +151,32 @@ func (f *callFilter) addDocuments(documents map[graph.Position]bool, response gr
 		documents[rec.Position] = found
 	}
 	return err
+}
+
+// traceOf returns the trace of the call that a prompt, a response or a tool invocation belongs to, or "".
+func traceOf(view graph.View, at graph.Position, n *pb.Node) (string, error) {
+	toCall := graph.EdgeWalk{Node: at, Incoming: true}
+	switch {
+	case n.GetType() == promptType:
+		toCall.Type = pb.EdgeType_EDGE_TYPE_RESPONDS_TO
+	case n.GetType() == toolType:
+		toCall.Type = pb.EdgeType_EDGE_TYPE_INVOKES
+	case n.GetType() == responseType && stored.IsCall(n) && !stored.IsAside(stored.Call(n)):
+		return stored.TraceOrTurnID(n), nil
+	default:
+		return "", nil
+	}
+	for e, err := range view.Edges(toCall) {
+		if err != nil {
+			return "", err
+		}
+		response, err := stored.Decode(view.NodeAt(e.From))
+		if err != nil || response.GetResponse() == nil {
+			return "", err
+		}
+		return traceOf(view, e.From, response.Node)
+	}
+	return "", nil
 }
 
 // traceSignal returns the signal that makes hits of the responses of a trace, if the query is the id of one. The words of

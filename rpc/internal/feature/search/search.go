@@ -235,6 +235,10 @@ func (p *page) add(c *candidate) error {
 	}
 	hit := &pb.SearchHit{Node: n, Score: c.score, Signals: c.signals}
 	p.snippet(hit, fields)
+	hit.TraceId, err = traceOf(p.view, c.position, n)
+	if err != nil {
+		return err
+	}
 	var result proto.Message = hit
 	if p.request.GroupBySession && !grouped {
 		session, _, err := p.node(c.session)

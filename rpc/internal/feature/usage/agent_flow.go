@@ -11,6 +11,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -40,6 +41,8 @@ type flowStep struct {
 type flow struct {
 	edges edgeSums
 	isCut bool
+	// infersAgents is ListTracesRequest.infer_agents.
+	infersAgents bool
 	// calls are ordered by their end, and tools by their start.
 	calls, tools []*flowStep
 	// named has the calls so far that name an agent, and latest the last call of each agent.
@@ -49,8 +52,8 @@ type flow struct {
 	pending map[string][]edgeKey
 }
 
-func (r *Reader) flowOf(trace traceKey) (*flow, error) {
-	f := &flow{edges: edgeSums{}, latest: map[string]*flowStep{}, pending: map[string][]edgeKey{}}
+func (r *Reader) flowOf(trace traceKey, infersAgents bool) (*flow, error) {
+	f := &flow{edges: edgeSums{}, latest: map[string]*flowStep{}, pending: map[string][]edgeKey{}, infersAgents: infersAgents}
 	if err := f.read(r, trace); err != nil {
 		return nil, err
 	}
@@ -83,6 +86,9 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 			return false, err
 		}
 		agent, err := r.nameAt(e.agent)
+		if err == nil && agent.name == "" && f.infersAgents {
+			agent.name, err = r.inferredAgent(&e)
+		}
 		s := &flowStep{call: e.call, agent: agent.name, start: e.start, end: e.end(), failures: e.counters[failures]}
 		if e.tool != "" {
 			s.via = edgeKey{kind: toolEdge, source: s.agent, target: e.tool}
@@ -97,6 +103,19 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 	})
 	slices.SortStableFunc(f.calls, func(a, b *flowStep) int { return cmp.Compare(a.end, b.end) })
 	return err
+}
+
+// inferredAgent returns the speaker of an entry's call, or else its LangGraph node. The speaker comes first, because all of
+// LangGraph's prebuilt agents give their node the same name.
+func (r *Reader) inferredAgent(e *entry) (_ string, err error) {
+	const nodeMetadata = "langgraph_node"
+	metadata, indexed := e.metadata.subset([]string{stored.NameMetadata, nodeMetadata})
+	if !indexed {
+		var n *pb.Node
+		n, _, err = nodeAt(r.View, e.call)
+		metadata = n.GetResponse().GetMetadata().GetCustom()
+	}
+	return firstRunes(cmp.Or(metadata[stored.NameMetadata], metadata[nodeMetadata]), maxStepNameRunes), err
 }
 
 func (f *flow) readHandoffs(r *Reader, call *flowStep) error {

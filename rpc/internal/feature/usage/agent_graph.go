@@ -93,7 +93,7 @@ func (l *traceListing) hasEdges(row *traceRow) (bool, error) {
 	if len(l.edges) == 0 {
 		return true, nil
 	}
-	f, err := l.flowOf(row.trace)
+	f, err := l.flowOf(row.trace, l.req.InferAgents)
 	if err != nil {
 		return false, err
 	}
@@ -121,7 +121,7 @@ func (l *traceListing) agentGraph() (*pb.AgentGraph, error) {
 				"the graph reached its limit of %d calls and tool invocations, and covers only the latest %d traces", maxGraphSteps, g.Traces))
 			return false, nil
 		}
-		f, err := l.flowOf(row.trace)
+		f, err := l.flowOf(row.trace, l.req.InferAgents)
 		if err != nil {
 			return false, err
 		}

@@ -51,7 +51,7 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	return is(req.Model, c.model) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
 		is(req.Template, template.name) && is(req.TemplateVersion, template.version) &&
 		is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause) &&
-		(req.Failed == nil || *req.Failed == (c.failure != "")) &&
+		(req.Failed == nil || *req.Failed == (c.failure != "")) && labels.MatchService(c.service) &&
 		(labels.IsZero() || labels.Match(c.environment, c.release, c.tagList())), err
 }
 
@@ -59,6 +59,11 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error) {
 	if !s.span.contains(e.time) || s.traced != nil && e.trace != s.trace && !s.traced[e.call] && !s.traced[e.node] {
 		return false, nil
+	}
+	if e.lacksService() && s.usesService() {
+		if err := s.readService(e); err != nil {
+			return false, err
+		}
 	}
 	ok, err = s.matchesCell(&e.cell)
 	if ok && err == nil && len(s.selected.Metadata) > 0 {
@@ -70,7 +75,7 @@ func (s *callFilter) matches(ctx context.Context, e *entry) (ok bool, err error)
 		if e.kind == otherFailure && e.call == 0 { // it is no call, so it is not an unscored one
 			return false, nil
 		}
-		ok, err = s.hasScores(ctx, factKey(e.session, cmp.Or(e.call, e.node)), s.scores)
+		ok, err = s.matchesScores(ctx, e)
 	}
 	if ok && err == nil && len(s.req.CallMetadata) > 0 {
 		var metadata subject.Resolved

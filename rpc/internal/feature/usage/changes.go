@@ -24,6 +24,8 @@ const (
 type comparedTrace struct {
 	changes.Trace
 	root graph.Position
+	// services is that of its row.
+	services string
 	// originRank is the lowest rank of its failed steps.
 	originRank []byte
 }
@@ -86,6 +88,7 @@ func (s *changeSearch) collect() error {
 	if err := s.eachTrace(span{s.previous.from, s.current.to}, s.addTrace); err != nil || len(s.byKey) == 0 {
 		return err
 	}
+	s.addServices()
 	return s.eachOfTraces(allClasses, func(e *entry) error {
 		switch t := s.byKey[e.trace]; {
 		case e.isOfWholeSession():
@@ -104,7 +107,7 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	if len(s.byKey) == maxComparedTraces {
 		return graph.Invalidf("after", "selects more than %d traces in the two periods; shorten the period, or filter", maxComparedTraces)
 	}
-	t := &comparedTrace{root: row.Position, Trace: changes.Trace{
+	t := &comparedTrace{root: row.Position, services: row.services, Trace: changes.Trace{
 		Digest: row.trace, Session: int64(row.session), Start: row.Time, IsCurrent: s.current.contains(row.Time),
 		Failed: row.failure != 0, Milliseconds: float64(amount(row.durationMs())), Factors: make([]*changes.Factor, 0, 6),
 	}}
@@ -119,6 +122,28 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	s.periods.Traces = append(s.periods.Traces, &t.Trace)
 	s.byKey[row.trace] = t
 	return nil
+}
+
+// addServices makes the applications factors, if the traces differ in them. Beside unmarked traces, each would seem new.
+func (s *changeSearch) addServices() {
+	services := map[string][]string{}
+	for _, t := range s.byKey {
+		if t.services == "" {
+			return
+		}
+		if _, known := services[t.services]; !known {
+			services[t.services] = decodeServices(t.services)
+		}
+	}
+	if len(services) < 2 {
+		return
+	}
+	for _, trace := range s.periods.Traces {
+		t := s.byKey[trace.Digest]
+		for _, service := range services[t.services] {
+			s.addFactor(t, changes.Key{Kind: "service", Name: service})
+		}
+	}
 }
 
 func (s *changeSearch) addFactor(t *comparedTrace, key changes.Key) {

@@ -64,6 +64,7 @@ func (c *cell) namedTexts() map[string]*string {
 		"model": &c.model, "tool": &c.tool, "environment": &c.environment, "release": &c.release, "prompt": &c.prompt.name,
 		"prompt_version": &c.prompt.version, "score": &c.score, "label": &c.label, "finish_reason": &c.finishReason,
 		"error": &c.failure, "cache_cause": &c.cacheCause, "service_tier": &c.serviceTier, "host": &c.host,
+		"service": &c.service, "requested_model": &c.requestedModel,
 	}
 }
 
@@ -76,6 +77,9 @@ func (r *Reader) dimensionsOf(c cell) (map[string]string, error) {
 	}
 	if c.isClientAside() { // extraction is known by its agent, also below the feature level of asides
 		dimensions["aside"] = "true"
+	}
+	if c.isMarked {
+		dimensions["marked"] = "true"
 	}
 	if c.failure != "" {
 		c.failure = expiredError
@@ -97,6 +101,7 @@ func (r *Reader) cellWith(dimensions map[string]string) (c cell, err error) {
 	}
 	c.kind = callKind(slices.Index(kindNames, dimensions["kind"]))
 	c.size, _ = strconv.ParseInt(dimensions["size"], 10, 64) // 0 if it is absent
+	c.isMarked = dimensions["marked"] == "true"
 	c.statesCost = dimensions["states_cost"] == "true"
 	for name, at := range map[string]*graph.Position{"agent_id": &c.agent, "template_id": &c.template} {
 		if id := dimensions[name]; id != "" && err == nil {

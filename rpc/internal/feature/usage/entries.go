@@ -187,3 +187,22 @@ func (r *Reader) eachInSession(ctx context.Context, session graph.Position, s sp
 	rows := derived.Range{Kind: kindSpanTime, From: spanTimeKey(session, s.from), To: spanTimeKey(session, s.to)}
 	return r.Rows.Scan(rows, func(key, _ []byte) (bool, error) { return read(lastPosition(key)) })
 }
+
+// hasCell reports whether any fact of the tenant meets a test of its kind, score or application. It reads daily rollups.
+func (r *Reader) hasCell(ctx context.Context, test func(*cell) bool) (found bool, err error) {
+	prefix := appendRollup(nil, withoutAgentsAndTemplates, "")
+	tested := map[string]bool{}
+	err = r.Rows.Scan(derived.Range{Kind: kindDay, Prefix: prefix}, func(key, _ []byte) (bool, error) {
+		d := decoder{rest: key[len(prefix):]}
+		d.ordered() // the day
+		if tested[string(d.rest)] {
+			return true, d.err
+		}
+		if len(tested) < maxCachedCells {
+			tested[string(d.rest)] = true
+		}
+		found = test(new(d.cell()))
+		return !found, cmp.Or(d.err, ctx.Err())
+	})
+	return found, err
+}

@@ -23,6 +23,7 @@ const (
 	ungroupedWarning  = "expired sessions are in the group without a name: their daily totals have no user, session, metadata or tag"
 	coarseWarning     = "expired sessions have totals by UTC day, each of which counts in the period that has its middle"
 	uncountedWarning  = "the result may lack sessions that expired without being added to the daily totals"
+	noServiceWarning  = "expired calls that were not recorded at feature level 6 count as calls without a service"
 	belowLevelWarning = "the result may lack calls up to %s: sessions that expired below feature level 4 have no daily totals"
 )
 
@@ -58,6 +59,7 @@ func (a *aggregation) readExpired() ([]string, error) {
 	}
 	a.resolvedSession = resolvedSession{}
 	a.callMetadata = nil
+	a.unmarked.isDeferred = false
 	clear(a.targets)
 	err = a.eachDailyTotal(a.span, func(d *pb.DailyTotal, covered span) (bool, error) {
 		if a.selectsByDetail() {
@@ -110,6 +112,9 @@ func (q *Query) selectsByDetail() bool {
 
 func (a *aggregation) addDailyTotal(d *pb.DailyTotal, covered span, warnings map[string]bool) error {
 	c, err := a.cellWith(d.Dimensions)
+	if c.lacksService() && a.usesService() {
+		warnings[noServiceWarning] = true
+	}
 	matches, otherErr := a.matchesCell(&c)
 	if err := cmp.Or(err, otherErr); err != nil || !matches {
 		return err

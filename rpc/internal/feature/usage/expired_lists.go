@@ -79,6 +79,9 @@ func (r *Reader) expiredWarnings(req pagedRequest, covered span, rows int) (warn
 	filter := callFilter{Reader: r, Query: &Query{req: filters, selected: selected}}
 	err = r.eachDailyTotal(covered, func(d *pb.DailyTotal, _ span) (bool, error) {
 		c, err := r.cellWith(d.Dimensions)
+		if c.lacksService() && selected.Labels.Service != nil { // it may have been any
+			c.service = *selected.Labels.Service
+		}
 		matches, otherErr := filter.matchesCell(&c)
 		if matches && lists(&c) {
 			warnings = []string{expiredListWarning}

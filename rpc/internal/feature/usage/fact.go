@@ -212,7 +212,7 @@ func (f *fact) setSpanCall(s *pb.StoredSpan) {
 		ms = s.EndTime.AsTime().Sub(s.StartTime.AsTime()).Milliseconds()
 	}
 	f.model, f.kind, f.totals = statedModel(s.Model), spanCallKinds[s.Kind], single(s.Failed, ms, false)
-	f.setLabels(s.Labels)
+	f.setSpanLabels(s)
 	f.host = message.Host(s.Host)
 	u := s.TokenUsage
 	if u.PromptTokens == 0 && u.CompletionTokens == 0 { // these calls have no output, so some providers state only a total
@@ -386,6 +386,9 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
 	c.setLabels(stored.Call(n).GetLabels())
+	if call := stored.Call(n); call.GetServiceIndexed() {
+		c.application = application{isMarked: true, service: call.Service, requestedModel: call.RequestedModel}
+	}
 	c.isAside = stored.IsAside(stored.Call(n))
 	c.prompt = name{stored.Call(n).GetPromptName(), stored.Call(n).GetPromptVersion()}
 	if !stored.Unstated(n, "finish_reason") {

@@ -26,7 +26,7 @@ func (f *fact) setOtherFailure(s *pb.StoredSpan) {
 	f.kind = otherFailure
 	f.label = firstRunes(s.Name, maxStepNameRunes)
 	f.totals = single(true, 0, false)
-	f.setLabels(s.Labels)
+	f.setSpanLabels(s)
 }
 
 // step returns what identifies a call, a tool invocation or another failed span.

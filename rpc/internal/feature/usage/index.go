@@ -451,6 +451,9 @@ func (c *cell) terms() []term {
 	if c.kind != otherFailure || c.release != "" {
 		terms = append(terms, releaseTerm(c.release))
 	}
+	if c.service != "" {
+		terms = append(terms, serviceTerm(c.service))
+	}
 	for _, tag := range c.tagList() {
 		terms = append(terms, tagTerm(tag))
 	}

@@ -70,6 +70,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 	}
 	sum.of(l.prices().lineOf(&e.fact)).add(&e.totals, 1)
 	err := l.scanEntries(ctx, derived.Range{Kind: kindScore, Prefix: factKey(e.session, e.node)}, add)
+	err = cmp.Or(err, l.readService(e))
 	agent, template, otherErr := l.namesOf(&e.cell)
 	row, call, c := sum.row(l.prices().currency), stored.Call(n), &e.counters
 	s := &pb.CallSummary{
@@ -83,7 +84,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		Environment: e.environment, Release: e.release, CallMetadata: n.GetResponse().GetMetadata().GetCustom(),
 		Scores: row.Scores, CacheCause: e.cacheCause, LostTokens: row.LostTokens, LostCost: row.LostCost,
 		Output: firstRunes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
-		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived),
+		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived), Service: e.service,
 	}
 	if e.isAside {
 		s.ListedTraceId = ""

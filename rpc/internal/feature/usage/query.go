@@ -36,6 +36,8 @@ type target struct {
 	series []*series
 	// totalOnly marks what lacks a property of calls that the query groups by.
 	totalOnly bool
+	// isDeferred marks a cell whose facts are read later, for their service.
+	isDeferred bool
 }
 
 // An aggregation is a running query.
@@ -55,6 +57,7 @@ type aggregation struct {
 	// maskedUserKey is the key of the first masked user. maySplitUser is set if a later one has the other key.
 	maskedUserKey string
 	maySplitUser  bool
+	unmarked      unmarkedRows
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -66,25 +69,18 @@ type level struct {
 
 // Usage runs a query.
 func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error) {
-	a := &aggregation{callFilter: callFilter{Reader: r, Query: q}, targets: map[string]target{}, series: map[string]*series{}}
-	scans := q.selected.SessionID != "" || slices.Contains(q.groupBy, "session") || len(q.metadataKeys) > 1
-	if len(q.metadataKeys) == 1 {
-		a.rollupKey = q.metadataKeys[0]
-		// The sessions of one user are fewer rows than the rollups of all users.
-		_, filtered := q.selected.Metadata[a.rollupKey]
-		scans = scans || !slices.Contains(r.MetadataKeys, a.rollupKey) && (a.rollupKey != userKey || filtered)
-	}
-	var err error
+	a := r.newAggregation(q)
+	a.unmarked.isDeferred = q.usesService()
+	scans, err := a.readRows(ctx)
 	switch {
-	case q.hasCallDays():
-		scans, err = a.readCallDays(ctx)
-	case q.needsEntries():
-		scans, err = true, a.readEntries(ctx, q.span)
-	case scans:
-		err = a.readSessions(ctx)
-	default:
-		prefix := appendRollup(nil, q.projection(), a.rollupKey)
-		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, q.span)
+	case err != nil:
+	case a.unmarked.calls > maxUnmarkedCalls:
+		a = r.newAggregation(q)
+		a.unmarked.isOverLimit = true
+		scans, err = a.readRows(ctx)
+	case len(a.unmarked.days) > 0:
+		scans = true
+		err = a.readUnmarked(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -100,10 +96,40 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 	reply.Warnings = append(reply.Warnings, expired...)
 	reply.Warnings = append(reply.Warnings, scoreLimitWarnings(reply.Total.GetScores())...)
 	reply.Warnings = append(reply.Warnings, a.total.rangeWarnings()...)
+	if a.unmarked.isOverLimit {
+		reply.Warnings = append(reply.Warnings, fmt.Sprintf(unmarkedWarning, maxUnmarkedCalls))
+	}
 	if a.maySplitUser {
 		reply.Warnings = append(reply.Warnings, splitUserWarning)
 	}
 	return reply, err
+}
+
+func (r *Reader) newAggregation(q *Query) *aggregation {
+	return &aggregation{callFilter: callFilter{Reader: r, Query: q}, targets: map[string]target{}, series: map[string]*series{}}
+}
+
+// readRows reads the coarsest rows that can answer the query. scans is false if those are rollups.
+func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
+	scans = a.selected.SessionID != "" || slices.Contains(a.groupBy, "session") || len(a.metadataKeys) > 1
+	if len(a.metadataKeys) == 1 {
+		a.rollupKey = a.metadataKeys[0]
+		// The sessions of one user are fewer rows than the rollups of all users.
+		_, filtered := a.selected.Metadata[a.rollupKey]
+		scans = scans || !slices.Contains(a.MetadataKeys, a.rollupKey) && (a.rollupKey != userKey || filtered)
+	}
+	switch {
+	case a.hasCallDays():
+		scans, err = a.readCallDays(ctx)
+	case a.needsEntries():
+		scans, err = true, a.readEntries(ctx, a.span)
+	case scans:
+		err = a.readSessions(ctx)
+	default:
+		prefix := appendRollup(nil, a.projection(), a.rollupKey)
+		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, a.span)
+	}
+	return scans, err
 }
 
 func (a *aggregation) readSessions(ctx context.Context) error {
@@ -196,6 +222,9 @@ func (a *aggregation) readEntries(ctx context.Context, within span) error {
 	needsSession := len(a.metadataKeys) > 0 || a.groupsBy("session")
 	var key []byte
 	return a.eachCandidate(ctx, allClasses, within, func(e *entry) (bool, error) {
+		if a.unmarked.isReading && !e.lacksService() {
+			return true, nil
+		}
 		ok, err := a.matches(ctx, e)
 		if !ok {
 			return true, err
@@ -233,6 +262,9 @@ func (a *aggregation) add(period, dayBucket int64, key []byte, t *totals) error 
 			a.targets[string(key)] = to
 		}
 	}
+	if to.isDeferred {
+		a.unmarked.add(&to.cell, dayBucket, t)
+	}
 	if len(to.series) == 0 && !to.totalOnly {
 		return nil
 	}
@@ -263,6 +295,9 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	if a.session == nil {
 		metadata = map[string]string{a.rollupKey: string(d.rest)}
 	}
+	if a.unmarked.isDeferred && c.lacksService() {
+		return target{cell: c, isDeferred: true}, d.err
+	}
 	matches, err := a.matchesCell(&c)
 	agent, template, otherErr := a.namesOf(&c)
 	if err := cmp.Or(d.err, err, otherErr); err != nil || !matches || c.tool == "" && a.groupsBy("tool") ||
@@ -275,7 +310,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 	named := map[string]string{
 		"model": c.model, "tool": c.tool, "agent": agent, "session": a.session.GetId(),
 		"template": template.name, "template_version": template.version, "prompt": template.name, "prompt_version": template.version,
-		"environment": c.environment, "release": c.release,
+		"environment": c.environment, "release": c.release, "service": c.service,
 		"finish_reason": c.finishReason, "error": c.failure, "cache_cause": c.cacheCause,
 	}
 	if a.tag == "" {

@@ -35,7 +35,7 @@ var (
 	// cellDimensions are the dimensions that a cell decides.
 	cellDimensions = []string{
 		"model", "agent", "tool", "template", "template_version", "prompt", "prompt_version", "environment", "release",
-		"tag", "tags", "finish_reason", "error", "cache_cause",
+		"service", "tag", "tags", "finish_reason", "error", "cache_cause",
 	}
 )
 
@@ -153,8 +153,10 @@ func (q *Query) hasNoGroup(c *cell) bool {
 func (q *Query) filtersCalls() bool {
 	r := q.req
 	return r.Failed != nil || len(r.Tags)+len(r.CallMetadata) > 0 || cmp.Or(r.Model, r.Agent, r.Tool, r.Template,
-		r.TemplateVersion, r.Environment, r.Release, r.FinishReason, r.Error, r.CacheCause) != nil
+		r.TemplateVersion, r.Environment, r.Release, r.Service, r.FinishReason, r.Error, r.CacheCause) != nil
 }
+
+func (q *Query) usesService() bool { return q.req.Service != nil || q.groupsBy("service") }
 
 // needsEntries reports whether the query groups or filters by something that neither cells nor sessions have.
 func (q *Query) needsEntries() bool {

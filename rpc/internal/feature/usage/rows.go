@@ -87,9 +87,20 @@ type cell struct {
 	// A score has the cell of its call, with its own name, label and kind.
 	score, label string
 	isAside      bool
+	application
 	outcome
 	billing
 }
+
+// An application is what the cells of marked nodes have since feature level 6. Other cells keep their earlier encoding.
+type application struct {
+	isMarked bool
+	// requestedModel is empty unless it differs from the model.
+	service, requestedModel string
+}
+
+// markedFlag is the bit above the kind of an encoded cell that says that an application follows.
+const markedFlag = 1 << 6
 
 // An outcome is how a call or a tool invocation ended. failure is the group of its error, and empty unless it failed.
 type outcome struct{ finishReason, failure, cacheCause string }
@@ -126,6 +137,12 @@ func (c *cell) setLabels(labels *pb.Labels) {
 	c.environment, c.release, c.tags = labels.GetEnvironment(), labels.GetRelease(), string(tags)
 }
 
+// setSpanLabels sets the labels and the application of a span.
+func (c *cell) setSpanLabels(s *pb.StoredSpan) {
+	c.setLabels(s.Labels)
+	c.application = application{isMarked: s.Service != nil, service: s.GetService()}
+}
+
 // isClientAside reports whether a cell is that of an aside other than extraction's.
 func (c *cell) isClientAside() bool {
 	return c.isAside && c.environment == stored.ExperimentEnvironment
@@ -155,8 +172,12 @@ func (c cell) append(b []byte) []byte {
 	if c.statesCost {
 		kind |= 1
 	}
-	b = appendNumber(appendNumber(b, kind), c.size)
-	return appendText(appendText(b, c.serviceTier), c.host)
+	if c.isMarked {
+		b = appendText(appendText(appendNumber(b, kind|markedFlag), c.service), c.requestedModel)
+	} else {
+		b = appendNumber(b, kind)
+	}
+	return appendText(appendText(appendNumber(b, c.size), c.serviceTier), c.host)
 }
 
 // A projection is a rollup's choice of dimensions. Most queries need few, and whole cells can be as many as the calls.
@@ -233,6 +254,7 @@ func modelTerm(name string) term          { return term(appendText([]byte("m"), 
 func toolTerm(name string) term           { return term(appendText([]byte("o"), name)) }
 func environmentTerm(name string) term    { return term(appendText([]byte("e"), name)) }
 func releaseTerm(name string) term        { return term(appendText([]byte("r"), name)) }
+func serviceTerm(name string) term        { return term(appendText([]byte("v"), name)) }
 func tagTerm(name string) term            { return term(appendText([]byte("g"), name)) }
 func promptTerm(name string) term         { return term(appendText([]byte("p"), name)) }
 func scoreTerm(name string) term          { return term(appendText([]byte("s"), name)) }
@@ -294,6 +316,10 @@ func (d *decoder) cell() cell {
 	c.prompt, c.score, c.label = name{d.text(), d.text()}, d.text(), d.text()
 	c.outcome = outcome{d.text(), d.text(), d.text()}
 	kind := d.number()
+	if kind&markedFlag != 0 {
+		kind &^= markedFlag
+		c.application = application{isMarked: true, service: d.text(), requestedModel: d.text()}
+	}
 	if kind < 0 || kind>>2 > int64(otherFailure) {
 		kind, d.rest, d.err = 0, nil, errCorrupt
 	}

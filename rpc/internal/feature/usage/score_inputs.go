@@ -207,6 +207,11 @@ func (r *Reader) EachScore(ctx context.Context, s ScoreRange, visit func(Indexed
 		if hasOtherLabels || e.isAside {
 			return true, nil
 		}
+		if e.call != 0 && s.Labels.Service != nil {
+			if err := r.readService(e); err != nil || !s.Labels.MatchService(e.service) {
+				return true, err
+			}
+		}
 		prompt := provenance.Prompt{Name: e.prompt.name, Version: e.prompt.version, Template: e.template}
 		return visit(IndexedScore{e.node, ScoredCall{e.session, e.call, prompt}, e.number, e.label})
 	})

@@ -239,6 +239,11 @@ func (l *traceListing) filterByScores() error {
 		if err != nil {
 			return err
 		}
+		if l.req.WithSessionScores && !f.selectsUnscored() {
+			if err := l.addScoredSessions(traces, f); err != nil {
+				return err
+			}
+		}
 		if f.selectsUnscored() {
 			maps.Copy(traces, l.unscored.excluded)
 			l.unscored.excluded = traces

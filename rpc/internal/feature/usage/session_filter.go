@@ -24,6 +24,7 @@ type SessionFilter struct {
 	hasFailure, hasFailedStep    bool
 	excludedEnvironment          string
 	model, tool, agent, template *string
+	service                      *string
 	// labels are the terms of the environment, the release, the tags and the names of scores.
 	labels []term
 	scores []scoreFilter
@@ -64,7 +65,8 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		sessionID: selected.SessionID, metadata: selected.Metadata,
 		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		hasFailedStep: req.GetHasFailedStep(), excludedEnvironment: selected.Labels.ExcludedEnvironment,
-		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
+		service: req.Service,
+		model:   req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
 }
 

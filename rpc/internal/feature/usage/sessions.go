@@ -64,6 +64,9 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 		start := named.StartedAt.AsTime().UnixNano()
 		f.started = span{max(f.started.from, start), min(f.started.to, start+1)}
 	}
+	if err := r.addServiceTerm(ctx, f); err != nil {
+		return nil, nil, err
+	}
 	err := r.eachListed(ctx, f, &found, func(place graph.Place, session *pb.Session) (bool, error) {
 		if f.sessionID != "" && f.sessionID != session.Id {
 			return true, nil
@@ -74,6 +77,9 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 			return true, err
 		}
 		if excluded, err := r.isOnlyIn(place.Position, f.excludedEnvironment); err != nil || excluded {
+			return true, err
+		}
+		if ok, err := r.sessionHasService(ctx, place.Position, f.service); err != nil || !ok {
 			return true, err
 		}
 		if !byTime {

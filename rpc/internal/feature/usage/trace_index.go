@@ -98,6 +98,9 @@ func (w *stepWriter) putCommon(p part, labels *cell) []byte {
 	if cmp.Or(labels.environment, labels.release, labels.tags) != "" {
 		w.count(kindTracePart, w.trace.part(partLabels), appendText(appendText(appendText(nil, w.environment), w.release), labels.tags))
 	}
+	if labels.isMarked {
+		w.count(kindTracePart, w.prefix(partServices), appendText(nil, labels.service))
+	}
 	w.to.staleTraces[w.trace] = true
 	return value
 }
@@ -165,7 +168,7 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 		w.observationType = stored.ObservationType(attribute("langfuse.observation.type"), span.Kind)
 	}
 	var labels cell
-	labels.setLabels(span.Labels)
+	labels.setSpanLabels(span)
 	value := w.putCommon(partSpans, &labels)
 	w.putEntry(partSpanEnd, ^end, noValue)
 	if span.Kind == "llm" || span.Kind == "tool" {
@@ -233,7 +236,7 @@ func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
 			read[p]++
 			if p == partLabels {
 				row.addLabels(&k, tags)
-			} else if read[p] == 1 {
+			} else if read[p] == 1 || p == partServices {
 				row.add(p, &k, &v)
 			}
 			if read[p] == maxPartEntries {
@@ -252,7 +255,7 @@ func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
 	return row, nil
 }
 
-// add applies the first entry of a part.
+// add applies the first entry of a part, or any entry of partServices.
 func (t *traceRow) add(p part, key, value *decoder) {
 	inExperiment := p.separatesExperiments() && key.flag()
 	if inExperiment && t.isProduction {
@@ -295,6 +298,8 @@ func (t *traceRow) add(p part, key, value *decoder) {
 		t.isPublic = text() == "true"
 	case partArrival:
 		t.arrived = ^key.ordered()
+	case partServices:
+		t.services += string(key.rest)
 	case partFailure:
 		t.failure = lastPosition(key.rest)
 	}

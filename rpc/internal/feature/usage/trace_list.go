@@ -161,12 +161,15 @@ func (l *traceListing) movedWarnings() (warnings []string, err error) {
 }
 
 func (l *traceListing) matches(row *traceRow) (bool, error) {
-	if !allows(l.req.Name, row.name) || l.req.Failed != nil && *l.req.Failed != (row.failure != 0) || !l.hasLabels(row) {
+	if !allows(l.req.Name, row.name) || l.req.Failed != nil && *l.req.Failed != (row.failure != 0) {
 		return false, nil
 	}
 	lacks := func(traces map[traceKey]bool) bool { return !traces[row.trace] }
 	if !l.HasArrival(row.arrived) || row.durationMs() < l.req.MinDurationMs || slices.ContainsFunc(l.required, lacks) {
 		return false, nil
+	}
+	if ok, err := l.hasLabels(row); err != nil || !ok {
+		return false, err
 	}
 	if ok, err := l.unscored.matches(l.Rows, row.trace); err != nil || !ok {
 		return false, err
@@ -213,6 +216,10 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),
 	}
 	t.Incomplete, err = trace.Incomplete()
+	if err != nil {
+		return nil, err
+	}
+	t.Services, err = l.servicesOf(&row)
 	if err != nil {
 		return nil, err
 	}

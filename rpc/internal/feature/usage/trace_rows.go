@@ -44,11 +44,12 @@ const (
 	partLabels                    // environment, release, tags → count
 	partSpanKinds                 // "llm" or "tool" → count
 	partArrival                   // ^arrival, node
+	partServices                  // in an experiment, service → count; only of marked steps
 )
 
 // separatesExperiments reports whether the steps of experiments come last in a part. A trace of production ignores them.
 func (p part) separatesExperiments() bool {
-	return slices.Contains([]part{partFirstCall, partLastCall, partToolEnd, partFailure}, p)
+	return slices.Contains([]part{partFirstCall, partLastCall, partToolEnd, partFailure, partServices}, p)
 }
 
 // part returns the prefix of the entries of a part, with capacity for the rest of most keys.
@@ -109,6 +110,8 @@ type traceRow struct {
 	// user is the one that the spans name. tags is encoded as in a cell.
 	user, tags                   string
 	isPublic, hasSeveralSessions bool
+	// services has those of the marked steps, including the empty one, encoded like tags.
+	services string
 	// isTimed is false if latest is only when the server stored a call.
 	isTimed bool
 	// isProduction is set, only while the row is derived, if a call and the root are outside experiments.
@@ -125,7 +128,8 @@ func (t *traceRow) encode() []byte {
 		b = appendNumber(b, int64(at))
 	}
 	b = appendText(appendText(b, t.user), t.tags)
-	return appendFlag(appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions), t.isTimed)
+	b = appendFlag(appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions), t.isTimed)
+	return append(b, t.services...)
 }
 
 // decodeTraceRow returns the zero row for nil.
@@ -139,5 +143,6 @@ func decodeTraceRow(value []byte) (traceRow, error) {
 		firstCall: d.position(), lastCall: d.position(), failure: d.position(),
 		user: d.text(), tags: d.text(), isPublic: d.flag(), hasSeveralSessions: d.flag(), isTimed: d.flag(),
 	}
+	row.services = string(d.rest)
 	return row, d.err
 }

@@ -186,11 +186,9 @@ func (s *traceSearch) setSessions(sessions ...graph.Position) error {
 	}
 	traces := map[traceKey]bool{}
 	for _, at := range sessions {
-		prefix := sessionKey(at)
-		err := s.Rows.Scan(derived.Range{Kind: kindSessionTrace, Prefix: prefix}, func(key, _ []byte) (bool, error) {
-			d := decoder{rest: key[len(prefix):]}
-			traces[d.traceKey()] = true
-			return len(traces) <= maxListedTraces, d.err
+		err := s.eachTraceOf(at, func(trace traceKey) bool {
+			traces[trace] = true
+			return len(traces) <= maxListedTraces
 		})
 		if err != nil || len(traces) > maxListedTraces {
 			return err
@@ -198,6 +196,16 @@ func (s *traceSearch) setSessions(sessions ...graph.Position) error {
 	}
 	s.traces = traces
 	return nil
+}
+
+// eachTraceOf visits the traces that have a step in a session.
+func (r *Reader) eachTraceOf(session graph.Position, visit func(traceKey) (more bool)) error {
+	prefix := sessionKey(session)
+	return r.Rows.Scan(derived.Range{Kind: kindSessionTrace, Prefix: prefix}, func(key, _ []byte) (bool, error) {
+		d := decoder{rest: key[len(prefix):]}
+		more := visit(d.traceKey())
+		return more, d.err
+	})
 }
 
 // eachSessionOf visits the sessions that have a step of a trace.
@@ -223,8 +231,13 @@ func (s *traceSearch) selectedSession(row *traceRow) (found graph.Position, err 
 	return found, err
 }
 
-func (s *traceSearch) hasLabels(row *traceRow) bool {
-	return s.Labels.IsZero() || s.Labels.Match(row.environment, row.release, cell{tags: row.tags}.tagList())
+func (s *traceSearch) hasLabels(row *traceRow) (bool, error) {
+	ok := s.Labels.IsZero() || s.Labels.Match(row.environment, row.release, cell{tags: row.tags}.tagList())
+	if !ok || s.Labels.Service == nil {
+		return ok, nil
+	}
+	services, err := s.servicesOf(row)
+	return s.hasService(services), err
 }
 
 // eachListed visits the rows of s.traces.

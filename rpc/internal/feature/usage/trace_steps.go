@@ -56,6 +56,8 @@ type stepListing struct {
 	// row is that of the last trace that was needed. Neighbors in time often share it.
 	row     traceRow
 	derives derivedKinds
+	// isSelected says that the trace has the selected labels.
+	isSelected bool
 }
 
 func (l *stepListing) find() error {
@@ -87,7 +89,7 @@ func (l *stepListing) matches(value []byte) (_ bool, err error) {
 			return false, err
 		}
 		isShown := t.isSpan || l.derives.has(t.observationType)
-		if !isShown || !l.hasLabels(&l.row) {
+		if !isShown || !l.isSelected {
 			return false, nil
 		}
 	}
@@ -118,6 +120,10 @@ func (l *stepListing) loadTrace(trace traceKey) (err error) {
 		return nil
 	}
 	l.row, err = l.traceRow(trace)
+	if err != nil {
+		return err
+	}
+	l.isSelected, err = l.hasLabels(&l.row)
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ func (d deltas) countTrace(row *traceRow, sign int64) {
 		return
 	}
 	labels := cell{environment: row.environment, release: row.release, tags: row.tags}
+	labels.application = application{isMarked: row.services != "", service: row.services}
 	d.at(labels.append(appendOrdered([]byte{kindTraceHour}, bucketOf(row.Time, hour)))).add(row.totals(), sign)
 }
 
@@ -39,8 +40,11 @@ func (s *traceSearch) hasRollups() bool {
 // eachTrace visits the selected traces that start in a span.
 func (s *traceSearch) eachTrace(within span, visit func(*traceRow) error) error {
 	ifSelected := func(row *traceRow) error {
-		if !within.contains(row.Time) || !s.hasLabels(row) {
+		if !within.contains(row.Time) {
 			return nil
+		}
+		if ok, err := s.hasLabels(row); err != nil || !ok {
+			return err
 		}
 		if session, err := s.selectedSession(row); err != nil || session == 0 {
 			return err
@@ -59,7 +63,7 @@ func (s *traceSearch) eachTrace(within span, visit func(*traceRow) error) error 
 }
 
 // sumTraces passes on the totals of the selected traces, each with the index of the last bound that is not after their start.
-// It reads single traces only for the hours that a bound divides.
+// It reads single traces only for the hours that a bound divides, and for the services of unmarked traces.
 func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release string, t *totals)) error {
 	intervalOf := func(instant int64) int {
 		next, _ := slices.BinarySearch(bounds, instant+1)
@@ -73,7 +77,7 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release s
 	if !s.hasRollups() {
 		return s.eachTrace(all, addRow)
 	}
-	var divided []span
+	var divided, unmarked []span
 	var t totals
 	rows := derived.Range{
 		Kind: kindTraceHour, From: appendOrdered(nil, bucketOf(all.from, hour)), To: appendOrdered(nil, bucketOf(all.to-1, hour)+1),
@@ -84,15 +88,27 @@ func (s *traceSearch) sumTraces(bounds []int64, add func(interval int, release s
 		labels := d.cell()
 		from, to := bucketStart(bucket, hour), bucketStart(bucket+1, hour)
 		err := cmp.Or(d.err, t.decode(value), s.ctx.Err())
-		if intervalOf(from) != intervalOf(to-1) {
+		switch {
+		case intervalOf(from) != intervalOf(to-1):
 			divided = append(divided, span{max(from, all.from), min(to, all.to)})
-		} else if s.Labels.Match(labels.environment, labels.release, labels.tagList()) {
+		case !s.Labels.Match(labels.environment, labels.release, labels.tagList()):
+		case s.Labels.Service != nil && !labels.isMarked:
+			unmarked = append(unmarked, span{from, to})
+		case s.Labels.Service == nil || s.hasService(decodeServices(labels.service)):
 			add(intervalOf(from), labels.release, &t)
 		}
 		return true, err
 	})
 	for _, part := range slices.Compact(divided) {
 		err = cmp.Or(err, s.eachTrace(part, addRow))
+	}
+	for _, part := range slices.Compact(unmarked) {
+		err = cmp.Or(err, s.eachTrace(part, func(row *traceRow) error {
+			if row.services != "" {
+				return nil
+			}
+			return addRow(row)
+		}))
 	}
 	return err
 }

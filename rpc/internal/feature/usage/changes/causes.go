@@ -41,7 +41,7 @@ func (m *measure) isFeature(f *Factor, values stats.Cluster) bool {
 	if f.Kind == "tag" {
 		return !m.isRate() || values.Mean() <= maxFeatureRate
 	}
-	return f.Version == "" && isOneOf(f.Kind, "prompt", "name", "agent", "environment")
+	return f.Version == "" && isOneOf(f.Kind, "prompt", "name", "agent", "environment", "service")
 }
 
 // shift returns the kinds of traffic that were already worse and have grown, if that explains the rise.

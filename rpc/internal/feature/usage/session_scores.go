@@ -1,0 +1,100 @@
+package usage
+
+// This file lets calls and traces take the scores of their whole session.
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/scoring"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+)
+
+// matchesScores applies the conditions on scores to the call of an entry.
+func (s *callFilter) matchesScores(ctx context.Context, e *entry) (bool, error) {
+	call := factKey(e.session, cmp.Or(e.call, e.node))
+	for _, f := range s.scores {
+		ok, err := s.hasScores(ctx, call, []scoreFilter{f})
+		mayInherit := s.req.WithSessionScores && !f.selectsUnscored() && !e.isAside
+		if err == nil && !ok && mayInherit {
+			ok, err = s.inheritsScore(ctx, e.session, call, f)
+		}
+		if err != nil || !ok {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// inheritsScore reports whether a session meets a filter, and a call in it has no score of that name.
+func (r *Reader) inheritsScore(ctx context.Context, session graph.Position, call []byte, f scoreFilter) (bool, error) {
+	sessions, err := r.matchingSessions(ctx, f)
+	if err != nil || !sessions[session] {
+		return false, err
+	}
+	hasOwn, err := r.hasScores(ctx, call, []scoreFilter{{name: f.name}})
+	return !hasOwn, err
+}
+
+// addScoredSessions adds the traces of the sessions that meet a filter, unless they have a score of that name.
+func (l *traceListing) addScoredSessions(traces map[traceKey]bool, f scoreFilter) error {
+	sessions, err := l.matchingSessions(l.ctx, f)
+	if err != nil || len(sessions) == 0 {
+		return err
+	}
+	scored, err := l.matchingTraces(scoreFilter{name: f.name}, func(visit func(*entry) error) error {
+		return l.eachOfTraces([]class{scoreClass}, visit)
+	})
+	for session := range sessions {
+		if err := cmp.Or(err, l.ctx.Err()); err != nil {
+			return err
+		}
+		err = l.eachTraceOf(session, func(trace traceKey) bool {
+			if !scored[trace] && (l.traces == nil || l.traces[trace]) {
+				traces[trace] = true
+			}
+			return true
+		})
+	}
+	return err
+}
+
+// matchingSessions returns the sessions whose own scores meet a filter, whenever those were given.
+func (r *Reader) matchingSessions(ctx context.Context, f scoreFilter) (map[graph.Position]bool, error) {
+	if sessions, known := r.scoredSessions[f]; known {
+		return sessions, nil
+	}
+	matches, err := r.matcherOf(f)
+	ratings, ratingsErr := r.sessionRatings(ctx, f.name)
+	if err := cmp.Or(err, ratingsErr); err != nil {
+		return nil, err
+	}
+	sessions := map[graph.Position]bool{}
+	for session, all := range ratings {
+		if matches(all) {
+			sessions[session] = true
+		}
+	}
+	if r.scoredSessions == nil {
+		r.scoredSessions = map[scoreFilter]map[graph.Position]bool{}
+	}
+	r.scoredSessions[f] = sessions
+	return sessions, nil
+}
+
+// sessionRatings returns the scores of whole sessions that have a name. It reads none if only calls have that name.
+func (r *Reader) sessionRatings(ctx context.Context, name string) (map[graph.Position]scoring.Ratings, error) {
+	exists, err := r.hasCell(ctx, func(c *cell) bool { return c.kind == sessionScore && c.score == name })
+	if err != nil || !exists {
+		return nil, err
+	}
+	ratings := map[graph.Position]scoring.Ratings{}
+	rows := derived.Range{Kind: kindScoreTime, From: scoreTimeKey(name, TimeOfScore, allTime.from), To: scoreTimeKey(name, TimeOfScore, allTime.to)}
+	return ratings, r.scanEntries(ctx, rows, func(e *entry) (bool, error) {
+		if e.isOfWholeSession() {
+			ratings[e.session] = append(ratings[e.session], scoring.Rating{Number: e.number, Label: e.label})
+		}
+		return true, nil
+	})
+}
