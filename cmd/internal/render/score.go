@@ -71,7 +71,7 @@ func ScoreCSV(scores []*pb.Score) (heading []string, rows [][]string) {
 // ScoreSources formats what is behind the low-scored answers.
 func ScoreSources(r *pb.ScoreSourcesResponse) string {
 	if r.LowResponses+r.OtherResponses == 0 {
-		return "no answer has a score with this name"
+		return "no answer has a score with this name; for the scores of whole sessions, use --with-session-scores"
 	}
 	text := fmt.Sprintf("low-scored answers: %d of %d", r.LowResponses, r.LowResponses+r.OtherResponses)
 	if r.Below != nil {
@@ -79,6 +79,9 @@ func ScoreSources(r *pb.ScoreSourcesResponse) string {
 	}
 	if r.Above != nil {
 		text += fmt.Sprintf(" (above %g)", *r.Above)
+	}
+	if r.LowSessions > 0 {
+		text += fmt.Sprintf("; whole sessions among them: %d", r.LowSessions)
 	}
 	if r.Truncated {
 		text += "; older ones were not examined"

@@ -30,7 +30,7 @@ else from the built-in list prices.`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringSliceVar(&by, "by", []string{"model"},
-				"group by model, agent, tool, template, template_version, session, user, environment, release, tag, finish_reason, "+
+				"group by model, agent, tool, template, template_version, session, user, service, environment, release, tag, finish_reason, "+
 					"error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
 			selection = p.AddSelectionFlags(f, req)
 			f.Lookup("tool").Usage = "only invocations of this tool"

@@ -39,7 +39,8 @@ var investigationReads = []read{{
 	name: "traces", method: graphgrpc.TraceService_ListTraces_FullMethodName,
 	request: &pb.ListTracesRequest{Limit: 10}, reply: &pb.ListTracesResponse{},
 	description: "List traces with their question, answer, scores and cost. For a finding of changes, pass its condition " +
-		`as score, such as ["helpful<0.5"], and its cause as source, model, release, tool, or template and template_version for a prompt.`,
+		`as score, such as ["helpful<0.5"], and its cause as source, model, release, service, tool, or template and template_version ` +
+		"for a prompt. For a score of whole sessions, set with_session_scores.",
 }, {
 	name: "trace", method: graphgrpc.TraceService_GetTrace_FullMethodName,
 	request: &pb.GetTraceRequest{PageSize: 30}, reply: &pb.Trace{},

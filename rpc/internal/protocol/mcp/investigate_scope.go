@@ -39,6 +39,9 @@ func (s *sessionScope) narrow(ctx context.Context, req proto.Message) error {
 			return err
 		}
 	}
+	if err := c.checkNewFilters(ctx, req); err != nil {
+		return err
+	}
 	if len(c.Metadata) == 0 || isReadByID(req) {
 		return nil
 	}

@@ -1,13 +1,15 @@
 package mcp
 
-// Over stdio, the server may be of an earlier release than this client. It then has no Resolve, and ignores `user`.
+// Over stdio, the server may be of an earlier release than this client. It then lacks methods, and ignores newer filters.
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -23,6 +25,21 @@ func (c *Client) checkUser(ctx context.Context, user string) error {
 		return errors.New("the server is too old to select by user: upgrade it")
 	}
 	return err
+}
+
+// checkNewFilters refuses the filters of 0.6.0 if the server would ignore them. Such a server cannot group by service.
+func (c *Client) checkNewFilters(ctx context.Context, req proto.Message) error {
+	for _, name := range []string{"service", "with_session_scores", "infer_agents"} {
+		if field := fieldOf(req, name); field == nil || !req.ProtoReflect().Has(field) {
+			continue
+		}
+		_, err := graphgrpc.NewUsageServiceClient(c.Conn).Usage(ctx, &pb.UsageRequest{GroupBy: []string{"service"}, TraceId: "-"})
+		if status.Code(err).String() == "InvalidArgument" {
+			return fmt.Errorf("the server is too old for %s: upgrade it", name)
+		}
+		return err
+	}
+	return nil
 }
 
 // resolveOnOlderServer finds the newest session with a key or, failing that, takes a UUID for the id of one.
