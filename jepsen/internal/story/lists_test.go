@@ -215,6 +215,7 @@ func (w *world) selections() []selection {
 	return append(all,
 		selection{"session_key": s.Key},
 		selection{"environment": s.Environment},
+		selection{"service": s.service()},
 		selection{"after": from.Format(time.RFC3339), "before": from.Add(20 * day).Format(time.RFC3339)},
 		selection{"user": s.User, "release": s.Release, "after": from.Add(-30 * day).Format(time.RFC3339)},
 	)
@@ -223,7 +224,7 @@ func (w *world) selections() []selection {
 func (f selection) String() string { return "[" + strings.Join(slices.Sorted(maps.Keys(f)), ",") + "]" }
 
 func (f selection) matches(s *session, at time.Time) bool {
-	values := map[string]string{"user": s.User, "session_key": s.key(), "environment": s.Environment, "release": s.Release}
+	values := map[string]string{"user": s.User, "session_key": s.key(), "environment": s.Environment, "release": s.Release, "service": s.service()}
 	for name, value := range values {
 		if want, ok := f[name]; ok && want != value {
 			return false

@@ -188,6 +188,7 @@ func recordCallsInSpans(s *Session) (parts []part) {
 		for _, c := range sp.trace.Calls {
 			p := recordCall(s, sp.trace, c)
 			p.body["trace_id"] = traceID(sp.trace)
+			p.body["service"] = s.service()
 			delete(p.body, "session_metadata")
 			parts = append(parts, p)
 		}

@@ -27,7 +27,8 @@ import (
 type listedCall struct {
 	at, session           graph.Position
 	model, trace, failure string
-	route                 string
+	route, service        string
+	isMarked              bool
 	end                   time.Time
 	ms, tokens            int64
 }
@@ -45,6 +46,7 @@ func (c *listedCall) node() *pb.Node {
 			Keys: [][]byte{stored.PlainKey("trace", c.trace)},
 			Call: &pb.ModelCall{
 				TraceId: c.trace, Failed: c.failure != "", Cost: new(float64(c.tokens % 7)), PromptName: "p", PromptVersion: c.route,
+				Service: c.service, ServiceIndexed: c.isMarked,
 			},
 		},
 	}
@@ -100,6 +102,7 @@ func (h *scoreHistory) write(tx graph.Tx) {
 			at: at, session: session, model: pick(h.Rand, "a", "b"), trace: pick(h.Rand, "t", "u", "v"),
 			failure: pick(h.Rand, "", "", "timeout", "overloaded"), route: pick(h.Rand, "x", "y"),
 			end: h.instant(), ms: pick[int64](h.Rand, 0, 5, 5, h.Int64N(1e8)), tokens: h.Int64N(20),
+			service: pick(h.Rand, "", "shop", "desk"), isMarked: h.IntN(2) == 0,
 		}
 		n = h.calls[at].node()
 	} else {
@@ -172,6 +175,8 @@ func (h *scoreHistory) request() (*pb.ListCallsRequest, []*listedCall) {
 	}
 	type filter = pb.ListCallsRequest
 	maybe(&filter{Model: new("a")}, func(c *listedCall) bool { return c.model == "a" })
+	service := pick(h.Rand, "", "shop")
+	maybe(&filter{Service: &service}, func(c *listedCall) bool { return c.service == service })
 	maybe(&filter{Failed: new(true)}, func(c *listedCall) bool { return c.failure != "" })
 	maybe(&filter{Error: new("timeout 77")}, func(c *listedCall) bool { return c.failure == "timeout" })
 	maybe(&filter{TraceId: "t"}, func(c *listedCall) bool { return c.trace == "t" })
@@ -222,7 +227,7 @@ func listCalls(t testing.TB, r *Reader, req *pb.ListCallsRequest, cursor *graph.
 }
 
 func (h *scoreHistory) compareGroups(r *Reader, req *pb.ListCallsRequest, calls []*listedCall) {
-	by := pick(h.Rand, "model", "error", "minute", "prompt_version", "call_metadata.route", "session")
+	by := pick(h.Rand, "model", "error", "minute", "prompt_version", "call_metadata.route", "session", "service")
 	l, err := newCallListing(req)
 	succeed(h.t, cmp.Or(err, l.addDimension(by)))
 	reply, err := r.Usage(h.t.Context(), l.Query)
@@ -231,7 +236,7 @@ func (h *scoreHistory) compareGroups(r *Reader, req *pb.ListCallsRequest, calls 
 	want, got := map[string]sums{}, map[string]sums{}
 	for _, c := range calls {
 		group := map[string]string{
-			"model": c.model, "error": strings.TrimPrefix(c.failure+" *", " *"), "session": fmt.Sprint(c.session),
+			"model": c.model, "error": strings.TrimPrefix(c.failure+" *", " *"), "session": fmt.Sprint(c.session), "service": c.service,
 			"minute": c.end.Truncate(time.Minute).Format(time.RFC3339), "prompt_version": c.route, "call_metadata.route": c.route,
 		}[by]
 		s := want[group]

@@ -58,8 +58,9 @@ func agentLabel(name string) string { return cmp.Or(name, "Unnamed agent") }
 // newAgentGraph lays out a graph. Its edges open the traces that also meet the filters.
 func newAgentGraph(reply *pb.AgentGraph, filters url.Values) *agentGraph {
 	g := &agentGraph{AgentGraph: reply, byName: map[string]*agentCard{}}
+	traces := figures{filters: filters}.of(nil, "infer_agents", "1")
 	for _, e := range reply.GetEdges() {
-		edge := &agentEdge{AgentEdge: e, From: agentLabel(e.Source), To: agentLabel(e.Target), Link: figures{filters: filters}.To("traces", "edge", e.Id)}
+		edge := &agentEdge{AgentEdge: e, From: agentLabel(e.Source), To: agentLabel(e.Target), Link: traces.To("traces", "edge", e.Id)}
 		if e.Kind == "start" {
 			edge.From = "Start"
 		}
@@ -167,6 +168,7 @@ func agentGraphPage(c *console, v *visit) error {
 	req.OrderBy = ""
 	req.WithoutContent = true
 	req.WithGraph = true
+	req.InferAgents = true
 	list, err := c.traces.ListTraces(v.ctx, req)
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func TestALongCycleOfAgentsFitsAndNamesTheLimit(t *testing.T) {
 	if err := site.pages["graph"].ExecuteTemplate(&page, "agent-graph", g); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"limit of 12 agents", "12 of 21 edges", "1 failed", "1.50 USD", "traces?edge=earlier&amp;edge=e19&amp;user=ada"} {
+	for _, want := range []string{"limit of 12 agents", "12 of 21 edges", "1 failed", "1.50 USD", "traces?edge=earlier&amp;edge=e19&amp;infer_agents=1&amp;user=ada"} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)
 		}

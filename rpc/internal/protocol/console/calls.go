@@ -101,6 +101,7 @@ func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
 		return nil, err
 	}
 	req.Score = v.scoreFilters()
+	req.WithSessionScores = len(req.Score) > 0
 	req.CallMetadata, err = v.filterEntries("call_metadata")
 	return req, cmp.Or(err, v.readFilters(req))
 }

@@ -161,6 +161,7 @@ func (c *console) routes() *http.ServeMux {
 		"GET why/{id}":               c.resolving("", c.whyPage),
 		"GET traces/{id}":            c.resolvingTrace,
 		"GET search":                 c.searchPage,
+		"POST search":                submit(c.actOnHits, c.searchPage),
 		"GET memories":               c.memoriesPage,
 		"POST memories":              submit(c.addMemory, c.memoriesPage),
 		"GET memories/{id}":          c.memoryPage,

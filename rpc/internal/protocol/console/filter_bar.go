@@ -28,6 +28,7 @@ var filterFields = map[string]filterField{
 	"after":            {Hint: "yesterday, 2h"},
 	"before":           {Hint: "today"},
 	"session":          {Hint: "Id or key"},
+	"service":          {Label: "Application", Hint: "service.name"},
 	"metadata":         {Label: "Session metadata", Hint: "team=red"},
 	"call_metadata":    {Hint: "route=chat"},
 	"score":            {Hint: "helpful<0.5"},
@@ -64,7 +65,7 @@ func options(choices ...string) (all []reference) {
 
 const (
 	selectionFields = " session metadata release tag after before"
-	callFields      = " agent tool template template_version finish_reason call_metadata environment" + selectionFields + " experiments"
+	callFields      = " agent tool template template_version finish_reason call_metadata service environment" + selectionFields + " experiments"
 )
 
 // pageFilters has the fields of each page: those that are always visible, and those that are folded.
@@ -72,17 +73,17 @@ var pageFilters = map[string][2]string{
 	"traces":     {"from to user model score lacks_score", "name source min_duration_ms" + callFields},
 	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
 	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
-	"sessions":   {"from to user model score failed", "lacks_score agent tool template environment" + selectionFields + " experiments"},
-	"scores":     {"from to user name source low", "environment" + selectionFields + " experiments"},
-	"search":     {"from to user type status order", "model agent environment" + selectionFields},
-	"health":     {"from to user environment", "low_score" + selectionFields + " experiments"},
-	"usage":      {"from to user environment", selectionFields + " experiments"},
-	"cache":      {"from to user model environment", selectionFields + " experiments"},
+	"sessions":   {"from to user model score failed", "lacks_score agent tool template service environment" + selectionFields + " experiments"},
+	"scores":     {"from to user name source low", "service environment" + selectionFields + " experiments"},
+	"search":     {"from to user type status order", "model agent service environment" + selectionFields},
+	"health":     {"from to user service environment", "low_score" + selectionFields + " experiments"},
+	"usage":      {"from to user service environment", selectionFields + " experiments"},
+	"cache":      {"from to user model service environment", selectionFields + " experiments"},
 	"memories":   {"q user metadata superseded pinned"},
 }
 
 // viewParameters are kept by the filter bar, but are not shown as filters.
-var viewParameters = []string{"days", "order_by", "order", "metric", "namespace", "q"}
+var viewParameters = []string{"days", "order_by", "order", "metric", "namespace", "q", "infer_agents"}
 
 // A filterBar is the data of the template "filter-bar".
 type filterBar struct {
@@ -177,7 +178,7 @@ func (c *console) knownValuesPage(v *visit) error {
 		known.Add("user", t.User)
 		known.Add("session", t.SessionKey)
 	}
-	for _, name := range []string{"model", "agent", "tool", "template", "template_version", "finish_reason", "environment", "release", "tag"} {
+	for _, name := range append([]string{"model", "agent", "tool", "template", "template_version", "finish_reason"}, labelDimensions...) {
 		order := groupOrder(v, name, name == "tool")
 		usage, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{name}, OrderBy: order, Limit: maxKnownValues})
 		if err != nil {

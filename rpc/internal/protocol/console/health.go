@@ -164,7 +164,7 @@ func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) st
 		return f.To("sessions", "score", condition)
 	case finding.Measure == "failures":
 		f = f.of(nil, "failed", "1")
-	case finding.Score != "" && !finding.OfSessions:
+	case finding.Score != "":
 		f = f.of(nil, "score", condition)
 	}
 	countsOrigins := finding.Measure == "failures" && !isCanary

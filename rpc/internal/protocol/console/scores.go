@@ -148,7 +148,7 @@ func (c *console) scoresPage(v *visit) error {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}
 	if v.Param("name") != "" && v.Param("page")+v.Param("source") == "" {
-		req := selection.Copy(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call"}, selected)
+		req := selection.Copy(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call", WithSessionScores: true}, selected)
 		setLow(req, v.Param("low"))
 		view.Sources, err = scores.Sources(v.ctx, req)
 		view.Problem = problem(err)

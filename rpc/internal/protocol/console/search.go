@@ -40,6 +40,7 @@ type hit struct {
 	Entry   *entry
 	Runs    []run
 	Signals []signal
+	Ticked  bool
 }
 
 // splitSnippet cuts a snippet at its highlights, which count code points.
@@ -72,7 +73,10 @@ func newHit(v *visit, h *pb.SearchHit) hit {
 		signals = append(signals, signal{name, signalMeanings[name], ratio(value, h.GetScore())})
 	}
 	slices.SortFunc(signals, func(a, b signal) int { return cmp.Or(cmp.Compare(b.Share, a.Share), strings.Compare(a.Name, b.Name)) })
-	return hit{h, e, splitSnippet(h.GetSnippet(), h.GetHighlights()), signals}
+	return hit{
+		SearchHit: h, Entry: e, Runs: splitSnippet(h.GetSnippet(), h.GetHighlights()), Signals: signals,
+		Ticked: slices.Contains(v.r.PostForm["trace_id"], h.TraceId),
+	}
 }
 
 // SessionID returns the session of the hit, which may be the hit itself.
@@ -105,7 +109,9 @@ func (c *console) searchRequest(v *visit) (*pb.SearchRequest, error) {
 	}, selected)
 	req.Tags = nonEmpty(req.Tags)
 	for _, label := range v.selected["without"] {
-		req.WithoutLabels = append(req.WithoutLabels, strings.Replace(label, "tag", "tags", 1))
+		if label != "service" { // its field can be empty
+			req.WithoutLabels = append(req.WithoutLabels, strings.Replace(label, "tag", "tags", 1))
+		}
 	}
 	if name := v.Param("type"); name != "" {
 		number, ok := pb.NodeType_value["NODE_TYPE_"+strings.ToUpper(name)]
@@ -129,6 +135,9 @@ func (c *console) searchPage(v *visit) error {
 		Problem string
 		// Trace is the query if that is the id of a trace.
 		Trace string
+		// Listed has the distinct traces of the hits.
+		Listed   []string
+		Datasets []*pb.Dataset
 	}
 	req, err := c.searchRequest(v)
 	if err == nil && strings.TrimSpace(req.Q) != "" {
@@ -141,8 +150,29 @@ func (c *console) searchPage(v *visit) error {
 		result := newHit(v, h)
 		view.Results = append(view.Results, result)
 		sessions = append(sessions, result.SessionID())
+		if h.TraceId != "" && !slices.Contains(view.Listed, h.TraceId) {
+			view.Listed = append(view.Listed, h.TraceId)
+		}
+	}
+	if len(view.Listed) > 0 && v.Can("writer") {
+		datasets, _ := c.datasets().ListDatasets(v.ctx, &pb.ListDatasetsRequest{Limit: maxDatasetNames}) // they are only suggestions
+		view.Datasets = datasets.GetDatasets()
 	}
 	view.Trace = c.traceNamed(v, v.Param("q"))
 	view.Titles = c.titles(v, sessions...)
 	return v.show("search", "Search", view)
+}
+
+// actOnHits is actOnTraces for the traces of the ticked hits, or else of all hits that the page showed.
+func (c *console) actOnHits(v *visit) (string, error) {
+	ids := v.r.PostForm["trace_id"]
+	if len(ids) == 0 {
+		ids = v.r.PostForm["listed"]
+	}
+	ids = nonEmpty(slices.Compact(slices.Sorted(slices.Values(ids))))
+	if len(ids) == 0 {
+		return "", badRequest("Tick at least one hit.")
+	}
+	v.r.PostForm["trace_id"] = ids
+	return c.actOnTraces(v)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	labelDimensions   = []string{"environment", "release", "tag"}
+	labelDimensions   = []string{"service", "environment", "release", "tag"}
 	sessionParameters = []string{"session", "session_id", "session_key"}
 	timeParameters    = []string{"after", "before", "from", "to"}
 	// selectionParameters mean the same on all selectionPages, and the links between those keep them.
@@ -33,7 +33,7 @@ var (
 func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 	req := &pb.UsageRequest{
 		User: v.Param("user"), SessionId: v.Param("session_id"), SessionKey: v.Param("session_key"), TimeZone: v.Zone(),
-		Environment: v.filter("environment"), Release: v.filter("release"), Tags: v.filterList("tag"),
+		Service: v.filter("service"), Environment: v.filter("environment"), Release: v.filter("release"), Tags: v.filterList("tag"),
 	}
 	if len(req.Tags) == 0 && v.filter("tag") != nil {
 		req.Tags = []string{""}
@@ -204,7 +204,7 @@ func traceQuery(v *visit) url.Values {
 	query := maps.Clone(v.query)
 	query["score"] = v.scoreFilters()
 	query.Del("lacks_score")
-	if v.Section == "calls" { // calls have other orders
+	if v.Section == "calls" || v.Section == "sessions" { // these have other orders
 		query.Del("order_by")
 	}
 	for _, name := range []string{"page", "group_by", "kind", "criteria", "seen", "of", "done"} {

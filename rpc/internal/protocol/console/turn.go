@@ -64,7 +64,7 @@ func (t *turn) Tools() (tools []*entry) {
 
 // turn reads the turn of a trace. It returns nil if the trace is not listed.
 func (b *builder) turn(traceID string) *turn {
-	list, err := b.traces.ListTraces(b.v.ctx, &pb.ListTracesRequest{TraceIds: []string{traceID}, WholeTexts: true, WithGraph: true})
+	list, err := b.traces.ListTraces(b.v.ctx, &pb.ListTracesRequest{TraceIds: []string{traceID}, WholeTexts: true, WithGraph: true, InferAgents: true})
 	b.note(err)
 	if len(list.GetTraces()) == 0 {
 		return nil

@@ -208,6 +208,10 @@ func (c *console) usagePage(v *visit) error {
 		if len(b.Rows) == 1 && b.Rows[0].Name == "" && (by == "prompt" || slices.Contains(labelDimensions, by)) {
 			continue // no call states it
 		}
+		if by == "service" {
+			b.By = "application"
+			view.Warnings = slices.Compact(slices.Sorted(slices.Values(slices.Concat(view.Warnings, reply.Warnings))))
+		}
 		view.Breakdowns = append(view.Breakdowns, b)
 	}
 	view.Chart = view.chart(period, overTime.GetRows())
