@@ -12,7 +12,7 @@ RACE_FLAGS := -race -tags pebblegozstd -gcflags=all=-dwarf=false
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
 	rpc rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
-	rpc/internal/feature/(archives|auditlog|embedding|erase|evaluation|extract|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
+	rpc/internal/feature/(archives|auditlog|embedding|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 
 # A //test:norace line above a test marks one that makes one call at a time, against a model or with a large payload. The

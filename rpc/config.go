@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/scorerule"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
@@ -29,6 +30,8 @@ type Config struct {
 	Console ConsoleConfig
 	// Commands lets the console do what otherwise needs the command line.
 	Commands Commands
+	// ScoreRules judges traces for the rules of `score watch`. Without it, no rule can be stored.
+	ScoreRules scorerule.Runner
 	// MaxConnections bounds open connections; more wait to be accepted.
 	MaxConnections int
 	// MaxPerAddress bounds the open connections from one address, so that one peer cannot lock out the others; more are

@@ -35,11 +35,12 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	fails := on("a", func(context.Context, *sdk.Call) error { return errDisk }, sdk.Hooks()[2:]...)
 	fails.meta.OnError = sdk.OnErrorAllow
 	security, secure := withTLS(t)
-	r := start(t, with(plugged(t, fails)), secure)
+	r := start(t, with(plugged(t, fails)), secure, withScoreRules(t))
 	r.conn = r.dial(grpc.WithTransportCredentials(credentials.NewTLS(security.ClientTLS())))
 	r.MemoryGraphServiceClient = graphgrpc.NewMemoryGraphServiceClient(r.conn)
 	r.session()
 	r.createTenant("acme", &pb.TenantQuotas{StoredBytes: proto.Int64(1 << 20)})
+	must[*pb.ScoreRule](t)(graphgrpc.NewScoreServiceClient(r.conn).SetRule(r.ctx(), &pb.ScoreRule{Judge: "j", Model: "m"}))
 	m := r.server.Metrics()
 	m.JobRan("registry", 1, time.Second, nil)
 	m.JobRan("registry", 1, time.Second, errDisk)

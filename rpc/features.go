@@ -117,7 +117,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	s.metrics.Registry().MustRegister(&usage.Collector{Engine: e, Service: totals})
 	s.sessionIndex = totals.OpenSessions
 	s.erasures.CallsWithValue = totals.CallsWithValue
-	graphgrpc.RegisterScoreServiceServer(services, &score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals})
+	s.scoreRules = s.newScoreRules()
+	graphgrpc.RegisterScoreServiceServer(services, scoreService{&score.Service{Graph: e, Sessions: s.sessionIndex, Index: totals}, s.scoreRules})
 	graphgrpc.RegisterQuarantineServiceServer(services, s.memories.Quarantines)
 	graphgrpc.RegisterErasureServiceServer(services, s.erasures)
 	graphgrpc.RegisterTraceServiceServer(services, &trace.Service{Graph: e, Index: totals, Pipeline: s.pipeline})

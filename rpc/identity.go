@@ -108,6 +108,10 @@ func requiredRole(fullMethod string) auth.Role {
 // authenticate sets the identity of a call, as far as it is known also after an error.
 func (s *Server) authenticate(ctx context.Context, c *call) (credential auth.Credential, err error) {
 	defer s.panicToError(c, &err) // refuseUnauthenticated calls it outside the chain
+	if identity, isJob := jobIdentity(ctx); isJob {
+		c.Identity = identity
+		return auth.Credential{Identity: identity}, nil
+	}
 	header := metadata.ValueFromIncomingContext(ctx, "authorization")
 	credential, err = s.authenticator.Authenticate(ctx, header, clientCertificate(ctx))
 	c.Identity = credential.Identity

@@ -87,7 +87,7 @@ func eachRow[T any](value func(i byte, name string) T) (all []T) {
 //test:norace
 func TestEveryRouteHasBoundedRoundTrips(t *testing.T) {
 	t.Parallel()
-	r := start(t)
+	r := start(t, withScoreRules(t))
 	m := &costMeter{webClient: r.browser(), log: r.log}
 	m.writeTraces()
 	ids := m.writeRecords()
@@ -196,6 +196,9 @@ func (m *costMeter) writeRecords() map[string]string {
 	m.send(auditedWrite, "POST /v1/prices", obj{"prices": eachRow(func(_ byte, name string) obj { return obj{"model": name, "input": 1, "output": 1} })})
 	m.send(auditedWrite, "POST /v1/aliases", obj{})
 	m.send(auditedWrite, "POST /v1/score-definitions", obj{"name": "r1"})
+	m.send(auditedWrite, "POST /v1/score-rules", obj{"judge": "r1", "model": "m"})
+	m.measure(0, "GET /v1/score-rules", "")
+	m.measure(auditedWrite, "DELETE /v1/score-rules/r1", "")
 	m.send(0, "POST /v1/erasure-preview", obj{"erasure": obj{"user": "ann"}})
 	id, upload := m.announce("r1", "text/plain", "a file")
 	m.measure(1, upload, "a file", "Content-Type", "text/plain")

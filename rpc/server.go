@@ -93,6 +93,7 @@ type Server struct {
 	embedding  *embedding.Job
 	extractor  *extract.Extractor
 	evaluation *evaluation.Endpoint
+	scoreRules *ruleService
 	grpc       *admission.GRPCServer
 	gateway    *gateway.Gateway
 	web        *http.Server

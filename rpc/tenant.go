@@ -25,7 +25,9 @@ func (s *Server) enterTenant(ctx context.Context, c *call, next chain) error {
 	if c.Tenant != graph.DefaultTenant {
 		ctx = tenantctx.With(ctx, c.Tenant)
 	}
+	_, isJob := jobIdentity(ctx)
 	switch {
+	case isJob: // it must not use up the request quota that recording needs
 	case !isLoad(c.fullMethod): // reflection is not load
 	case c.stream == nil:
 		if err := t.Admit(ctx, c.Caller(), time.Now()); err != nil {

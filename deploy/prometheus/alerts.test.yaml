@@ -143,6 +143,17 @@ tests:
         eval_time: 90m
         exp_samples: [{ labels: '{alertname="MemoryGraphAPICertificateExpires"}', value: 1 }]
 
+  - name: a score rule that fails, one that is behind, and an idle one
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_score_rule_failing{job="mg",rule="failing"}', values: 1x120 }
+      - { series: 'memory_graph_score_rule_failing{job="mg",rule="idle"}', values: 0x120 }
+      - { series: 'memory_graph_score_rule_oldest_timestamp_seconds{job="mg",rule="behind"}', values: 60x120 }
+      - { series: 'memory_graph_score_rule_oldest_timestamp_seconds{job="mg",rule="idle"}', values: 0x120 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="MemoryGraphScoreRuleStalls"})', eval_time: 50m, exp_samples: [{ labels: '{}', value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="MemoryGraphScoreRuleStalls"})', eval_time: 110m, exp_samples: [{ labels: '{}', value: 2 }] }
+
   - name: an erasure that waits for a day
     interval: 1h
     input_series:

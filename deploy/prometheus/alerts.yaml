@@ -237,6 +237,16 @@ groups:
           summary: Requests to the vault keep failing.
           description: Sessions stay in the graph meanwhile, so nothing is lost. `memory-graph archive list` and the leader's log give the cause.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
+      - alert: MemoryGraphScoreRuleStalls
+        expr: >-
+          max by (job, namespace, tenant, rule) (memory_graph_score_rule_failing) > 0
+          or time() - (max by (job, namespace, tenant, rule) (memory_graph_score_rule_oldest_timestamp_seconds) > 0) > 3600
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The score rule {{ $labels.rule }} of the tenant {{ $labels.tenant }} fails, or is an hour behind.
+          description: Traces that wait for a week get no score. `memory-graph score rules` shows the cause.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
       - alert: MemoryGraphErasureWaits
         expr: time() - (max by (job, namespace) (memory_graph_erasure_oldest_timestamp_seconds) > 0) > 86400
         for: 15m

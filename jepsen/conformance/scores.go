@@ -17,6 +17,8 @@ var scoreCase = Case{Name: "a_score_waits_for_its_call_and_counts_once", Section
 	graphgrpc.ScoreService_List_FullMethodName, graphgrpc.ScoreService_Delete_FullMethodName, graphgrpc.ScoreService_Sources_FullMethodName,
 	graphgrpc.ScoreService_SetDefinition_FullMethodName, graphgrpc.ScoreService_ListDefinitions_FullMethodName,
 	graphgrpc.ScoreService_DeleteDefinition_FullMethodName, graphgrpc.ScoreService_FoldLabel_FullMethodName,
+	graphgrpc.ScoreService_SetRule_FullMethodName, graphgrpc.ScoreService_ListRules_FullMethodName,
+	graphgrpc.ScoreService_DeleteRule_FullMethodName,
 }}
 
 var quarantineCase = Case{
@@ -54,6 +56,10 @@ func scoreCountsOnce(t *testing.T, e *Env) {
 	wantEqual(t, "defined", true, slices.ContainsFunc(defined, func(d *graphpb.ScoreDefinition) bool { return d.Name == vote.Name }))
 	must(scores.DeleteDefinition(ctx, &graphpb.DeleteScoreDefinitionRequest{Name: vote.Name}))(t)
 	refusal(scores.FoldLabel(ctx, &graphpb.FoldScoreLabelRequest{Name: vote.Name, Label: "rude"}))(t, codes.NotFound)
+
+	refusal(scores.SetRule(ctx, &graphpb.ScoreRule{Judge: "relevance", Model: "m", Sample: 2}))(t, codes.InvalidArgument)
+	must(scores.ListRules(ctx, &graphpb.ListScoreRulesRequest{}))(t)
+	refusal(scores.DeleteRule(ctx, &graphpb.DeleteScoreRuleRequest{Name: vote.Name}))(t, codes.NotFound)
 }
 
 func quarantineSurvives(t *testing.T, e *Env) {

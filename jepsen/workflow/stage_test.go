@@ -45,9 +45,19 @@ const within = 5 * time.Minute
 func newStage(t *testing.T, args ...string) *stage {
 	t.Helper()
 	s := &stage{t: t, dir: t.TempDir()}
+	s.found(nil, args...)
+	return s
+}
+
+// found starts the cluster. security may be nil.
+func (s *stage) found(security *cluster.Security, args ...string) {
+	t := s.t
+	t.Helper()
 	s.prepare()
 	var err error
-	s.cluster, err = cluster.NewCluster(cluster.Config{Binary: s.binary, Dir: s.path("nodes"), Size: 3, Args: append(s.archives(), args...)})
+	s.cluster, err = cluster.NewCluster(cluster.Config{
+		Binary: s.binary, Dir: s.path("nodes"), Size: 3, Args: append(s.archives(), args...), Security: security,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +74,6 @@ func newStage(t *testing.T, args ...string) *stage {
 	}
 	s.calls = client.New(client.Config{Addresses: s.cluster.Addresses, Dial: s.cluster.Dial, Attempt: time.Minute, Deadline: within})
 	t.Cleanup(func() { _ = s.calls.Close() })
-	return s
 }
 
 // prepare finds the program and makes what every node needs.

@@ -34,6 +34,15 @@ const (
 	maxAttempts = 3
 )
 
+// The defaults of TrafficOptions. FollowSettle is that of Settle for new traces.
+const (
+	FollowSettle   = 10 * time.Second
+	DefaultMaxWait = 10 * time.Minute
+)
+
+// HumanSources returns the default of ReviewSources.
+func HumanSources() []string { return []string{"annotation", "human", "review", "user"} }
+
 // TrafficOptions are the arguments of `score run`.
 type TrafficOptions struct {
 	Judge     string
@@ -51,11 +60,13 @@ type TrafficOptions struct {
 // A candidate is a selected trace.
 type candidate struct {
 	id, responseID string
-	arrived        time.Time
+	began, arrived time.Time
 	outcome        outcome
 	failures       int
-	// outages counts its calls that met an outage. Such a trace is visited after the others, in case it is the cause.
-	outages int
+	// interruptions counts its visits that an error such as an outage ended. It is visited after the others, in case it is the cause.
+	interruptions int
+	// notBefore is the earliest time for a rule's next visit.
+	notBefore time.Time
 	// done is true if the trace needs no attention until it gets another step.
 	done bool
 }
@@ -184,6 +195,7 @@ func (f *follower) list(ctx context.Context) error {
 }
 
 func (c *candidate) update(t *pb.TraceSummary) {
+	c.began = t.StartTime.AsTime()
 	if t.ResponseId != c.responseID {
 		c.responseID = t.ResponseId
 		c.failures = 0
@@ -195,7 +207,7 @@ func (c *candidate) update(t *pb.TraceSummary) {
 }
 
 func (f *follower) visit(ctx context.Context) error {
-	slices.SortStableFunc(f.candidates, func(a, b *candidate) int { return cmp.Compare(a.outages, b.outages) })
+	slices.SortStableFunc(f.candidates, func(a, b *candidate) int { return cmp.Compare(a.interruptions, b.interruptions) })
 	for i, c := range f.candidates {
 		if c.done {
 			continue
@@ -203,30 +215,40 @@ func (f *follower) visit(ctx context.Context) error {
 		if f.Follow && f.caller.HasWorked() {
 			f.caller.ExpectOutages()
 		}
-		result, err := f.score(ctx, c)
-		if errors.Is(err, spend.ErrOutage) {
-			c.outages++
-		}
-		if concernsOneRecord(err) {
-			result = failed
-		}
-		if result == failed {
-			f.warn("trace "+c.id, err)
-			c.failures++
-		} else if err != nil {
+		calls := f.caller.Totals().Calls
+		failure, err := f.visitOne(ctx, c)
+		if err != nil {
 			return err
 		}
-		if errors.Is(err, judge.ErrInvalid) || concernsOneRecord(err) {
-			c.failures = maxAttempts
+		if failure != nil {
+			f.warn("trace "+c.id, failure)
 		}
-		retry := result == failed && c.failures < maxAttempts
-		c.done = result != running && !retry
-		f.report.count(c, result)
-		if result == scored || result == failed {
+		if !f.flags.DryRun && f.caller.Totals().Calls > calls {
 			f.caller.Progress("trace %d of %d", i+1, len(f.candidates))
 		}
 	}
 	return nil
+}
+
+// visitOne judges a candidate if that is needed, and updates it. failure concerns only this trace, and err may concern all.
+func (f *follower) visitOne(ctx context.Context, c *candidate) (failure, err error) {
+	result, err := f.score(ctx, c)
+	if concernsOneRecord(err) {
+		result = failed
+	}
+	if result == failed {
+		c.failures++
+	} else if err != nil {
+		c.interruptions++
+		return nil, err
+	}
+	if errors.Is(err, judge.ErrInvalid) || concernsOneRecord(err) {
+		c.failures = maxAttempts
+	}
+	retry := result == failed && c.failures < maxAttempts
+	c.done = result != running && !retry
+	f.report.count(c, result)
+	return err, nil
 }
 
 // advance moves the start of the next listing to before the earliest unfinished candidate, or else the latest one.

@@ -22,6 +22,7 @@ const (
 	unanswered    outcome = "without_answer"
 	gone          outcome = "archived_or_deleted"
 	skipped       outcome = "skipped"
+	tooOld        outcome = "too_old"
 )
 
 type trafficReport struct {

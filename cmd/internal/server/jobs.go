@@ -122,6 +122,10 @@ func (j *leaderJobs) duties() []jobs.Duty {
 		j.optional(jobs.Duty{Name: "backups", Run: func(ctx context.Context) { j.backups.scheduler.Run(ctx) }, Describe: j.backups.describe}),
 		j.optional(jobs.Duty{Name: "embedding", Run: func(ctx context.Context) { j.server.RunEmbedding(ctx) }}),
 		j.optional(jobs.Duty{Name: "extraction", Run: func(ctx context.Context) { j.server.RunExtraction(ctx) }}),
+		{ // It also runs without an endpoint, so that each rule shows its backlog and the cause.
+			Name: "evaluation", Run: func(ctx context.Context) { j.server.RunScoreRules(ctx) },
+			Describe: func() string { return j.missingSettings()["evaluation"] },
+		},
 		{Name: "retention", Run: j.runRetention},
 		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.eraser.Run(ctx) }},
 		{Name: jobs.ArchiveDeletion},
@@ -140,6 +144,7 @@ func (j *leaderJobs) missingSettings() map[string]string {
 		"archival":     unless(j.config.Archive.URL != "", "no vault on this node; set --vault-url"),
 		"backups":      unless(j.config.Backups.To != "", "no backup repository; set --backup-to"),
 		"embedding":    unless(j.embedding.URL != "", "no embedding endpoint on this node; set --embedding-url"),
+		"evaluation":   unless(j.evaluation.URL != "", "no evaluation endpoint on this node; set --evaluation-url"),
 		"extraction":   unless(len(j.extraction.Rules) > 0, "no extraction rule on this node; set --extraction-rules"),
 		registryJob:    unless(j.registry != nil, "no registry on this node; set --registry-url"),
 		observatoryJob: unless(j.observatory != nil, "no observatory on this node; set --observatory-url"),

@@ -178,6 +178,7 @@ func apiConfig(c *config.Config, node *cluster.Node, plugins *pluginRuntime, job
 	api.Registry, api.Embedding, api.Extraction = jobs.registryService(), jobs.embedding, jobs.extraction
 	api.Evaluation = jobs.evaluation
 	api.Commands = consoleCommands()
+	setScoreRuleRunner(&api)
 	api.AwaitErasureReplay = c.Backups.To != ""
 	return api
 }

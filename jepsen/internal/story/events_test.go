@@ -87,6 +87,7 @@ func (w *world) importIntoNewNode(export string) {
 		s.orphaned = true
 	}
 	w.vault = w.tempDir()
+	w.judged = 0 // an export has one tenant, and no rule
 	w.startNode(w.tempDir())
 	w.command("import", "--strict", "--without-plugins", w.tempFile("export.jsonl", export))
 	w.setPrices()

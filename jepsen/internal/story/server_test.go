@@ -89,6 +89,8 @@ type server struct {
 	requests int
 	// tenant is empty for the default tenant.
 	tenant string
+	// evaluationURL is empty for no evaluation endpoint.
+	evaluationURL string
 	// isProtobuf is true while the bodies of requests are not JSON.
 	isProtobuf bool
 	// acceptsErased is true while a request may be refused because of an erasure.
@@ -106,10 +108,14 @@ func (s *server) tempFile(name, content string) string {
 }
 
 func (s *server) flags() []string {
-	return []string{
+	flags := []string{
 		"--vault-url", "file://" + filepath.ToSlash(s.vault), "--archive-key-file", s.tempFile("key", strings.Repeat("5c", 32)),
 		"--archive-after", "0", "--archive-interval", "1s", "--plugin-timeout", "1m", "--request-timeout", stepTimeout.String(),
 	}
+	if s.evaluationURL != "" {
+		flags = append(flags, "--evaluation-url", s.evaluationURL, "--evaluation-models", experimentModel)
+	}
+	return flags
 }
 
 func (s *server) startCluster() {

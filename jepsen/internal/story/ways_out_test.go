@@ -40,6 +40,7 @@ var waysOut = []func(*world){
 	readReturners,
 	readForgotten,
 	readSurvey,
+	readScoreRule,
 	readExperiments,
 	readReplays,
 	readSenders,

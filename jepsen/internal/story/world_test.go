@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"testing"
@@ -21,7 +22,9 @@ type world struct {
 	// returners are not among the sessions.
 	returners []*returner
 	// owners finds a session by its model, its markers and the server's ids.
-	owners                map[string]*session
+	owners map[string]*session
+	// judged counts the traces under the score rule.
+	judged                int
 	masking, quarantining bool
 	sharing
 	chatFiles
@@ -60,6 +63,9 @@ func play(t *testing.T, binary string, story Story, transport http.RoundTripper)
 		owners: map[string]*session{},
 	}
 	failures = w.failures
+	model := httptest.NewServer(http.HandlerFunc(passEveryAnswer))
+	defer model.Close()
+	w.evaluationURL = model.URL
 	defer os.RemoveAll(w.dir) // a long run must not fill the disk
 	defer w.kill()
 	defer func() {

@@ -24,7 +24,8 @@ func newScoreCommand(p *cli.Program) *cobra.Command {
   memory-graph score list --name helpful --after 7d
   memory-graph score sources helpful`,
 		newScorePutCommand(p), newScoreGetCommand(p), newScoreListCommand(p), newScoreDeleteCommand(p), newScoreSourcesCommand(p),
-		newScoreDefineCommand(p), newScoreDefinitionsCommand(p), newScoreUndefineCommand(p), newScoreFoldCommand(p), newScoreRunCommand(p))
+		newScoreDefineCommand(p), newScoreDefinitionsCommand(p), newScoreUndefineCommand(p), newScoreFoldCommand(p), newScoreRunCommand(p),
+		newScoreWatchCommand(p), newScoreRulesCommand(p), newScoreUnwatchCommand(p))
 }
 
 func scores(c *cli.Call) graphgrpc.ScoreServiceClient { return graphgrpc.NewScoreServiceClient(c.Conn) }

@@ -3,7 +3,6 @@ package improve
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,8 +11,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
-
-const followSettle = 10 * time.Second
 
 func newScoreRunCommand(p *cli.Program) *cobra.Command {
 	req := &pb.ListTracesRequest{}
@@ -38,9 +35,9 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			f.Float64Var(&o.Sample, "sample", 1, "share of the traces to score, such as 0.1; every run picks the same ones")
 			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
 			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default 10s with --follow)")
-			f.DurationVar(&o.MaxWait, "max-wait", 10*time.Minute, "the same for a trace that lacks its root span, or ends in a tool call")
+			f.DurationVar(&o.MaxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
 			f.StringVar(&o.ReviewScore, "review-score", "", "name of the human reviews to compare with (default: the judge's)")
-			f.StringArrayVar(&o.ReviewSources, "review-source", []string{"annotation", "human", "review", "user"},
+			f.StringArrayVar(&o.ReviewSources, "review-source", evaluate.HumanSources(),
 				"source that marks a score as a human review; may be repeated")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
@@ -51,7 +48,7 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 				return cli.Usagef("--settle and --max-wait must not be negative")
 			}
 			if o.Follow && !given("settle") {
-				o.Settle = followSettle
+				o.Settle = evaluate.FollowSettle
 			}
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err

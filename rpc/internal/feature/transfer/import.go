@@ -223,6 +223,11 @@ func (im *importStream) markCommitted(body [sha256.Size]byte) {
 
 // CheckImport validates the records of one import message.
 func CheckImport(req *pb.ImportRequest) error {
+	for i, n := range req.Nodes {
+		if n.GetRecording().GetScoreRule() != nil { // a file must not make the server spend
+			return graph.Invalidf(txn.At("nodes", i), "is a score rule, which cannot be imported: use `score watch`")
+		}
+	}
 	if isLongImport(req) {
 		return checkLongImport(req.Nodes[0])
 	}
