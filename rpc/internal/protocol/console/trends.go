@@ -74,8 +74,9 @@ func (h *healthView) trends() []*trend {
 		value:  func(p *pb.HealthPoint) (float64, bool) { return float64(p.Usage.TotalTokens), p.Usage.TotalTokens > 0 },
 	}}
 	names := slices.DeleteFunc(byFrequency(usage.Scores), func(name string) bool { return isTextScore(usage.Scores[name]) })
+	names = matchesFirst(names, func(name string) bool { return h.hasFinding(scoreChart + name) })
 	if len(names) > maxScoreTrends {
-		h.v.noteCut("Only the %d most frequent scores have a chart.", maxScoreTrends)
+		h.v.noteCut("Only %d scores have a chart: those with a finding, then the most frequent.", maxScoreTrends)
 	}
 	for _, name := range names[:min(len(names), maxScoreTrends)] {
 		all = append(all, scoreTrend(name, usage.Scores[name]))
@@ -84,12 +85,22 @@ func (h *healthView) trends() []*trend {
 		all = append(all, &trend{Name: "Scores", Key: scoreChart, value: func(*pb.HealthPoint) (float64, bool) { return 0, false }})
 	}
 	for _, t := range all {
-		t.HasFinding = slices.ContainsFunc(h.Changes.GetFindings(), func(f *pb.ChangeFinding) bool { return h.ChartOf(f) == t.Key })
+		t.HasFinding = h.hasFinding(t.Key)
 		t.Marks = h.Marks
 		h.summarize(t)
 		h.plot(t)
 	}
-	return all
+	return matchesFirst(all, func(t *trend) bool { return t.HasFinding })
+}
+
+func (h *healthView) hasFinding(chart string) bool {
+	return slices.ContainsFunc(h.Changes.GetFindings(), func(f *pb.ChangeFinding) bool { return h.ChartOf(f) == chart })
+}
+
+// matchesFirst moves the matching elements to the front, and otherwise keeps the order.
+func matchesFirst[T any](all []T, matches func(T) bool) []T {
+	others := slices.DeleteFunc(slices.Clone(all), matches)
+	return append(slices.DeleteFunc(all, func(element T) bool { return !matches(element) }), others...)
 }
 
 func isTextScore(s *pb.ScoreSummary) bool { return s.Mean == nil && len(s.Labels) == 0 }
