@@ -10,7 +10,7 @@ import (
 // wantProse checks the texts of a page's messages, which must each be one paragraph.
 func (r webReply) wantProse(want ...string) {
 	r.t.Helper()
-	if got := r.matches(`<div class="prose" dir="auto"><p>([^<]*)`); !slices.Equal(got, want) {
+	if got := r.matches(`<div class="prose" dir="auto"><(?:p|div class="plain")>([^<]*)`); !slices.Equal(got, want) {
 		r.t.Errorf("%s shows %q, want %q", r.Request.URL, got, want)
 	}
 }

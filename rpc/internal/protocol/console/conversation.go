@@ -63,8 +63,9 @@ func (b *builder) conversation(nodes []*pb.Node, started time.Time) (entries []*
 				continue
 			}
 		case *pb.Node_Prompt:
-			if follows := b.original(b.relate(e)); lastPrompt != "" && follows != lastPrompt {
-				e.Branch = b.branch("Branch: continues after", follows)
+			e.follows = b.original(b.relate(e))
+			if lastPrompt != "" && e.follows != lastPrompt {
+				e.Branch = b.branch("Branch: continues after", e.follows)
 			}
 			lastPrompt = n.GetId()
 		case *pb.Node_Response:

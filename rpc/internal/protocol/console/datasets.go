@@ -1,9 +1,8 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -12,6 +11,8 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/textdiff"
 )
 
 const (
@@ -22,43 +23,6 @@ const (
 
 func (c *console) datasets() graphgrpc.DatasetServiceClient {
 	return graphgrpc.NewDatasetServiceClient(c.cfg.Conn)
-}
-
-// A datasetView formats the values of datasets and runs for a template.
-type datasetView struct{}
-
-// Brief returns the beginning of a value. Of a conversation it takes the last message.
-func (d datasetView) Brief(v *structpb.Value) string {
-	const runes = 400
-	members := v.GetStructValue().GetFields()
-	if messages := members["messages"].GetListValue().GetValues(); len(messages) > 0 {
-		return d.Brief(messages[len(messages)-1])
-	}
-	if content := members["content"].GetStringValue(); content != "" && members["role"] != nil {
-		return excerpt(content, runes)
-	}
-	if text, isText := v.AsInterface().(string); isText || v == nil {
-		return excerpt(text, runes)
-	}
-	text, _ := v.MarshalJSON() // it was decoded from JSON
-	return excerpt(string(text), runes)
-}
-
-// Whole returns JSON text indented, or the string that it is.
-func (datasetView) Whole(text string) string {
-	var indented bytes.Buffer
-	if json.Unmarshal([]byte(text), &text) == nil || json.Indent(&indented, []byte(text), "", "  ") != nil {
-		return text
-	}
-	return indented.String()
-}
-
-// Amount formats a cost that may be unknown.
-func (datasetView) Amount(value *float64, currency string) string {
-	if value == nil {
-		return absent
-	}
-	return strings.TrimSpace(amount(*value) + " " + currency)
 }
 
 // datasetsPage lists the datasets. With the parameter `call` it offers to add that call to one.
@@ -98,16 +62,32 @@ func (c *console) datasetPage(v *visit) error {
 		return err
 	}
 	list, err := c.datasets().ListItems(v.ctx, &pb.ListDatasetItemsRequest{
-		Dataset: d.Name, NewestFirst: true, Limit: datasetRows, PageToken: v.Param("page"),
+		Dataset: d.Name, NewestFirst: true, AsJson: true, Limit: datasetRows, PageToken: v.Param("page"),
 	})
 	if err != nil {
 		return err
 	}
+	var rows []itemRow
+	for _, item := range list.Items {
+		question := cmp.Or(questionOf(item.Json.GetInput()), questionOf(item.Json.GetVariables()))
+		rows = append(rows, itemRow{DatasetItem: item, Question: question, Expected: messageText(parseOutput(item.Json.GetExpectedOutput()))})
+	}
 	return v.show("dataset", d.Name, struct {
-		datasetView
 		Dataset *pb.Dataset
 		List    *pb.ListDatasetItemsResponse
-	}{Dataset: d, List: list})
+		Rows    []itemRow
+	}{Dataset: d, List: list, Rows: rows})
+}
+
+type itemRow struct {
+	*pb.DatasetItem
+	Question, Expected string
+}
+
+type itemView struct {
+	*pb.DatasetItem
+	Turn  *turn
+	Folds []spanContent
 }
 
 func (c *console) datasetItemPage(v *visit) error {
@@ -116,10 +96,24 @@ func (c *console) datasetItemPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	return v.show("dataset_item", "Dataset item", struct {
-		datasetView
-		*pb.DatasetItem
-	}{DatasetItem: item})
+	b := c.newBuilder(v, wholeLimits)
+	in := parseInput(item.Json.GetInput())
+	view := itemView{DatasetItem: item, Turn: b.inputTurn(in)}
+	view.Turn.Answered = b.expectedOutput("expected", item.Json.GetExpectedOutput())
+	add := func(label, value string, open bool) {
+		if text := unquoted(value); text != "" {
+			view.Folds = append(view.Folds, spanContent{Label: label, Body: b.data(text), Open: open})
+		}
+	}
+	add("Variables", item.Json.GetVariables(), !in.isChat)
+	add("Metadata", item.Json.GetMetadata(), false)
+	if len(in.Tools) > 0 {
+		add("Tool definitions", message.JSONText(in.Tools), false)
+	}
+	if in.isChat {
+		add("Input as JSON", item.Json.GetInput(), false)
+	}
+	return v.show("dataset_item", "Dataset item", view)
 }
 
 func (c *console) deleteDatasetItem(v *visit) (string, error) {
@@ -129,10 +123,9 @@ func (c *console) deleteDatasetItem(v *visit) (string, error) {
 
 // A runsView is some runs, and for one or two of them their results by item.
 type runsView struct {
-	datasetView
 	Dataset *pb.Dataset
 	Runs    []*pb.DatasetRun
-	Rows    [][]*pb.DatasetRunItem
+	Rows    []resultRow
 	Next    string
 	// Pairs has an element for each row of a comparison, and Verdict is set on its first page.
 	Pairs         []*pb.DatasetRunPair
@@ -140,9 +133,66 @@ type runsView struct {
 	lowerIsBetter []string
 }
 
-// Differs reports whether the two results of a row have different values of a score.
-func (runsView) Differs(row []*pb.DatasetRunItem, name string) bool {
-	return len(row) == 2 && !proto.Equal(row[0].GetScores()[name], row[1].GetScores()[name])
+// A resultRow is an item with its result in each run.
+type resultRow struct {
+	ItemID, Question string
+	Expected         *entry
+	Results          []runResult
+	// Difference is set if two outputs share some of their lines.
+	Difference []textdiff.Line
+}
+
+// A runResult has no DatasetRunItem if its run lacks the item.
+type runResult struct {
+	*pb.DatasetRunItem
+	Entry      *entry
+	HasContext bool
+}
+
+// Differs reports whether the two results have different values of a score.
+func (r resultRow) Differs(name string) bool {
+	return len(r.Results) == 2 && !proto.Equal(r.Results[0].GetScores()[name], r.Results[1].GetScores()[name])
+}
+
+// addRow takes one result for each run, of which one may be nil.
+func (view *runsView) addRow(b *builder, results ...*pb.DatasetRunItem) {
+	item := cmp.Or(results...)
+	anchor := fmt.Sprint("item-", len(view.Rows))
+	row := resultRow{
+		ItemID: item.GetItemId(), Question: questionOf(encodeValue(item.GetInput())),
+		Expected: b.expectedOutput(anchor+"-expected", encodeValue(item.GetExpectedOutput())),
+	}
+	var texts []string
+	for i, result := range results {
+		output := encodeValue(result.GetOutput())
+		e := b.output(view.Runs[i].Name, fmt.Sprint(anchor, "-run-", i), output)
+		e.Error = cmp.Or(result.GetError(), e.Error)
+		row.Results = append(row.Results, runResult{DatasetRunItem: result, Entry: e, HasContext: b.hasInput(result.GetResponseId())})
+		texts = append(texts, messageText(parseOutput(output)))
+	}
+	lines := textdiff.Lines(texts[0], texts[len(texts)-1], 1)
+	isShared := func(l textdiff.Line) bool { return l.Op != '+' && l.Op != '-' && l.Text != "" }
+	if slices.ContainsFunc(lines, isShared) {
+		row.Difference = lines
+	}
+	view.Rows = append(view.Rows, row)
+}
+
+// hasInput reports whether the context of a call can be read, and has a message.
+func (b *builder) hasInput(responseID string) bool {
+	if responseID == "" {
+		return false
+	}
+	seen, err := b.calls.GetContext(b.v.ctx, &pb.GetContextRequest{ResponseId: responseID, PageSize: 1})
+	return err == nil && len(seen.Messages) > 0
+}
+
+// Amount formats a cost that may be unknown.
+func (runsView) Amount(value *float64, currency string) string {
+	if value == nil {
+		return absent
+	}
+	return strings.TrimSpace(amount(*value) + " " + currency)
 }
 
 // Tone returns the CSS class of a change or an outcome.
@@ -154,9 +204,6 @@ func (runsView) Tone(change string) string {
 
 // PrefersLower reports whether the request, as opposed to a definition, takes a lower value of a score to be better.
 func (view runsView) PrefersLower(name string) bool { return slices.Contains(view.lowerIsBetter, name) }
-
-// Item returns the result of a row that stands for its item.
-func (runsView) Item(row []*pb.DatasetRunItem) *pb.DatasetRunItem { return cmp.Or(row...) }
 
 func (c *console) runsPage(v *visit) error {
 	v.Section = "datasets"
@@ -193,9 +240,12 @@ func (c *console) resultsPage(v *visit) error {
 			return err
 		}
 		v.Cuts = append(v.Cuts, reply.Warnings...)
-		return v.show("dataset_results", reply.Run.Name, runsView{
-			Runs: []*pb.DatasetRun{reply.Run}, Rows: slices.Collect(slices.Chunk(reply.Items, 1)), Next: reply.NextPageToken,
-		})
+		view := runsView{Runs: []*pb.DatasetRun{reply.Run}, Next: reply.NextPageToken}
+		b := c.newBuilder(v, wholeLimits)
+		for _, result := range reply.Items {
+			view.addRow(b, result)
+		}
+		return v.show("dataset_results", reply.Run.Name, view)
 	}
 	lower := v.r.URL.Query()["lower"]
 	reply, err := c.datasets().CompareRuns(v.ctx, &pb.CompareDatasetRunsRequest{
@@ -209,8 +259,9 @@ func (c *console) resultsPage(v *visit) error {
 		Runs: []*pb.DatasetRun{reply.Baseline, reply.Candidate}, Next: reply.NextPageToken,
 		Pairs: reply.Pairs, Verdict: reply.Verdict, lowerIsBetter: lower,
 	}
+	b := c.newBuilder(v, wholeLimits)
 	for _, pair := range reply.Pairs {
-		view.Rows = append(view.Rows, []*pb.DatasetRunItem{pair.Baseline, pair.Candidate})
+		view.addRow(b, pair.Baseline, pair.Candidate)
 	}
 	v.Cuts = append(v.Cuts, reply.Warnings...)
 	return v.show("dataset_results", "Compare runs", view)

@@ -73,6 +73,10 @@ type entry struct {
 	Branch *reference
 	// Resent is the id of the copy that later calls have in their history, if that is another node.
 	Resent string
+	// follows is the id of the previous prompt in the history of a prompt.
+	follows string
+	// Internal is set on an entry that only folds these others.
+	Internal []*entry
 }
 
 // A reference is a link to another node.
@@ -195,15 +199,33 @@ func (b *builder) entry(n *pb.Node) *entry {
 		e.Kind, e.Name = kindSystem, cmp.Or(n.GetTemplate().GetName(), n.GetAgent().GetName(), recording.GetRole(), documentName(n), enumName(n.GetType()))
 	}
 	if e.Kind != kindTool {
-		text := b.text(e, n, "content", textOf(n))
-		e.Body, e.Summary = b.prose(text), excerpt(text, 160)
-		e.Long = b.textBytes <= previewBytes && (len(text) > 3000 || strings.Count(text, "\n") > 45)
+		b.setBody(e, b.text(e, n, "content", textOf(n)))
+		e.Long = e.Long && b.textBytes <= previewBytes
 	}
 	if len(recording.GetChanged()) > 0 {
 		e.Notes = append(e.Notes, "masked or changed after the call")
 	}
-	b.addParts(e, b.attachment(e, n, "parts"))
+	var layout struct{ Parts []message.Part }
+	if json.Unmarshal([]byte(b.attachment(e, n, "parts")), &layout) == nil {
+		b.addParts(e, layout.Parts)
+	}
 	return e
+}
+
+// setBody renders the text of an entry by its kind. Only a model writes Markdown.
+func (f *formatter) setBody(e *entry, text string) {
+	switch e.Kind {
+	case kindAssistant:
+		e.Body = f.prose(text)
+	case kindTool:
+		e.Body = f.data(text)
+	default:
+		e.Body = f.plain(text)
+	}
+	if e.Resent == "" { // otherwise the summary is that of the copy
+		e.Summary = excerpt(text, 160)
+	}
+	e.Long = len(text) > 3000 || strings.Count(text, "\n") > 45
 }
 
 func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
@@ -235,16 +257,13 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	}
 }
 
-// addParts adds the reasoning and the media of the attachment "parts".
-func (b *builder) addParts(e *entry, attachment string) {
-	var layout struct{ Parts []message.Part }
-	if attachment == "" || json.Unmarshal([]byte(attachment), &layout) != nil {
-		return
-	}
-	for _, p := range layout.Parts {
+// addParts adds the reasoning and the media of a message.
+func (b *builder) addParts(e *entry, parts []message.Part) {
+	for _, p := range parts {
 		text, clipped := clip(p.Text, b.textBytes)
-		switch e.Clipped = e.Clipped || clipped; p.Kind {
-		case message.Text: // it is in the node
+		e.Clipped = e.Clipped || clipped
+		switch p.Kind {
+		case message.Text: // it is in the body
 		case message.Reasoning:
 			e.Reasoning = append(e.Reasoning, b.prose(text))
 		case message.Refusal:

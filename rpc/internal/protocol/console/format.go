@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"html/template"
 	"math"
@@ -21,7 +20,7 @@ const absent = "–"
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		"count": count, "compact": compact, "millis": millis, "cost": cost, "tokens": tokens, "plural": plural,
-		"bytes": humanize.IBytes, "title": sessionTitle, "link": link, "enum": enumName, "join": strings.Join,
+		"bytes": humanize.IBytes, "readable": readableJSON, "link": link, "enum": enumName, "join": strings.Join,
 		"percent": func(share float64) string { return strconv.FormatFloat(share*100, 'f', 3, 64) + "%" },
 		"share":   share, "linkInSession": linkInSession, "linkToSpan": linkToSpan,
 		"excerpt": excerpt, "namespaceLink": namespaceLink, "last": func(s []string) string { return s[len(s)-1] },
@@ -125,7 +124,7 @@ func tokens(u *pb.UsageRow) string {
 // excerpt returns the start of a text on one line.
 func excerpt(text string, runes int) string {
 	start, _ := clip(text, runes*8)
-	line := []rune(strings.Join(strings.Fields(start), " "))
+	line := []rune(strings.Join(strings.Fields(readableJSON(start)), " "))
 	if len(line) > runes || len(start) < len(text) {
 		return string(line[:min(runes, len(line))]) + "…"
 	}
@@ -138,11 +137,6 @@ func clip(text string, limit int) (string, bool) {
 		return text, false
 	}
 	return strings.ToValidUTF8(text[:limit], ""), true
-}
-
-func sessionTitle(s *pb.SessionSummary) string {
-	m := s.GetMetadata()
-	return cmp.Or(excerpt(m["title"], 140), excerpt(s.GetFirstPrompt(), 140), excerpt(m["session_key"], 140), "Untitled session")
 }
 
 // link returns the relative URL of a page about an id.

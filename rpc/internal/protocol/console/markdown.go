@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/alecthomas/chroma/v2"
 	"github.com/alecthomas/chroma/v2/lexers"
@@ -20,6 +22,8 @@ import (
 	"github.com/yuin/goldmark/renderer"
 	goldhtml "github.com/yuin/goldmark/renderer/html"
 	"github.com/yuin/goldmark/util"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
 const (
@@ -67,19 +71,26 @@ func (f *formatter) affords(text string) bool {
 
 func trusted(markup string) template.HTML { return template.HTML(markup) } // #nosec G203 -- callers escape all text
 
-// prose renders a message: as Markdown or, if it is a JSON object or array, as data.
+// prose renders a model's text: as Markdown or, if it is a JSON object or array, as data.
 func (f *formatter) prose(text string) template.HTML {
-	if strings.TrimSpace(text) == "" {
-		return ""
-	}
-	if isJSON(text) {
-		return f.data(text)
-	}
+	text = readableJSON(text)
+	isMarkdown := !isJSON(text) && f.affords(text) && !expands(text)
 	var out bytes.Buffer
-	if !f.affords(text) || expands(text) || f.markdown.Convert([]byte(text), &out) != nil {
-		return trusted(`<div class="plain">` + html.EscapeString(text) + `</div>`)
+	if !isMarkdown || f.markdown.Convert([]byte(text), &out) != nil {
+		return f.plain(text)
 	}
 	return trusted(out.String())
+}
+
+// plain renders a text as it was typed or, if it is a JSON object or array, as data.
+func (f *formatter) plain(text string) template.HTML {
+	switch {
+	case strings.TrimSpace(text) == "":
+		return ""
+	case isJSON(text):
+		return f.data(text)
+	}
+	return trusted(`<div class="plain">` + html.EscapeString(text) + `</div>`)
 }
 
 // expands reports whether a text may grow quadratically as Markdown: the short rows of a table are padded to the width
@@ -99,14 +110,41 @@ func isJSON(text string) bool {
 	return text != "" && (text[0] == '{' || text[0] == '[') && json.Valid([]byte(text))
 }
 
+var (
+	// jsonStart matches JSON that may be cut short, also as the arguments in a call of a tool.
+	jsonStart = regexp.MustCompile(`^\s*([\w.-]+\()?[\[{]([\[\]{}\s\d.,+-]|true|false|null)*"`)
+	// jsonEscape matches an escaped backslash, a surrogate pair, or another escaped character.
+	jsonEscape = regexp.MustCompile(`\\\\|\\u[dD][89abAB][[:xdigit:]]{2}\\u[dD][c-fC-F][[:xdigit:]]{2}|\\u[[:xdigit:]]{4}`)
+)
+
+// readableJSON replaces escapes such as \u6771 in JSON by their characters, unless those are invisible or need an escape.
+// It returns any other text as it is.
+func readableJSON(text string) string {
+	if !strings.Contains(text, `\u`) || !jsonStart.MatchString(text) && !json.Valid([]byte(text)) {
+		return text
+	}
+	return jsonEscape.ReplaceAllStringFunc(text, func(escape string) string {
+		character, _ := rawjson.String([]byte(`"` + escape + `"`)) // the pattern matches only valid escapes
+		r, _ := utf8.DecodeRuneInString(character)
+		isVisible := unicode.IsGraphic(r) || unicode.Is(unicode.Join_Control, r)
+		if !isVisible || strings.ContainsRune("\"\\\uFFFD", r) {
+			return escape
+		}
+		return character
+	})
+}
+
 // jsonToken matches a string, with the colon after a key, or a number, a literal or a bracket. chroma's lexer is too
 // slow for a page full of tool results.
 var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*":?|[-\d][\d.eE+-]*|true|false|null|[\[\]{}]`)
 
 // data renders arguments or a result: indented and highlighted if they are JSON, and verbatim otherwise.
 func (f *formatter) data(text string) template.HTML {
+	text = readableJSON(text)
+	depth, _ := rawjson.Shape(text)
+	canIndent := isJSON(text) && f.affords(text) && depth <= maxIndentedDepth
 	var indented bytes.Buffer
-	if !isJSON(text) || !f.affords(text) || jsonDepth(text) > maxIndentedDepth || json.Indent(&indented, []byte(text), "", "  ") != nil {
+	if !canIndent || json.Indent(&indented, []byte(text), "", "  ") != nil {
 		return trusted("<pre><code>" + html.EscapeString(text) + "</code></pre>")
 	}
 	// Between the tokens of valid JSON there is only white space and commas.
@@ -121,24 +159,6 @@ func (f *formatter) data(text string) template.HTML {
 		}
 		return span("number", token)
 	}) + "</code></pre>")
-}
-
-func jsonDepth(text string) (deepest int) {
-	depth, quoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch b := text[i]; {
-		case b == '\\':
-			i++
-		case b == '"':
-			quoted = !quoted
-		case !quoted && (b == '[' || b == '{'):
-			depth++
-			deepest = max(deepest, depth)
-		case !quoted && (b == ']' || b == '}'):
-			depth--
-		}
-	}
-	return deepest
 }
 
 func span(class, text string) string {

@@ -70,7 +70,7 @@ func (c *console) memoriesPage(v *visit) error {
 	f := newFormatter()
 	for _, m := range view.GetMemories() {
 		text, clipped := clip(m.GetText()+m.GetJson(), previewBytes/8)
-		view.Rows = append(view.Rows, memoryRow{m, f.prose(text), clipped})
+		view.Rows = append(view.Rows, memoryRow{m, f.plain(text), clipped})
 	}
 	return v.show("memories", "Memories", view)
 }

@@ -85,7 +85,7 @@ func (c *console) memoryPage(v *visit) error {
 		Answers                  []answer
 		MoreHistory, MoreAnswers bool
 	}{
-		memoryRow{m, newFormatter().prose(text), clipped}, marks, value,
+		memoryRow{m, newFormatter().plain(text), clipped}, marks, value,
 		slices.Concat(later, []*pb.Memory{m}, earlier), earlier, answers, moreEarlier || moreLater, moreAnswers,
 	})
 }

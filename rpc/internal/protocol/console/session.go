@@ -97,6 +97,7 @@ func (c *console) sessionPage(v *visit) error {
 	view.Entries = b.conversation(nodes, summary.GetStartedAt().AsTime())
 	b.addScores(summary.Id, nodes, view.Entries)
 	view.Timeline = timeline(view.Entries)
+	view.Entries = b.foldInternalCalls(view.Entries)
 	if view.Pager.Start == 0 {
 		view.Instructions = b.instructions(summary.Id)
 	}
@@ -107,7 +108,7 @@ func (c *console) sessionPage(v *visit) error {
 		view.Traces = b.latestTraces(summary.Id)
 	}
 	view.Problem = problem(b.err)
-	return v.show("session", sessionTitle(summary), view)
+	return v.show("session", sessionTitle(summary, c.firstQuestion(v, summary)), view)
 }
 
 // readPage returns a page of a session, oldest first. Query lists the newest first, so the offset counts from the end.

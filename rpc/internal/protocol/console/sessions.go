@@ -1,10 +1,15 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
+	"hash"
 	"hash/fnv"
 	"strconv"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -63,15 +68,55 @@ func (c *console) sessionsPage(v *visit) error {
 	for _, s := range reply.GetSessions() {
 		_, _ = fmt.Fprint(version, s.GetId(), sessionVersion(s)) // a hash does not fail
 	}
-	// Another order reads every session, which is too much to repeat for live updates.
-	if req.PageToken == "" && (req.OrderBy == "" || req.OrderBy == "time") && v.unchanged(strconv.FormatUint(version.Sum64(), 36)) {
+	if v.listUnchanged(version) {
 		return nil
+	}
+	var rows []sessionRow
+	for _, s := range reply.GetSessions() {
+		question := c.firstQuestion(v, s)
+		rows = append(rows, sessionRow{SessionSummary: s, Title: sessionTitle(s, question), Question: question})
 	}
 	return v.show("sessions", "Sessions", struct {
 		*pb.ListSessionSummariesResponse
+		Rows     []sessionRow
 		Filtered bool
 		sendersView
-	}{reply, filtered, senders})
+	}{reply, rows, filtered, senders})
+}
+
+// listUnchanged is [visit.unchanged] for the newest page of a list. Another order reads every row, which is too much to repeat.
+func (v *visit) listUnchanged(version hash.Hash64) bool {
+	isNewest := v.Param("page") == "" && cmp.Or(v.Param("order_by"), "time") == "time"
+	return isNewest && v.unchanged(strconv.FormatUint(version.Sum64(), 36))
+}
+
+type sessionRow struct {
+	*pb.SessionSummary
+	Title, Question string
+}
+
+func sessionTitle(s *pb.SessionSummary, question string) string {
+	m := s.GetMetadata()
+	return cmp.Or(excerpt(m["title"], 140), excerpt(question, 140), excerpt(m["session_key"], 140), "Untitled session")
+}
+
+// firstQuestion returns the question of a session's first trace. If that cannot be read, it returns the first prompt.
+func (c *console) firstQuestion(v *visit, s *pb.SessionSummary) string {
+	// A root span starts before the first prompt. Without any bound, a very long session would scan all older traces.
+	after := timestamppb.New(s.StartedAt.AsTime().Add(-time.Hour))
+	list, err := c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{SessionId: s.Id, After: after, OldestFirst: true, Limit: 1})
+	if err != nil || len(list.Traces) == 0 || list.Traces[0].Question == s.FirstPrompt {
+		return s.FirstPrompt
+	}
+	first := list.Traces[0]
+	if first.PromptId == "" {
+		return cmp.Or(s.FirstPrompt, first.Question)
+	}
+	prompt, err := c.graph.GetNode(v.ctx, &pb.GetNodeRequest{NodeId: first.PromptId})
+	if err != nil || prompt.SessionId != s.Id { // one trace may serve several conversations
+		return s.FirstPrompt
+	}
+	return cmp.Or(first.Question, s.FirstPrompt)
 }
 
 // sessionVersion changes whenever the session does.
@@ -89,7 +134,7 @@ func (c *console) titles(v *visit, ids ...string) map[string]string {
 		}
 		titles[id] = ""
 		if s, err := c.usage.GetSessionSummary(v.ctx, &pb.GetSessionSummaryRequest{SessionId: id}); err == nil {
-			titles[id] = sessionTitle(s)
+			titles[id] = sessionTitle(s, c.firstQuestion(v, s))
 		}
 	}
 	return titles

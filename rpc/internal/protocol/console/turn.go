@@ -96,7 +96,7 @@ func (b *builder) setText(e *entry, text string) {
 		return
 	}
 	text, clipped := clip(text, previewBytes)
-	e.Body = b.prose(text)
+	b.setBody(e, text)
 	e.Long = len(text) > 1200 || strings.Count(text, "\n") > 14
 	e.Clipped = e.Clipped || clipped
 }

@@ -241,6 +241,7 @@ async function loadSection() {
   for (const chart of document.querySelectorAll(".trend")) {
     chart.classList.toggle("found", found.includes(chart.getAttribute("data-chart")));
   }
+  document.querySelector(".trends")?.prepend(...document.querySelectorAll(".trend.found"));
 }
 
 /** @type {Record<string, () => void>} */
@@ -265,8 +266,7 @@ document.addEventListener("keydown", (event) => {
 });
 
 function openTarget() {
-  const target = document.querySelector(":target");
-  if (target instanceof HTMLDetailsElement) target.open = true;
+  for (const fold of document.querySelectorAll("details:target, details:has(:target)")) fold.setAttribute("open", "");
 }
 
 document.addEventListener("keydown", handleReviewKey);
