@@ -160,6 +160,7 @@ func (c *console) routes() *http.ServeMux {
 		"GET cache":                  c.cachePage,
 		"GET why/{id}":               c.resolving("", c.whyPage),
 		"GET traces/{id}":            c.resolvingTrace,
+		"POST traces/{id}":           submit(c.saveReview, c.resolvingTrace),
 		"GET search":                 c.searchPage,
 		"POST search":                submit(c.actOnHits, c.searchPage),
 		"GET memories":               c.memoriesPage,

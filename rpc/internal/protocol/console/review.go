@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -22,16 +23,10 @@ const (
 	maxReviewScores = 200
 )
 
-// A reviewView is one trace of a filter, with the form that scores it.
+// A reviewView is the form that scores a trace.
 type reviewView struct {
-	// Trace has no summary after the last one.
-	Trace traceRow
-	// Position counts from 1. Total is 0 if it is unknown.
-	Position, Total int
-	// Next is the query string of the next trace's page.
-	Next    string
-	Turn    *turn
-	Problem string
+	Trace    traceRow
+	Datasets []*pb.Dataset
 
 	CriteriaText string
 	Criteria     []criterion
@@ -48,64 +43,61 @@ func reviewID(v *visit, target, name string) string {
 	return stored.DerivedID("review", v.Who.GetCredentialId(), target, name)
 }
 
-// reviewPage walks a filter with the list's page token, so a review that takes a trace out of the filter skips no other.
+// reviewPage is the page of the trace `trace`, or else of the first selected one, with a count of the traces so far.
 func (c *console) reviewPage(v *visit) error {
 	v.Section = "review"
 	seen, err := v.number("seen", 0)
 	total, totalErr := v.number("of", 0)
-	view := &reviewView{Position: seen + 1, CriteriaText: strings.TrimSpace(v.Typed("criteria", v.Param("criteria")))}
-	if err := cmp.Or(err, totalErr); err != nil || v.Param("done") != "" {
-		return cmp.Or(err, v.show("review", "Review", view))
-	}
-	list, err := c.listTraces(v, 1)
-	view.Total = cmp.Or(int(list.GetTotal()), total)
-	if err == nil && v.Submitted("trace") { // a refused form stays with its trace, even if a newer one has arrived
-		list, err = c.traces.ListTraces(v.ctx, &pb.ListTracesRequest{TraceIds: []string{v.field("trace")}})
-	}
-	if err != nil || len(list.Traces) == 0 {
-		return cmp.Or(err, v.show("review", "Review", view))
-	}
-	defined, err := v.definitions()
-	if err != nil {
+	if err := cmp.Or(err, totalErr); err != nil {
 		return err
 	}
-	if view.CriteriaText == "" {
-		view.CriteriaText, err = c.teamCriteria(v, defined)
+	id := v.Typed("trace", v.Param("trace")) // a refused form stays with its trace, even if a newer one has arrived
+	if id == "" && v.Param("done") == "" {
+		list, err := c.listTraces(v, 1)
 		if err != nil {
 			return err
 		}
+		total = cmp.Or(int(list.GetTotal()), total)
+		for _, first := range list.Traces {
+			id = first.TraceId
+		}
 	}
-	view.Criteria, err = parseCriteria(view.CriteriaText, defined)
-	v.Refusal = problem(err)
-	view.Next = v.Typed("next", view.nextQuery(v, list.NextPageToken))
-	if view.Trace, err = c.withScores(v, list.Traces[0], maxReviewScores); err != nil {
+	if id == "" {
+		return v.show("review", "Review", map[string]any{"Seen": seen, "Reviewed": reviewedTraces(v)})
+	}
+	if err := c.showTrace(v, id, tracePlace{Position: seen + 1, Total: total}); err != nil {
 		return err
 	}
-	view.findOwnScores(v)
-	if condition := view.resumeCondition(v); condition != "" {
-		return v.redirect(v.withParams("score", condition))
-	}
-	b := c.newBuilder(v, previewLimits)
-	view.Turn = b.turn(view.Trace.TraceId)
-	view.Problem = problem(b.err)
-	return v.show("review", "Review", view)
+	v.setParams("trace", id, "of", total, "page", "") // links and forms stay with this trace
+	return nil
 }
 
-func (r *reviewView) nextQuery(v *visit, token string) string {
-	query := maps.Clone(v.query)
-	query.Set("page", token)
-	query.Set("seen", fmt.Sprint(r.Position))
-	query.Set("of", fmt.Sprint(r.Total))
-	query.Set("criteria", r.CriteriaText)
-	if token == "" {
-		query.Set("done", "1")
+// reviewForm returns nil unless the user can score the trace.
+func (c *console) reviewForm(v *visit, t *turn) (*reviewView, error) {
+	if t == nil || !v.Can("writer") {
+		return nil, nil
 	}
-	return query.Encode()
+	form := &reviewView{CriteriaText: strings.TrimSpace(v.Typed("criteria", v.Param("criteria"))), Datasets: c.suggestedDatasets(v)}
+	defined, err := v.definitions()
+	if err == nil && form.CriteriaText == "" {
+		form.CriteriaText, err = c.teamCriteria(v, defined)
+	}
+	if err != nil {
+		return nil, err
+	}
+	form.Criteria, err = parseCriteria(form.CriteriaText, defined)
+	v.Refusal = problem(err)
+	form.Trace, err = c.withScores(v, t.TraceSummary, maxReviewScores)
+	if err != nil {
+		return nil, err
+	}
+	form.findOwnScores(v)
+	return form, nil
 }
 
 // resumeCondition returns the filter that skips the scored traces, if a review would restart with one that the user has scored.
 func (r *reviewView) resumeCondition(v *visit) string {
-	if v.Submitted("trace") || v.Param("score")+v.Param("trace_id")+v.Param("seen") != "" {
+	if v.Submitted("trace") || v.Param("score")+v.Param("trace_id")+v.Param("trace")+v.Param("seen") != "" {
 		return ""
 	}
 	for _, c := range r.Criteria {
@@ -128,8 +120,8 @@ func (r *reviewView) Queues(v *visit) (all []reference) {
 	return all
 }
 
-// Reviewed returns the URL of the reviewed traces, which now have the scores that they lacked.
-func (r *reviewView) Reviewed(v *visit) string {
+// reviewedTraces returns the URL of the reviewed traces, which now have the scores that they lacked.
+func reviewedTraces(v *visit) string {
 	query := traceQuery(v)
 	query.Del("score")
 	for _, condition := range v.scoreFilters() {
@@ -147,9 +139,6 @@ func (r *reviewView) findOwnScores(v *visit) {
 		}
 	}
 }
-
-// Progress returns the share of the traces that precede this one.
-func (r *reviewView) Progress() float64 { return min(1, ratio(r.Position-1, r.Total)) }
 
 // reviewScores returns a score for each field of the form. That of an empty field has no value.
 func reviewScores(v *visit) (scores []*pb.Score, err error) {
@@ -187,33 +176,52 @@ func reviewScores(v *visit) (scores []*pb.Score, err error) {
 	return scores, err
 }
 
-// saveReview stores the scores of the form, deletes those that the user has cleared, and advances.
+// saveReview stores the scores first, so that a correction becomes the expected output of the trace's dataset item.
 func (c *console) saveReview(v *visit) (string, error) {
+	next, err := url.ParseQuery(v.field("next"))
+	if err != nil {
+		return "", badRequest("The form's field next is not a query string.")
+	}
+	if err := c.saveScores(v); err != nil {
+		return "", err
+	}
+	switch {
+	case v.Submitted("collect") || v.field("dataset") != "":
+		return "", c.addTraces(v, []string{v.field("trace")})
+	case v.Submitted("stay") || len(next) == 0:
+		next = maps.Clone(v.query)
+		next.Set("trace", v.field("trace"))
+	}
+	return v.Step(next), nil
+}
+
+// saveScores stores the scores of the form, and deletes those that the user has cleared.
+func (c *console) saveScores(v *visit) error {
 	scores, err := reviewScores(v)
 	if err != nil {
-		return "", err
+		return err
 	}
 	client := graphgrpc.NewScoreServiceClient(c.cfg.Conn)
 	given := slices.DeleteFunc(slices.Clone(scores), func(s *pb.Score) bool { return s.Value == nil })
 	if len(given) > 0 {
 		reply, err := client.Batch(v.ctx, &pb.BatchScoresRequest{Scores: given})
 		if err != nil {
-			return "", err
+			return err
 		}
 		for i, result := range reply.Results {
 			if result.Error != "" {
-				return "", badRequest("The score %.60q was not saved: %s", given[i].Name, result.Error)
+				return badRequest("The score %.60q was not saved: %s", given[i].Name, result.Error)
 			}
 		}
 	} else if v.field("comment") != "" {
-		return "", badRequest("A comment belongs to a score. Choose one, or write a correction.")
+		return badRequest("A comment belongs to a score. Choose one, or write a correction.")
 	}
 	for _, s := range scores {
 		if s.Value == nil && slices.Contains(v.r.PostForm["saved"], s.Name) {
 			if _, err := client.Delete(v.ctx, &pb.ScoreRequest{Id: s.Id}); err != nil && !hasStatus(err, http.StatusNotFound) {
-				return "", err
+				return err
 			}
 		}
 	}
-	return "review?" + v.field("next"), nil
+	return nil
 }

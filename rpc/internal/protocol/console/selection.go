@@ -196,8 +196,10 @@ func (v *visit) To(page string, pairs ...string) string {
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
 }
 
-// AsTraces returns the URL of the list of traces, or of their review, with this page's filters.
-func (v *visit) AsTraces(page string) string { return figures{filters: traceQuery(v)}.To(page) }
+// AsTraces returns the URL of the list of traces, of their review or of one of them, with this page's filters.
+func (v *visit) AsTraces(page string) string {
+	return strings.TrimSuffix(figures{filters: traceQuery(v)}.To(page), "?")
+}
 
 // traceQuery returns the parameters of a page that select traces.
 func traceQuery(v *visit) url.Values {
@@ -207,7 +209,7 @@ func traceQuery(v *visit) url.Values {
 	if v.Section == "calls" || v.Section == "sessions" { // these have other orders
 		query.Del("order_by")
 	}
-	for _, name := range []string{"page", "group_by", "kind", "criteria", "seen", "of", "done"} {
+	for _, name := range []string{"page", "group_by", "kind", "criteria", "seen", "of", "done", "trace", "previous", "span", "only", "start", "all"} {
 		query.Del(name)
 	}
 	return query

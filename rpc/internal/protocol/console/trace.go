@@ -74,6 +74,9 @@ func linkToSpan(traceID, spanID string) string {
 
 type traceView struct {
 	*pb.Trace
+	Place tracePlace
+	// Form is nil unless the user can score the trace.
+	Form *reviewView
 	// Turn is nil if the trace is not listed, and Step if there are no rows.
 	Turn  *turn
 	Step  *stepView
@@ -226,6 +229,10 @@ func (t *traceView) defaultSpan() *spanRow {
 
 func (c *console) tracePage(v *visit) error {
 	v.Section = "traces"
+	return c.showTrace(v, v.r.PathValue("id"), tracePlace{})
+}
+
+func (c *console) showTrace(v *visit, id string, place tracePlace) error {
 	start, err := v.number("start", 0)
 	if err != nil {
 		return err
@@ -235,16 +242,26 @@ func (c *console) tracePage(v *visit) error {
 		if v.Param("span") == "" {
 			return badRequest("only=step needs the parameter span.")
 		}
-		step, err := b.step(v.r.PathValue("id"), v.Param("span"))
+		step, err := b.step(id, v.Param("span"))
 		return cmp.Or(err, v.show("trace", "Step", &traceView{Step: step, Problem: problem(b.err)}))
 	}
 	onlyProblems := v.Param("only") == "problems"
-	view, err := c.readTrace(v, v.r.PathValue("id"), onlyProblems || v.Param("all") != "" || start >= defaultTraceSpans)
+	view, err := c.readTrace(v, id, onlyProblems || v.Param("all") != "" || start >= defaultTraceSpans)
 	if err != nil {
 		return err
 	}
 	view.measure()
 	view.Turn = b.turn(view.TraceId)
+	view.Form, err = c.reviewForm(v, view.Turn)
+	b.note(err)
+	if view.Form != nil && place.Position > 0 {
+		if condition := view.Form.resumeCondition(v); condition != "" {
+			return v.redirect(v.withParams("score", condition))
+		}
+		v.setParams("criteria", view.Form.CriteriaText) // a review keeps its criteria while the team's change
+	}
+	view.Place = place
+	b.note(c.addNeighbors(v, &view.Place, view.TraceId))
 	view.describeDerived()
 	view.Rows = inTreeOrder(view.Rows)
 	if onlyProblems {
@@ -254,10 +271,7 @@ func (c *console) tracePage(v *visit) error {
 		return err
 	}
 	view.Problem = problem(b.err)
-	// The links to other pages must not select the span again.
-	v.r = v.r.Clone(v.r.Context())
-	v.query.Del("span")
-	v.r.URL.RawQuery = v.query.Encode()
+	v.setParams("span", "") // the links to other pages must not select the span again
 	title := "Trace"
 	if view.Turn != nil && view.Turn.RootSpanId != "" {
 		title = cmp.Or(excerpt(view.Turn.Name, 140), title)

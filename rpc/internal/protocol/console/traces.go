@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"hash/fnv"
 	"net/url"
 	"strings"
 
@@ -87,6 +88,11 @@ func (c *console) tracesPage(v *visit) error {
 	if err != nil {
 		return err
 	}
+	version := fnv.New64a()
+	_, _ = fmt.Fprint(version, list.GetTotal(), list.Traces) // a hash does not fail
+	if v.listUnchanged(version) {
+		return nil
+	}
 	rows := make([]traceRow, len(list.Traces))
 	for i, t := range list.Traces {
 		rows[i], err = c.withScores(v, t, maxRowScores)
@@ -94,12 +100,16 @@ func (c *console) tracesPage(v *visit) error {
 			return err
 		}
 	}
-	datasets, _ := c.datasets().ListDatasets(v.ctx, &pb.ListDatasetsRequest{Limit: maxDatasetNames}) // they are only suggestions
 	ticked := map[string]bool{}
 	for _, id := range v.r.PostForm["trace_id"] {
 		ticked[id] = true
 	}
-	return v.show("traces", "Traces", map[string]any{"List": list, "Rows": rows, "Datasets": datasets.GetDatasets(), "Ticked": ticked})
+	return v.show("traces", "Traces", map[string]any{"List": list, "Rows": rows, "Datasets": c.suggestedDatasets(v), "Ticked": ticked})
+}
+
+func (c *console) suggestedDatasets(v *visit) []*pb.Dataset {
+	list, _ := c.datasets().ListDatasets(v.ctx, &pb.ListDatasetsRequest{Limit: maxDatasetNames}) // a form works without them
+	return list.GetDatasets()
 }
 
 // actOnTraces opens the review of the ticked traces, or adds them to a dataset. Without any, it takes all that the address selects.

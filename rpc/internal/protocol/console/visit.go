@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -213,6 +214,14 @@ func (v *visit) withParams(pairs ...any) string {
 		}
 	}
 	return (&url.URL{Path: v.r.URL.Path, RawPath: v.r.URL.RawPath, RawQuery: query.Encode()}).String()
+}
+
+// setParams changes the address from which the links of the page derive, as [visit.With] does for one link.
+func (v *visit) setParams(pairs ...any) {
+	_, query, _ := strings.Cut(v.withParams(pairs...), "?")
+	v.r = v.r.Clone(v.r.Context())
+	v.r.URL.RawQuery = query
+	v.query = v.r.URL.Query()
 }
 
 // Can reports whether the user has a role or a higher one. It only decides what is offered; the API enforces roles.

@@ -53,6 +53,13 @@ function replace(current, fresh) {
   if (target instanceof HTMLElement) target.focus({ preventScroll: true });
 }
 
+/** Reports whether an update would drop what the user has typed or ticked. @param {HTMLElement} region */
+function isBeingEdited(region) {
+  const isChanged = (/** @type {HTMLInputElement} */ field) =>
+    field.type === "checkbox" || field.type === "radio" ? field.checked !== field.defaultChecked : field.value !== field.defaultValue;
+  return inputs("input", region).some(isChanged) || region.querySelector(`.rating[open], :is(${textFields}):focus`) !== null;
+}
+
 /** @param {HTMLElement} main */
 async function refresh(main) {
   const reply = await fetch(location.href, { headers: { "Console-Version": main.dataset.version ?? "" } });
@@ -61,9 +68,10 @@ async function refresh(main) {
   if (reply.status !== 200) return;
   const page = new DOMParser().parseFromString(await reply.text(), "text/html");
   const [current, fresh] = [document.getElementById("updates"), page.getElementById("updates")];
-  if (!current || !fresh || current.querySelector(".rating[open]")) return; // an update would drop what is being typed
+  if (!current || !fresh || isBeingEdited(current)) return;
   main.dataset.version = page.getElementById("main")?.dataset.version;
   replace(current, fresh);
+  offerSelection();
 }
 
 function followUpdates() {
@@ -142,7 +150,7 @@ function offerSelection() {
   all.hidden = false;
   all.addEventListener("change", () => rows.forEach((row) => (row.checked = all.checked)));
   all.form?.addEventListener("change", update);
-  addEventListener("pageshow", update);
+  window.onpageshow = update; // replaces that of the list before a live update
 }
 
 /** In a review, a digit scores the focused criterion and moves to the next, and Enter saves. @param {KeyboardEvent} event */
