@@ -17,7 +17,7 @@ func (w *webClient) saveReview(page webReply, fields ...string) webReply {
 		name, value, _ := strings.Cut(field, `" value="`)
 		hidden = append(hidden, name, html.UnescapeString(value))
 	}
-	return w.submit("review?"+page.Request.URL.RawQuery, append(hidden, fields...)...)
+	return w.submit(strings.TrimPrefix(page.Request.URL.RequestURI(), "/ui/"), append(hidden, fields...)...)
 }
 
 func TestConsoleReviewsAFilterByTheTeamsCriteria(t *testing.T) {

@@ -30,6 +30,7 @@ def check_health(tour: Tour) -> None:
     tour.inspect("health", "What changed")
     for name in ("Traces", "Failures", "Latency, p95", "Cost", "Tokens", "Score: helpful"):
         expect(page.get_by_label(f"{name} over time").locator(".previous line").first).to_be_attached()
+    expect(page.locator(".trend").first).to_have_class(re.compile("found"))
     point = page.get_by_label("Traces over time").get_by_role("link").nth(2)
     count = (point.get_attribute("aria-label") or "").split()[-1]
     point.click()
@@ -39,10 +40,12 @@ def check_health(tour: Tour) -> None:
     now = str(time.time_ns())
     kind = {"key": "openinference.span.kind", "value": {"stringValue": "RETRIEVER"}}
     span = step | {"startTimeUnixNano": now, "endTimeUnixNano": now, "attributes": [kind]}
-    tour.site.post("/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})
     tour.open("Traces")
     tour.click("Failed")
-    tour.inspect("traces-failed", "no index")
+    tour.site.post("/v1/traces", {"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]})
+    tour.inspect("traces-failed", "no index")  # after a live update
+    page.keyboard.type("jx")
+    expect(page.locator("#scope")).to_have_text("1 selected")
     expect(page.locator("tbody")).to_contain_text("the model is overloaded")
 
 
@@ -75,6 +78,11 @@ def read_the_costliest_trace(tour: Tour) -> None:
     with page.expect_navigation():
         page.locator("tbody .row").first.click()
     tour.inspect("trace", "USD")
+    costliest = page.url
+    for key in "][":
+        with page.expect_navigation():
+            page.keyboard.press(key)
+    expect(page).to_have_url(costliest)
 
     page.goto("/ui/traces?tool=issue_refund")
     with page.expect_navigation():
@@ -123,7 +131,7 @@ def review_and_collect(tour: Tour) -> None:
     tour.inspect("review", "help/")
     with page.expect_navigation():
         page.keyboard.press("Control+Enter")
-    expect(page.locator(".head")).to_contain_text("2 of 2")
+    expect(page.locator("#progress")).to_have_text("2 of 2")
     with page.expect_navigation():
         page.keyboard.type("14\n")
     tour.inspect("review-done", "the last trace")
@@ -131,7 +139,7 @@ def review_and_collect(tour: Tour) -> None:
     tour.press("Add them to a dataset")
     expect(page.locator("tbody tr")).to_contain_text(["tone curt", "accuracy 4"])
     tour.click("Open reviewed")
-    expect(page.locator("tbody")).to_contain_text(CORRECTION)
+    tour.inspect("dataset", CORRECTION)
 
     tour.open("Health")
     tour.click("All sources")
@@ -163,6 +171,7 @@ def compare_runs(tour: Tour) -> None:
     page = tour.page
     page.goto("/ui/dataset-items/ticket-4001")
     expect(page.locator("main")).to_contain_text(re.compile("Variables.*policy", re.DOTALL))
+    tour.inspect("dataset-item", "Expected output")
     call = {"call_id": "v3", "input": "q", "output": "a", "template": {"name": "support", "version": "3"}}
     tour.site.post("/v1/calls", call | {"environment": "experiment"})
     items = [

@@ -42,6 +42,7 @@ var waysOut = []func(*world){
 	readSurvey,
 	readScoreRule,
 	readExperiments,
+	readConsoleTexts,
 	readReplays,
 	readSenders,
 	readExports,
