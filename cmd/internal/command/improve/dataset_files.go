@@ -101,12 +101,15 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return exportItems(ctx, c, &pb.ListDatasetItemsRequest{Dataset: args[0], AsOf: at, AsJson: true, Limit: itemsPerPage}, format)
+			return ExportItems(ctx, c, &pb.ListDatasetItemsRequest{Dataset: args[0], AsOf: at}, format)
 		},
 	})
 }
 
-func exportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
+// ExportItems writes the items that a request selects to standard output, in the format chat or items.
+func ExportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
+	req.AsJson = true
+	req.Limit = itemsPerPage
 	out := json.NewEncoder(c.Stdout)
 	out.SetEscapeHTML(false)
 	for reply, err := range client.Pages(ctx, datasets(c).ListItems, req) {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -113,21 +114,28 @@ type fileItem struct {
 	isChat bool
 }
 
-func readItems(ctx context.Context, c *cli.Call, dataset, file string, options importer.RowOptions) (items []fileItem, err error) {
-	content, err := c.ReadAtMost(file, maxDatasetFileBytes)
-	if err != nil {
-		return nil, err
-	}
-	source := importer.Source{Name: file, Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }}
+// An ItemFile is a file of dataset items.
+type ItemFile struct {
+	Source  importer.Source
+	Options importer.RowOptions
+	// MaxBytes and MaxRows bound its decoded rows.
+	MaxBytes, MaxRows int
+}
+
+func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) (items []fileItem, err error) {
+	options := file.Options
 	options.Columns = slices.Concat(inputColumns, expectedColumns, []string{
 		"id", "messages", "tools", "metadata", "variables", "source_response_id", "source_trace_id", "source_span_id",
 	})
 	others := map[string]json.RawMessage{}
 	size := 0
-	err = importer.ReadRows(ctx, source, options, func(row importer.Row) error {
+	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
 		size += len(row.JSON)
-		if size > maxDatasetFileBytes {
-			return fmt.Errorf("the rows have more than %d bytes: split the file", maxDatasetFileBytes)
+		if size > file.MaxBytes {
+			return fmt.Errorf("the rows have more than %d bytes: split the file", file.MaxBytes)
+		}
+		if len(items) == file.MaxRows {
+			return fmt.Errorf("there are more than %d rows: split the file", file.MaxRows)
 		}
 		isChat := row.Values["messages"] != nil
 		item, err := itemRow(row).item(dataset)
@@ -136,12 +144,36 @@ func readItems(ctx context.Context, c *cli.Call, dataset, file string, options i
 		return err
 	})
 	if err != nil {
-		return nil, cli.Usagef("%s, %w", file, err)
+		return nil, cli.Usagef("%s, %w", file.Source.Name, err)
 	}
 	if len(others) > 0 {
 		fmt.Fprintf(c.Stderr, "note: these columns become metadata: %.40q\n", slices.Sorted(maps.Keys(others)))
 	}
 	return items, nil
+}
+
+// storeItems creates the dataset if it is new, adds the items, and returns the number of those whose source exists.
+func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem) (linked int, err error) {
+	if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: dataset}); err != nil {
+		return 0, err
+	}
+	if err := findChatSources(ctx, c, items); err != nil {
+		return 0, err
+	}
+	return putItems(ctx, c, items)
+}
+
+// ImportItems adds the rows of a file to a dataset, and returns their number. It stores nothing unless it can read all.
+func ImportItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) (int, error) {
+	items, err := readItems(ctx, c, dataset, file)
+	if err != nil {
+		return 0, err
+	}
+	if len(items) == 0 {
+		return 0, cli.Usagef("%s has no rows", file.Source.Name)
+	}
+	_, err = storeItems(ctx, c, dataset, items)
+	return len(items), err
 }
 
 func newDatasetImportCommand(p *cli.Program) *cobra.Command {
@@ -161,17 +193,16 @@ An item is erased with the call or trace that its row names in "source_response_
 				"NAME=MEANING: read a column as input, expected_output, id, messages, tools, variables or metadata; may be repeated")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			items, err := readItems(ctx, c, args[0], args[1], options)
+			content, err := c.ReadAtMost(args[1], maxDatasetFileBytes)
 			if err != nil {
 				return err
 			}
-			if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: args[0]}); err != nil {
+			source := importer.Source{Name: args[1], Open: func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content)), nil }}
+			items, err := readItems(ctx, c, args[0], ItemFile{Source: source, Options: options, MaxBytes: maxDatasetFileBytes, MaxRows: math.MaxInt})
+			if err != nil {
 				return err
 			}
-			if err := findChatSources(ctx, c, items); err != nil {
-				return err
-			}
-			linked, err := putItems(ctx, c, items)
+			linked, err := storeItems(ctx, c, args[0], items)
 			if err != nil {
 				return err
 			}

@@ -89,11 +89,35 @@ type TableExport struct {
 	// Rows counts what Write has written.
 	Rows int
 
+	// list, if set, selects the rows in place of the flags.
+	list    proto.Message
 	columns []tableColumn
 	out     tablefile.Writer
 	warned  map[string]bool
 	// selectedBy has the entry of Sessions that first selected a session, if there are several.
 	selectedBy map[string]string
+}
+
+// ExportList writes the calls, traces or scores that a list request selects to standard output, with their texts. ending is
+// that of a file name: csv, jsonl or parquet.
+func ExportList(ctx context.Context, c *cli.Call, list proto.Message, ending string) error {
+	format, err := tablefile.FormatOf("table." + ending)
+	if err != nil || strings.Contains(ending, ".") {
+		return cli.Usagef("format %.40q: want csv, jsonl or parquet", ending)
+	}
+	flags := &TableFlags{withText: true, selection: &cli.Selection{}}
+	switch list.(type) {
+	case *pb.ListCallsRequest:
+		flags.Table = "calls"
+	case *pb.ListTracesRequest:
+		flags.Table = "traces"
+	case *pb.ListScoresRequest:
+		flags.Table = "scores"
+	default:
+		return fmt.Errorf("there is no table for %T", list)
+	}
+	export := TableExport{TableFlags: flags, Call: c, Format: format, list: list}
+	return export.Write(ctx, c.Stdout)
 }
 
 // Write writes the table.
@@ -142,6 +166,9 @@ func (e *TableExport) writeSelection(ctx context.Context) error {
 	switch e.Table {
 	case "calls":
 		req := &pb.ListCallsRequest{Limit: limit, Kind: "all"}
+		if list, ok := e.list.(*pb.ListCallsRequest); ok {
+			req.Kind = list.Kind
+		}
 		return writePages(ctx, e, e.Call.Usage().ListCalls, req, (*pb.ListCallsResponse).GetCalls)
 	case "traces":
 		req := &pb.ListTracesRequest{Limit: limit, WithoutContent: !e.withText, WholeTexts: e.withText}
@@ -169,7 +196,9 @@ func writePages[Request tableRequest, Reply tableReply, Item tableItem](
 	ctx context.Context, e *TableExport,
 	list func(context.Context, Request, ...grpc.CallOption) (Reply, error), req Request, items func(Reply) []Item,
 ) error {
-	if err := e.selection.Fill(ctx, e.Call, req); err != nil {
+	if e.list != nil {
+		proto.Merge(req, e.list)
+	} else if err := e.selection.Fill(ctx, e.Call, req); err != nil {
 		return err
 	}
 	for page, err := range client.Pages(ctx, list, req) {

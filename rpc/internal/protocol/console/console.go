@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"html/template"
 	"io/fs"
+	"maps"
 	"net/http"
 	"path"
 	"strings"
@@ -63,6 +64,7 @@ type console struct {
 	*site
 	rendering  chan struct{}
 	largeForms chan struct{}
+	transfers  chan struct{}
 	issuer     issuer
 
 	graph      graphgrpc.MemoryGraphServiceClient
@@ -85,7 +87,8 @@ func New(cfg Config) (http.Handler, error) {
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
 		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
-		memories: graphgrpc.NewMemoryServiceClient(cfg.Conn), largeForms: make(chan struct{}, maxLargeForms),
+		memories:   graphgrpc.NewMemoryServiceClient(cfg.Conn),
+		largeForms: make(chan struct{}, maxLargeForms), transfers: make(chan struct{}, maxTransfers),
 	}
 	routes := http.NewCrossOriginProtection().Handler(c.routes())
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -133,9 +136,11 @@ func loadSite() (*site, error) {
 	return &site{pages: pages, assetVersion: hex.EncodeToString(digest.Sum(nil)[:6])}, err
 }
 
-func (c *console) routes() *http.ServeMux {
-	mux := http.NewServeMux()
-	for pattern, page := range map[string]func(*visit) error{
+// A routeTable has the pages that need a sign-in, by method and by path under [Path].
+type routeTable map[string]func(*visit) error
+
+func (c *console) pageRoutes() routeTable {
+	return routeTable{
 		"GET {$}":                    c.firstPage,
 		"GET health":                 c.healthPage,
 		"GET changes":                c.changesPage,
@@ -188,7 +193,43 @@ func (c *console) routes() *http.ServeMux {
 		"POST dataset-items/{id}/delete": submit(c.deleteDatasetItem, c.datasetItemPage),
 		"GET dataset-runs":               c.runsPage,
 		"GET dataset-results":            c.resultsPage,
-	} {
+	}
+}
+
+// managementRoutes edit and delete records, move files, and administer the tenant.
+func (c *console) managementRoutes() routeTable {
+	return routeTable{
+		"GET datasets/{dataset}/new-item":  c.itemEditorPage,
+		"POST datasets/{dataset}/new-item": submit(c.saveItem, c.itemEditorPage),
+		"GET dataset-items/{id}/edit":      c.itemEditorPage,
+		"POST dataset-items/{id}/edit":     submit(c.saveItem, c.itemEditorPage),
+		"POST dataset-items/{id}/archive":  submit(c.archiveItem, c.datasetItemPage),
+		"POST datasets/{id}/delete":        submit(c.deleteDataset, c.datasetPage),
+		"POST dataset-runs/{id}/delete":    submit(c.deleteRun, c.runsPage),
+		"POST sessions/{id}":               submit(c.scoreSession, c.sessionPage),
+		"POST sessions/{id}/delete":        submit(c.deleteSession, c.sessionPage),
+
+		"GET upload":          c.uploadPage,
+		"POST upload":         c.transfer(submit(c.uploadItems, c.uploadPage)),
+		"GET download/{list}": c.transfer(c.download),
+
+		"GET settings":                   c.settingsPage,
+		"POST settings":                  submit(c.createKey, c.settingsPage),
+		"POST settings/keys/{id}/revoke": submit(c.revokeKey, c.settingsPage),
+		"POST settings/score":            submit(c.saveDefinition, c.settingsPage),
+		"POST settings/price":            submit(c.savePrice, c.settingsPage),
+		"POST settings/pricing":          submit(c.savePricing, c.settingsPage),
+		"GET erasures":                   c.erasuresPage,
+		"POST erasures":                  c.erase,
+		"GET erasures/{id}/receipt":      c.downloadReceipt,
+	}
+}
+
+func (c *console) routes() *http.ServeMux {
+	mux := http.NewServeMux()
+	pages := c.pageRoutes()
+	maps.Copy(pages, c.managementRoutes())
+	for pattern, page := range pages {
 		method, rest, _ := strings.Cut(pattern, " ")
 		mux.Handle(method+" "+Path+rest, c.serve(c.signedIn(page)))
 		mux.Handle(method+" "+Path+"t/{tenant}/"+rest, c.serve(c.signedIn(page)))

@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 )
@@ -27,18 +28,47 @@ func submit(do action, page func(*visit) error) func(*visit) error {
 		if err == nil {
 			return v.redirect(v.Base + next)
 		}
-		if hasStatus(err, http.StatusUnauthorized) || page(v) != nil {
-			return err
-		}
-		v.code, v.Refusal = explain(err)
-		v.Version = "" // this address cannot be polled
-		return nil
+		return v.refuse(err, page)
 	}
+}
+
+// refuse shows the page of a form again, with the reason why the form failed.
+func (v *visit) refuse(err error, page func(*visit) error) error {
+	if hasStatus(err, http.StatusUnauthorized) || page(v) != nil {
+		return err
+	}
+	v.code, v.Refusal = explain(err)
+	v.Version = "" // this address cannot be polled
+	return nil
 }
 
 // field returns a value of the form. A browser sends every line break as CR LF.
 func (v *visit) field(name string) string {
 	return strings.ReplaceAll(v.r.PostForm.Get(name), "\r\n", "\n")
+}
+
+func (v *visit) trimmed(name string) string { return strings.TrimSpace(v.field(name)) }
+
+// lines returns the lines of a field that are not blank, without the spaces around them.
+func (v *visit) lines(name string) (all []string) {
+	for line := range strings.Lines(v.field(name)) {
+		all = append(all, strings.TrimSpace(line))
+	}
+	return nonEmpty(all)
+}
+
+// readNumber sets an optional number from a field. An empty field clears it.
+func (v *visit) readNumber(name string, to **float64) error {
+	*to = nil
+	if v.trimmed(name) == "" {
+		return nil
+	}
+	number, err := strconv.ParseFloat(v.trimmed(name), 64)
+	if err != nil {
+		return badRequest("%s must be a number such as 0.5, not %.40q.", name, v.field(name))
+	}
+	*to = &number
+	return nil
 }
 
 // asField returns what [visit.field] reads if a textarea shows the text and the user leaves it unchanged.

@@ -53,6 +53,8 @@ type visit struct {
 	// Who is nil before sign-in. HasCookie is false for a user who needed none.
 	Who       *pb.WhoAmIResponse
 	HasCookie bool
+	// OffersFiles says that the server can take uploads and write downloads.
+	OffersFiles bool
 	// Section is the current entry of the navigation.
 	Section, Title string
 	// Version is not empty on a page that updates itself.
@@ -106,7 +108,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		v := &visit{
 			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
-			origin: c.origin(r),
+			origin: c.origin(r), OffersFiles: c.cfg.Commands.hasFiles(),
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
 		body, err := c.render(v, func(v *visit) error {
@@ -230,6 +232,14 @@ func (v *visit) Can(role string) bool { return hasRole(v.Who, role) }
 func hasRole(who *pb.WhoAmIResponse, role string) bool {
 	roles := []string{"reader", "writer", "admin", "operator"}
 	return slices.Index(roles, who.GetRole()) >= slices.Index(roles, role)
+}
+
+// needsRole refuses a page that is only a form, or work that precedes the API's own check.
+func (v *visit) needsRole(role string) error {
+	if !v.Can(role) {
+		return &pageError{http.StatusForbidden, "This needs the role " + role + "."}
+	}
+	return nil
 }
 
 // number returns a parameter that must be a whole number, or fallback if it is absent.

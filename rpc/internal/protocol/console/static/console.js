@@ -57,7 +57,7 @@ function replace(current, fresh) {
 function isBeingEdited(region) {
   const isChanged = (/** @type {HTMLInputElement} */ field) =>
     field.type === "checkbox" || field.type === "radio" ? field.checked !== field.defaultChecked : field.value !== field.defaultValue;
-  return inputs("input", region).some(isChanged) || region.querySelector(`.rating[open], :is(${textFields}):focus`) !== null;
+  return inputs("input", region).some(isChanged) || region.querySelector(`.rating[open], [data-form][open], :is(${textFields}):focus`) !== null;
 }
 
 /** @param {HTMLElement} main */
@@ -197,6 +197,17 @@ function offerMessageButtons() {
   document.addEventListener("click", editMessages);
 }
 
+/** A server that refuses a large upload closes the connection, and the browser may then show no reason. */
+function limitUploads() {
+  for (const field of inputs("[data-max-mib]")) {
+    field.addEventListener("change", () => {
+      const isTooLarge = (field.files?.[0]?.size ?? 0) > Number(field.dataset.maxMib) * 2 ** 20;
+      field.setCustomValidity(isTooLarge ? `An upload has at most ${field.dataset.maxMib} MiB. Split the file, or run memory-graph dataset import.` : "");
+      field.reportValidity();
+    });
+  }
+}
+
 /** Returns an empty page if the request fails. @param {string | URL} url */
 async function fetchPage(url) {
   const text = await fetch(url).then((reply) => reply.text()).catch(() => "");
@@ -285,6 +296,7 @@ offerThemes();
 followUpdates();
 offerSelection();
 offerMessageButtons();
+limitUploads();
 offerKnownValues();
 offerSpans();
 loadSection();

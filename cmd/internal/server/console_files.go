@@ -1,0 +1,91 @@
+package server
+
+// This file lets the console read and write files with the code of the commands.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"mime/multipart"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/improve"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/investigate"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
+)
+
+const (
+	// The limits of an upload's rows, which are all in memory before the first is stored.
+	maxUploadRows     = 100_000
+	maxUploadRowBytes = 64 << 20
+	maxFileNotes      = 20
+)
+
+// fileNotes collects the first lines that a command prints to standard error.
+type fileNotes []string
+
+func (n *fileNotes) add(line string) {
+	switch {
+	case len(*n) < maxFileNotes:
+		*n = append(*n, line)
+	case len(*n) == maxFileNotes:
+		*n = append(*n, "Further warnings are not shown.")
+	}
+}
+
+func (n *fileNotes) Write(line []byte) (int, error) {
+	n.add(strings.TrimSpace(string(line)))
+	return len(line), nil
+}
+
+func (n *fileNotes) newCall(conn grpc.ClientConnInterface, out io.Writer) *cli.Call {
+	c := cli.InProcess(conn, out, n.add)
+	c.Stderr = n
+	return c
+}
+
+func importItems(
+	ctx context.Context, conn grpc.ClientConnInterface, dataset string, upload *multipart.FileHeader, encoding string, columns []string,
+) (int, []string, error) {
+	file := improve.ItemFile{
+		Source:   importer.Source{Name: upload.Filename, Open: func() (io.ReadCloser, error) { return upload.Open() }},
+		Options:  importer.RowOptions{Encoding: encoding, Meanings: columns},
+		MaxBytes: maxUploadRowBytes,
+		MaxRows:  maxUploadRows,
+	}
+	var notes fileNotes
+	rows, err := improve.ImportItems(ctx, notes.newCall(conn, io.Discard), dataset, file)
+	return rows, notes, usageAsStatus(err)
+}
+
+func exportList(ctx context.Context, conn grpc.ClientConnInterface, list proto.Message, ending string, w io.Writer) (_ []string, err error) {
+	var notes fileNotes
+	c := notes.newCall(conn, w)
+	items, isDataset := list.(*pb.ListDatasetItemsRequest)
+	switch {
+	case !isDataset:
+		err = investigate.ExportList(ctx, c, list, ending)
+	case ending == "jsonl":
+		err = improve.ExportItems(ctx, c, items, "items")
+	case ending == "chat.jsonl":
+		err = improve.ExportItems(ctx, c, items, "chat")
+	default:
+		err = cli.Usagef("format %.40q: want jsonl or chat.jsonl", ending)
+	}
+	return notes, usageAsStatus(err)
+}
+
+// usageAsStatus makes a command's usage error a refusal of the request.
+func usageAsStatus(err error) error {
+	if errors.As(err, new(cli.UsageError)) {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	return err
+}

@@ -1,0 +1,107 @@
+package console
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+)
+
+// maxErasureRows bounds the records that a dry run lists for each action and kind.
+const maxErasureRows = 100
+
+func (c *console) erasures() graphgrpc.ErasureServiceClient {
+	return graphgrpc.NewErasureServiceClient(c.cfg.Conn)
+}
+
+// An erasurePlan is the result of a dry run.
+type erasurePlan struct {
+	*pb.ErasurePreview
+	// Groups has the records by action and kind.
+	Groups map[string]erasureGroup
+	// Digest identifies the listed records. The form sends it back, so that the user confirms what the page showed.
+	Digest string
+}
+
+type erasureGroup struct {
+	Count   int
+	Records []*pb.ErasureRecord
+}
+
+func newErasurePlan(preview *pb.ErasurePreview) erasurePlan {
+	plan := erasurePlan{ErasurePreview: preview, Groups: map[string]erasureGroup{}}
+	for _, r := range slices.Concat(preview.Records, preview.NearMisses) {
+		key := r.Action + " " + r.Kind
+		group := plan.Groups[key]
+		group.Count++
+		if group.Count <= maxErasureRows {
+			group.Records = append(group.Records, r)
+		}
+		plan.Groups[key] = group
+	}
+	var listed []string
+	for _, r := range preview.Records {
+		listed = append(listed, r.Action, r.Id)
+	}
+	plan.Digest = stored.DerivedID("dry run", strings.Join(listed, " "))
+	return plan
+}
+
+func (c *console) erasuresPage(v *visit) error {
+	v.Section = "settings"
+	list, err := c.erasures().List(v.ctx, &pb.ListErasuresRequest{})
+	if err != nil || v.unchanged(stored.DerivedID("erasures", fmt.Sprint(list))) {
+		return err
+	}
+	slices.SortFunc(list.Erasures, func(a, b *pb.Erasure) int { return b.StartedAt.AsTime().Compare(a.StartedAt.AsTime()) })
+	return v.show("erasures", "Erasures", list.Erasures)
+}
+
+// erase shows a dry run, and starts the erasure once the user has confirmed that dry run by typing the id. Both steps are
+// POSTs, which keeps the id out of the browser's history and of access logs.
+func (c *console) erase(v *visit) error {
+	v.Section = "settings"
+	subject := v.field("subject")
+	req := &pb.EraseRequest{IncludeShared: v.Submitted("shared"), DeletedBefore: v.Submitted("deleted")}
+	if v.field("kind") == "session" {
+		req.SessionId = subject
+	} else {
+		req.User = subject
+	}
+	preview, err := c.erasures().Preview(v.ctx, &pb.PreviewErasureRequest{Erasure: req})
+	if err != nil {
+		return v.refuse(err, c.erasuresPage)
+	}
+	plan := newErasurePlan(preview)
+	showPlan := func(v *visit) error { return v.show("erasure_plan", "Dry run of an erasure", plan) }
+	switch {
+	case !v.Submitted("confirmation"):
+		return showPlan(v)
+	case v.field("confirmation") != subject:
+		err = badRequest("The id that you typed differs. Nothing was erased.")
+	case v.field("plan") != plan.Digest:
+		err = &pageError{http.StatusConflict, "The records have changed since the dry run. Nothing was erased. Check them and confirm again."}
+	default:
+		_, err = c.erasures().Erase(v.ctx, req)
+	}
+	if err != nil {
+		return v.refuse(err, showPlan)
+	}
+	return v.redirect(v.Base + "erasures")
+}
+
+func (c *console) downloadReceipt(v *visit) error {
+	e, err := c.erasures().Show(v.ctx, &pb.ShowErasureRequest{ErasureId: v.r.PathValue("id")})
+	if err != nil {
+		return err
+	}
+	if len(e.Receipt) == 0 {
+		return &pageError{http.StatusConflict, "This erasure is not complete and has no receipt yet."}
+	}
+	return v.sendFile("receipt-"+e.ErasureId+".json", len(e.Receipt), bytes.NewReader(e.Receipt))
+}
