@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from forms import use_the_forms
 from playwright.sync_api import expect, sync_playwright
 from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
@@ -227,6 +228,7 @@ def main() -> None:
                 work_through_the_week(tour)
                 print(f"followed {tour.crawl()} links")
             rate_and_quarantine(tour)
+            use_the_forms(tour)
             key = watch_another_tenant(tour)
             if not args.short:
                 read_hostile_text(tour, key)

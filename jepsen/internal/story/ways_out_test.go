@@ -28,6 +28,7 @@ var waysOut = []func(*world){
 	readTotals,
 	readRollups,
 	readTableSums,
+	readDownloads,
 	readFailedSessions,
 	readHealth,
 	readCacheReport,

@@ -58,6 +58,9 @@ func typedScore(text string, d *pb.ScoreDefinition) (*structpb.Value, error) {
 	if d != nil {
 		choices = definedChoices(d)
 	}
+	if d.GetDataType() == "boolean" && d.Name != ratingName {
+		choices = append(choices, choice{Label: "Yes", Value: true}, choice{Label: "No", Value: false})
+	}
 	var labels []string
 	for _, choice := range choices {
 		isYesOrNo := len(d.GetLabels()) == 0 && strings.EqualFold(choice.Label, text)

@@ -181,7 +181,7 @@ func (c *console) createKey(v *visit) (string, error) {
 		return "", err
 	}
 	v.Data = key
-	v.Notice = &reference{"settings#keys", "Done", "Copy the key now. It is not shown again."}
+	v.Notice = &reference{"settings", "Done", "Copy the key now. It is not shown again."}
 	return "", nil
 }
 
