@@ -62,7 +62,7 @@ func (c *console) datasetPage(v *visit) error {
 		return err
 	}
 	list, err := c.datasets().ListItems(v.ctx, &pb.ListDatasetItemsRequest{
-		Dataset: d.Name, NewestFirst: true, AsJson: true, Limit: datasetRows, PageToken: v.Param("page"),
+		Dataset: d.Name, NewestFirst: true, IncludeArchived: v.Param("archived") != "", AsJson: true, Limit: datasetRows, PageToken: v.Param("page"),
 	})
 	if err != nil {
 		return err

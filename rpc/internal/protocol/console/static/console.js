@@ -57,7 +57,7 @@ function replace(current, fresh) {
 function isBeingEdited(region) {
   const isChanged = (/** @type {HTMLInputElement} */ field) =>
     field.type === "checkbox" || field.type === "radio" ? field.checked !== field.defaultChecked : field.value !== field.defaultValue;
-  return inputs("input", region).some(isChanged) || region.querySelector(`.rating[open], [data-form][open], :is(${textFields}):focus`) !== null;
+  return inputs("input", region).some(isChanged) || region.querySelector(`.rating[open], :is(${textFields}):focus`) !== null;
 }
 
 /** @param {HTMLElement} main */
