@@ -61,6 +61,7 @@ func (s *Server) mountConsole() (err error) {
 		}
 	}
 	handler, err := console.New(console.Config{
+		AuthorizeWork: s.authorizeConsoleWork, NodeID: s.cfg.NodeID,
 		Conn: s.gateway.Conn(), CookieKey: s.cookieKey, TLS: s.cfg.TLS.CertFile != "", OIDC: oidc, Logger: s.logger,
 		BasePath: s.cfg.HTTP.basePath(), Evaluation: s.evaluation, Commands: s.cfg.Commands,
 	})

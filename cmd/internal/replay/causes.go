@@ -9,7 +9,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -26,9 +25,6 @@ type tester struct {
 	experiment
 	original  request
 	criterion criterion
-	// call is the request of the variant current.
-	current *variant
-	call    spend.Call
 }
 
 // Test replays the call without each of its sources, and prints which of them cause the bad answer. If it has to stop
@@ -79,19 +75,16 @@ func (r *Replayer) newTester(ctx context.Context, o TestOptions) (*tester, error
 }
 
 func (t *tester) replayOnce(ctx context.Context, v *variant) (sample, error) {
-	if v != t.current {
-		q, err := t.read(ctx, &pb.GetContextRequest{WithoutSources: v.Without})
-		if err != nil {
-			return sample{}, err
-		}
-		delete(q.Body, "seed") // with it, all replays would be one sample
-		delete(q.Body, "n")    // only the first choice is read
-		q.OutputTokens = t.original.OutputTokens
-		t.current = v
-		t.call = q.Call
+	// Each replay reads the call again, so that text is not sent after its erasure.
+	q, err := t.read(ctx, &pb.GetContextRequest{WithoutSources: v.Without})
+	if err != nil {
+		return sample{}, err
 	}
+	delete(q.Body, "seed") // with it, all replays would be one sample
+	delete(q.Body, "n")    // only the first choice is read
+	q.OutputTokens = t.original.OutputTokens
 	t.Caller.Progress("variant %d of %d, replay %d of %d", len(t.variants), t.expectedVariants(), v.Decided+1, t.replays)
-	result, err := t.Caller.Complete(ctx, t.call)
+	result, err := t.Caller.Complete(ctx, q.Call)
 	if err != nil {
 		return sample{}, err
 	}

@@ -53,6 +53,10 @@ type variant struct {
 	Decided   int      `json:"decided"`
 	Undecided int      `json:"undecided"`
 	Answers   []sample `json:"answers"`
+	// The report sets these.
+	Name            string `json:"name"`
+	UsualAnswer     string `json:"usual_answer"`
+	UndecidedReason string `json:"undecided_reason,omitempty"`
 }
 
 func (v *variant) add(s sample) {

@@ -124,9 +124,13 @@ func (r *Replayer) Replay(ctx context.Context, change PromptChange) error {
 	if err != nil {
 		return err
 	}
+	return r.compare(ctx, q)
+}
+
+func (r *Replayer) compare(ctx context.Context, q request) (err error) {
 	c := comparison{
-		ResponseID: r.Context.ResponseId,
-		Recorded:   answer{Model: r.Context.Model, Text: judge.Text(r.Context.Output), Error: r.Context.Error},
+		ResponseID: r.Context.GetResponseId(),
+		Recorded:   answer{Model: r.Context.GetModel(), Text: judge.Text(r.Context.GetOutput()), Error: r.Context.GetError()},
 	}
 	if r.Flags.DryRun {
 		c.Request = q.Body

@@ -67,6 +67,11 @@ func (t *tester) report(ctx context.Context, result outcome) *report {
 			r.Untested = append(r.Untested, source.Key)
 		}
 	}
+	for _, v := range r.Variants {
+		v.Name = r.variantName(v)
+		v.UsualAnswer = render.Truncate(v.commonest(bad, notBad), maxShownWidth)
+		v.UndecidedReason = v.commonest(undecided)
+	}
 	for _, c := range t.causes {
 		source := r.sources[c.key]
 		evidence := fmt.Sprintf("bad in %d of %d replays, and in %d of %d without this %s",
@@ -135,10 +140,10 @@ func (r *report) text() string {
 	var rows [][]string
 	var notes, parts []string
 	for _, v := range r.Variants {
-		usual := render.Truncate(v.commonest(bad, notBad), render.MaxCellWidth)
-		rows = append(rows, []string{r.variantName(v), fmt.Sprintf("%d of %d", v.Bad, v.Decided), usual})
+		usual := render.Truncate(v.UsualAnswer, render.MaxCellWidth)
+		rows = append(rows, []string{v.Name, fmt.Sprintf("%d of %d", v.Bad, v.Decided), usual})
 		if v.Undecided > 0 {
-			notes = append(notes, "undecided", fmt.Sprintf("%d of the replays %s: %s", v.Undecided, r.variantName(v), v.commonest(undecided)))
+			notes = append(notes, "undecided", fmt.Sprintf("%d of the replays %s: %s", v.Undecided, v.Name, v.UndecidedReason))
 		}
 	}
 	for _, key := range r.Undecided {

@@ -220,7 +220,7 @@ var layers = []layer{
 	},
 	// The console is a client of the API: it reads no store.
 	{
-		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/feature/evaluation", "rpc/internal/infra/message", "rpc/internal/datapath/selection", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "rpc/internal/infra/rawjson", "graph/transcript", "proto"},
+		dir: "rpc/internal/protocol/console", dirs: []string{"rpc/internal/feature/prompt", "rpc/internal/feature/evaluation", "rpc/internal/infra/message", "rpc/internal/datapath/selection", "rpc/internal/datapath/stored", "rpc/internal/infra/textdiff", "rpc/internal/infra/rawjson", "graph/transcript", "proto"},
 		modules: []string{
 			protobuf, grpcModule, hclog, "github.com/grpc-ecosystem/grpc-gateway/v2", "github.com/coreos/go-oidc/v3", "golang.org/x/oauth2",
 			"github.com/yuin/goldmark", "github.com/alecthomas/chroma/v2", "github.com/dustin/go-humanize",

@@ -91,7 +91,7 @@ func newVersion(req *pb.Prompt) (*pb.Node, error) {
 	if _, _, invalid := parse(n); err != nil || invalid != nil {
 		return nil, cmp.Or(err, invalid)
 	}
-	names := variablesOf(t.TemplateText)
+	names := Variables(t.TemplateText)
 	for _, name := range names[:min(len(names), graph.MaxTemplateVariables)] {
 		t.Variables = append(t.Variables, &pb.VariableSpec{Name: name, Required: true})
 	}
@@ -138,8 +138,8 @@ func parse(n *pb.Node) (messages []*structpb.Struct, config *structpb.Value, err
 	return messages, config, checkSize("messages", len(messages), maxMessages, "entries")
 }
 
-// variablesOf returns the names of the variables in a text, in the order of their first use.
-func variablesOf(text string) (names []string) {
+// Variables returns the names of the variables in a text, in the order of their first use.
+func Variables(text string) (names []string) {
 	seen := map[string]bool{}
 	for _, match := range variablePattern.FindAllStringSubmatch(text, -1) {
 		if name := match[1]; !seen[name] {
@@ -164,7 +164,7 @@ func describe(n *pb.Node, h *pb.PromptHead) *pb.Prompt {
 		return p
 	}
 	p.Messages, p.Config, _ = parse(n) // only an import can store invalid JSON, which the text fields still show
-	p.Variables, p.Tags = variablesOf(p.Text), h.GetTags()
+	p.Variables, p.Tags = Variables(p.Text), h.GetTags()
 	for _, l := range h.GetLabels() {
 		if l.ToVersion == v.Number {
 			p.Labels = append(p.Labels, l.Label)
@@ -182,7 +182,7 @@ func Render(n *pb.Node, values map[string]string) (text string, bindings map[str
 	if v == nil {
 		return graph.Render(t, values)
 	}
-	if v.Chat || len(variablesOf(t.TemplateText)) > graph.MaxTemplateVariables {
+	if v.Chat || len(Variables(t.TemplateText)) > graph.MaxTemplateVariables {
 		return "", nil, graph.Invalidf("template_id",
 			"is a chat prompt or has more than %d variables: compile it in the application", graph.MaxTemplateVariables)
 	}

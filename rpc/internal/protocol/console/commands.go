@@ -20,6 +20,9 @@ type Commands struct {
 	) (rows int, notes []string, err error)
 	// ExportList writes all pages of a list of traces, calls, scores or dataset items, in the format of a file name's ending.
 	ExportList func(ctx context.Context, conn grpc.ClientConnInterface, list proto.Message, ending string, w io.Writer) (warnings []string, err error)
+	// Evaluate runs a command that calls a model, and returns what it prints with `-o json`. A command that stops early may
+	// return both that and an error.
+	Evaluate func(context.Context, grpc.ClientConnInterface, Task) ([]byte, error)
 }
 
 var plainShellWord = regexp.MustCompile(`^[\w./:-]+$`)

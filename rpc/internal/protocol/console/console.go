@@ -2,10 +2,12 @@
 // traces, and operate the cluster.
 //
 // It is a client of the public API. Every read and write is a call with the credential of the signed-in user, so a page
-// can do nothing that the API would refuse. It keeps no state between requests, and loads nothing from other hosts.
+// can do nothing that the API would refuse. It loads nothing from other hosts. Its only state between requests is the work
+// of the pages that call a model (work.go).
 package console
 
 import (
+	"context"
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
@@ -47,6 +49,9 @@ type Config struct {
 	// CookieKey returns the 32-byte key that encrypts cookies, which must be the same on every node, or nil while this
 	// node has none.
 	CookieKey func() []byte
+	// AuthorizeWork checks that the caller of a context may spend tokens. NodeID names the node that does the work.
+	AuthorizeWork func(context.Context) (Launcher, error)
+	NodeID        string
 	// BasePath is the prefix that browsers see before [Path], or "". The gateway strips it from requests and adds it to
 	// redirects; the console adds it to links and cookies.
 	BasePath string
@@ -66,6 +71,7 @@ type console struct {
 	largeForms chan struct{}
 	transfers  chan struct{}
 	issuer     issuer
+	work       workList
 
 	graph      graphgrpc.MemoryGraphServiceClient
 	usage      graphgrpc.UsageServiceClient
@@ -185,6 +191,13 @@ func (c *console) pageRoutes() routeTable {
 		"GET cluster":                c.clusterPage,
 		"GET audit":                  c.auditPage,
 		"GET tenants":                c.tenantsPage,
+
+		"GET try":    c.tryPage,
+		"POST try":   c.submitTry,
+		"GET cause":  c.planPage(c.planCause),
+		"POST cause": c.planForm(c.planCause),
+		"GET run":    c.planPage(c.planRun),
+		"POST run":   c.planForm(c.planRun),
 
 		"GET datasets":                   c.datasetsPage,
 		"POST datasets":                  submit(c.addToDataset, c.datasetsPage),

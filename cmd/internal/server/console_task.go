@@ -1,0 +1,44 @@
+package server
+
+import (
+	"bytes"
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/replay"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+)
+
+// evaluateForConsole runs the command of a task, and returns its JSON output.
+func evaluateForConsole(ctx context.Context, conn grpc.ClientConnInterface, task rpc.ConsoleTask) ([]byte, error) {
+	var output bytes.Buffer
+	err := runConsoleTask(ctx, cli.InProcess(conn, &output, task.Warn), task)
+	return output.Bytes(), err
+}
+
+func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) error {
+	flags := &spend.Flags{Account: task.Account, Model: task.Model, DryRun: task.DryRun}
+	if task.Progress != nil {
+		flags.OnProgress = func(step string, spent spend.Totals) { task.Progress(step, spent.String()) }
+	}
+	if run := task.Run; run != nil {
+		return evaluate.RunDataset(ctx, c, flags, evaluate.DatasetOptions{
+			Dataset: run.Dataset, Run: run.Name, Prompt: run.Prompt, Repetitions: run.Repetitions,
+			Judges: run.Judges, JudgeModel: run.JudgeModel,
+		})
+	}
+	caller, err := flags.Open(c)
+	if err != nil {
+		return err
+	}
+	defer caller.Close()
+	r := &replay.Replayer{Server: c, Caller: caller, Flags: flags, Context: task.Call}
+	if test := task.Test; test != nil {
+		return r.Test(ctx, replay.TestOptions{BadIf: test.BadIf, Judge: test.Judge, JudgeModel: test.JudgeModel, Expected: test.Expected})
+	}
+	return r.ReplayEdited(ctx, replay.Edit(*task.Replay))
+}

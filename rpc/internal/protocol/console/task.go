@@ -1,0 +1,129 @@
+package console
+
+// This file has what the console passes to the commands that call a model, and what it reads of their output.
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
+)
+
+// A Task is one execution of a command that calls a model. Exactly one of Replay, Test and Run is set.
+type Task struct {
+	Replay *ReplayTask
+	Test   *TestTask
+	Run    *RunTask
+	Model  string
+	// Call is the whole context of the call to replay or test. It is nil for the replay of a prompt without a call.
+	Call *pb.GetContextResponse `json:"-"`
+
+	Account  *evaluation.Account      `json:"-"`
+	DryRun   bool                     `json:"-"`
+	Progress func(step, spent string) `json:"-"`
+	Warn     func(warning string)     `json:"-"`
+}
+
+// A ReplayTask is `replay` with edits.
+type ReplayTask struct {
+	// Messages is a JSON array that replaces the recorded messages, and Config a prompt's config for them.
+	Messages, Config string
+	// Prompt, which is not stored, replaces the recorded prompt instead. Variables override the recorded values.
+	Prompt    *pb.Prompt
+	Variables map[string]string
+	// Question is the user's message if there is no call.
+	Question string
+}
+
+// A TestTask has the flags of `why --test`.
+type TestTask struct{ BadIf, Judge, JudgeModel, Expected string }
+
+// A RunTask has the arguments of `dataset run`.
+type RunTask struct {
+	Dataset, Name string
+	// Prompt is nil to send the inputs as they are.
+	Prompt      *pb.PromptRequest
+	Judges      []string
+	JudgeModel  string
+	Repetitions int32
+}
+
+const (
+	maxWarnings     = 10
+	maxWarningRunes = 500
+)
+
+// A taskReport is the part of a command's JSON output that pages show.
+type taskReport struct {
+	replayReport
+	testReport
+	runReport
+	Spending spending
+	Warnings []string `json:"-"`
+}
+
+type spending struct {
+	Calls    int
+	Unpriced int   `json:"unpriced_calls"`
+	Input    int64 `json:"input_tokens"`
+	Output   int64 `json:"output_tokens"`
+	Cost     float64
+	Currency string
+}
+
+// Tokens returns the sum of input and output.
+func (s spending) Tokens() int64 { return s.Input + s.Output }
+
+func (s spending) String() string {
+	text := plural(s.Calls, "model call") + ", " + plural(s.Tokens(), "token")
+	if s.Unpriced < s.Calls {
+		text += ", " + amount(s.Cost) + " " + s.Currency
+	}
+	if s.Unpriced > 0 {
+		text += ", no price for " + plural(s.Unpriced, "call")
+	}
+	return text
+}
+
+type taskReports []taskReport
+
+// Spending adds up that of all tasks.
+func (reports taskReports) Spending() (total spending) {
+	for _, r := range reports {
+		total.Calls += r.Spending.Calls
+		total.Unpriced += r.Spending.Unpriced
+		total.Input += r.Spending.Input
+		total.Output += r.Spending.Output
+		total.Cost += r.Spending.Cost
+		total.Currency = cmp.Or(total.Currency, r.Spending.Currency)
+	}
+	return total
+}
+
+// runTasks executes tasks until one stops early, and returns their reports and the last error. The failed items of a run do not
+// stop the next task.
+func (c *console) runTasks(ctx context.Context, tasks []Task) (reports taskReports, failure error) {
+	for _, task := range tasks {
+		var report taskReport
+		task.Warn = func(warning string) {
+			if len(report.Warnings) < maxWarnings {
+				report.Warnings = append(report.Warnings, excerpt(warning, maxWarningRunes))
+			}
+		}
+		output, err := c.cfg.Commands.Evaluate(ctx, c.cfg.Conn, task)
+		if len(output) == 0 {
+			return reports, err
+		}
+		if err := json.Unmarshal(output, &report); err != nil {
+			return reports, err
+		}
+		reports = append(reports, report)
+		if err != nil && !report.hasFailedItems() {
+			return reports, err
+		}
+		failure = cmp.Or(err, failure)
+	}
+	return reports, failure
+}

@@ -1,0 +1,252 @@
+package console
+
+// This file serves Try: a recorded call, sent again with an edited prompt or with edited messages.
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
+)
+
+const (
+	maxTriedMessages  = 2000
+	maxTriedVariables = 200
+	// exampleCalls is how many of a prompt's latest calls are searched for one that can be replayed.
+	exampleCalls = 5
+)
+
+type replayReport struct {
+	Recorded, Replayed struct{ Model, Text, Error string }
+}
+
+type tryForm struct {
+	// Call is nil for a prompt that no call has used. Prompt is nil while the call's messages are edited.
+	Call   *pb.GetContextResponse
+	Prompt *pb.Prompt
+	// The editor folds History, which lies between the instructions and the last question.
+	Instructions, History, Turn []editedMessage
+	Variables                   []triedVariable
+}
+
+type triedVariable struct{ Name, Value string }
+
+// readReplayable returns the whole context of a call, with its chat request.
+func (c *console) readReplayable(v *visit, id string) (*pb.GetContextResponse, error) {
+	call, err := c.calls.GetContext(v.ctx, &pb.GetContextRequest{ResponseId: id, ChatRequest: true, Template: true})
+	if err == nil && call.ChatRequest.GetJson() == "" {
+		return nil, badRequest("This call cannot be sent again: %s.", call.ChatRequest.GetRefusal())
+	}
+	return call, err
+}
+
+// quotable returns what the replay of a call, which may be nil, can quote.
+func quotable(call *pb.GetContextResponse) []any {
+	return []any{call.GetResponseId(), call.GetChatRequest().GetJson(), call.GetOutput(), call.GetError(), call.GetSources()}
+}
+
+func configuredModel(p *pb.Prompt) string {
+	return p.GetConfig().GetStructValue().GetFields()["model"].GetStringValue()
+}
+
+// tryPage first puts a prompt's example call into the address, so that new traffic does not change it.
+func (c *console) tryPage(v *visit) error {
+	if v.query.Has("call") {
+		return c.planPage(c.planTry)(v)
+	}
+	p, err := c.findVersion(v, nil, v.Param("version"))
+	if err != nil {
+		return err
+	}
+	return v.redirect(v.Base + v.FormPage() + "&call=" + c.exampleCall(v, p))
+}
+
+// exampleCall returns a recent call of a version, or else of another version, or "".
+func (c *console) exampleCall(v *visit, p *pb.Prompt) string {
+	for _, version := range []*string{&p.TemplateVersion, nil} {
+		list, _ := c.usage.ListCalls(v.ctx, &pb.ListCallsRequest{ // the page works without a call
+			Template: &p.Name, TemplateVersion: version, Failed: new(false),
+			ExcludeEnvironment: stored.ExperimentEnvironment, Limit: exampleCalls,
+		})
+		for _, call := range list.GetCalls() {
+			if _, err := c.readReplayable(v, call.ResponseId); err == nil {
+				return call.ResponseId
+			}
+		}
+	}
+	return ""
+}
+
+func (c *console) readTried(v *visit) (form tryForm, err error) {
+	if v.Param("call") != "" {
+		form.Call, err = c.readReplayable(v, v.Param("call"))
+	}
+	switch {
+	case err != nil:
+	case form.Call != nil && v.Param("edit") == "messages":
+	case form.Call == nil || v.Param("version") != "":
+		form.Prompt, err = c.findVersion(v, nil, v.Param("version"))
+	case form.Call.TemplateId != "":
+		form.Prompt, err = c.findVersion(v, nil, form.Call.TemplateId)
+		lacksValues := len(form.Prompt.GetVariables()) > 0 && form.Call.VariablesJson == ""
+		if v.Param("edit") == "" && (form.Prompt.GetVersion() == 0 || lacksValues) {
+			return tryForm{Call: form.Call}, nil
+		}
+	}
+	return form, err
+}
+
+func (c *console) planTry(v *visit) (*plan, error) {
+	v.Section = "prompts"
+	form, err := c.readTried(v)
+	if err != nil {
+		return nil, err
+	}
+	call := form.Call
+	p := c.newPlan(v, "try", "Try", configuredModel(form.Prompt), call.GetRequestedModel(), call.GetModel())
+	p.auditMethod = "ConsoleTry"
+	p.nodeIDs = []string{call.GetResponseId(), form.Prompt.GetId()}
+	p.subject = append(quotable(call), call.GetVariablesJson(), form.Prompt.GetId(), form.Prompt.GetCreatedAt())
+	p.Form = &form
+	words := []string{"replay", cmp.Or(call.GetResponseId(), "CALL")}
+	if form.Prompt.GetVersion() > 0 {
+		words = append(words, "--prompt", form.Prompt.Name, "--prompt-version", form.Prompt.TemplateVersion)
+	}
+	p.Command = v.Command(words...)
+
+	task := &ReplayTask{Config: strings.TrimSpace(v.Typed("config", form.Prompt.GetConfigJson())), Question: v.field("question")}
+	switch {
+	case form.Prompt != nil:
+		p.invalid = form.editPrompt(v, task)
+	case len(call.Messages) > maxTriedMessages || len(call.ChatRequest.Json) > maxWorkFormBytes:
+		return nil, badRequest("The editor takes at most %s messages and 1 MiB. Replay this call with: %s", count(maxTriedMessages), p.Command)
+	default:
+		p.invalid = form.editMessages(v, task)
+	}
+	if err := json.Unmarshal([]byte(cmp.Or(task.Config, "{}")), new(any)); err != nil {
+		p.invalid = badRequest("The config is not valid JSON: %v.", err)
+	}
+	p.tasks = []Task{{Replay: task, Model: p.Model, Call: call}}
+	return p, nil
+}
+
+// instructionsOf returns the leading system messages, or else the first message.
+func instructionsOf(messages []editedMessage) []editedMessage {
+	end := slices.IndexFunc(messages, func(m editedMessage) bool { return m.Role != "system" && m.Role != "developer" })
+	if end < 0 {
+		return messages
+	}
+	return messages[:max(end, 1)]
+}
+
+func (f *tryForm) editMessages(v *visit, task *ReplayTask) (err error) {
+	var request struct{ Messages json.RawMessage }
+	if err := json.Unmarshal([]byte(f.Call.ChatRequest.Json), &request); err != nil {
+		return err
+	}
+	all := v.EditedMessages(string(request.Messages))
+	f.Instructions = instructionsOf(all)
+	rest := all[len(f.Instructions):]
+	question := 0
+	for i, m := range rest {
+		if m.Role == "user" && !m.isBlank() {
+			question = i
+		}
+	}
+	f.History = rest[:question]
+	f.Turn = rest[question:]
+	task.Messages, err = encodeMessages(all)
+	return err
+}
+
+func (f *tryForm) editPrompt(v *visit, task *ReplayTask) (err error) {
+	draft := &pb.Prompt{Text: v.Typed("text", f.Prompt.Text), ConfigJson: task.Config}
+	if f.Prompt.Type == "chat" {
+		f.Turn = v.EditedMessages(f.Prompt.Text)
+		draft.Text, err = encodeMessages(f.Turn)
+		if err == nil && json.Unmarshal([]byte(draft.Text), &draft.Messages) != nil {
+			err = badRequest("Each message must be a JSON object.")
+		}
+	}
+	for _, name := range prompt.Variables(cmp.Or(draft.Text, f.Prompt.Text)) {
+		f.Variables = append(f.Variables, triedVariable{Name: name})
+	}
+	for _, m := range f.Turn {
+		if m.Role == placeholderChoice && !m.isBlank() {
+			f.Variables = append(f.Variables, triedVariable{Name: strings.TrimSpace(m.Content), Value: "[]"})
+		}
+	}
+	if len(f.Variables) > maxTriedVariables {
+		f.Variables = nil
+		return badRequest("This page takes at most %d variables.", maxTriedVariables)
+	}
+	task.Prompt = draft
+	return cmp.Or(err, f.fillVariables(v, task))
+}
+
+// fillVariables gives each variable its typed or recorded value, and the task those that differ from the record.
+func (f *tryForm) fillVariables(v *visit, task *ReplayTask) (err error) {
+	var recorded map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(f.Call.GetVariablesJson()), &recorded) // it is empty if no value is known
+	task.Variables = map[string]string{}
+	for i, variable := range f.Variables {
+		raw, known := recorded[variable.Name]
+		if known && json.Unmarshal(raw, &variable.Value) != nil {
+			variable.Value = string(raw)
+		}
+		field := "variable." + variable.Name
+		typed := v.Typed(field, variable.Value)
+		f.Variables[i].Value = typed
+		if !known || asField(typed) != asField(variable.Value) {
+			task.Variables[variable.Name] = typed
+		}
+		if !known && v.Submitted("start") && !v.Submitted(field) {
+			err = badRequest("Give the new variable %q a value, and send again.", variable.Name)
+		}
+	}
+	return err
+}
+
+func (c *console) submitTry(v *visit) error {
+	if v.Submitted("save") {
+		return submit(c.saveTried, c.planPage(c.planTry))(v)
+	}
+	return c.planForm(c.planTry)(v)
+}
+
+// saveTried stores the edited prompt as a version. Of a call's messages it stores only the instructions: a prompt is not erased
+// with a user.
+func (c *console) saveTried(v *visit) (string, error) {
+	if v.Submitted("type") {
+		return c.revisePrompt(v)
+	}
+	instructions := instructionsOf(v.typedMessages())
+	text, err := encodeMessages(instructions)
+	if err != nil {
+		return "", err
+	}
+	version := &pb.Prompt{
+		Name: strings.TrimSpace(v.field("name")), Type: "chat", Text: text,
+		ConfigJson: strings.TrimSpace(v.field("config")), CommitMessage: v.field("message"),
+	}
+	if version.Name == "" {
+		return "", badRequest("Name the prompt that gets this version.")
+	}
+	latest, err := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: version.Name, Label: new("latest")})
+	if err != nil && !hasStatus(err, http.StatusNotFound) {
+		return "", err
+	}
+	version.ConfigJson = cmp.Or(version.ConfigJson, latest.GetConfigJson())
+	isOneText := len(instructions) == 1 && instructions[0].Role != jsonChoice
+	if latest.GetType() == "text" && isOneText {
+		version.Type = "text"
+		version.Text = instructions[0].Content
+	}
+	version, err = c.prompts().CreatePrompt(v.ctx, version)
+	return promptLink(version), err
+}
