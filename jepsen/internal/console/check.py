@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from forms import use_the_forms
+from loop import close_the_loop, follower
 from playwright.sync_api import expect, sync_playwright
 from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
@@ -233,6 +234,11 @@ def main() -> None:
             if not args.short:
                 read_hostile_text(tour, key)
             edit_a_memory(tour)
+            with follower(args.binary.resolve()) as node:
+                loop = Tour(browser, node, args.axe, args.pictures)
+                loop.problems = tour.problems
+                close_the_loop(loop, PAYLOADS)
+                loop.page.close()
         finally:
             print(*tour.problems, sep="\n")
     if tour.problems:
