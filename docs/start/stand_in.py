@@ -38,10 +38,11 @@ class Handler(BaseHTTPRequestHandler):
         else:
             text = answer(str(messages[0]["content"]))
         choice = {"message": {"role": "assistant", "content": text}, "finish_reason": "stop"}
+        usage = {"prompt_tokens": len(str(messages)) // 4, "completion_tokens": len(text) // 4}
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
         self.end_headers()
-        self.wfile.write(json.dumps({"model": "stand-in", "choices": [choice]}).encode())
+        self.wfile.write(json.dumps({"model": "stand-in", "choices": [choice], "usage": usage}).encode())
 
     def log_message(self, format: str, *args: object) -> None:
         """Keep the terminal free for the tutorial's commands."""
