@@ -165,7 +165,7 @@ func TestConsoleTriesAPrompt(t *testing.T) {
 	s := startTryServer(t, answerCarrier)
 	s.command("price", "set", "m", "1000", "1000")
 	form := s.signIn("default", "writer").open("try?name=support&version=2").want(200, "By FedEx.", "Estimate: 1 model call", "USD", "Acme")
-	form.open(form.path + "&start=1").press("model=judge").want(200, "no price for 1 call")
+	form.open(form.path+"&start=1").press("model=judge").want(200, "no price for 1 call")
 	form.press("start=1&model=other").want(400, "not allowed")
 	form.press("start=1&config={").want(400, "not valid JSON")
 	form.press("start=1&text="+strings.Repeat("x", 1<<20)).want(400, "at most 1 MiB")
@@ -205,7 +205,7 @@ func TestConsoleTriesAnAgentsCallUntilItIsErased(t *testing.T) {
 	}
 	result.press("save=1").want(400, "Name the prompt").press("save=1&name=agent").want(200, "Be kind.").without("Ada")
 	result.open(result.path).want(200, "I am Ada.", "FedEx it is.")
-	s.command("erase", "subject", "ada")
+	s.command("erase", "subject", "user=ada")
 	replayServer(s.api).must(t, `{"session_key": "new", "call_id": "agent", "input": "q", "output": "a"}`, "record")
 	result.open(result.path).want(404, "erased").without("Ada").without("FedEx")
 }
@@ -214,6 +214,7 @@ func TestConsoleTestsACauseAndRunsADataset(t *testing.T) {
 	s := startTryServer(t, answerCarrier)
 	form := s.signIn("default", "writer").open("cause?call=bad").want(200, "Estimate: 60 model calls")
 	form.press("bad_if=(").want(200, "missing closing").without("Start the test")
+	form.press("repeat=5").want(200, "Estimate: 30 model calls")
 	form = form.press("start=1&bad_if=FedEx").want(409, "Estimate: 30 model calls")
 	s.wantCalls(0)
 	result := form.press("start=1").finish().want(200, "Cause: document", "bad in 10 of 10", "without document new.md", "An admin can")
@@ -222,6 +223,7 @@ func TestConsoleTestsACauseAndRunsADataset(t *testing.T) {
 
 	const choice = "dataset=cases&judge=relevance&judge_model=judge"
 	form = form.open("run?name=support&version=2").without("Start the run")
+	form.press("dataset=cases&repetitions=3").want(200, "correctness needs an expected output", "3 times")
 	form.press(choice+"&repetitions=0").want(200, "Repetitions must be")
 	form.press(choice).want(200, "Estimate: 4 model calls").press("start=1").finish().want(200, "Compare runs", "support-v1-m", "support-v2-m")
 	form.press(choice).want(200, "Estimate: 0 model calls").press("start=1").finish().want(200, "Compare runs")

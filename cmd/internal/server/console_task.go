@@ -37,8 +37,8 @@ func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) erro
 	}
 	defer caller.Close()
 	r := &replay.Replayer{Server: c, Caller: caller, Flags: flags, Context: task.Call}
-	if test := task.Test; test != nil {
-		return r.Test(ctx, replay.TestOptions{BadIf: test.BadIf, Judge: test.Judge, JudgeModel: test.JudgeModel, Expected: test.Expected})
+	if task.Test != nil {
+		return r.Test(ctx, replay.TestOptions(*task.Test))
 	}
 	return r.ReplayEdited(ctx, replay.Edit(*task.Replay))
 }

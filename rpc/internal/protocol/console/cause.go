@@ -3,8 +3,10 @@ package console
 // This file serves Test the cause: replays of a call without each of its sources.
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -73,6 +75,10 @@ func (c *console) planCause(v *visit) (*plan, error) {
 		test = &TestTask{BadIf: pattern}
 	} else if form.Judge == "" {
 		p.invalid = badRequest("Name a judge, or give a pattern that a bad answer matches.")
+	}
+	test.Repeat, err = strconv.Atoi(cmp.Or(strings.TrimSpace(v.field("repeat")), "0"))
+	if err != nil {
+		p.invalid = badRequest("Repeat must be a whole number.")
 	}
 	p.tasks = []Task{{Test: test, Model: p.Model, Call: call}}
 	return p, nil

@@ -179,9 +179,8 @@ func (c *console) concludeRun(v *visit, state *workState) string {
 	if state.Failure == "" {
 		return state.Reports.ResultsLink()
 	}
-	isGone := func(warning string) bool {
-		subject, _, _ := strings.Cut(warning, ": ")
-		_, err := c.datasets().GetItem(v.ctx, &pb.DatasetItemRequest{Id: strings.TrimPrefix(subject, "item ")})
+	isGone := func(warning taskWarning) bool {
+		_, err := c.datasets().GetItem(v.ctx, &pb.DatasetItemRequest{Id: warning.Item})
 		return err != nil
 	}
 	for i, report := range state.Reports {

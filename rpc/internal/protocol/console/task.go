@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"regexp"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
@@ -38,7 +40,10 @@ type ReplayTask struct {
 }
 
 // A TestTask has the flags of `why --test`.
-type TestTask struct{ BadIf, Judge, JudgeModel, Expected string }
+type TestTask struct {
+	BadIf, Judge, JudgeModel, Expected string
+	Repeat                             int
+}
 
 // A RunTask has the arguments of `dataset run`.
 type RunTask struct {
@@ -61,7 +66,29 @@ type taskReport struct {
 	testReport
 	runReport
 	Spending spending
-	Warnings []string `json:"-"`
+	Warnings []taskWarning `json:"-"`
+}
+
+// A taskWarning stands for all warnings with one text. In a run, Item is the first item that had it.
+type taskWarning struct {
+	Text, Item string
+	Count      int
+}
+
+var itemWarning = regexp.MustCompile(`(?s)^item (.+?): (.*)`)
+
+func (r *taskReport) warn(text string) {
+	item := ""
+	if match := itemWarning.FindStringSubmatch(text); match != nil {
+		item, text = match[1], match[2]
+	}
+	text = excerpt(text, maxWarningRunes)
+	at := slices.IndexFunc(r.Warnings, func(w taskWarning) bool { return w.Text == text })
+	if at >= 0 {
+		r.Warnings[at].Count++
+	} else if len(r.Warnings) < maxWarnings {
+		r.Warnings = append(r.Warnings, taskWarning{Text: text, Item: item, Count: 1})
+	}
 }
 
 type spending struct {
@@ -107,11 +134,7 @@ func (reports taskReports) Spending() (total spending) {
 func (c *console) runTasks(ctx context.Context, tasks []Task) (reports taskReports, failure error) {
 	for _, task := range tasks {
 		var report taskReport
-		task.Warn = func(warning string) {
-			if len(report.Warnings) < maxWarnings {
-				report.Warnings = append(report.Warnings, excerpt(warning, maxWarningRunes))
-			}
-		}
+		task.Warn = report.warn
 		output, err := c.cfg.Commands.Evaluate(ctx, c.cfg.Conn, task)
 		if len(output) == 0 {
 			return reports, err
