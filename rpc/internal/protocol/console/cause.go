@@ -76,7 +76,7 @@ func (c *console) planCause(v *visit) (*plan, error) {
 	} else if form.Judge == "" {
 		p.invalid = badRequest("Name a judge, or give a pattern that a bad answer matches.")
 	}
-	test.Repeat, err = strconv.Atoi(cmp.Or(strings.TrimSpace(v.field("repeat")), "0"))
+	test.Repeat, err = strconv.Atoi(cmp.Or(v.trimmed("repeat"), "0"))
 	if err != nil {
 		p.invalid = badRequest("Repeat must be a whole number.")
 	}

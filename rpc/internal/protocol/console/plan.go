@@ -136,8 +136,8 @@ func (c *console) estimateCost(v *visit, p *plan) *estimate {
 }
 
 func (c *console) findWork(v *visit) (*work, error) {
-	if !v.Can("writer") {
-		return nil, &pageError{http.StatusForbidden, "This page needs the role writer."}
+	if err := v.needsRole("writer"); err != nil {
+		return nil, err
 	}
 	for _, w := range c.work.of(v.Who.GetTenant()) {
 		if w.id == v.Param("work") && w.page == v.FormPage() {

@@ -152,7 +152,7 @@ func (f runForm) tasks(v *visit, model string) ([]Task, error) {
 		return nil, badRequest("A run takes at most %d judges.", maxRunJudges)
 	}
 	candidate := RunTask{
-		Dataset: v.field("dataset"), Name: strings.TrimSpace(v.field("run")), Repetitions: int32(repetitions),
+		Dataset: v.field("dataset"), Name: v.trimmed("run"), Repetitions: int32(repetitions),
 		Prompt: &pb.PromptRequest{Name: f.Prompt.Name, Version: &f.Prompt.Version},
 		Judges: f.judges, JudgeModel: v.field("judge_model"),
 	}

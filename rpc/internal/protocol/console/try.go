@@ -231,8 +231,8 @@ func (c *console) saveTried(v *visit) (string, error) {
 		return "", err
 	}
 	version := &pb.Prompt{
-		Name: strings.TrimSpace(v.field("name")), Type: "chat", Text: text,
-		ConfigJson: strings.TrimSpace(v.field("config")), CommitMessage: v.field("message"),
+		Name: v.trimmed("name"), Type: "chat", Text: text,
+		ConfigJson: v.trimmed("config"), CommitMessage: v.field("message"),
 	}
 	if version.Name == "" {
 		return "", badRequest("Name the prompt that gets this version.")
