@@ -76,3 +76,23 @@ func TestADeletedFactReturnsOnlyIfItIsSaidAnew(t *testing.T) {
 	txntest.Must(h.sweep(h.job()))(t)
 	h.want(3, "Said I swim", "Said I row")
 }
+
+func TestAFlaggedInputBlocksNoOtherSession(t *testing.T) {
+	h := start(t)
+	h.say("I swear")
+	h.record(obj{"session_key": "other", "input": "I row", "output": "ok"})
+	h.model.Answer(http.StatusForbidden, "wrong key")
+	_, err := h.sweep(h.job())
+	h.WantRefusal(err, graph.Precondition, reasonUnavailable)
+	h.model.Script(func(r modelRequest) (int, string) {
+		if strings.Contains(r.Body, "swear") {
+			return http.StatusForbidden, "flagged"
+		}
+		return extracttest.Echo(r)
+	})
+	facts, err := h.sweep(h.job())
+	h.WantRefusal(err, graph.Precondition, reasonFailed)
+	if facts != 1 {
+		t.Errorf("got %d facts, want that of the other session", facts)
+	}
+}
