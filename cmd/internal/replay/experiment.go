@@ -91,6 +91,8 @@ type experiment struct {
 	causes   []cause
 	// undecided has the keys of the sources that might be causes, had all their replays been decided.
 	undecided []string
+	// insignificantDrop says that the bad share fell without all sources, but not beyond chance.
+	insignificantDrop bool
 }
 
 // isWorse reports whether one variant is bad more often than another, beyond chance.
@@ -189,6 +191,10 @@ func (e *experiment) keepOneAtATime(control *variant) (outcome, error) {
 	case err != nil:
 		return stopped, err
 	case !e.mightBeWorse(control, none):
+		e.insignificantDrop = none.Bad*control.Decided < control.Bad*none.Decided
+		if e.insignificantDrop {
+			return inconclusive, nil
+		}
 		return staysBad, nil
 	case !e.isWorse(control, none):
 		return inconclusive, nil

@@ -51,6 +51,8 @@ func TestAnExperimentNamesOnlyWhatItProves(t *testing.T) {
 		"any source":       {guilty("abc"), notIsolated, "", "", 80},
 		"a good control":   {guilty(""), notReproduced, "", "", 10},
 		"always bad":       {func(string, int) verdict { return bad }, staysBad, "", "", 50},
+		"a small drop":     {func(has string, n int) verdict { return badIf(has != "" || n > 3) }, inconclusive, "", "", 50},
+		"no drop":          {func(_ string, n int) verdict { return badIf(n > 1) }, staysBad, "", "", 50},
 		"rarely bad":       {func(_ string, n int) verdict { return badIf(n == 3) }, notReproduced, "", "", 20},
 		"bad half of time": {func(has string, n int) verdict { return badIf(has[0] == 'a' && n%2 == 0) }, found, "a", "", 80},
 		"innocent cut off": {guilty("a").undecidedIf(withoutB), found, "a", "b", 36},

@@ -25,6 +25,9 @@ var summaries = map[outcome]string{
 	stopped:      "The test stopped early, and is incomplete.",
 }
 
+const insignificantDropSummary = "Undecided: fewer answers are bad without the tested sources, but that may be chance. " +
+	"More replays are needed (--repeat)."
+
 // A report is the output of a test. Causes, Untested and Undecided have keys of sources.
 type report struct {
 	ResponseID string       `json:"response_id"`
@@ -60,6 +63,9 @@ func (t *tester) report(ctx context.Context, result outcome) *report {
 		ResponseID: t.Context.ResponseId, Outcome: result, Summary: summaries[result], Replays: t.replays, Variants: t.variants,
 		Causes: []string{}, Untested: []string{}, Undecided: append([]string{}, t.undecided...), Spending: t.Caller.Totals(),
 		sources: map[string]*pb.ContextSource{}, tested: t.keys,
+	}
+	if t.insignificantDrop {
+		r.Summary = insignificantDropSummary
 	}
 	for _, source := range t.original.page.Sources {
 		r.sources[source.Key] = source
