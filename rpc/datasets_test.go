@@ -17,6 +17,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func (r *rig) datasets() graphgrpc.DatasetServiceClient {
@@ -65,7 +66,7 @@ func TestDatasetsPassPluginsAndSurviveAnExport(t *testing.T) {
 	post("dataset-items", `{"dataset": "d", "id": "a", "expected_output": ["X"]}`).want(200)
 	post("dataset-items", `{"dataset": "d", "input": "forbidden"}`).want(400, "not allowed")
 	post("dataset-runs", `{"run": {"dataset": "d", "name": "r", "description": "X", "metadata": "X"},
-		"items": [{"item_id": "a", "output": "X", "error": "X", "scores": {"who": "X"}},
+		"items": [{"item_id": "a", "output": "X", "error": "X", "scores": {"who": "X"}, "score_reasons": {"who": "It names X"}},
 			{"item_id": "a", "repetition": 2, "output": "X"}]}`).want(200)
 	if rows := f.remains(dave); len(rows) > 0 {
 		t.Errorf("the address is in %v", rows)
@@ -137,4 +138,12 @@ func TestADatasetItemIsErasedWithAnArchivedSource(t *testing.T) {
 	if left := must[*pb.Dataset](t)(f.datasets().GetDataset(f.ctx(), &pb.DatasetRequest{Dataset: "d"})); left.ItemCount != 0 {
 		t.Errorf("got %d items after the erasure, want none", left.ItemCount)
 	}
+}
+
+func TestTheReasonForAScoreNeedsItsFeatureLevel(t *testing.T) {
+	t.Parallel()
+	const put = `{"run": {"name": "r"}, "items": [{"item_id": "a", "scores": {"s": 1}, "score_reasons": {"s": %q}}]}`
+	w := startArchiveRigAt(t, txn.ReasonLevel-1).web(nil)
+	w.call("POST /v1/dataset-runs", fmt.Sprintf(put, "It agrees.")).want(http.StatusBadRequest, "feature level 6")
+	w.call("POST /v1/dataset-runs", fmt.Sprintf(put, "")).want(http.StatusOK)
 }

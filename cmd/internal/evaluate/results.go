@@ -94,10 +94,11 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 	if result.Scores[j.Name] != nil {
 		return nil
 	}
-	call, err := t.judgeCall(j, result.Output.GetStringValue())
+	judged := t.judged
+	judged.Answer = result.Output.GetStringValue()
+	call, err := j.Call(j.model, cmp.Or(t.item.SourceResponseId, t.item.SourceTraceId), judged)
 	if err != nil {
-		e.report.Unjudged++
-		e.warn("item "+t.item.Id, err)
+		e.skip(t.item, err)
 		return nil
 	}
 	if e.flags.DryRun {
@@ -107,6 +108,10 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 	if err != nil {
 		return err
 	}
+	if err := j.CheckRead(judged, reply); err != nil {
+		e.skip(t.item, err)
+		return nil
+	}
 	verdict, err := j.Verdict(reply)
 	if err != nil {
 		e.fail(t.item, fmt.Errorf("judge %s: %w", j.Name, err))
@@ -115,8 +120,24 @@ func (e *experiment) score(ctx context.Context, t *task, j modelJudge, result *p
 	if verdict.Bad {
 		e.report.Bad = append(e.report.Bad, badResult{ItemID: result.ItemId, Repetition: result.Repetition, Judge: j.Name, Reason: verdict.Reason})
 	}
-	scores := map[string]*structpb.Value{j.Name: verdict.Value}
-	return e.store(ctx, &pb.DatasetRunItem{ItemId: result.ItemId, Repetition: result.Repetition, Scores: scores})
+	return e.storeScore(ctx, &pb.DatasetRunItem{
+		ItemId: result.ItemId, Repetition: result.Repetition,
+		Scores: map[string]*structpb.Value{j.Name: verdict.Value}, ScoreReasons: map[string]string{j.Name: verdict.Reason},
+	})
+}
+
+// storeScore keeps a score that is paid for even if a plugin or the feature level refuses its reason.
+func (e *experiment) storeScore(ctx context.Context, score *pb.DatasetRunItem) error {
+	refusal := e.store(ctx, score)
+	if !concernsOneRecord(refusal) {
+		return refusal
+	}
+	score.ScoreReasons = nil
+	if err := e.store(ctx, score); err != nil {
+		return err
+	}
+	e.warn("item "+score.ItemId+": the score is stored without its reason", refusal)
+	return nil
 }
 
 func (e *experiment) store(ctx context.Context, result *pb.DatasetRunItem) error {
@@ -130,6 +151,11 @@ func (e *experiment) store(ctx context.Context, result *pb.DatasetRunItem) error
 		result.Output = stored.Output // a judge reads it masked, like the expected output
 	}
 	return err
+}
+
+func (e *experiment) skip(item *pb.DatasetItem, reason error) {
+	e.report.Unjudged++
+	e.warn("item "+item.Id, reason)
 }
 
 func (e *experiment) fail(item *pb.DatasetItem, err error) {

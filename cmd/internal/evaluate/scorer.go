@@ -72,9 +72,11 @@ func (s *scorer) score(ctx context.Context, c *candidate) (outcome, error) {
 	if trace.Answer == "" {
 		return unanswered, nil
 	}
-	return s.ask(ctx, trace, found, judge.Case{
-		Context: judge.Transcript(seen.Messages), Question: trace.Question, Expected: found.correction, Answer: trace.Answer,
-	})
+	judged := judge.RecordedCase(seen)
+	judged.Question = trace.Question
+	judged.Expected = found.correction
+	judged.Answer = trace.Answer
+	return s.ask(ctx, trace, found, judged)
 }
 
 func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceScores, c judge.Case) (outcome, error) {
@@ -89,6 +91,10 @@ func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceSco
 	result, err := s.caller.Complete(ctx, call)
 	if err != nil {
 		return "", err
+	}
+	if err := s.judge.CheckRead(c, result); err != nil {
+		s.report.addSkipReason(err.Error())
+		return skipped, nil
 	}
 	verdict, err := s.judge.Verdict(result)
 	if err != nil {

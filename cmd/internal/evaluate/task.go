@@ -55,9 +55,8 @@ func (e *experiment) newTask(item *pb.DatasetItem) *task {
 	if e.Repetitions > 1 {
 		delete(body, "seed") // it would make all repetitions the same
 	}
-	t.judged = judge.Case{
-		Context: judge.Transcript(messages), Question: lastQuestion(messages), Expected: expectedText(item.Json.GetExpectedOutput()),
-	}
+	t.judged = judge.NewCase(messages)
+	t.judged.Expected = expectedText(item.Json.GetExpectedOutput())
 	return t
 }
 
@@ -88,11 +87,4 @@ func expectedText(value string) string {
 		return cmp.Or(judge.Text(message), value)
 	}
 	return compose.Text(json.RawMessage(value))
-}
-
-// judgeCall returns the call that scores an answer to the task.
-func (t *task) judgeCall(j modelJudge, answer string) (spend.Call, error) {
-	c := t.judged
-	c.Answer = answer
-	return j.Call(j.model, cmp.Or(t.item.SourceResponseId, t.item.SourceTraceId), c)
 }

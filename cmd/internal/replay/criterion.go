@@ -67,10 +67,9 @@ func (r *Replayer) newJudgeCriterion(ctx context.Context, o TestOptions, model s
 	if err != nil {
 		return nil, err
 	}
-	original := judge.Case{Context: judge.Transcript(r.Context.Messages), Answer: judge.Text(r.Context.Output), Expected: o.Expected}
-	if last := compose.LastUser(r.Context.Messages); last >= 0 {
-		original.Question = judge.Text(r.Context.Messages[last])
-	}
+	original := judge.NewCase(r.Context.Messages)
+	original.Answer = judge.Text(r.Context.Output)
+	original.Expected = o.Expected
 	switch j.Name {
 	case judge.SameClaim:
 		original.Expected = cmp.Or(o.Expected, original.Answer)
@@ -102,6 +101,7 @@ func (c *judgeCriterion) decide(ctx context.Context, text string, cutOff bool) (
 		return sample{}, err
 	}
 	v, invalid := c.judge.Verdict(result)
+	invalid = cmp.Or(c.judge.CheckRead(replayed, result), invalid)
 	if invalid != nil {
 		return sample{Verdict: undecided, Text: text, Reason: "judge: " + invalid.Error()}, nil
 	}

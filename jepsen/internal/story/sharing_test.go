@@ -113,8 +113,11 @@ func (w *world) shareDataset(users []string) {
 		id, input := w.sharedName("task-"+user), w.sharedText("dataset-item", user)
 		w.post("/v1/dataset-items", object{"dataset": dataset, "id": id, "input": input, "source_response_id": w.sharedName(user)})
 		w.post("/v1/dataset-runs", object{
-			"run":   object{"dataset": dataset, "name": dataset},
-			"items": []object{{"item_id": id, "call_ids": []string{id}, "output": w.sharedText("result", user)}},
+			"run": object{"dataset": dataset, "name": dataset},
+			"items": []object{{
+				"item_id": id, "call_ids": []string{id}, "output": w.sharedText("result", user),
+				"scores": object{"judged": 1}, "score_reasons": object{"judged": w.sharedText("reason", user)},
+			}},
 		})
 		w.post("/v1/calls", object{"session_key": dataset, "call_id": id, "input": input, "output": w.sharedText("experiment", user)})
 	}
