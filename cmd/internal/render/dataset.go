@@ -194,11 +194,7 @@ func resultsSheet(items [][]*pb.DatasetRunItem, runs ...*pb.DatasetRun) Sheet {
 		row := []string{cmp.Or(results...).GetItemId(), valueCell(cmp.Or(results...).GetExpectedOutput())}
 		for _, result := range results {
 			result = cmp.Or(result, &pb.DatasetRunItem{})
-			output := valueCell(result.Output)
-			if result.Error != "" {
-				output = "error: " + result.Error
-			}
-			row = append(row, output, decimal(result.Cost))
+			row = append(row, outputCell(result), decimal(result.Cost))
 			for _, name := range names {
 				row = append(row, resultScoreCell(result, name))
 			}
@@ -208,12 +204,19 @@ func resultsSheet(items [][]*pb.DatasetRunItem, runs ...*pb.DatasetRun) Sheet {
 	return s
 }
 
+func outputCell(result *pb.DatasetRunItem) string {
+	if result.GetError() != "" {
+		return "error: " + result.Error
+	}
+	return valueCell(result.GetOutput())
+}
+
 // resultScoreCell shows a mean of repetitions with as many digits as the mean of a run.
 func resultScoreCell(result *pb.DatasetRunItem, name string) string {
-	if mean, isNumber := result.Scores[name].AsInterface().(float64); isNumber && result.AveragedRepetitions > 1 {
+	if mean, isNumber := result.GetScores()[name].AsInterface().(float64); isNumber && result.AveragedRepetitions > 1 {
 		return strconv.FormatFloat(mean, 'g', 6, 64)
 	}
-	return valueCell(result.Scores[name])
+	return valueCell(result.GetScores()[name])
 }
 
 // RunResults lists the results of a run.

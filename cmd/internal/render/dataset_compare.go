@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jedib0t/go-pretty/v6/text"
+
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -26,14 +28,14 @@ func worseFirst(pairs []*pb.DatasetRunPair) []*pb.DatasetRunPair {
 	})
 }
 
-func pairsSheet(reply *pb.CompareDatasetRunsResponse, pairs []*pb.DatasetRunPair) Sheet {
+func pairsSheet(reply *pb.CompareDatasetRunsResponse) Sheet {
 	var items [][]*pb.DatasetRunItem
-	for _, pair := range pairs {
+	for _, pair := range reply.Pairs {
 		items = append(items, []*pb.DatasetRunItem{pair.Baseline, pair.Candidate})
 	}
 	s := resultsSheet(items, reply.Baseline, reply.Candidate)
 	s.heading = append(s.heading, "change")
-	for i, pair := range pairs {
+	for i, pair := range reply.Pairs {
 		s.rows[i] = append(s.rows[i], pair.Change)
 	}
 	return s
@@ -82,12 +84,14 @@ func scoreComparisons(v *pb.DatasetVerdict, quote func(string) string) Sheet {
 // comparedRuns summarizes both runs. It counts an item once, however many repetitions it has.
 func comparedRuns(reply *pb.CompareDatasetRunsResponse) Sheet {
 	s := runsWithCoverage(reply.Baseline, reply.Candidate)
+	s.heading = s.heading[1:] // without the dataset
 	var repeats [2]int32
 	for _, pair := range reply.Pairs {
 		repeats[0] += max(0, pair.Baseline.GetAveragedRepetitions()-1)
 		repeats[1] += max(0, pair.Candidate.GetAveragedRepetitions()-1)
 	}
 	for i, run := range []*pb.DatasetRun{reply.Baseline, reply.Candidate} {
+		s.rows[i] = s.rows[i][1:]
 		if repeats[i] > 0 {
 			s.rows[i][slices.Index(s.heading, "items")] = fmt.Sprintf("%d (%d results)", run.ItemCount-repeats[i], run.ItemCount)
 		}
@@ -95,20 +99,51 @@ func comparedRuns(reply *pb.CompareDatasetRunsResponse) Sheet {
 	return s
 }
 
-// RunComparison lists the results of two runs side by side. As a table it has the worse first, and ends with the verdict.
-func RunComparison(reply *pb.CompareDatasetRunsResponse) Sheet {
-	parts := []string{comparedRuns(reply).String(), pairsSheet(reply, worseFirst(reply.Pairs)).String()}
-	if len(reply.Verdict.GetScores()) > 0 {
-		parts = append(parts, scoreComparisons(reply.Verdict, Sanitize).String())
+// scoreChanges lists the scores that differ within a pair, or all if none does.
+func scoreChanges(pair *pb.DatasetRunPair, names []string) string {
+	var changed, same []string
+	for _, name := range names {
+		before := resultScoreCell(pair.Baseline, name)
+		after := resultScoreCell(pair.Candidate, name)
+		if before != after {
+			changed = append(changed, fmt.Sprintf("%s → %s %s", cmp.Or(before, "-"), cmp.Or(after, "-"), name))
+		} else if after != "" {
+			same = append(same, after+" "+name)
+		}
 	}
-	if assumption := reply.Verdict.GetAssumption(); assumption != "" {
-		parts = append(parts, Sanitize(assumption))
+	return cmp.Or(strings.Join(changed, ", "), strings.Join(same, ", "))
+}
+
+// comparedItems is the short form of pairsSheet, with the worse items first.
+func comparedItems(reply *pb.CompareDatasetRunsResponse) Sheet {
+	names, _ := runScoreNames(reply.Baseline, reply.Candidate)
+	s := Sheet{heading: []string{"item", "change", "scores", "baseline", "candidate"}}
+	for _, p := range worseFirst(reply.Pairs) {
+		s.rows = append(s.rows, []string{
+			cmp.Or(p.Baseline, p.Candidate).GetItemId(), p.Change, scoreChanges(p, names), outputCell(p.Baseline), outputCell(p.Candidate),
+		})
 	}
+	return s
+}
+
+// RunComparison lists the results of two runs side by side. As a table it fits a width, and begins with the result of the
+// check, which may be empty, and the verdict.
+func RunComparison(reply *pb.CompareDatasetRunsResponse, check string, width int) Sheet {
+	var parts []string
 	if v := reply.Verdict; v != nil {
-		parts = append(parts, verdictCounts(v)+"\n"+Sanitize(v.Summary))
+		var lines []string
+		for _, line := range []string{check, v.Summary, verdictCounts(v), v.Assumption} {
+			for wrapped := range strings.Lines(text.WrapSoft(Sanitize(line), width)) {
+				lines = append(lines, strings.TrimSpace(wrapped))
+			}
+		}
+		parts = append(parts, strings.Join(lines, "\n"))
 	}
-	s := pairsSheet(reply, reply.Pairs)
-	s.text = paragraphs(parts...)
+	if len(reply.Verdict.GetScores()) > 0 {
+		parts = append(parts, scoreComparisons(reply.Verdict, Sanitize).folded(width))
+	}
+	s := pairsSheet(reply)
+	s.text = paragraphs(append(parts, comparedRuns(reply).folded(width), comparedItems(reply).shortened(width))...)
 	return s
 }
 

@@ -73,7 +73,7 @@ func showComparison(c *cli.Call, reply *pb.CompareDatasetRunsResponse, check *ru
 	if assumption := reply.Verdict.GetAssumption(); assumption != "" && c.Out.Format == render.FormatCSV {
 		c.PrintWarnings([]string{assumption})
 	}
-	return cmp.Or(c.Out.ShowSheet(reply, render.RunComparison(reply)), failure)
+	return cmp.Or(c.Out.ShowSheet(reply, render.RunComparison(reply, result, c.Out.Width)), failure)
 }
 
 // A runCheck has the thresholds of --check.
