@@ -74,8 +74,10 @@ func TestAFailureIsStatedOnlyAtTheBeginningOfAnOutput(t *testing.T) {
 	}
 }
 
-func TestParquetIsRefusedWithTheCommandThatConvertsIt(t *testing.T) {
-	_, err := Import(t.Context(), nil, []Source{textSource("-", "PAR1\x15\x04\x15PAR1")}, Options{DryRun: true})
+func TestParquetInADirectoryIsRefusedWithTheCommandThatConvertsIt(t *testing.T) {
+	file := textSource("logs/a.parquet", "PAR1\x15\x04\x15PAR1")
+	file.listed = true
+	_, err := Import(t.Context(), nil, []Source{file}, Options{DryRun: true})
 	if err == nil || !strings.Contains(err.Error(), "Parquet file; convert it first: duckdb") {
 		t.Errorf("got %v", err)
 	}

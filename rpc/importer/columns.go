@@ -11,9 +11,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 // meanings returns, for each meaning, the name under which the readers find such a column.
@@ -104,4 +106,34 @@ func (r *importRun) noteColumns() {
 	}
 	r.note(Note{Source: r.undated.name, Reason: fmt.Sprintf("no time was read%s, so new records are dated by the import; "+
 		"--column %q names a column of times", others, cmp.Or(r.undated.column, "NAME")+"=time")})
+}
+
+// noteMissingColumn names the column that a table lacks, when none of its rows gave a text.
+func (r *reader) noteMissingColumn() {
+	has := func(names []string) bool {
+		return slices.ContainsFunc(r.columns, func(column string) bool { return split.InColumns(column, names) })
+	}
+	var missing string
+	switch {
+	case len(r.columns) == 0, r.items > r.emptyItems:
+		return
+	case r.expectsMemories():
+		missing = "memory"
+	case cmp.Or(r.format, FormatAuto) != FormatAuto:
+		return
+	case has(conversation.AnswerKeys):
+		missing = "prompt"
+	case has(conversation.ContentKeys):
+		missing = "role"
+	case has(conversation.PromptKeys):
+		missing = "response"
+	case has(conversation.RoleKeys):
+		missing = "content"
+	default:
+		r.out.Note("", `the table needs the columns "prompt" and "response", or "role" and "content"; name yours with --column NAME=MEANING`)
+		return
+	}
+	if !has([]string{missing}) {
+		r.out.Note("", "the table needs a column %q; name yours with --column NAME=%s", missing, missing)
+	}
 }

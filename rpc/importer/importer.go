@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 // Problem is something that could not be read. Each one counts as skipped.
@@ -291,7 +292,19 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 		return s.Fault, nil
 	}
 	r.summary.Files++
-	unreadable, err = r.read(ctx, s)
+	tables, unreadable := s.asText(ctx, split.UsualColumns(), func(text string) { r.note(Note{Source: s.Name, Reason: text}) })
+	if unreadable != nil {
+		return unreadable, ctx.Err()
+	}
+	for _, table := range tables {
+		unreadable, err = r.read(ctx, table)
+		if unreadable != nil || err != nil {
+			break
+		}
+	}
+	if tables[0].converted && r.options.Progress != nil {
+		r.options.Progress(int(s.Size))
+	}
 	if errors.Is(unreadable, errReadWhole) {
 		*s.cursor = cursor{}
 		return r.read(ctx, s)
@@ -301,6 +314,9 @@ func (r *importRun) source(ctx context.Context, s Source) (unreadable, err error
 
 func (r *importRun) read(ctx context.Context, s Source) (unreadable, err error) {
 	read := &reader{source: s, stored: r.merger.stored, format: r.options.Format, clock: r.clock, progress: r.options.Progress}
+	if s.converted {
+		read.progress = nil // its text has another size than the file
+	}
 	read.problem = func(where, format string, args ...any) {
 		r.problem(Problem{Source: s.Name, Where: where, Reason: fmt.Sprintf(format, args...)})
 	}

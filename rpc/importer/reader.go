@@ -19,9 +19,7 @@ import (
 // maxNesting is how deep lists of items may be nested.
 const maxNesting = 4
 
-var errParquet = errors.New(`is a Parquet file; convert it first: duckdb -c "COPY (FROM 'in.parquet') TO 'out.jsonl'"`)
-
-func isParquetName(name string) bool { return input.HasSuffix(name, []string{".parquet"}) }
+var errParquet = errors.New(`is a Parquet file; convert it first: duckdb -c "COPY (FROM 'in.parquet') TO 'out.jsonl'", or name the file itself`)
 
 // A reader finds the format of a source, or of each item in it, and yields the records that the formats build.
 type reader struct {
@@ -46,6 +44,8 @@ type reader struct {
 	wholeFile bool
 	// legacy is the part of the file that release 0.1.0 imported.
 	legacy legacyImport
+	// columns are those of the first row, if the source is a table.
+	columns []string
 	// misread says that skipMisread left out an item.
 	misread bool
 
@@ -56,10 +56,10 @@ type reader struct {
 	findings  []finding
 	// unchecked is set for files whose records do not come from the record builder, such as spans.
 	unchecked bool
-	// emptyItems counts the items in which no prompt or answer has text.
-	emptyItems int64
-	memories   memoryWriter
-	dates      fileDates
+	// items counts what formats have read, and emptyItems those of them in which no prompt or answer has text.
+	items, emptyItems int64
+	memories          memoryWriter
+	dates             fileDates
 
 	out *records.Builder
 	// clock is that of the import; nil takes times without a zone as UTC.
@@ -105,6 +105,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 	if err == nil {
 		err = r.out.Finish()
 		r.checkItem("")
+		r.noteMissingColumn()
 	}
 	err = cmp.Or(err, r.memories.flush())
 	if closed := closer.Close(); err == nil {
@@ -166,7 +167,7 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 	if failed != nil && len(begin) == 0 {
 		return failed
 	}
-	if bytes.HasPrefix(begin, []byte("PAR1\x15")) || bytes.HasPrefix(begin, []byte("PAR1")) && isParquetName(r.source.Name) {
+	if isParquet(r.source.Name, begin) {
 		return errParquet
 	}
 	for _, row := range append(r.rows(unitStream), r.rows(unitText)...) {
@@ -195,6 +196,12 @@ func (r *reader) file(ctx context.Context, text *bufio.Reader, l input.Layout) e
 	err := r.values(in)
 	if !l.Lines || r.wholeFile || err != nil {
 		r.cursor.end = input.LineOffset{}
+	}
+	if in.Total != "" {
+		r.out.Note(in.Total, totalNote)
+	}
+	if table != nil || r.source.converted {
+		r.columns = in.FirstKeys
 	}
 	if in.NullText != "" {
 		r.out.Note(in.NullText, "a cell of text is only a word such as NULL or NaN; it is read as empty if the table has used that word in another column, and else as text")
@@ -343,6 +350,7 @@ func (r *reader) read(row formatRow, it *input.Item) error {
 	}
 	r.inventory.format = row.name
 	r.inventory.items++
+	r.items++
 	r.out.Begin(string(row.name), row.mapping, it)
 	if skipped, err := r.skipMisread(row, it); skipped || err != nil {
 		return err

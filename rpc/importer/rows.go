@@ -1,6 +1,6 @@
 package importer
 
-// This file reads a source as a table: the rows of CSV, the elements of a JSON array, or JSON Lines.
+// This file reads a source as a table: the rows of CSV, a workbook or Parquet, the elements of a JSON array, or JSON Lines.
 
 import (
 	"bufio"
@@ -30,8 +30,10 @@ type Row struct {
 	JSON json.RawMessage
 	// Values has each value under its column. Empty cells of CSV are left out.
 	Values map[string]json.RawMessage
-	// FromCSV means that all values are strings.
+	// FromCSV means that all values are strings, as in CSV and workbooks.
 	FromCSV bool
+	// FromParquet means that the values have the types of their columns. Nulls are left out.
+	FromParquet bool
 }
 
 // RowOptions are the settings of [ReadRows].
@@ -42,7 +44,18 @@ type RowOptions struct {
 	Columns []string
 	// Meanings are as in [Options]. Each MEANING is one of Columns, and each NAME must occur.
 	Meanings []string
+	// Note, if set, receives remarks for the user, such as the sheets that were not read. A last row "Total" that visit
+	// refuses is then a note, and not an error.
+	Note func(text string)
 }
+
+func (o RowOptions) note(text string) {
+	if o.Note != nil {
+		o.Note(text)
+	}
+}
+
+const totalNote = "the last row looks like a total, and is read like any other; remove it if it is one"
 
 // ReadRows calls visit for each row of a source, in any form that [Import] reads tables in. It stops at the first row
 // that it cannot read or that visit refuses, and the error names its position.
@@ -59,29 +72,72 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	if err != nil {
 		return err
 	}
+	tables, err := s.asText(ctx, o.Columns, o.note)
+	if err != nil {
+		return err
+	}
+	for _, table := range tables {
+		if err := readTable(ctx, table, o, visit); err != nil {
+			return err
+		}
+	}
+	if unused := s.columns.Unused(); unused != nil {
+		return fmt.Errorf("no row has a value under %q", unused[0])
+	}
+	return nil
+}
+
+func readTable(ctx context.Context, s Source, o RowOptions, visit func(Row) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	problem := func(where, format string, args ...any) {
 		stop(fmt.Errorf("%s: %s", where, fmt.Sprintf(format, args...)))
 	}
-	err = eachItem(ctx, s, problem, func(it *input.Item, fromCSV bool) {
-		if it.Fields == nil {
-			problem(it.Where, "%v", jsonvalue.ErrNoObject)
-			return
+	last := &input.Item{}
+	var refusal error // of the last row
+	err := eachItem(ctx, s, problem, func(it *input.Item, fromCSV bool) {
+		if refusal == nil {
+			last = it
+			refusal = o.visitItem(it, Row{FromCSV: fromCSV, FromParquet: s.converted && !fromCSV}, visit)
 		}
-		values := it.Fields.Renamed(o.Columns...)
-		if slices.Contains(o.Columns, ragasInput) && values.Filled(ragasInput) {
-			decodeRagas(values, fromCSV)
-		}
-		if err := visit(Row{Where: it.Where, JSON: it.Raw, Values: values, FromCSV: fromCSV}); err != nil {
-			stop(fmt.Errorf("%s: %w", it.Where, err))
+		mayBeTotal := last == it && it.Total && o.Note != nil
+		if refusal != nil && !mayBeTotal {
+			stop(fmt.Errorf("%s: %w", last.Where, refusal))
 		}
 	})
-	if unused := s.columns.Unused(); err == nil && unused != nil {
-		err = fmt.Errorf("no row has a value under %q", unused[0])
+	err = cmp.Or(context.Cause(ctx), err)
+	switch {
+	case errors.Is(err, errNoHeader) && len(o.Columns) > 0:
+		return fmt.Errorf("%w: it needs a column such as %q", err, o.Columns[0])
+	case err != nil:
+		return err
+	case refusal != nil:
+		o.note(last.Where + ": the last row looks like a total, and was left out")
+	case last.Total:
+		o.note(last.Where + ": " + totalNote)
 	}
-	return cmp.Or(context.Cause(ctx), err)
+	return nil
 }
+
+// visitItem completes a row from an item, and passes it to visit.
+func (o RowOptions) visitItem(it *input.Item, row Row, visit func(Row) error) error {
+	if it.Fields == nil {
+		return jsonvalue.ErrNoObject
+	}
+	values := it.Fields.Renamed(o.Columns...)
+	if row.FromParquet {
+		maps.DeleteFunc(values, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
+	}
+	if slices.Contains(o.Columns, ragasInput) && values.Filled(ragasInput) {
+		decodeRagas(values, row.FromCSV)
+	}
+	row.Where = it.Where
+	row.JSON = it.Raw
+	row.Values = values
+	return visit(row)
+}
+
+var errNoHeader = errors.New("line 1: is neither JSON nor a table (CSV) with a header")
 
 func eachItem(ctx context.Context, s Source, problem func(where, format string, args ...any), visit func(it *input.Item, fromCSV bool)) error {
 	layout, err := input.Inspect(s.input())
@@ -97,7 +153,7 @@ func eachItem(ctx context.Context, s Source, problem func(where, format string, 
 	if !layout.JSON && !layout.Lines {
 		settings.CSV = openTable(text, s)
 		if settings.CSV == nil {
-			return errors.New("line 1: is neither JSON nor a table (CSV) with a header")
+			return errNoHeader
 		}
 		settings.CSV.Verbatim = true
 	}
@@ -118,6 +174,11 @@ func eachItem(ctx context.Context, s Source, problem func(where, format string, 
 func openTable(text *bufio.Reader, s Source) *split.Table {
 	begin, _ := text.Peek(input.ReadBufferBytes) // an error comes again with the first row
 	header := split.FindHeader(begin, s.columns)
+	if s.position != nil {
+		table := split.NewTable(text, header)
+		table.Position = s.position
+		return table
+	}
 	if header.Known == 0 && (header.Named < 2 || !input.HasSuffix(s.Name, []string{".csv", ".tsv"})) {
 		return nil
 	}

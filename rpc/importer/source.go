@@ -45,6 +45,12 @@ type Source struct {
 	cursor *cursor
 	// info describes a file on disk.
 	info fs.FileInfo
+	// listed says that the file was found in a directory or an archive, and not named by the user.
+	listed bool
+	// converted says that the text was made from a workbook or a Parquet file.
+	converted bool
+	// position is set for a sheet. It names the row that begins on a line of the text.
+	position func(line int) string
 }
 
 // input returns the source in the form that splitters and formats read.
@@ -57,6 +63,7 @@ func (s Source) input() input.File {
 		Interrupted: s.interrupted,
 		Growing:     s.growing,
 		Resumable:   s.cursor != nil,
+		Rows:        s.converted,
 	}
 	if s.Beside != nil {
 		f.Beside = func(path string) (input.File, error) {
@@ -125,7 +132,8 @@ func omittedFiles(names []string) string {
 	return fmt.Sprintf("%d other files were not read: %s", len(names), list)
 }
 
-// Sources finds what the paths name. A file is taken whatever its name is. A directory gives its .json, .jsonl, .ndjson,
+// Sources finds what the paths name. A file is taken whatever its name is, also an .xlsx workbook or Parquet.
+// A directory gives its .json, .jsonl, .ndjson,
 // .traj, .csv, .tsv, .yaml, .yml, .zip and .eval files and those below it, sorted, compressed ones too, and a zip archive
 // gives such entries. "-" is stdin, which is copied to a temporary file because reading takes several passes. close removes
 // that file and closes the archives; call it when the sources are read, also after an error.
@@ -254,6 +262,7 @@ func below(path string, d fs.DirEntry) (s Source, ok bool) {
 	if err != nil {
 		s = Source{Name: path, Fault: withoutPath(err)}
 	}
+	s.listed = true
 	return s, true
 }
 

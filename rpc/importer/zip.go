@@ -29,6 +29,8 @@ const (
 	zipRatioFloor = 64 << 20
 )
 
+var errWorkbook = errors.New("is a spreadsheet; name the file itself to import it")
+
 // expand returns the sources in a file: its entries if it is a zip archive, else the file itself. Entries are read from
 // the archive, never extracted, until close is called.
 func expand(s Source, name string) (found []Source, close func() error) {
@@ -38,13 +40,16 @@ func expand(s Source, name string) (found []Source, close func() error) {
 		return []Source{s}, none // reading it reports the error
 	}
 	magic := make([]byte, 4)
-	if _, err := f.ReadAt(magic, 0); err != nil || string(magic) != "PK\x03\x04" && string(magic) != "PK\x05\x06" {
+	if _, err := f.ReadAt(magic, 0); err != nil || string(magic) != zipMagic && string(magic) != "PK\x05\x06" {
 		_ = f.Close() // only read
 		return []Source{s}, none
 	}
 	found, err = zipSources(s.Name, f, s.Size)
 	if err != nil {
 		_ = f.Close() // only read
+		if errors.Is(err, errWorkbook) && !s.listed {
+			return []Source{s}, none
+		}
 		return []Source{{Name: s.Name, Fault: err, omitted: s.omitted}}, none
 	}
 	found[0].omitted = append(found[0].omitted, s.omitted...)
@@ -80,6 +85,9 @@ func zipSources(name string, file io.ReaderAt, size int64) ([]Source, error) {
 		a.entries[clean] = f
 	}
 	slices.Sort(names)
+	if a.entries["[Content_Types].xml"] != nil && a.entries["xl/workbook.xml"] != nil {
+		return nil, errWorkbook
+	}
 	if a.entries["[Content_Types].xml"] != nil || a.entries["META-INF/manifest.xml"] != nil {
 		return nil, errors.New("is a spreadsheet or office document; save it as CSV to import it")
 	}
@@ -124,6 +132,7 @@ func checkExpansion(packed, size float64) error {
 func (a zipArchive) source(name string) Source {
 	f := a.entries[name]
 	s := Source{Name: a.name + "/" + name, Open: f.Open, Size: int64(min(f.UncompressedSize64, maxZipBytes))} // #nosec G115 -- bounded
+	s.listed = true
 	s.Beside = func(other string) (Source, error) {
 		other = path.Join(path.Dir(name), other)
 		if a.entries[other] == nil {

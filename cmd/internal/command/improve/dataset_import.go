@@ -48,7 +48,7 @@ func (r itemRow) take(columns ...string) json.RawMessage {
 // takeJSON is take for a column whose cells hold JSON.
 func (r itemRow) takeJSON(column string) json.RawMessage {
 	value := r.take(column)
-	if text := []byte(textOf(value)); r.FromCSV && json.Valid(text) {
+	if text := []byte(textOf(value)); (r.FromCSV || r.FromParquet) && json.Valid(text) {
 		return text
 	}
 	return value
@@ -127,6 +127,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	options.Columns = slices.Concat(inputColumns, expectedColumns, []string{
 		"id", "messages", "tools", "metadata", "variables", "source_response_id", "source_trace_id", "source_span_id",
 	})
+	options.Note = func(text string) { fmt.Fprintf(c.Stderr, "note: %s\n", render.Sanitize(text)) }
 	others := map[string]json.RawMessage{}
 	size := 0
 	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
@@ -139,9 +140,12 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 		}
 		isChat := row.Values["messages"] != nil
 		item, err := itemRow(row).item(dataset)
+		if err != nil {
+			return err
+		}
 		items = append(items, fileItem{item, row.Where, isChat})
 		maps.Copy(others, row.Values)
-		return err
+		return nil
 	})
 	if err != nil {
 		return nil, cli.Usagef("%s, %w", file.Source.Name, err)
@@ -179,7 +183,7 @@ func ImportItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile
 func newDatasetImportCommand(p *cli.Program) *cobra.Command {
 	var options importer.RowOptions
 	return p.Client(cli.Verb{
-		Use: "import DATASET FILE", Short: "Add the rows of a CSV, JSON or JSONL file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
+		Use: "import DATASET FILE", Short: "Add the rows of a CSV, Excel, Parquet or JSON file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
 		Long: `Add the rows of a file, and create the dataset if it is new. A row has "input" and "expected_output", or the
 "messages" of "dataset export". Columns other than these, "id", "tools" and "variables" become metadata. FILE - reads
 standard input. Equal rows are one item, so repeating an import changes nothing.

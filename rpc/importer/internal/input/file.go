@@ -34,6 +34,8 @@ type File struct {
 	Growing bool
 	// Resumable says that a later import may read only what was appended.
 	Resumable bool
+	// Rows says that each JSON value of the text is a row of a table.
+	Rows bool
 }
 
 // HasSuffix ignores compression, and the number or date that log rotation appends (chat.jsonl.1, chat.jsonl-20260301.gz).

@@ -21,6 +21,9 @@ type Item struct {
 	// List are its elements when it is an array, and the standalone messages; else nil.
 	List []json.RawMessage
 
+	// Total says that the value is a row of a table that begins with a word such as "Total".
+	Total bool
+
 	// Next returns the next value of a whole file; io.EOF after the last one. Values that cannot be read are reported and
 	// left out.
 	Next func() (*Item, error)

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
@@ -31,6 +32,8 @@ type Splitter struct {
 
 	// read returns the next valid value and its position, nil for one that it has reported, and io.EOF at the end.
 	read func() (raw json.RawMessage, where string, err error)
+	// values counts the calls of read.
+	values int
 	// Complete is how far lines have been read, without a half-written record at the end of a growing file.
 	Complete input.LineOffset
 	// start is that of the item that was read last.
@@ -39,6 +42,10 @@ type Splitter struct {
 	NonFinite string
 	// NullText is the position of the first cell of text that may stand for no value.
 	NullText string
+	// Total is the position of the last row that was read, if it looks like the total of a table.
+	Total string
+	// FirstKeys are the members of the first object.
+	FirstKeys []string
 }
 
 // New returns a splitter of text with the settings of s.
@@ -61,6 +68,10 @@ func (s *Splitter) Next() (*input.Item, error) {
 			return nil, err
 		}
 		raw, where, err := s.read()
+		s.values++
+		if s.Source.Rows && s.CSV == nil {
+			where = "row " + strconv.Itoa(s.values)
+		}
 		switch {
 		case err != nil:
 			return nil, err
@@ -80,6 +91,10 @@ func (s *Splitter) Next() (*input.Item, error) {
 			continue
 		}
 		it.Start = s.start
+		it.Total = s.Total != ""
+		if s.FirstKeys == nil {
+			s.FirstKeys = it.Fields.Keys()
+		}
 		return it, nil
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,9 +33,9 @@ type TableHeader struct {
 	Known, Named int
 }
 
-// usualColumns are column names by which a header is distinguished from the title rows above it. They are in lower case
+// UsualColumns are column names by which a header is distinguished from the title rows above it. They are in lower case
 // and without separators.
-func usualColumns() []string {
+func UsualColumns() []string {
 	return strings.Fields(`act title prompt id role content text message messages conversation conversations conversationid
 		sessionid threadid chatid traceid timestamp createdat input inputs output outputs request response completion question
 		answer instruction model user assistant speaker sender namespace memory fact expiresat expectedoutput query
@@ -46,7 +47,7 @@ func usualColumns() []string {
 func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
-	usual := usualColumns()
+	usual := UsualColumns()
 	plain := strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
 		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr, Spaced: true}
@@ -97,11 +98,14 @@ type Table struct {
 	Verbatim bool
 	// Warn receives the warnings about ambiguous cells.
 	Warn func(column, where, text string)
+	// Position names a line for people.
+	Position func(line int) string
 }
 
 // NewTable returns the table of a text that begins with the header h.
 func NewTable(text *bufio.Reader, h TableHeader) *Table {
-	return &Table{TableHeader: h, in: &csv.Reader{In: text, Comma: h.comma, CR: h.cr, Spaced: h.spaced}}
+	position := func(line int) string { return "line " + strconv.Itoa(line) }
+	return &Table{TableHeader: h, Position: position, in: &csv.Reader{In: text, Comma: h.comma, CR: h.cr, Spaced: h.spaced}}
 }
 
 // Next returns the next row, with one field for each column, and io.EOF after the last. It reports the rows that it cannot
@@ -116,7 +120,7 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 	}
 	for {
 		record, line, err := t.in.Next()
-		where := "line " + strconv.Itoa(line)
+		where := t.Position(line)
 		shared := min(len(record), len(t.Columns))
 		var fault csv.Fault
 		switch {
@@ -134,6 +138,9 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 	}
 }
 
+// totalLabel matches the first value of a row that sums up a table.
+var totalLabel = regexp.MustCompile(`(?i)^\s*(grand )?(totals?|sum)\s*:?\s*$`)
+
 // A rowSplitter yields each row of a table as a JSON object of strings, without the empty cells. An empty answer is null.
 type rowSplitter struct {
 	*Splitter
@@ -148,10 +155,14 @@ func (s *rowSplitter) next() (json.RawMessage, string, error) {
 	record, where, err := s.table.Next(s.Problem)
 	s.rows++
 	if s.rows == 1 && errors.Is(err, io.EOF) && !s.Source.Growing {
-		s.Problem("line "+strconv.Itoa(s.table.line), "is the header of a table, and no readable row follows it")
+		s.Problem(s.table.Position(s.table.line), "is the header of a table, and no readable row follows it")
 	}
 	if err != nil {
 		return nil, "", err
+	}
+	s.Total = ""
+	if s.rows > 1 && totalLabel.MatchString(cmp.Or(record...)) {
+		s.Total = where
 	}
 	if !s.table.Verbatim {
 		s.readCells(record, where)
