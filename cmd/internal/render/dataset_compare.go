@@ -106,9 +106,9 @@ func scoreChanges(pair *pb.DatasetRunPair, names []string) string {
 		before := resultScoreCell(pair.Baseline, name)
 		after := resultScoreCell(pair.Candidate, name)
 		if before != after {
-			changed = append(changed, fmt.Sprintf("%s → %s %s", cmp.Or(before, "-"), cmp.Or(after, "-"), name))
+			changed = append(changed, fmt.Sprintf("%s → %s (%s)", cmp.Or(before, "-"), cmp.Or(after, "-"), name))
 		} else if after != "" {
-			same = append(same, after+" "+name)
+			same = append(same, after+" ("+name+")")
 		}
 	}
 	return cmp.Or(strings.Join(changed, ", "), strings.Join(same, ", "))
