@@ -51,7 +51,8 @@ func (s *scorer) score(ctx context.Context, c *candidate) (outcome, error) {
 	if err != nil {
 		return "", err
 	}
-	if found.foreign || isCurrent(found.own, c.responseID) {
+	hasScore := found.foreign || isCurrent(found.own, c.responseID)
+	if hasScore && !s.IgnoreScores {
 		s.compare(found)
 		return alreadyScored, nil
 	}

@@ -50,6 +50,8 @@ type TrafficOptions struct {
 	// Sample is the share of the traces to judge.
 	Sample float64
 	Follow bool
+	// IgnoreScores treats scored traces as new, to estimate the cost of future ones.
+	IgnoreScores bool
 	// A trace is judged Settle after its last step, or MaxWait after it if it looks unfinished.
 	Settle, MaxWait time.Duration
 	// Human reviews are the scores with the name ReviewScore and one of ReviewSources.

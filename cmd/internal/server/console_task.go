@@ -10,6 +10,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/evaluate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/replay"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
@@ -29,6 +30,11 @@ func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) erro
 		return evaluate.RunDataset(ctx, c, flags, evaluate.DatasetOptions{
 			Dataset: run.Dataset, Run: run.Name, Prompt: run.Prompt, Repetitions: run.Repetitions,
 			Judges: run.Judges, JudgeModel: run.JudgeModel,
+		})
+	}
+	if score := task.Score; score != nil {
+		return evaluate.ScoreTraces(ctx, c, flags, evaluate.TrafficOptions{
+			Judge: score.Judge, Selection: &pb.ListTracesRequest{TraceIds: score.TraceIDs}, Sample: 1, IgnoreScores: task.DryRun,
 		})
 	}
 	caller, err := flags.Open(c)

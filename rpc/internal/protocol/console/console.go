@@ -161,6 +161,7 @@ func (c *console) pageRoutes() routeTable {
 		"POST sessions/{id}/restore": submit(c.restore, c.sessionPage),
 		"POST sessions/{id}/rate":    submit(c.rate, c.sessionPage),
 		"GET scores":                 c.scoresPage,
+		"POST scores":                c.ruleForm,
 		"GET quarantines":            c.quarantinesPage,
 		"POST quarantines":           submit(c.addQuarantine, c.quarantinesPage),
 		"GET quarantines/{id}":       c.quarantinePage,

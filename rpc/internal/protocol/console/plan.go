@@ -20,6 +20,8 @@ import (
 // quickWork is how long a form waits for its work, so that a quick result needs no second request.
 const quickWork = time.Second
 
+var errEstimateOutdated = &pageError{http.StatusConflict, "Nothing was started, because the settings have changed. Check the new estimate first."}
+
 // A planner reads a page's records with the visitor's credential, and turns its form, or the defaults, into tasks.
 type planner func(*visit) (*plan, error)
 
@@ -65,12 +67,17 @@ func digestOf(values ...any) string {
 
 func (p *plan) digest() string { return digestOf(p.tasks, p.subject) }
 
+// models returns those that pages may call.
+func (c *console) models() []string {
+	if c.cfg.Commands.Evaluate == nil {
+		return nil
+	}
+	return c.cfg.Evaluation.Models()
+}
+
 // newPlan selects the form's model, or else the first preferred one that is allowed.
 func (c *console) newPlan(v *visit, template, title string, preferred ...string) *plan {
-	p := &plan{template: template, title: title, Token: rand.Text()}
-	if c.cfg.Commands.Evaluate != nil {
-		p.Models = c.cfg.Evaluation.Models()
-	}
+	p := &plan{template: template, title: title, Token: rand.Text(), Models: c.models()}
 	preferred = slices.DeleteFunc(preferred, func(model string) bool { return !slices.Contains(p.Models, model) })
 	p.Model = v.Typed("model", cmp.Or(append(preferred, p.Models...)...))
 	return p
@@ -270,7 +277,7 @@ func (p *plan) checkStart(v *visit) error {
 	case size > maxWorkFormBytes:
 		return badRequest("The console sends at most 1 MiB to a model. Shorten the text, or use the command below.")
 	case !p.isOneCall() && v.field("estimated") != p.digest():
-		return &pageError{http.StatusConflict, "Nothing was started, because the settings have changed. Check the new estimate first."}
+		return errEstimateOutdated
 	}
 	return nil
 }

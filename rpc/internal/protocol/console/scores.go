@@ -143,7 +143,8 @@ func (c *console) scoresPage(v *visit) error {
 		NextPageToken, Problem string
 		Answers                string // the URL of the traces that scored low
 		Warnings               []string
-	}{NextPageToken: list.NextPageToken, Warnings: list.Warnings}
+		Judges                 *judgesPanel
+	}{Judges: c.judges(v), NextPageToken: list.NextPageToken, Warnings: list.Warnings}
 	for _, s := range list.Scores {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
 	}

@@ -13,11 +13,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 )
 
-// A Task is one execution of a command that calls a model. Exactly one of Replay, Test and Run is set.
+// A Task is one execution of a command that calls a model. Exactly one of Replay, Test, Run and Score is set.
 type Task struct {
 	Replay *ReplayTask
 	Test   *TestTask
 	Run    *RunTask
+	Score  *ScoreTask
 	Model  string
 	// Call is the whole context of the call to replay or test. It is nil for the replay of a prompt without a call.
 	Call *pb.GetContextResponse `json:"-"`
@@ -55,6 +56,12 @@ type RunTask struct {
 	Repetitions int32
 }
 
+// A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already.
+type ScoreTask struct {
+	Judge    string
+	TraceIDs []string
+}
+
 const (
 	maxWarnings     = 10
 	maxWarningRunes = 500
@@ -65,8 +72,9 @@ type taskReport struct {
 	replayReport
 	testReport
 	runReport
-	Spending spending
-	Warnings []taskWarning `json:"-"`
+	SkipReasons []string `json:"skip_reasons"`
+	Spending    spending
+	Warnings    []taskWarning `json:"-"`
 }
 
 // A taskWarning stands for all warnings with one text. In a run, Item is the first item that had it.
