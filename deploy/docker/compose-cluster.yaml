@@ -37,10 +37,10 @@ x-node-environment: &node-environment
   # For `docker compose exec n1 /memory-graph ...`.
   MEMORY_GRAPH_API_KEY_FILE: /secrets/nodes/operator.key
   # The model endpoint of score rules and the console, from your shell or .env. It is off without a URL.
-  EVALUATION_URL: ${EVALUATION_URL:-}
-  EVALUATION_MODELS: ${EVALUATION_MODELS:-}
-  EVALUATION_API_KEY: ${EVALUATION_API_KEY:-}
-  EVALUATION_DAILY_TOKENS: ${EVALUATION_DAILY_TOKENS:-}
+  EVALUATION_URL:
+  EVALUATION_MODELS:
+  EVALUATION_API_KEY:
+  EVALUATION_DAILY_TOKENS:
 
 services:
   # Creates the secrets that are missing, and exits. Each service mounts only those that it needs.

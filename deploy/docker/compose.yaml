@@ -13,10 +13,10 @@ services:
       LOG_LEVEL: info
       HTTP_ALLOWED_HOSTS: memory-graph # the name that other services use
       # The model endpoint of score rules and the console, from your shell or .env. It is off without a URL.
-      EVALUATION_URL: ${EVALUATION_URL:-}
-      EVALUATION_MODELS: ${EVALUATION_MODELS:-}
-      EVALUATION_API_KEY: ${EVALUATION_API_KEY:-}
-      EVALUATION_DAILY_TOKENS: ${EVALUATION_DAILY_TOKENS:-}
+      EVALUATION_URL:
+      EVALUATION_MODELS:
+      EVALUATION_API_KEY:
+      EVALUATION_DAILY_TOKENS:
     ports:
       - "127.0.0.1:50051:50051" # gRPC and HTTP
       - "127.0.0.1:9090:9090" # /metrics, /health, /ready
