@@ -11,12 +11,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/evaluation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/scorerule"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
+
+// EvaluationConfig describes the OpenAI-compatible endpoint that the server calls for score rules and for the console.
+type EvaluationConfig = evaluation.Config
 
 // Config configures a server. Start from DefaultConfig.
 type Config struct {
