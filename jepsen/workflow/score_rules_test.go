@@ -116,19 +116,21 @@ func (s *ruleStage) do(command string) []byte {
 func traceOf(user string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(user))) }
 
 // ask records one trace of a user, also during an election.
-func (s *ruleStage) ask(user string) {
+func (s *ruleStage) ask(user string) (sessionID string) {
 	conn, err := s.cluster.Dial(s.node.Address())
 	s.check(err)
 	defer conn.Close()
 	s.until("a call is recorded", func() bool {
 		ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 		defer cancel()
-		_, err := graphgrpc.NewCallServiceClient(conn).RecordCall(ctx, &pb.RecordCallRequest{
+		reply, err := graphgrpc.NewCallServiceClient(conn).RecordCall(ctx, &pb.RecordCallRequest{
 			CallId: user, SessionKey: user, SessionMetadata: map[string]string{"user_id": user}, TraceId: traceOf(user),
 			Input: structpb.NewStringValue("question-" + user), Output: structpb.NewStringValue("An answer."),
 		})
+		sessionID = reply.GetSessionId()
 		return err == nil
 	})
+	return sessionID
 }
 
 func (s *ruleStage) rules() []*pb.ScoreRule {
@@ -200,8 +202,7 @@ func TestScoreRuleRespectsErasuresAndTheBudget(t *testing.T) {
 	s.ask("flagged")
 	s.until("a call is in flight", func() bool { return s.judge.count("slow") == 1 })
 	s.ask("erasable")
-	s.ask("archivable")
-	s.do("archive now archivable")
+	s.do("archive now " + s.ask("archivable"))
 	s.do("erase --user erasable")
 	if rules := s.rules(); len(rules) != 1 {
 		t.Errorf("the erased user's rule stays: %v", rules)

@@ -64,7 +64,7 @@ func (s *Service) SetRule(ctx context.Context, req *pb.ScoreRule) (*pb.ScoreRule
 		return nil, err
 	}
 	if s.Runner.Check == nil {
-		return nil, &graph.Error{Kind: graph.Precondition, Message: "this program cannot run score rules: use `memory-graph serve`"}
+		return nil, &graph.Error{Kind: graph.Precondition, Message: "this program cannot run score rules: use `memory-graph server`"}
 	}
 	if err := s.Runner.Check(ctx, s.Connect(txn.TenantOf(ctx)), req); err != nil {
 		return nil, err

@@ -101,7 +101,7 @@ func TestNoCallWhileAnErasureIsDeleting(t *testing.T) {
 	for range 2 {
 		g.WantRefusal(task.checkCall(t.Context()), graph.Stale, "")
 	}
-	g.Now = g.Now.Add(time.Hour)
+	g.Now = time.Now().Add(time.Hour) // an erasure starts by the wall clock
 	g.WantRefusal(task.checkCall(t.Context()), graph.Precondition, "")
 }
 
