@@ -188,7 +188,8 @@ func TestScoreRuleOutlastsAFailoverAndAnOutage(t *testing.T) {
 	}
 	got := s.status()
 	spent := int(got.InputTokens + got.OutputTokens)
-	if got.Failing || got.Backlog != 0 || spent != 1000*len(sampled) || spent > dailyTokens*9/10 {
+	isExact := int(got.Calls) == len(sampled) && spent == 1000*len(sampled)
+	if got.Failing || got.Backlog != 0 || !isExact || spent > dailyTokens*9/10 {
 		t.Errorf("after %d traces: %v", len(sampled), got)
 	}
 	t.Logf("%d traces, %d sampled: %v", sent, len(sampled), got)

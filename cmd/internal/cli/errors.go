@@ -237,6 +237,7 @@ var notFoundAdvice = map[string]string{
 	"definition":     "list the definitions with: memory-graph score definitions",
 	"daily total":    "list the labels with: memory-graph usage -o json",
 	"quarantine":     "list the source quarantines with: memory-graph quarantine list",
+	"rule":           "list the score rules with: memory-graph score rules",
 }
 
 // advice returns the next step after an error from the server.

@@ -144,7 +144,7 @@ func (p *ruleProgress) countFinished(c *candidate, cursor time.Time) {
 // save stores the checkpoint if it has changed enough.
 func (p *ruleProgress) save(ctx context.Context, host RuleHost) error {
 	s := p.current.Status
-	s.Calls = p.inherited.GetCalls() + int64(p.spent.Calls)
+	s.Calls = p.inherited.GetCalls() + int64(p.spent.Calls-p.spent.Failed)
 	s.InputTokens = p.inherited.GetInputTokens() + p.spent.InputTokens
 	s.OutputTokens = p.inherited.GetOutputTokens() + p.spent.OutputTokens
 	if p.spent.Cost != nil {
