@@ -61,6 +61,7 @@ func TestConsoleFoldsTheInternalCallsOfASession(t *testing.T) {
 
 	record("ada", "batch", "walnut", "a")
 	record("bob", "batch", "almond", "b")
+	record("bob", "batch", "pecan", "c")
 	w.page("sessions/ada").wantNuts("walnut")
-	w.page("sessions/bob").wantNuts("almond")
+	w.page("sessions/bob").wantNuts("almond pecan")
 }

@@ -45,6 +45,17 @@ func (b *builder) foldInternalCalls(entries []*entry) (shown []*entry) {
 	return shown
 }
 
+// withInternalCalls replaces each fold by its calls, without their prompts.
+func withInternalCalls(entries []*entry) (all []*entry) {
+	for _, e := range entries {
+		if e.Internal == nil {
+			all = append(all, e)
+		}
+		all = append(all, slices.DeleteFunc(slices.Clone(e.Internal), func(inner *entry) bool { return !inner.IsResponse })...)
+	}
+	return all
+}
+
 // foldings returns the folding of each entry that is folded or moved.
 func (b *builder) foldings(entries []*entry) map[*entry]*folding {
 	byID := map[string]*entry{}
@@ -78,10 +89,10 @@ func (b *builder) foldings(entries []*entry) map[*entry]*folding {
 	return foldings
 }
 
-// foldTrace returns nil if a trace has no internal call, if its answer is on another page, or if it has several turns.
+// foldTrace returns nil if a trace has no internal call, if it has several turns, or if the page lacks its question or answer.
 func (b *builder) foldTrace(t *pb.TraceSummary, calls []*entry, byID map[string]*entry) *folding {
 	answer := byID[t.ResponseId]
-	if answer == nil || t.Question == "" {
+	if answer == nil || byID[b.original(t.PromptId)] == nil || t.Question == "" {
 		return nil
 	}
 	f := &folding{}

@@ -96,8 +96,8 @@ func (c *console) sessionPage(v *visit) error {
 	}
 	view.Entries = b.conversation(nodes, summary.GetStartedAt().AsTime())
 	b.addScores(summary.Id, nodes, view.Entries)
-	view.Timeline = timeline(view.Entries)
 	view.Entries = b.foldInternalCalls(view.Entries)
+	view.Timeline = timeline(withInternalCalls(view.Entries))
 	if view.Pager.Start == 0 {
 		view.Instructions = b.instructions(summary.Id)
 	}
