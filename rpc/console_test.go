@@ -214,13 +214,13 @@ func TestConsolePagesThroughASession(t *testing.T) {
 	nodes := must[*pb.BatchCreateNodesResponse](t)(r.BatchCreateNodes(r.ctx(), batch)).Nodes
 	for next := []string{"/ui/sessions/" + session}; len(next) > 0; {
 		page := w.call("GET "+next[0], "").want(200).without("Branch")
-		got, next = append(got, page.matches(`<p>(turn-\d+)</p>`)...), page.matches(`rel="next" href="([^"]*)"`)
+		got, next = append(got, page.matches(`"plain">(turn-\d+)<`)...), page.matches(`rel="next" href="([^"]*)"`)
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v", got)
 	}
 	for _, i := range []int{0, 58, 59, 60, 149} {
-		w.page("sessions/"+session+"?at="+nodes[i].Id, "<p>"+want[i]+"</p>")
+		w.page("sessions/"+session+"?at="+nodes[i].Id, `"plain">`+want[i]+"<")
 	}
 	version := w.page("sessions/"+session+"?start=999", "turn-149").matches(`data-version="([^"]*)"`)[0]
 	w.call("GET /ui/sessions/"+session, "", "Console-Version", version).want(204)
@@ -267,7 +267,7 @@ func TestConsoleRestoresAnArchivedSession(t *testing.T) {
 	id, _ := a.conversation()
 	must[*pb.SessionArchive](t)(a.Archive(a.ctx(), &pb.ArchiveSessionRequest{SessionId: id}))
 	w := a.browser()
-	w.page("sessions/"+id, "This session is archived", "Restore session").without("<p>second</p>")
+	w.page("sessions/"+id, "This session is archived", "Restore session").without(`"plain">second<`)
 	w.call("POST /ui/sessions/"+id+"/restore", "", "Sec-Fetch-Site", "same-site").want(403)
-	w.call("POST /ui/sessions/"+id+"/restore", "").want(200, "<p>second</p>")
+	w.call("POST /ui/sessions/"+id+"/restore", "").want(200, `"plain">second<`)
 }
