@@ -15,8 +15,8 @@ import (
 // maxUnmarkedCalls bounds the calls whose nodes are read for a total that rollups would otherwise answer.
 const maxUnmarkedCalls = 25_000
 
-const unmarkedWarning = "over %d calls in this range were not recorded at feature level 6, and count as calls without a service; " +
-	"shorten the time range to have their services read"
+const unmarkedWarning = "over %d calls in this range are imported chats or older than feature level 6, and count as calls without " +
+	"a service; shorten the time range to have their services read"
 
 // lacksService reports whether the service of a cell is unknown. The score of a session has none.
 func (c *cell) lacksService() bool { return !c.isMarked && c.kind != sessionScore }

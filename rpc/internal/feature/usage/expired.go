@@ -23,7 +23,7 @@ const (
 	ungroupedWarning  = "expired sessions are in the group without a name: their daily totals have no user, session, metadata or tag"
 	coarseWarning     = "expired sessions have totals by UTC day, each of which counts in the period that has its middle"
 	uncountedWarning  = "the result may lack sessions that expired without being added to the daily totals"
-	noServiceWarning  = "expired calls that were not recorded at feature level 6 count as calls without a service"
+	noServiceWarning  = "expired calls that were imported as chats or are older than feature level 6 count as calls without a service"
 	belowLevelWarning = "the result may lack calls up to %s: sessions that expired below feature level 4 have no daily totals"
 )
 
