@@ -149,10 +149,8 @@ func (h *scoreHistory) answerOf(session graph.Position, trace string) *listedCal
 }
 
 func (h *scoreHistory) votesOf(c *listedCall) (values []float64) {
-	isAnswer := h.answerOf(c.session, c.trace) == c
 	for _, v := range h.votes {
-		ofItsTrace := v.responseID == "" && v.traceID == c.trace && isAnswer
-		if v.session == c.session && (v.responseID == fmt.Sprint(c.at) || ofItsTrace) {
+		if h.isFor(v, c) {
 			values = append(values, v.value)
 		}
 	}
@@ -255,15 +253,39 @@ func (h *scoreHistory) compareGroups(r *Reader, req *pb.ListCallsRequest, calls 
 	}
 }
 
+// ratedBy returns the call that a vote counts for, or else its trace or session.
+func (h *scoreHistory) ratedBy(v vote) scoreTarget {
+	for _, c := range h.calls {
+		if h.isFor(v, c) {
+			return scoreTarget{session: v.session, responseID: fmt.Sprint(c.at)}
+		}
+	}
+	return scoreTarget{session: v.session, traceID: v.traceID}
+}
+
+func (h *scoreHistory) isFor(v vote, c *listedCall) bool {
+	if v.session != c.session {
+		return false
+	}
+	if v.responseID != "" {
+		return v.responseID == fmt.Sprint(c.at)
+	}
+	return v.traceID == c.trace && h.answerOf(c.session, c.trace) == c
+}
+
 func (h *scoreHistory) compareSessions(r *Reader) {
 	tokens, votes, negative := map[graph.Position]int64{}, map[graph.Position]int{}, map[graph.Position]bool{}
 	for _, c := range h.calls {
 		tokens[c.session] += c.tokens
 	}
+	sums := map[scoreTarget]float64{}
 	for _, v := range h.votes {
 		votes[v.session]++
-		if v.value < 0 {
-			negative[v.session] = true
+		sums[h.ratedBy(v)] += v.value
+	}
+	for answer, sum := range sums {
+		if sum < 0 {
+			negative[answer.session] = true
 		}
 	}
 	var want, got []string
