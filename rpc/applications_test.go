@@ -175,11 +175,11 @@ func TestSearchAddsNoItemForAReaderOrFromAnotherTenant(t *testing.T) {
 func TestTheGraphDrawsLangGraphsNodesOnRequest(t *testing.T) {
 	t.Parallel()
 	w := start(t).browser()
-	for i, speaker := range []string{"", "narrator"} {
+	for i, node := range []string{"planner", "agent"} {
 		at := changeTime.Add(time.Duration(i) * time.Minute)
 		w.record(obj{
-			"trace_id": "t", "input": fmt.Sprint("part", i), "output": obj{"role": "assistant", "name": speaker, "content": "done"},
-			"metadata": obj{"langgraph_node": "planner"}, "start_time": at, "end_time": at.Add(time.Second),
+			"trace_id": "t", "input": fmt.Sprint("part", i), "output": obj{"role": "assistant", "name": "narrator", "content": "done"},
+			"metadata": obj{"langgraph_node": node}, "start_time": at, "end_time": at.Add(time.Second),
 		})
 	}
 	w.call("GET /v1/traces?with_graph=true", "").want(200, `start \"\" \"\"`).without("planner")
@@ -187,6 +187,7 @@ func TestTheGraphDrawsLangGraphsNodesOnRequest(t *testing.T) {
 	for _, link := range w.page("graph", "planner", "narrator", "edge=handoff").matches(`href="(traces\?edge=[^"]*)`) {
 		w.page(link, ">1 trace<")
 	}
+	w = startNodes(t, 1)[0].browser()
 	w.ingest(readRequests(t, must[[]string](t)(filepath.Glob("testdata/otlp-instrumentations/openinference-langgraph/[0-9]*")))...)
-	w.page("graph").without("Unnamed agent")
+	w.page("graph", "ferry_desk", "3 edges").without("Unnamed agent", "edge=handoff")
 }

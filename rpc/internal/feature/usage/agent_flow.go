@@ -11,7 +11,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -78,6 +77,7 @@ func (r *Reader) flowOf(trace traceKey, infersAgents bool) (*flow, error) {
 
 func (f *flow) read(r *Reader, trace traceKey) error {
 	var e entry
+	names := agentNames{view: r.View}
 	err := scanRows(r.Rows, derived.Range{Kind: kindTracePart, Prefix: trace.part(partCallsAndTools)}, func(_, value []byte) (bool, error) {
 		f.isCut = len(f.calls)+len(f.tools) == maxFlowSteps
 		d := decoder{rest: value}
@@ -87,7 +87,7 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 		}
 		agent, err := r.nameAt(e.agent)
 		if err == nil && agent.name == "" && f.infersAgents {
-			agent.name, err = r.inferredAgent(&e)
+			agent.name, err = names.of(&e)
 		}
 		s := &flowStep{call: e.call, agent: agent.name, start: e.start, end: e.end(), failures: e.counters[failures]}
 		if e.tool != "" {
@@ -103,19 +103,6 @@ func (f *flow) read(r *Reader, trace traceKey) error {
 	})
 	slices.SortStableFunc(f.calls, func(a, b *flowStep) int { return cmp.Compare(a.end, b.end) })
 	return err
-}
-
-// inferredAgent returns the speaker of an entry's call, or else its LangGraph node. The speaker comes first, because all of
-// LangGraph's prebuilt agents give their node the same name.
-func (r *Reader) inferredAgent(e *entry) (_ string, err error) {
-	const nodeMetadata = "langgraph_node"
-	metadata, indexed := e.metadata.subset([]string{stored.NameMetadata, nodeMetadata})
-	if !indexed {
-		var n *pb.Node
-		n, _, err = nodeAt(r.View, e.call)
-		metadata = n.GetResponse().GetMetadata().GetCustom()
-	}
-	return firstRunes(cmp.Or(metadata[stored.NameMetadata], metadata[nodeMetadata]), maxStepNameRunes), err
 }
 
 func (f *flow) readHandoffs(r *Reader, call *flowStep) error {
