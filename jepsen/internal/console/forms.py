@@ -21,7 +21,9 @@ def edit_test_cases(tour: Tour) -> None:
     file = page.get_by_label("File:")
     file.set_input_files({"name": "a.csv", "mimeType": "text/csv", "buffer": bytes(8 * 2**20 + 1)})
     expect(page.locator("[type=file]:invalid")).to_be_visible()
-    file.set_input_files({"name": "a.csv", "mimeType": "text/csv", "buffer": b"Question,Answer,<script>\nWhen?,Now.,a\n"})
+    file.set_input_files(
+        {"name": "a.csv", "mimeType": "text/csv", "buffer": b"Question,Answer,<script>\nWhen?,Now.,a\n"}
+    )
     tour.press("Upload")
     tour.inspect("upload", "become metadata")
     tour.click("Open typed")
@@ -46,7 +48,7 @@ def edit_test_cases(tour: Tour) -> None:
     tour.press("Save item")
     tour.press("Archive")
     tour.press("Restore")
-    tour.click("typed")
+    page.goto("/ui/datasets/typed")
     saved = json.loads(download(tour, "JSONL").splitlines()[-1])["input"]
     if saved != request:
         tour.report(f"the edited item is {saved}")
@@ -62,7 +64,7 @@ def change_settings(tour: Tour) -> None:
     page.get_by_label("Labels, one").fill("solved\nabandoned")
     page.get_by_label("The good ones").fill("solved")
     tour.press("Save definition")
-    page.get_by_text("Add a price").click()
+    page.get_by_text("Add a price", exact=True).click()
     for label, value in (("Model", "own-model"), ("Input", "0.15"), ("Output", "0.6")):
         page.get_by_label(label, exact=True).fill(value)
     tour.press("Save price")

@@ -20,6 +20,9 @@ type itemEditor struct {
 // Version changes with the item, so that a form does not overwrite a change that it has not shown.
 func (e *itemEditor) Version() string { return e.Item.UpdatedAt.AsTime().Format(time.RFC3339Nano) }
 
+// Folded returns the number of messages before the user's last one, which the form folds.
+func (*itemEditor) Folded(messages []editedMessage) int { return lastQuestionIndex(messages) }
+
 // editedItem returns the item of the path, or an empty one in the dataset of the path.
 func (c *console) editedItem(v *visit) (*pb.DatasetItem, error) {
 	if id := v.r.PathValue("id"); id != "" {

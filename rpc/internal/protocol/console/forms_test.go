@@ -54,6 +54,13 @@ func TestEditingAnItemChangesOnlyWhatWasTyped(t *testing.T) {
 	}
 }
 
+func TestClearingATextKeepsTheToolCallsOfItsMessage(t *testing.T) {
+	f := newInputField("input", "Input", `[{"role":"user","content":"old"},{"role":"assistant","content":"old","tool_calls":[{}]}]`)
+	if got, err := f.submitted(sendField(f, "")); got != `[{"role":"assistant","content":"","tool_calls":[{}]}]` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
 func TestSpoolRefusesWhatItCannotHold(t *testing.T) {
 	if _, err := io.CopyN(newSpool(1<<20), rand.NewChaCha8([32]byte{}), 2<<20); !hasStatus(err, http.StatusBadRequest) {
 		t.Errorf("got %v, want a refusal", err)

@@ -89,6 +89,16 @@ func newEditedMessage(raw json.RawMessage) editedMessage {
 
 func (m editedMessage) isBlank() bool { return strings.TrimSpace(m.Content) == "" }
 
+// lastQuestionIndex returns the position of the user's last message, or 0.
+func lastQuestionIndex(messages []editedMessage) (last int) {
+	for i, m := range messages {
+		if m.Role == "user" && !m.isBlank() {
+			last = i
+		}
+	}
+	return last
+}
+
 func (m editedMessage) encode() (raw json.RawMessage, err error) {
 	if m.Role == jsonChoice {
 		err = json.Unmarshal([]byte(m.Content), &raw)
@@ -114,11 +124,12 @@ func (m editedMessage) encode() (raw json.RawMessage, err error) {
 	return []byte(text + "," + strings.TrimPrefix(indentedValue(members), "{")), nil
 }
 
-// encodeMessages returns the messages that are not blank as a JSON array.
+// encodeMessages returns the messages as a JSON array, without the empty ones.
 func encodeMessages(edited []editedMessage) (string, error) {
 	var messages []json.RawMessage
 	for i, m := range edited {
-		if m.isBlank() {
+		isToolCallOrResult := strings.Contains(m.Members, `"tool_call`)
+		if m.isBlank() && !isToolCallOrResult {
 			continue
 		}
 		raw, err := m.encode()

@@ -152,12 +152,7 @@ func (f *tryForm) editMessages(v *visit, task *ReplayTask) (err error) {
 	all := v.EditedMessages(string(request.Messages))
 	f.Instructions = instructionsOf(all)
 	rest := all[len(f.Instructions):]
-	question := 0
-	for i, m := range rest {
-		if m.Role == "user" && !m.isBlank() {
-			question = i
-		}
-	}
+	question := lastQuestionIndex(rest)
 	f.History = rest[:question]
 	f.Turn = rest[question:]
 	task.Messages, err = encodeMessages(all)
