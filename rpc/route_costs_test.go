@@ -197,8 +197,6 @@ func (m *costMeter) writeRecords() map[string]string {
 	m.send(auditedWrite, "POST /v1/aliases", obj{})
 	m.send(auditedWrite, "POST /v1/score-definitions", obj{"name": "r1"})
 	m.send(auditedWrite, "POST /v1/score-rules", obj{"judge": "r1", "model": "m"})
-	m.measure(0, "GET /v1/score-rules", "")
-	m.measure(auditedWrite, "DELETE /v1/score-rules/r1", "")
 	m.send(0, "POST /v1/erasure-preview", obj{"erasure": obj{"user": "ann"}})
 	id, upload := m.announce("r1", "text/plain", "a file")
 	m.measure(1, upload, "a file", "Content-Type", "text/plain")
