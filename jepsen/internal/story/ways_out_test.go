@@ -45,6 +45,7 @@ var waysOut = []func(*world){
 	readExperiments,
 	readConsoleTexts,
 	readReplays,
+	readTry,
 	readSenders,
 	readExports,
 	readShared,
