@@ -277,6 +277,14 @@ func TestConsoleWorkIsPrivateAndStops(t *testing.T) {
 	<-called // the shutdown ends this one
 }
 
+func TestConsoleWorkForgetsAnErrorThatQuotesAnErasedItem(t *testing.T) {
+	s := startTryServer(t, func(spendtest.Request) spendtest.Reply { return spendtest.Reply{Status: 500, Text: "Which carrier?"} })
+	form := s.signIn("default", "writer").open("run?name=support&version=2").press("dataset=cases&repetitions=20")
+	failed := form.press("start=1").finish().want(200, "keeps failing with status 500", "Which carrier?")
+	s.command("dataset", "delete", "cases")
+	failed.open(failed.path).want(200, "keeps failing").without("Which carrier?")
+}
+
 func TestConsoleWorkEndsWithTheBudget(t *testing.T) {
 	s := startTryServer(t, answerCarrier, "--evaluation-daily-tokens", "12000")
 	s.signIn("default", "writer").open("cause?call=bad").press("bad_if=FedEx").press("start=1").finish().want(200, "evaluation budget", "incomplete")

@@ -3,6 +3,9 @@ package server
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
+	"net/http"
 
 	"google.golang.org/grpc"
 
@@ -12,12 +15,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
 
 // evaluateForConsole runs the command of a task, and returns its JSON output.
 func evaluateForConsole(ctx context.Context, conn grpc.ClientConnInterface, task rpc.ConsoleTask) ([]byte, error) {
 	var output bytes.Buffer
 	err := runConsoleTask(ctx, cli.InProcess(conn, &output, task.Warn), task)
+	// The console keeps this error, and cannot know which item it may quote. The items' own warnings have the endpoint's text.
+	failure, ok := errors.AsType[*outbound.StatusError](err)
+	if ok && task.Run != nil && failure.Status >= http.StatusInternalServerError {
+		err = fmt.Errorf("%w: it keeps failing with status %d", spend.ErrEndpoint, failure.Status)
+	}
 	return output.Bytes(), err
 }
 
