@@ -1,7 +1,10 @@
 package rpc
 
 import (
+	"context"
+	"io"
 	"maps"
+	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -11,6 +14,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 const testBasePath = "/tools/graph"
@@ -66,19 +72,31 @@ func TestConsoleBelowABasePath(t *testing.T) {
 		w.page("sessions/"+session, "see /ui/sessions", `data-root="`+cookie.Path+`"`)
 		w.submit("t/default/memories", "text", "Ada likes tea.").want(200, "Ada likes tea.")
 
-		visited := w.crawl("", "/ui", "/ui//usage", "/ui/signin", "/ui/missing", "/ui/search?q=see", "/project/default/traces/t")
+		visited := w.crawl("", "/ui", "/ui//usage", "/ui/signin", "/ui/missing", "/ui/search?q=see", "/project/default/traces/t",
+			"/ui/download/traces")
 		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("internal/protocol/console/console.go")), -1)
 		if len(routes) < 25 {
 			t.Fatalf("found only %d routes", len(routes))
 		}
 		for _, route := range routes {
-			page := regexp.MustCompile("/ui/" + strings.ReplaceAll(string(route[1]), "{id}", "[^/]+") + "$")
-			if !slices.ContainsFunc(visited, page.MatchString) {
+			page := regexp.MustCompile("/ui/" + regexp.MustCompile(`\{\w+\}`).ReplaceAllString(string(route[1]), "[^/]+") + "$")
+			isReceipt := string(route[1]) == "erasures/{id}/receipt" // a file without links, from a job that this server lacks
+			if !isReceipt && !slices.ContainsFunc(visited, page.MatchString) {
 				t.Errorf("the crawl did not reach %s", route[1])
 			}
 		}
 		w.call("POST /ui/signout", "").want(200, "Sign in to")
-	}, requireKeys)
+	}, requireKeys, offerFiles)
+}
+
+// offerFiles makes the console show its uploads and downloads. The tests of cmd/program run the real commands.
+func offerFiles(c *Config) {
+	c.Commands.ImportItems = func(context.Context, grpc.ClientConnInterface, string, *multipart.FileHeader, string, []string) (int, []string, error) {
+		return 0, nil, nil
+	}
+	c.Commands.ExportList = func(context.Context, grpc.ClientConnInterface, proto.Message, string, io.Writer) ([]string, error) {
+		return []string{"a warning, whose page links to the file"}, nil
+	}
 }
 
 // fillConsole gives every page something to show, and returns the id of a session.
