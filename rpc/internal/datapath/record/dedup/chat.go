@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
 const (
@@ -35,7 +36,7 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	}
 	for _, n := range withCallID(d, c) {
 		isLive := !recorded.IsFromChat(n)
-		sameAnswer := hasModel(n, c) && !Differ(stored.Call(n).OutputDigest, c.OutputDigest)
+		sameAnswer := hasModel(n, c) && hasOutput(d, n, c)
 		if mayShare(n) && sameAnswer && (isLive || hasTimeAndTokens(d, n, c)) {
 			return n
 		}
@@ -89,6 +90,22 @@ func atPosition(d *txn.Draft, c *request.Prepared, session *txn.Session) *pb.Nod
 		}
 	}
 	return d.Node(stored.Entry(tree.Child(entryID, c.OutputDigest)).GetNodeId())
+}
+
+// hasOutput reports whether a response may have an answer's output. The digests of a session that was imported from another
+// cluster are under another key, so its text is compared.
+func hasOutput(d *txn.Draft, response *pb.Node, c *request.Prepared) bool {
+	if !Differ(stored.Call(response).OutputDigest, c.OutputDigest) {
+		return true
+	}
+	session := d.Session(response.SessionId)
+	isForeign := session != nil && (session.Foreign || session.Reindexed)
+	if !isForeign || c.Reply == nil {
+		return false
+	}
+	kept := response.GetResponse().GetContent()
+	given := c.Reply.Text()
+	return kept == given || mask.Covers(kept, given)
 }
 
 // hasModel reports whether a response may be of an answer's model. A provider names the release, and a chat often does not.
