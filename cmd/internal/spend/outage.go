@@ -86,7 +86,8 @@ func mayConcernKey(failure error) bool {
 // isAmbiguous reports whether either an outage or the call's content can cause a failure, such as a timeout or status 500.
 func isAmbiguous(failure error) bool {
 	status := refusalOf(failure).Status
-	isClear := failure == nil || chat.IsOutage(failure) || chat.IsBadRequest(failure) || status == statusOverloaded
+	isUnavailable := chat.IsOutage(failure) || status == statusOverloaded
+	isClear := failure == nil || isUnavailable || chat.IsBadRequest(failure)
 	return !isClear || status == http.StatusBadGateway
 }
 

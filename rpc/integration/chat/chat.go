@@ -83,7 +83,8 @@ func (c *Client) Complete(ctx context.Context, r Request) (Reply, error) {
 		if notFound && previous != nil && a.has(useResponses) {
 			return reply, fmt.Errorf("%w; the Responses API answered 404", previous)
 		}
-		mayAdapt := r.Adapt && reply.Tokens == nil && (IsBadRequest(err) || notFound)
+		refused := IsBadRequest(err) || notFound
+		mayAdapt := r.Adapt && refused && reply.Tokens == nil
 		if !mayAdapt || !a.learn(refusal) {
 			return reply, err
 		}
