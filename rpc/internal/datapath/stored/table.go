@@ -171,7 +171,7 @@ var kinds = []*Kind{{
 	Opaque:      paths("recording.keys"),
 }, {
 	Type: RunItemType, Owner: Standalone, Subjects: OwnAndSources, Screening: EachText, CopiedToCalls: true,
-	Text:        paths("recording.dataset_run_item.{output,error,scores}"),
+	Text:        paths("recording.dataset_run_item.{output,error,scores,score_reasons}"),
 	Identifiers: paths("recording.dataset_run_item.{run_id,item_id,span_id}" + originIDs),
 	Opaque:      paths("recording.{keys,subject_digests}"),
 }, {
