@@ -50,6 +50,8 @@ func (s selectionServer) idsOfCall(digit string) map[string][2]string {
 	call := post("/v1/calls", `{"session_key": "chat-#", "call_id": "call-#", "input": "walnut #", "usage": {"input_tokens": #000},
 		"documents": [{"source": "page-#", "text": "walnut #"}],
 		"output": {"role": "assistant", "content": "walnut", "tool_calls": [{"id": "t#", "function": {"name": "f", "arguments": "{}"}}]}}`)
+	post("/v1/calls", `{"call_id": "task-#", "trace_id": "task-trace-#", "input": "walnut task #", "output": "walnut",
+		"environment": "experiment"}`)
 	post("/v1/scores", `{"name": "helpful", "value": 0.#, "trace_id": "`+trace+`", "span_id": "`+span+`"}`)
 	post("/v1/datasets", `{"name": "set"}`)
 	run := post("/v1/dataset-runs", `{"run": {"dataset": "set", "name": "run-#"}}`).Run
@@ -59,6 +61,7 @@ func (s selectionServer) idsOfCall(digit string) map[string][2]string {
 	return map[string][2]string{
 		"session": session, "exclude-session": session, "id": session, "response": response, "diff": response,
 		"trace": {trace, response[1]}, "span": {span, response[1]}, "run": {run.ID, fill("run-#")},
+		"experiment-trace": {fill("task-trace-#"), fill("task-#")},
 	}
 }
 

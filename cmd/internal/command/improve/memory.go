@@ -255,7 +255,8 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			f.StringVar(&req.ExcludeSession, "exclude-session", "", "id or session_key of a session to leave out")
 			f.BoolVar(&req.MemoriesOnly, "memories-only", false, "leave out past turns")
 			f.BoolVar(&req.IncludeExperiments, "include-experiments", false, "also return turns in the environment experiment")
-			f.StringArrayVar(&req.ExperimentTraceIds, "experiment-trace", nil, "also return an experiment's turns in the trace with this id; may be repeated")
+			f.StringArrayVar(&req.ExperimentTraceIds, "experiment-trace", nil,
+				"also return an experiment's turns in the trace with this id, or of the call with this call_id; may be repeated")
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
 			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill")
 			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
@@ -268,6 +269,11 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			}
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
+			}
+			for i := range req.ExperimentTraceIds {
+				if err := c.ResolveTrace(ctx, &req.ExperimentTraceIds[i]); err != nil {
+					return err
+				}
 			}
 			reply, err := memories(c).Recall(ctx, req)
 			if err != nil {
