@@ -11,5 +11,5 @@ $(HUB_GGUF):
 	HF_HUB_DISABLE_TELEMETRY=1 $(BIN)/llama/venv/bin/python cmd/program/testdata/hub_to_gguf.py $(HUB_MODEL) $@.partial
 	mv $@.partial $@
 
-test-llama: $(GGUF) ## run replay, why --test and dataset run against a real model (needs llama-server on the PATH; GGUF=FILE, or else it downloads SmolLM2, 700 MB)
+test-llama: $(GGUF) ## run replay, why --test, dataset run and a score rule against a real model (needs llama-server on the PATH; GGUF=FILE, or else it downloads SmolLM2, 700 MB)
 	MEMORY_GRAPH_GGUF=$(abspath $(GGUF)) $(GO) test -vet=off -count 1 -v -run TestWithARealModel ./cmd/program
