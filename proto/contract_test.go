@@ -194,6 +194,7 @@ var additions = map[protoreflect.FullName]string{
 	apiPackage + ".GetMediaRequest":                 "request of TraceService.GetMedia",
 	apiPackage + ".GetAliasesRequest":               "request of TraceService.GetAliases",
 	apiPackage + ".Aliases":                         "a tenant's own attribute names",
+	apiPackage + ".AliasNames":                      "a list of Aliases that a request may omit",
 	apiPackage + ".Media":                           "a file that spans refer to",
 	apiPackage + ".ArchivedFacts":                   "what stays of an archived session",
 	apiPackage + ".ArchivedRange":                   "a summary of those facts",

@@ -243,6 +243,8 @@ func appendAny(b []byte, m any) ([]byte, bool) {
 		return appendPriceTier(b, m), true
 	case *v11.TenantAliases:
 		return appendTenantAliases(b, m), true
+	case *v11.TenantAliasNames:
+		return appendTenantAliasNames(b, m), true
 	case *v11.SetVectors:
 		return appendSetVectors(b, m), true
 	case *v11.NodeVector:
@@ -515,6 +517,8 @@ func sizeAny(s *sizer, m any) int {
 		return sizePriceTier(s, m)
 	case *v11.TenantAliases:
 		return sizeTenantAliases(s, m)
+	case *v11.TenantAliasNames:
+		return sizeTenantAliasNames(s, m)
 	case *v11.SetVectors:
 		return sizeSetVectors(s, m)
 	case *v11.NodeVector:
@@ -754,6 +758,8 @@ func decodeAny(d *decoder, m any) {
 		decodePriceTier(d, d.end, m)
 	case *v11.TenantAliases:
 		decodeTenantAliases(d, d.end, m)
+	case *v11.TenantAliasNames:
+		decodeTenantAliasNames(d, d.end, m)
 	case *v11.SetVectors:
 		decodeSetVectors(d, d.end, m)
 	case *v11.NodeVector:
@@ -1314,6 +1320,9 @@ func appendRecording(b []byte, m *v1.Recording) []byte {
 	if v := m.Folded; v {
 		b = putBool(putVarint(b, 1616), v)
 	}
+	if v := m.Outcome; len(v) > 0 {
+		b = putString(putVarint(b, 5042), v)
+	}
 	return b
 }
 
@@ -1834,6 +1843,15 @@ func appendStoredSpan(b []byte, m *v1.StoredSpan) []byte {
 	if m.Service != nil {
 		v := *m.Service
 		b = putString(putVarint(b, 4962), v)
+	}
+	if v := m.Outcome; len(v) > 0 {
+		b = putString(putVarint(b, 5042), v)
+	}
+	if v := m.SentStatus; len(v) > 0 {
+		b = putString(putVarint(b, 5050), v)
+	}
+	if v := m.TimedOut; v {
+		b = putBool(putVarint(b, 5056), v)
 	}
 	return b
 }
@@ -4031,6 +4049,25 @@ func appendTenantAliases(b []byte, m *v11.TenantAliases) []byte {
 	for _, v := range m.Ignore {
 		b = putString(putVarint(b, 34), v)
 	}
+	if v := m.Model; v != nil {
+		b = putMessage(putVarint(b, 42), v, appendTenantAliasNames)
+	}
+	if v := m.Cost; v != nil {
+		b = putMessage(putVarint(b, 50), v, appendTenantAliasNames)
+	}
+	if v := m.NotACall; v != nil {
+		b = putMessage(putVarint(b, 58), v, appendTenantAliasNames)
+	}
+	return b
+}
+
+func appendTenantAliasNames(b []byte, m *v11.TenantAliasNames) []byte {
+	if m == nil {
+		return b
+	}
+	for _, v := range m.Names {
+		b = putString(putVarint(b, 10), v)
+	}
 	return b
 }
 
@@ -6156,6 +6193,9 @@ func sizeRecording(s *sizer, m *v1.Recording) (n int) {
 	if v := m.Folded; v {
 		n += 2 + s.ofBool(v)
 	}
+	if v := m.Outcome; len(v) > 0 {
+		n += 2 + s.ofString(v)
+	}
 	return n
 }
 
@@ -6300,6 +6340,8 @@ func decodeRecording(d *decoder, outerEnd int, m *v1.Recording) *v1.Recording {
 			m.Rollover = decodeRollover(d, d.enter(), new(v1.Rollover))
 		case 1616:
 			m.Folded = d.readBool()
+		case 5042:
+			m.Outcome = d.readString()
 		default:
 			d.fail()
 		}
@@ -7208,6 +7250,15 @@ func sizeStoredSpan(s *sizer, m *v1.StoredSpan) (n int) {
 		v := *m.Service
 		n += 2 + s.ofString(v)
 	}
+	if v := m.Outcome; len(v) > 0 {
+		n += 2 + s.ofString(v)
+	}
+	if v := m.SentStatus; len(v) > 0 {
+		n += 2 + s.ofString(v)
+	}
+	if v := m.TimedOut; v {
+		n += 2 + s.ofBool(v)
+	}
 	return n
 }
 
@@ -7287,6 +7338,12 @@ func decodeStoredSpan(d *decoder, outerEnd int, m *v1.StoredSpan) *v1.StoredSpan
 		case 4962:
 			v := d.readString()
 			m.Service = &v
+		case 5042:
+			m.Outcome = d.readString()
+		case 5050:
+			m.SentStatus = d.readString()
+		case 5056:
+			m.TimedOut = d.readBool()
 		default:
 			d.fail()
 		}
@@ -10914,6 +10971,15 @@ func sizeTenantAliases(s *sizer, m *v11.TenantAliases) (n int) {
 	for _, v := range m.Ignore {
 		n += 1 + s.ofString(v)
 	}
+	if v := m.Model; v != nil {
+		n += 1 + delimited(sizeTenantAliasNames(s, v))
+	}
+	if v := m.Cost; v != nil {
+		n += 1 + delimited(sizeTenantAliasNames(s, v))
+	}
+	if v := m.NotACall; v != nil {
+		n += 1 + delimited(sizeTenantAliasNames(s, v))
+	}
 	return n
 }
 
@@ -10928,6 +10994,39 @@ func decodeTenantAliases(d *decoder, outerEnd int, m *v11.TenantAliases) *v11.Te
 			m.Session = append(m.Session, d.readString())
 		case 34:
 			m.Ignore = append(m.Ignore, d.readString())
+		case 42:
+			d.require(m.Model == nil)
+			m.Model = decodeTenantAliasNames(d, d.enter(), new(v11.TenantAliasNames))
+		case 50:
+			d.require(m.Cost == nil)
+			m.Cost = decodeTenantAliasNames(d, d.enter(), new(v11.TenantAliasNames))
+		case 58:
+			d.require(m.NotACall == nil)
+			m.NotACall = decodeTenantAliasNames(d, d.enter(), new(v11.TenantAliasNames))
+		default:
+			d.fail()
+		}
+	}
+	d.leave(outerEnd)
+	return m
+}
+
+func sizeTenantAliasNames(s *sizer, m *v11.TenantAliasNames) (n int) {
+	if m == nil {
+		return 0
+	}
+	s.requireKnown(m)
+	for _, v := range m.Names {
+		n += 1 + s.ofString(v)
+	}
+	return n
+}
+
+func decodeTenantAliasNames(d *decoder, outerEnd int, m *v11.TenantAliasNames) *v11.TenantAliasNames {
+	for d.more() {
+		switch d.readVarint() {
+		case 10:
+			m.Names = append(m.Names, d.readString())
 		default:
 			d.fail()
 		}

@@ -53,7 +53,10 @@ type PutMemoryRequest struct {
 	Pinned *bool `protobuf:"varint,11,opt,name=pinned,proto3,oneof" json:"pinned,omitempty"`
 	// When it was said; by default now. Recall shows this date, and prefers the memory for a question that names it. Below
 	// feature level 4 it is stored as updated_at.
-	SaidAt        *timestamppb.Timestamp `protobuf:"bytes,100,opt,name=said_at,json=saidAt,proto3" json:"said_at,omitempty"`
+	SaidAt *timestamppb.Timestamp `protobuf:"bytes,100,opt,name=said_at,json=saidAt,proto3" json:"said_at,omitempty"`
+	// Whom the memory is about. It is stored as the metadata entry `user_id`, unless `metadata` already names this user. Metadata
+	// that names another user is refused.
+	User          string `protobuf:"bytes,660,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +173,13 @@ func (x *PutMemoryRequest) GetSaidAt() *timestamppb.Timestamp {
 		return x.SaidAt
 	}
 	return nil
+}
+
+func (x *PutMemoryRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
 }
 
 // MemoryRef names a memory by its id, or by its namespace and key.
@@ -863,6 +873,9 @@ type ExtractMemoriesRequest struct {
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Also read the messages that only calls in the environment `experiment` were sent. Extraction rules never read them.
 	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
+	// The name of a managed text prompt that says what to remember, in at most 2,000 bytes. Its version with the label
+	// `production` is used. If this and `namespace` are empty, the matching rule's prompt is used.
+	InstructionsPrompt string `protobuf:"bytes,660,opt,name=instructions_prompt,json=instructionsPrompt,proto3" json:"instructions_prompt,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -930,6 +943,13 @@ func (x *ExtractMemoriesRequest) GetIncludeExperiments() bool {
 		return x.IncludeExperiments
 	}
 	return false
+}
+
+func (x *ExtractMemoriesRequest) GetInstructionsPrompt() string {
+	if x != nil {
+		return x.InstructionsPrompt
+	}
+	return ""
 }
 
 type ExtractMemoriesResponse struct {
@@ -1117,8 +1137,12 @@ type RecallRequest struct {
 	IncludeExperiments bool `protobuf:"varint,280,opt,name=include_experiments,json=includeExperiments,proto3" json:"include_experiments,omitempty"`
 	// Also return the turns of an experiment's calls in these traces, at most 16. In a task, the SDKs send that of the task.
 	ExperimentTraceIds []string `protobuf:"bytes,330,rep,name=experiment_trace_ids,json=experimentTraceIds,proto3" json:"experiment_trace_ids,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Begin with the scope's memories, best first and whatever their relevance, in up to half of max_chars. Turns get the rest,
+	// and the default of min_relevance is 0.35 for them. The default of `limit` is 100. Sessions with several users, and the
+	// facts that were extracted from them, are left out. It needs a user or a namespace.
+	Profile       bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecallRequest) Reset() {
@@ -1233,6 +1257,13 @@ func (x *RecallRequest) GetExperimentTraceIds() []string {
 		return x.ExperimentTraceIds
 	}
 	return nil
+}
+
+func (x *RecallRequest) GetProfile() bool {
+	if x != nil {
+		return x.Profile
+	}
+	return false
 }
 
 // All fields are empty if nothing is pinned or relevant, unless the request has `fill`.
@@ -1469,7 +1500,7 @@ var File_llm_memory_graph_v1_memory_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\n" +
-	" llm/memory/graph/v1/memory.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xa3\x04\n" +
+	" llm/memory/graph/v1/memory.proto\x12\x13llm.memory.graph.v1\x1a\x1bgoogle/protobuf/empty.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\"\xb8\x04\n" +
 	"\x10PutMemoryRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x03(\tR\tnamespace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x12\n" +
@@ -1489,7 +1520,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"if_version\x18\n" +
 	" \x01(\x03H\x00R\tifVersion\x88\x01\x01\x12\x1b\n" +
 	"\x06pinned\x18\v \x01(\bH\x01R\x06pinned\x88\x01\x01\x123\n" +
-	"\asaid_at\x18d \x01(\v2\x1a.google.protobuf.TimestampR\x06saidAt\x1a;\n" +
+	"\asaid_at\x18d \x01(\v2\x1a.google.protobuf.TimestampR\x06saidAt\x12\x13\n" +
+	"\x04user\x18\x94\x05 \x01(\tR\x04user\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
@@ -1556,7 +1588,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\vnext_offset\x18\x02 \x01(\x05R\n" +
 	"nextOffset\"-\n" +
 	"\x0fMemoryNamespace\x12\x1a\n" +
-	"\belements\x18\x01 \x03(\tR\belements\"\xc1\x01\n" +
+	"\belements\x18\x01 \x03(\tR\belements\"\xf3\x01\n" +
 	"\x16ExtractMemoriesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -1564,7 +1596,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"sessionKey\x12\x1c\n" +
 	"\tnamespace\x18\x03 \x03(\tR\tnamespace\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x120\n" +
-	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\"\xfe\x01\n" +
+	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x120\n" +
+	"\x13instructions_prompt\x18\x94\x05 \x01(\tR\x12instructionsPrompt\"\xfe\x01\n" +
 	"\x17ExtractMemoriesResponse\x127\n" +
 	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\x12=\n" +
 	"\brejected\x18\x02 \x03(\v2!.llm.memory.graph.v1.RejectedFactR\brejected\x12\x1d\n" +
@@ -1577,7 +1610,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x90\x04\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xab\x04\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1591,7 +1624,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\x04user\x18\n" +
 	" \x01(\tR\x04user\x120\n" +
 	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x121\n" +
-	"\x14experiment_trace_ids\x18\xca\x02 \x03(\tR\x12experimentTraceIds\x1a;\n" +
+	"\x14experiment_trace_ids\x18\xca\x02 \x03(\tR\x12experimentTraceIds\x12\x19\n" +
+	"\aprofile\x18\x94\x05 \x01(\bR\aprofile\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +

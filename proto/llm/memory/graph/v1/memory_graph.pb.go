@@ -4586,7 +4586,9 @@ type Recording struct {
 	Rollover *Rollover `protobuf:"bytes,183,opt,name=rollover,proto3" json:"rollover,omitempty"`
 	// The record was sent again after its session had expired. The daily totals count it, so usage leaves this copy out.
 	// Needs feature level 5.
-	Folded        bool `protobuf:"varint,202,opt,name=folded,proto3" json:"folded,omitempty"`
+	Folded bool `protobuf:"varint,202,opt,name=folded,proto3" json:"folded,omitempty"`
+	// Of a response or a tool invocation: `paused` or `abandoned`, or else empty. Needs feature level 6.
+	Outcome       string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5031,6 +5033,13 @@ func (x *Recording) GetFolded() bool {
 	return false
 }
 
+func (x *Recording) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 type isRecording_Kind interface {
 	isRecording_Kind()
 }
@@ -5328,7 +5337,13 @@ type StoredSpan struct {
 	// The tokens that the span itself states, which may be a total of the calls below it. Usage never counts them. Needs feature level 5.
 	StatedUsage *TokenUsage `protobuf:"bytes,146,opt,name=stated_usage,json=statedUsage,proto3" json:"stated_usage,omitempty"`
 	// The application that sent it. Present, even if empty, on the spans that are recorded from feature level 6 on.
-	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// The fields below need feature level 6. `paused` or `abandoned`; otherwise empty, and `failed` gives the outcome.
+	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The status that the sender gave it, if the outcome differs: ok, error or unset. `error` then has the sender's message.
+	SentStatus string `protobuf:"bytes,631,opt,name=sent_status,json=sentStatus,proto3" json:"sent_status,omitempty"`
+	// It failed with a timeout, so the steps that were cancelled below it failed too.
+	TimedOut      bool `protobuf:"varint,632,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5557,6 +5572,27 @@ func (x *StoredSpan) GetService() string {
 		return *x.Service
 	}
 	return ""
+}
+
+func (x *StoredSpan) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetSentStatus() string {
+	if x != nil {
+		return x.SentStatus
+	}
+	return ""
+}
+
+func (x *StoredSpan) GetTimedOut() bool {
+	if x != nil {
+		return x.TimedOut
+	}
+	return false
 }
 
 // ArchivedFacts is a block of the nodes and edges of an archived session, without their texts.
@@ -9169,7 +9205,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\a \x01(\x03R\x11requestsPerSecond\"4\n" +
 	"\x13CloseSessionRequest\x12\x1d\n" +
 	"\n" +
-	"session_id\x18\x01 \x01(\tR\tsessionId\"\xa0\x15\n" +
+	"session_id\x18\x01 \x01(\tR\tsessionId\"\xbb\x15\n" +
 	"\tRecording\x12\x1a\n" +
 	"\bunstated\x18\x01 \x03(\tR\bunstated\x12\x18\n" +
 	"\achanged\x18\x02 \x03(\tR\achanged\x12\x18\n" +
@@ -9235,7 +9271,8 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\barchived\x18\xa0\x01 \x01(\v2!.llm.memory.graph.v1.ArchivedNodeR\barchived\x12&\n" +
 	"\x0esource_digests\x18\xa5\x01 \x03(\fR\rsourceDigests\x12:\n" +
 	"\brollover\x18\xb7\x01 \x01(\v2\x1d.llm.memory.graph.v1.RolloverR\brollover\x12\x17\n" +
-	"\x06folded\x18\xca\x01 \x01(\bR\x06foldedB\x06\n" +
+	"\x06folded\x18\xca\x01 \x01(\bR\x06folded\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcomeB\x06\n" +
 	"\x04kind\"X\n" +
 	"\bRollover\x12\x1b\n" +
 	"\tseries_id\x18\x01 \x01(\tR\bseriesId\x12\x10\n" +
@@ -9249,8 +9286,7 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x1d\n" +
 	"\n" +
 	"text_bytes\x18\x05 \x01(\rR\ttextBytes\x12\x19\n" +
-	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xcc\n" +
-	"\n" +
+	"\bin_block\x18\x06 \x01(\bR\ainBlock\"\xa7\v\n" +
 	"\n" +
 	"StoredSpan\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x17\n" +
@@ -9289,7 +9325,11 @@ const file_llm_memory_graph_v1_memory_graph_proto_rawDesc = "" +
 	"outputForm\x12\x13\n" +
 	"\x04host\x18\x91\x01 \x01(\tR\x04host\x12C\n" +
 	"\fstated_usage\x18\x92\x01 \x01(\v2\x1f.llm.memory.graph.v1.TokenUsageR\vstatedUsage\x12\x1e\n" +
-	"\aservice\x18\xec\x04 \x01(\tH\x00R\aservice\x88\x01\x01\x1a=\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x00R\aservice\x88\x01\x01\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12 \n" +
+	"\vsent_status\x18\xf7\x04 \x01(\tR\n" +
+	"sentStatus\x12\x1c\n" +
+	"\ttimed_out\x18\xf8\x04 \x01(\bR\btimedOut\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +

@@ -310,9 +310,11 @@ type GetCacheReportRequest struct {
 	// As in UsageRequest.
 	ExcludeEnvironment string `protobuf:"bytes,120,opt,name=exclude_environment,json=excludeEnvironment,proto3" json:"exclude_environment,omitempty"`
 	// As in UsageRequest.
-	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// As in UsageRequest.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetCacheReportRequest) Reset() {
@@ -432,6 +434,13 @@ func (x *GetCacheReportRequest) GetExcludeEnvironment() string {
 func (x *GetCacheReportRequest) GetService() string {
 	if x != nil && x.Service != nil {
 		return *x.Service
+	}
+	return ""
+}
+
+func (x *GetCacheReportRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
 	}
 	return ""
 }
@@ -821,7 +830,7 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\x06before\x18\x04 \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\x05 \x01(\tR\x05after\x12\x12\n" +
 	"\x04kind\x18\x06 \x01(\tR\x04kindB\b\n" +
-	"\x06_index\"\x81\x05\n" +
+	"\x06_index\"\xc4\x05\n" +
 	"\x15GetCacheReportRequest\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x1d\n" +
@@ -838,7 +847,8 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	" \x03(\v28.llm.memory.graph.v1.GetCacheReportRequest.MetadataEntryR\bmetadata\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12\x1e\n" +
-	"\aservice\x18\xec\x04 \x01(\tH\x04R\aservice\x88\x01\x01\x1a;\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x04R\aservice\x88\x01\x01\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\x05R\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -848,7 +858,8 @@ const file_llm_memory_graph_v1_prompt_cache_proto_rawDesc = "" +
 	"\n" +
 	"\b_releaseB\n" +
 	"\n" +
-	"\b_service\"\xde\x01\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\xde\x01\n" +
 	"\vCacheReport\x127\n" +
 	"\x06causes\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.CacheCauseR\x06causes\x125\n" +
 	"\x05total\x18\x02 \x01(\v2\x1f.llm.memory.graph.v1.CacheCauseR\x05total\x12\x1a\n" +

@@ -99,9 +99,13 @@ type ListTracesRequest struct {
 	// In `score`, a trace without a score of the name takes that of its whole session. `helpful=` is not affected.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
 	// In `edges` and the graph, a call that names no agent takes the speaker of its reply, or else its LangGraph node.
-	InferAgents   bool `protobuf:"varint,622,opt,name=infer_agents,json=inferAgents,proto3" json:"infer_agents,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InferAgents bool `protobuf:"varint,622,opt,name=infer_agents,json=inferAgents,proto3" json:"infer_agents,omitempty"`
+	// Only the traces with this outcome, as in TraceSummary.
+	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// As in UsageRequest. The call that matches `model` and the filters beside it must match this too.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListTracesRequest) Reset() {
@@ -426,6 +430,20 @@ func (x *ListTracesRequest) GetInferAgents() bool {
 		return x.InferAgents
 	}
 	return false
+}
+
+func (x *ListTracesRequest) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *ListTracesRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
+	}
+	return ""
 }
 
 type ListTracesResponse struct {
@@ -786,7 +804,9 @@ type TraceSummary struct {
 	// The steps state no times from which a duration follows, and duration_ms is 0.
 	DurationUnknown bool `protobuf:"varint,300,opt,name=duration_unknown,json=durationUnknown,proto3" json:"duration_unknown,omitempty"`
 	// The applications of its steps, sorted; at most 100.
-	Services      []string `protobuf:"bytes,620,rep,name=services,proto3" json:"services,omitempty"`
+	Services []string `protobuf:"bytes,620,rep,name=services,proto3" json:"services,omitempty"`
+	// `failed` if a step failed. Otherwise `abandoned` or `paused` if the trace ended that way, or else `succeeded`.
+	Outcome       string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -987,6 +1007,13 @@ func (x *TraceSummary) GetServices() []string {
 		return x.Services
 	}
 	return nil
+}
+
+func (x *TraceSummary) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
 }
 
 type GetTraceRequest struct {
@@ -1229,7 +1256,13 @@ type Span struct {
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
 	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
 	// When the server stored the span.
-	ArrivedAt     *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
+	// succeeded, failed, paused (it waits, such as for an approval) or abandoned (it was cancelled).
+	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The status that the sender gave it, if the outcome differs: ok, error or unset.
+	SentStatus string `protobuf:"bytes,631,opt,name=sent_status,json=sentStatus,proto3" json:"sent_status,omitempty"`
+	// The sender's message for a span that did not fail.
+	SentMessage   string `protobuf:"bytes,632,opt,name=sent_message,json=sentMessage,proto3" json:"sent_message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1423,6 +1456,27 @@ func (x *Span) GetArrivedAt() *timestamppb.Timestamp {
 		return x.ArrivedAt
 	}
 	return nil
+}
+
+func (x *Span) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *Span) GetSentStatus() string {
+	if x != nil {
+		return x.SentStatus
+	}
+	return ""
+}
+
+func (x *Span) GetSentMessage() string {
+	if x != nil {
+		return x.SentMessage
+	}
+	return ""
 }
 
 type ListSpansRequest struct {
@@ -1851,7 +1905,13 @@ type Aliases struct {
 	// The attributes that hold the session key, likewise.
 	Session []string `protobuf:"bytes,2,rep,name=session,proto3" json:"session,omitempty"`
 	// The attributes that hold neither, although a built-in name matches them.
-	Ignore        []string `protobuf:"bytes,3,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	Ignore []string `protobuf:"bytes,3,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	// The attributes that hold the model of a call, in descending precedence. They outrank the built-in names.
+	Model *AliasNames `protobuf:"bytes,640,opt,name=model,proto3" json:"model,omitempty"`
+	// The attributes that hold the cost of a call, likewise. A cost of zero in them means unknown.
+	Cost *AliasNames `protobuf:"bytes,641,opt,name=cost,proto3" json:"cost,omitempty"`
+	// Whole span names, matched exactly. Such a span is stored as a span, and never as a model call.
+	NotACall      *AliasNames `protobuf:"bytes,642,opt,name=not_a_call,json=notACall,proto3" json:"not_a_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1907,6 +1967,73 @@ func (x *Aliases) GetIgnore() []string {
 	return nil
 }
 
+func (x *Aliases) GetModel() *AliasNames {
+	if x != nil {
+		return x.Model
+	}
+	return nil
+}
+
+func (x *Aliases) GetCost() *AliasNames {
+	if x != nil {
+		return x.Cost
+	}
+	return nil
+}
+
+func (x *Aliases) GetNotACall() *AliasNames {
+	if x != nil {
+		return x.NotACall
+	}
+	return nil
+}
+
+// AliasNames is a list that SetAliases keeps if it is absent, and clears if it is present without names. A reply omits an
+// empty list.
+type AliasNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AliasNames) Reset() {
+	*x = AliasNames{}
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AliasNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AliasNames) ProtoMessage() {}
+
+func (x *AliasNames) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AliasNames.ProtoReflect.Descriptor instead.
+func (*AliasNames) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *AliasNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 type GetMediaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MediaId       string                 `protobuf:"bytes,1,opt,name=media_id,json=mediaId,proto3" json:"media_id,omitempty"`
@@ -1917,7 +2044,7 @@ type GetMediaRequest struct {
 
 func (x *GetMediaRequest) Reset() {
 	*x = GetMediaRequest{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2056,7 @@ func (x *GetMediaRequest) String() string {
 func (*GetMediaRequest) ProtoMessage() {}
 
 func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[13]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2069,7 @@ func (x *GetMediaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaRequest) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{13}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetMediaRequest) GetMediaId() string {
@@ -1975,7 +2102,7 @@ type Media struct {
 
 func (x *Media) Reset() {
 	*x = Media{}
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2114,7 @@ func (x *Media) String() string {
 func (*Media) ProtoMessage() {}
 
 func (x *Media) ProtoReflect() protoreflect.Message {
-	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[14]
+	mi := &file_llm_memory_graph_v1_trace_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2127,7 @@ func (x *Media) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Media.ProtoReflect.Descriptor instead.
 func (*Media) Descriptor() ([]byte, []int) {
-	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{14}
+	return file_llm_memory_graph_v1_trace_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Media) GetMediaId() string {
@@ -2042,7 +2169,7 @@ var File_llm_memory_graph_v1_trace_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xc7\x0e\n" +
+	"\x1fllm/memory/graph/v1/trace.proto\x12\x13llm.memory.graph.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a&llm/memory/graph/v1/memory_graph.proto\x1a\x1fllm/memory/graph/v1/usage.proto\"\xa5\x0f\n" +
 	"\x11ListTracesRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x1f\n" +
@@ -2095,7 +2222,9 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\fneighbors_of\x18\xd6\x03 \x01(\tR\vneighborsOf\x12\x1e\n" +
 	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
 	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12\"\n" +
-	"\finfer_agents\x18\xee\x04 \x01(\bR\vinferAgents\x1a;\n" +
+	"\finfer_agents\x18\xee\x04 \x01(\bR\vinferAgents\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\fR\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -2115,7 +2244,8 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x06_errorB\x0e\n" +
 	"\f_cache_causeB\n" +
 	"\n" +
-	"\b_service\"\xc2\x02\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\xc2\x02\n" +
 	"\x12ListTracesResponse\x129\n" +
 	"\x06traces\x18\x01 \x03(\v2!.llm.memory.graph.v1.TraceSummaryR\x06traces\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -2145,7 +2275,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04cost\x18\n" +
 	" \x01(\x01H\x00R\x04cost\x88\x01\x01\x12,\n" +
 	"\x12has_unpriced_calls\x18\v \x01(\bR\x10hasUnpricedCallsB\a\n" +
-	"\x05_cost\"\x93\x06\n" +
+	"\x05_cost\"\xae\x06\n" +
 	"\fTraceSummary\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2180,7 +2310,8 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\n" +
 	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12*\n" +
 	"\x10duration_unknown\x18\xac\x02 \x01(\bR\x0fdurationUnknown\x12\x1b\n" +
-	"\bservices\x18\xec\x04 \x03(\tR\bservices\"\xaa\x01\n" +
+	"\bservices\x18\xec\x04 \x03(\tR\bservices\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\"\xaa\x01\n" +
 	"\x0fGetTraceRequest\x12\x19\n" +
 	"\btrace_id\x18\x01 \x01(\tR\atraceId\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -2201,7 +2332,7 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"incomplete\x18d \x01(\bR\n" +
 	"incomplete\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12\x1b\n" +
-	"\bwarnings\x18\xbf\x01 \x03(\tR\bwarnings\"\x81\a\n" +
+	"\bwarnings\x18\xbf\x01 \x03(\tR\bwarnings\"\xe2\a\n" +
 	"\x04Span\x12\x17\n" +
 	"\aspan_id\x18\x01 \x01(\tR\x06spanId\x12$\n" +
 	"\x0eparent_span_id\x18\x02 \x01(\tR\fparentSpanId\x12\x12\n" +
@@ -2235,7 +2366,11 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\x04cost\x18\x8d\x01 \x01(\x01H\x00R\x04cost\x88\x01\x01\x12\x1b\n" +
 	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12:\n" +
 	"\n" +
-	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAtB\a\n" +
+	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12 \n" +
+	"\vsent_status\x18\xf7\x04 \x01(\tR\n" +
+	"sentStatus\x12\"\n" +
+	"\fsent_message\x18\xf8\x04 \x01(\tR\vsentMessageB\a\n" +
 	"\x05_cost\"\xa7\a\n" +
 	"\x10ListSpansRequest\x12\x1d\n" +
 	"\n" +
@@ -2285,11 +2420,18 @@ const file_llm_memory_graph_v1_trace_proto_rawDesc = "" +
 	"\btrace_id\x18\x04 \x01(\tR\atraceId\x12\x17\n" +
 	"\aspan_id\x18\x05 \x01(\tR\x06spanId\x12&\n" +
 	"\x0fdataset_item_id\x18\x06 \x01(\tR\rdatasetItemId\"\x13\n" +
-	"\x11GetAliasesRequest\"O\n" +
+	"\x11GetAliasesRequest\"\xfd\x01\n" +
 	"\aAliases\x12\x12\n" +
 	"\x04user\x18\x01 \x03(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x02 \x03(\tR\asession\x12\x16\n" +
-	"\x06ignore\x18\x03 \x03(\tR\x06ignore\"O\n" +
+	"\x06ignore\x18\x03 \x03(\tR\x06ignore\x126\n" +
+	"\x05model\x18\x80\x05 \x01(\v2\x1f.llm.memory.graph.v1.AliasNamesR\x05model\x124\n" +
+	"\x04cost\x18\x81\x05 \x01(\v2\x1f.llm.memory.graph.v1.AliasNamesR\x04cost\x12>\n" +
+	"\n" +
+	"not_a_call\x18\x82\x05 \x01(\v2\x1f.llm.memory.graph.v1.AliasNamesR\bnotACall\"\"\n" +
+	"\n" +
+	"AliasNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"O\n" +
 	"\x0fGetMediaRequest\x12\x19\n" +
 	"\bmedia_id\x18\x01 \x01(\tR\amediaId\x12!\n" +
 	"\fwithout_data\x18\x02 \x01(\bR\vwithoutData\"\xa8\x01\n" +
@@ -2324,7 +2466,7 @@ func file_llm_memory_graph_v1_trace_proto_rawDescGZIP() []byte {
 	return file_llm_memory_graph_v1_trace_proto_rawDescData
 }
 
-var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_llm_memory_graph_v1_trace_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*ListTracesRequest)(nil),     // 0: llm.memory.graph.v1.ListTracesRequest
 	(*ListTracesResponse)(nil),    // 1: llm.memory.graph.v1.ListTracesResponse
@@ -2339,67 +2481,71 @@ var file_llm_memory_graph_v1_trace_proto_goTypes = []any{
 	(*PutMediaRequest)(nil),       // 10: llm.memory.graph.v1.PutMediaRequest
 	(*GetAliasesRequest)(nil),     // 11: llm.memory.graph.v1.GetAliasesRequest
 	(*Aliases)(nil),               // 12: llm.memory.graph.v1.Aliases
-	(*GetMediaRequest)(nil),       // 13: llm.memory.graph.v1.GetMediaRequest
-	(*Media)(nil),                 // 14: llm.memory.graph.v1.Media
-	nil,                           // 15: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	nil,                           // 16: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	nil,                           // 17: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*UsageRow)(nil),              // 19: llm.memory.graph.v1.UsageRow
-	(*structpb.Struct)(nil),       // 20: google.protobuf.Struct
-	(ContentForm)(0),              // 21: llm.memory.graph.v1.ContentForm
-	(*Labels)(nil),                // 22: llm.memory.graph.v1.Labels
-	(*TokenUsage)(nil),            // 23: llm.memory.graph.v1.TokenUsage
+	(*AliasNames)(nil),            // 13: llm.memory.graph.v1.AliasNames
+	(*GetMediaRequest)(nil),       // 14: llm.memory.graph.v1.GetMediaRequest
+	(*Media)(nil),                 // 15: llm.memory.graph.v1.Media
+	nil,                           // 16: llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	nil,                           // 17: llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	nil,                           // 18: llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*UsageRow)(nil),              // 20: llm.memory.graph.v1.UsageRow
+	(*structpb.Struct)(nil),       // 21: google.protobuf.Struct
+	(ContentForm)(0),              // 22: llm.memory.graph.v1.ContentForm
+	(*Labels)(nil),                // 23: llm.memory.graph.v1.Labels
+	(*TokenUsage)(nil),            // 24: llm.memory.graph.v1.TokenUsage
 }
 var file_llm_memory_graph_v1_trace_proto_depIdxs = []int32{
-	18, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
-	18, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
-	15, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
-	16, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
-	18, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	18, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	19, // 0: llm.memory.graph.v1.ListTracesRequest.after:type_name -> google.protobuf.Timestamp
+	19, // 1: llm.memory.graph.v1.ListTracesRequest.before:type_name -> google.protobuf.Timestamp
+	16, // 2: llm.memory.graph.v1.ListTracesRequest.metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.MetadataEntry
+	17, // 3: llm.memory.graph.v1.ListTracesRequest.call_metadata:type_name -> llm.memory.graph.v1.ListTracesRequest.CallMetadataEntry
+	19, // 4: llm.memory.graph.v1.ListTracesRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	19, // 5: llm.memory.graph.v1.ListTracesRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	4,  // 6: llm.memory.graph.v1.ListTracesResponse.traces:type_name -> llm.memory.graph.v1.TraceSummary
 	2,  // 7: llm.memory.graph.v1.ListTracesResponse.graph:type_name -> llm.memory.graph.v1.AgentGraph
 	3,  // 8: llm.memory.graph.v1.AgentGraph.edges:type_name -> llm.memory.graph.v1.AgentEdge
-	18, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
-	18, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
-	19, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
-	18, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
+	19, // 9: llm.memory.graph.v1.AgentGraph.after:type_name -> google.protobuf.Timestamp
+	19, // 10: llm.memory.graph.v1.TraceSummary.start_time:type_name -> google.protobuf.Timestamp
+	20, // 11: llm.memory.graph.v1.TraceSummary.usage:type_name -> llm.memory.graph.v1.UsageRow
+	19, // 12: llm.memory.graph.v1.TraceSummary.arrived_at:type_name -> google.protobuf.Timestamp
 	7,  // 13: llm.memory.graph.v1.Trace.spans:type_name -> llm.memory.graph.v1.Span
-	18, // 14: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
-	18, // 15: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
-	20, // 16: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
-	21, // 17: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
-	21, // 18: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
-	22, // 19: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
-	23, // 20: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
-	18, // 21: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
-	18, // 22: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
-	18, // 23: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
-	17, // 24: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
-	18, // 25: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
-	18, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
+	19, // 14: llm.memory.graph.v1.Span.start_time:type_name -> google.protobuf.Timestamp
+	19, // 15: llm.memory.graph.v1.Span.end_time:type_name -> google.protobuf.Timestamp
+	21, // 16: llm.memory.graph.v1.Span.attributes:type_name -> google.protobuf.Struct
+	22, // 17: llm.memory.graph.v1.Span.input_form:type_name -> llm.memory.graph.v1.ContentForm
+	22, // 18: llm.memory.graph.v1.Span.output_form:type_name -> llm.memory.graph.v1.ContentForm
+	23, // 19: llm.memory.graph.v1.Span.labels:type_name -> llm.memory.graph.v1.Labels
+	24, // 20: llm.memory.graph.v1.Span.token_usage:type_name -> llm.memory.graph.v1.TokenUsage
+	19, // 21: llm.memory.graph.v1.Span.arrived_at:type_name -> google.protobuf.Timestamp
+	19, // 22: llm.memory.graph.v1.ListSpansRequest.after:type_name -> google.protobuf.Timestamp
+	19, // 23: llm.memory.graph.v1.ListSpansRequest.before:type_name -> google.protobuf.Timestamp
+	18, // 24: llm.memory.graph.v1.ListSpansRequest.metadata:type_name -> llm.memory.graph.v1.ListSpansRequest.MetadataEntry
+	19, // 25: llm.memory.graph.v1.ListSpansRequest.arrived_after:type_name -> google.protobuf.Timestamp
+	19, // 26: llm.memory.graph.v1.ListSpansRequest.arrived_before:type_name -> google.protobuf.Timestamp
 	7,  // 27: llm.memory.graph.v1.ListSpansResponse.spans:type_name -> llm.memory.graph.v1.Span
-	18, // 28: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 29: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
-	5,  // 30: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
-	8,  // 31: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
-	10, // 32: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
-	13, // 33: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
-	11, // 34: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
-	12, // 35: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
-	1,  // 36: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
-	6,  // 37: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
-	9,  // 38: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
-	14, // 39: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
-	14, // 40: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
-	12, // 41: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
-	12, // 42: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	13, // 28: llm.memory.graph.v1.Aliases.model:type_name -> llm.memory.graph.v1.AliasNames
+	13, // 29: llm.memory.graph.v1.Aliases.cost:type_name -> llm.memory.graph.v1.AliasNames
+	13, // 30: llm.memory.graph.v1.Aliases.not_a_call:type_name -> llm.memory.graph.v1.AliasNames
+	19, // 31: llm.memory.graph.v1.Media.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 32: llm.memory.graph.v1.TraceService.ListTraces:input_type -> llm.memory.graph.v1.ListTracesRequest
+	5,  // 33: llm.memory.graph.v1.TraceService.GetTrace:input_type -> llm.memory.graph.v1.GetTraceRequest
+	8,  // 34: llm.memory.graph.v1.TraceService.ListSpans:input_type -> llm.memory.graph.v1.ListSpansRequest
+	10, // 35: llm.memory.graph.v1.TraceService.PutMedia:input_type -> llm.memory.graph.v1.PutMediaRequest
+	14, // 36: llm.memory.graph.v1.TraceService.GetMedia:input_type -> llm.memory.graph.v1.GetMediaRequest
+	11, // 37: llm.memory.graph.v1.TraceService.GetAliases:input_type -> llm.memory.graph.v1.GetAliasesRequest
+	12, // 38: llm.memory.graph.v1.TraceService.SetAliases:input_type -> llm.memory.graph.v1.Aliases
+	1,  // 39: llm.memory.graph.v1.TraceService.ListTraces:output_type -> llm.memory.graph.v1.ListTracesResponse
+	6,  // 40: llm.memory.graph.v1.TraceService.GetTrace:output_type -> llm.memory.graph.v1.Trace
+	9,  // 41: llm.memory.graph.v1.TraceService.ListSpans:output_type -> llm.memory.graph.v1.ListSpansResponse
+	15, // 42: llm.memory.graph.v1.TraceService.PutMedia:output_type -> llm.memory.graph.v1.Media
+	15, // 43: llm.memory.graph.v1.TraceService.GetMedia:output_type -> llm.memory.graph.v1.Media
+	12, // 44: llm.memory.graph.v1.TraceService.GetAliases:output_type -> llm.memory.graph.v1.Aliases
+	12, // 45: llm.memory.graph.v1.TraceService.SetAliases:output_type -> llm.memory.graph.v1.Aliases
+	39, // [39:46] is the sub-list for method output_type
+	32, // [32:39] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_trace_proto_init() }
@@ -2421,7 +2567,7 @@ func file_llm_memory_graph_v1_trace_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_v1_trace_proto_rawDesc), len(file_llm_memory_graph_v1_trace_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,8 +29,8 @@ const (
 type UsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 8 of: model, agent, tool, template (or prompt), template_version (or prompt_version), session, user, environment, release,
-	// service, tag (or tags), finish_reason, error, cache_cause, metadata.KEY (of the session), call_metadata.KEY, and one of minute, hour,
-	// day, week and month. An entry may be a comma-separated list. With `tool`, only tool invocations are counted, and with
+	// service, requested_model, tag (or tags), finish_reason, error, cache_cause, metadata.KEY (of the session), call_metadata.KEY, and one of
+	// minute, hour, day, week and month. An entry may be a comma-separated list. With `tool`, only tool invocations are counted, and with
 	// `cache_cause` only chat calls. A call is in the row of each of its tags, and once in the total.
 	GroupBy []string `protobuf:"bytes,1,rep,name=group_by,json=groupBy,proto3" json:"group_by,omitempty"`
 	// Inclusive.
@@ -83,8 +83,11 @@ type UsageRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// In `score`, a call without a score of the name takes that of its whole session. `helpful=` is not affected.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The model that the application asked for, without a date suffix. Compare failures by it: `model` is the name in the reply,
+	// which a failed call lacks. Calls recorded before feature level 6 have `model` without its date suffix.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UsageRequest) Reset() {
@@ -320,6 +323,13 @@ func (x *UsageRequest) GetWithSessionScores() bool {
 	return false
 }
 
+func (x *UsageRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
+	}
+	return ""
+}
+
 type UsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Groups without calls, tool invocations and scores have no row.
@@ -480,8 +490,10 @@ type UsageRow struct {
 	// Failed spans that are neither calls nor tool invocations, such as retrievals. They are in no group by a property that only
 	// calls have, such as the model.
 	OtherFailures int64 `protobuf:"varint,120,opt,name=other_failures,json=otherFailures,proto3" json:"other_failures,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Calls that were cancelled before their end. They are in `calls`, and not in `failed_calls`. Counted from feature level 6 on.
+	AbandonedCalls int64 `protobuf:"varint,630,opt,name=abandoned_calls,json=abandonedCalls,proto3" json:"abandoned_calls,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UsageRow) Reset() {
@@ -724,6 +736,13 @@ func (x *UsageRow) GetOtherFailures() int64 {
 	return 0
 }
 
+func (x *UsageRow) GetAbandonedCalls() int64 {
+	if x != nil {
+		return x.AbandonedCalls
+	}
+	return 0
+}
+
 // ScoreSummary summarizes the scores of one name.
 type ScoreSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -832,8 +851,10 @@ type ListCallsRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// As in UsageRequest.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in UsageRequest.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListCallsRequest) Reset() {
@@ -1083,6 +1104,13 @@ func (x *ListCallsRequest) GetWithSessionScores() bool {
 	return false
 }
 
+func (x *ListCallsRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
+	}
+	return ""
+}
+
 type ListCallsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Calls []*CallSummary         `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
@@ -1197,9 +1225,13 @@ type CallSummary struct {
 	// When the server stored the first report of the call.
 	ArrivedAt *timestamppb.Timestamp `protobuf:"bytes,260,opt,name=arrived_at,json=arrivedAt,proto3" json:"arrived_at,omitempty"`
 	// The application that made the call.
-	Service       string `protobuf:"bytes,620,opt,name=service,proto3" json:"service,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Service string `protobuf:"bytes,620,opt,name=service,proto3" json:"service,omitempty"`
+	// succeeded, failed, paused or abandoned.
+	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// As in UsageRequest.
+	RequestedModel string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CallSummary) Reset() {
@@ -1498,6 +1530,20 @@ func (x *CallSummary) GetService() string {
 	return ""
 }
 
+func (x *CallSummary) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *CallSummary) GetRequestedModel() string {
+	if x != nil {
+		return x.RequestedModel
+	}
+	return ""
+}
+
 // ListToolInvocationsRequest selects tool invocations. The times, `failed` and `error` are the invocation's own; the model,
 // the labels, the scores and the like are those of the call that made it.
 type ListToolInvocationsRequest struct {
@@ -1537,8 +1583,10 @@ type ListToolInvocationsRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// As in UsageRequest.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// As in UsageRequest.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListToolInvocationsRequest) Reset() {
@@ -1760,6 +1808,13 @@ func (x *ListToolInvocationsRequest) GetWithSessionScores() bool {
 	return false
 }
 
+func (x *ListToolInvocationsRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
+	}
+	return ""
+}
+
 type ListToolInvocationsResponse struct {
 	state           protoimpl.MessageState   `protogen:"open.v1"`
 	ToolInvocations []*ToolInvocationSummary `protobuf:"bytes,1,rep,name=tool_invocations,json=toolInvocations,proto3" json:"tool_invocations,omitempty"`
@@ -1841,7 +1896,9 @@ type ToolInvocationSummary struct {
 	Model      string `protobuf:"bytes,12,opt,name=model,proto3" json:"model,omitempty"`
 	Agent      string `protobuf:"bytes,13,opt,name=agent,proto3" json:"agent,omitempty"`
 	// Its texts are in the archive of its session; ArchiveService.Restore brings them back.
-	Archived      bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	Archived bool `protobuf:"varint,190,opt,name=archived,proto3" json:"archived,omitempty"`
+	// succeeded, failed, paused or abandoned. Empty if no end of its run was reported.
+	Outcome       string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1974,6 +2031,13 @@ func (x *ToolInvocationSummary) GetArchived() bool {
 	return false
 }
 
+func (x *ToolInvocationSummary) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
 // Latency summarizes durations. The mean is exact; percentiles are by nearest rank, within 1.6 %.
 type Latency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2100,9 +2164,11 @@ type ListSessionSummariesRequest struct {
 	// The session has a failed step of any kind, such as a retrieval. It takes the place of has_failure. False is no filter.
 	HasFailedStep bool `protobuf:"varint,121,opt,name=has_failed_step,json=hasFailedStep,proto3" json:"has_failed_step,omitempty"`
 	// Only the sessions with a call of this application, as in UsageRequest.
-	Service       *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// Only the sessions with a call that requested this model, as in UsageRequest.
+	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListSessionSummariesRequest) Reset() {
@@ -2292,6 +2358,13 @@ func (x *ListSessionSummariesRequest) GetHasFailedStep() bool {
 func (x *ListSessionSummariesRequest) GetService() string {
 	if x != nil && x.Service != nil {
 		return *x.Service
+	}
+	return ""
+}
+
+func (x *ListSessionSummariesRequest) GetRequestedModel() string {
+	if x != nil && x.RequestedModel != nil {
+		return *x.RequestedModel
 	}
 	return ""
 }
@@ -3550,9 +3623,12 @@ type HealthPoint struct {
 	// Calls, tokens, cost and scores, as Usage counts them.
 	Usage *UsageRow `protobuf:"bytes,6,opt,name=usage,proto3" json:"usage,omitempty"`
 	// The releases whose first trace of both periods started in the range, at most 10. Only in `points`.
-	NewReleases   []string `protobuf:"bytes,7,rep,name=new_releases,json=newReleases,proto3" json:"new_releases,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NewReleases []string `protobuf:"bytes,7,rep,name=new_releases,json=newReleases,proto3" json:"new_releases,omitempty"`
+	// The traces with the outcome `abandoned`, and those with `paused`; see TraceSummary. Neither are in failed_traces.
+	AbandonedTraces int64 `protobuf:"varint,630,opt,name=abandoned_traces,json=abandonedTraces,proto3" json:"abandoned_traces,omitempty"`
+	PausedTraces    int64 `protobuf:"varint,631,opt,name=paused_traces,json=pausedTraces,proto3" json:"paused_traces,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HealthPoint) Reset() {
@@ -3632,6 +3708,20 @@ func (x *HealthPoint) GetNewReleases() []string {
 		return x.NewReleases
 	}
 	return nil
+}
+
+func (x *HealthPoint) GetAbandonedTraces() int64 {
+	if x != nil {
+		return x.AbandonedTraces
+	}
+	return 0
+}
+
+func (x *HealthPoint) GetPausedTraces() int64 {
+	if x != nil {
+		return x.PausedTraces
+	}
+	return 0
 }
 
 type ListChangesResponse struct {
@@ -3729,7 +3819,8 @@ func (x *ListChangesResponse) GetUntested() []*UntestedMeasure {
 type ChangeFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// rise: worse than in the period before. shift: the same, but because the traffic changed. canary: a new version or source is
-	// worse than the rest. runaway: a few traces used far more than the others. traffic: far more or fewer traces.
+	// worse than the rest. regression: a known source or model is worse than it was in the period before, and than the rest.
+	// runaway: a few traces used far more than the others. traffic: far more or fewer traces.
 	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// failures, latency, cost, tokens, low_scores, mean_score or traces.
@@ -3742,10 +3833,11 @@ type ChangeFinding struct {
 	// A headline, and sentences with the figures. Both are plain text, and contain recorded names.
 	Title  string `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
 	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
-	// This period and the one before. For a canary or runaway, its traces and the rest.
+	// This period and the one before. For a canary or runaway, its traces and the rest. For a regression, its traces in both periods.
 	Current  *TraceMeasure `protobuf:"bytes,8,opt,name=current,proto3" json:"current,omitempty"`
 	Baseline *TraceMeasure `protobuf:"bytes,9,opt,name=baseline,proto3" json:"baseline,omitempty"`
-	// As in Rise, with the further kinds agent, environment, service, name (of the trace) and tag. A canary has one, itself, without a share.
+	// As in Rise, with the further kinds agent, environment, service, name (of the trace) and tag. A canary or regression has one,
+	// itself, without a share.
 	Causes []*RiseCause `protobuf:"bytes,10,rep,name=causes,proto3" json:"causes,omitempty"`
 	// One-sided, before the correction for the number of tests. Absent for a runaway.
 	PValue *float64 `protobuf:"fixed64,11,opt,name=p_value,json=pValue,proto3,oneof" json:"p_value,omitempty"`
@@ -4089,7 +4181,9 @@ type RiseCause struct {
 	// The part of the rise that it accounts for, at most 1. Causes may overlap.
 	Share float64 `protobuf:"fixed64,6,opt,name=share,proto3" json:"share,omitempty"`
 	// The figures of this source are extrapolated from a sample.
-	Estimated     bool `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	Estimated bool `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
+	// The name of this model is a value of the filter `requested_model`, and not of `model`.
+	Requested     bool `protobuf:"varint,650,opt,name=requested,proto3" json:"requested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4173,12 +4267,18 @@ func (x *RiseCause) GetEstimated() bool {
 	return false
 }
 
+func (x *RiseCause) GetRequested() bool {
+	if x != nil {
+		return x.Requested
+	}
+	return false
+}
+
 var File_llm_memory_graph_v1_usage_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd1\n" +
-	"\n" +
+	"\x1fllm/memory/graph/v1/usage.proto\x12\x13llm.memory.graph.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x94\v\n" +
 	"\fUsageRequest\x12\x19\n" +
 	"\bgroup_by\x18\x01 \x03(\tR\agroupBy\x120\n" +
 	"\x05after\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
@@ -4213,7 +4313,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
 	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x12\x1e\n" +
 	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
-	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\fR\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4233,7 +4334,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06_errorB\x0e\n" +
 	"\f_cache_causeB\n" +
 	"\n" +
-	"\b_service\"\xc0\x02\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\xc0\x02\n" +
 	"\rUsageResponse\x121\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1d.llm.memory.graph.v1.UsageRowR\x04rows\x123\n" +
 	"\x05total\x18\x02 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05total\x12\x1c\n" +
@@ -4242,7 +4344,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\ascanned\x18\x05 \x01(\bR\ascanned\x12\x1a\n" +
 	"\bcurrency\x18\x06 \x01(\tR\bcurrency\x12.\n" +
 	"\x13default_prices_date\x18\a \x01(\tR\x11defaultPricesDate\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"\xd9\v\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\x83\f\n" +
 	"\bUsageRow\x12>\n" +
 	"\x05group\x18\x01 \x03(\v2(.llm.memory.graph.v1.UsageRow.GroupEntryR\x05group\x12\x14\n" +
 	"\x05calls\x18\x02 \x01(\x03R\x05calls\x12!\n" +
@@ -4277,7 +4379,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vlost_tokens\x18\x1c \x01(\x03R\n" +
 	"lostTokens\x12 \n" +
 	"\tlost_cost\x18\x1d \x01(\x01H\x03R\blostCost\x88\x01\x01\x12%\n" +
-	"\x0eother_failures\x18x \x01(\x03R\rotherFailures\x1a8\n" +
+	"\x0eother_failures\x18x \x01(\x03R\rotherFailures\x12(\n" +
+	"\x0fabandoned_calls\x18\xf6\x04 \x01(\x03R\x0eabandonedCalls\x1a8\n" +
 	"\n" +
 	"GroupEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4297,7 +4400,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\a\n" +
-	"\x05_mean\"\xde\v\n" +
+	"\x05_mean\"\xa1\f\n" +
 	"\x10ListCallsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x1d\n" +
@@ -4335,7 +4438,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x0earrived_before\x18\x85\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rarrivedBefore\x12&\n" +
 	"\x0eexclude_asides\x18\x98\x02 \x01(\bR\rexcludeAsides\x12\x1e\n" +
 	"\aservice\x18\xec\x04 \x01(\tH\vR\aservice\x88\x01\x01\x12/\n" +
-	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\fR\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4355,11 +4459,12 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05_toolB\x0e\n" +
 	"\f_cache_causeB\n" +
 	"\n" +
-	"\b_service\"\x8f\x01\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\x8f\x01\n" +
 	"\x11ListCallsResponse\x126\n" +
 	"\x05calls\x18\x01 \x03(\v2 .llm.memory.graph.v1.CallSummaryR\x05calls\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xdb\f\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xa0\r\n" +
 	"\vCallSummary\x12\x1f\n" +
 	"\vresponse_id\x18\x01 \x01(\tR\n" +
 	"responseId\x12\x17\n" +
@@ -4406,7 +4511,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x0flisted_trace_id\x18\xbf\x01 \x01(\tR\rlistedTraceId\x12:\n" +
 	"\n" +
 	"arrived_at\x18\x84\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tarrivedAt\x12\x19\n" +
-	"\aservice\x18\xec\x04 \x01(\tR\aservice\x1a?\n" +
+	"\aservice\x18\xec\x04 \x01(\tR\aservice\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcome\x12(\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tR\x0erequestedModel\x1a?\n" +
 	"\x11CallMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a\\\n" +
@@ -4417,7 +4524,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x17_time_to_first_token_msB\a\n" +
 	"\x05_costB\f\n" +
 	"\n" +
-	"_lost_cost\"\xa0\n" +
+	"_lost_cost\"\xe3\n" +
 	"\n" +
 	"\x1aListToolInvocationsRequest\x12\x19\n" +
 	"\border_by\x18\x01 \x01(\tR\aorderBy\x12\x14\n" +
@@ -4451,7 +4558,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12\x1e\n" +
 	"\aservice\x18\xec\x04 \x01(\tH\n" +
 	"R\aservice\x88\x01\x01\x12/\n" +
-	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x1a;\n" +
+	"\x13with_session_scores\x18\xed\x04 \x01(\bR\x11withSessionScores\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\vR\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
@@ -4470,11 +4578,12 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06_errorB\a\n" +
 	"\x05_toolB\n" +
 	"\n" +
-	"\b_service\"\xb8\x01\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\xb8\x01\n" +
 	"\x1bListToolInvocationsResponse\x12U\n" +
 	"\x10tool_invocations\x18\x01 \x03(\v2*.llm.memory.graph.v1.ToolInvocationSummaryR\x0ftoolInvocations\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xbe\x03\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xd9\x03\n" +
 	"\x15ToolInvocationSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vresponse_id\x18\x02 \x01(\tR\n" +
@@ -4495,7 +4604,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x05error\x18\v \x01(\tR\x05error\x12\x14\n" +
 	"\x05model\x18\f \x01(\tR\x05model\x12\x14\n" +
 	"\x05agent\x18\r \x01(\tR\x05agent\x12\x1b\n" +
-	"\barchived\x18\xbe\x01 \x01(\bR\barchivedB\x0e\n" +
+	"\barchived\x18\xbe\x01 \x01(\bR\barchived\x12\x19\n" +
+	"\aoutcome\x18\xf6\x04 \x01(\tR\aoutcomeB\x0e\n" +
 	"\f_duration_ms\"\x94\x01\n" +
 	"\aLatency\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12\x17\n" +
@@ -4503,7 +4613,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06p50_ms\x18\x03 \x01(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p90_ms\x18\x04 \x01(\x01R\x05p90Ms\x12\x15\n" +
 	"\x06p95_ms\x18\x05 \x01(\x01R\x05p95Ms\x12\x15\n" +
-	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\x8c\b\n" +
+	"\x06p99_ms\x18\x06 \x01(\x01R\x05p99Ms\"\xcf\b\n" +
 	"\x1bListSessionSummariesRequest\x12Z\n" +
 	"\bmetadata\x18\x01 \x03(\v2>.llm.memory.graph.v1.ListSessionSummariesRequest.MetadataEntryR\bmetadata\x12\x1f\n" +
 	"\vsession_key\x18\x02 \x01(\tR\n" +
@@ -4532,7 +4642,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"session_id\x18\x14 \x01(\tR\tsessionId\x12/\n" +
 	"\x13exclude_environment\x18x \x01(\tR\x12excludeEnvironment\x12&\n" +
 	"\x0fhas_failed_step\x18y \x01(\bR\rhasFailedStep\x12\x1e\n" +
-	"\aservice\x18\xec\x04 \x01(\tH\x06R\aservice\x88\x01\x01\x1a;\n" +
+	"\aservice\x18\xec\x04 \x01(\tH\x06R\aservice\x88\x01\x01\x12-\n" +
+	"\x0frequested_model\x18\x8a\x05 \x01(\tH\aR\x0erequestedModel\x88\x01\x01\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
@@ -4544,7 +4655,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"\b_releaseB\n" +
 	"\n" +
-	"\b_service\"\xa3\x01\n" +
+	"\b_serviceB\x12\n" +
+	"\x10_requested_model\"\xa3\x01\n" +
 	"\x1cListSessionSummariesResponse\x12?\n" +
 	"\bsessions\x18\x01 \x03(\v2#.llm.memory.graph.v1.SessionSummaryR\bsessions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1a\n" +
@@ -4687,7 +4799,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\binterval\x18\x03 \x01(\tR\binterval\x128\n" +
 	"\x06points\x18\x04 \x03(\v2 .llm.memory.graph.v1.HealthPointR\x06points\x12I\n" +
 	"\x0fprevious_points\x18\x05 \x03(\v2 .llm.memory.graph.v1.HealthPointR\x0epreviousPoints\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xc0\x02\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\x92\x03\n" +
 	"\vHealthPoint\x120\n" +
 	"\x05after\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05after\x122\n" +
 	"\x06before\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x16\n" +
@@ -4695,7 +4807,9 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\rfailed_traces\x18\x04 \x01(\x03R\ffailedTraces\x126\n" +
 	"\alatency\x18\x05 \x01(\v2\x1c.llm.memory.graph.v1.LatencyR\alatency\x123\n" +
 	"\x05usage\x18\x06 \x01(\v2\x1d.llm.memory.graph.v1.UsageRowR\x05usage\x12!\n" +
-	"\fnew_releases\x18\a \x03(\tR\vnewReleases\"\x9e\x02\n" +
+	"\fnew_releases\x18\a \x03(\tR\vnewReleases\x12*\n" +
+	"\x10abandoned_traces\x18\xf6\x04 \x01(\x03R\x0fabandonedTraces\x12$\n" +
+	"\rpaused_traces\x18\xf7\x04 \x01(\x03R\fpausedTraces\"\x9e\x02\n" +
 	"\x13ListChangesResponse\x123\n" +
 	"\achanges\x18\x01 \x03(\v2\x19.llm.memory.graph.v1.RiseR\achanges\x12\x1a\n" +
 	"\bcurrency\x18\x02 \x01(\tR\bcurrency\x12\x1a\n" +
@@ -4733,7 +4847,7 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\x06causes\x18\x06 \x03(\v2\x1e.llm.memory.graph.v1.RiseCauseR\x06causes\"<\n" +
 	"\fTraceMeasure\x12\x16\n" +
 	"\x06traces\x18\x01 \x01(\x03R\x06traces\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value\"\xfd\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value\"\x9c\x02\n" +
 	"\tRiseCause\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -4741,7 +4855,8 @@ const file_llm_memory_graph_v1_usage_proto_rawDesc = "" +
 	"\acurrent\x18\x04 \x01(\v2!.llm.memory.graph.v1.TraceMeasureR\acurrent\x12=\n" +
 	"\bprevious\x18\x05 \x01(\v2!.llm.memory.graph.v1.TraceMeasureR\bprevious\x12\x14\n" +
 	"\x05share\x18\x06 \x01(\x01R\x05share\x12\x1c\n" +
-	"\testimated\x18\a \x01(\bR\testimated2\xd3\a\n" +
+	"\testimated\x18\a \x01(\bR\testimated\x12\x1d\n" +
+	"\trequested\x18\x8a\x05 \x01(\bR\trequested2\xd3\a\n" +
 	"\fUsageService\x12N\n" +
 	"\x05Usage\x12!.llm.memory.graph.v1.UsageRequest\x1a\".llm.memory.graph.v1.UsageResponse\x12R\n" +
 	"\tGetHealth\x12\".llm.memory.graph.v1.PeriodRequest\x1a!.llm.memory.graph.v1.HealthReport\x12[\n" +

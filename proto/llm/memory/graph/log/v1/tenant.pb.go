@@ -364,10 +364,14 @@ func (x *UpdateTenant) GetMaxStreams() int64 {
 type TenantAliases struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Apply sets it to the tenant of the command.
-	Tenant        uint32   `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	User          []string `protobuf:"bytes,2,rep,name=user,proto3" json:"user,omitempty"`
-	Session       []string `protobuf:"bytes,3,rep,name=session,proto3" json:"session,omitempty"`
-	Ignore        []string `protobuf:"bytes,4,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	Tenant  uint32   `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	User    []string `protobuf:"bytes,2,rep,name=user,proto3" json:"user,omitempty"`
+	Session []string `protobuf:"bytes,3,rep,name=session,proto3" json:"session,omitempty"`
+	Ignore  []string `protobuf:"bytes,4,rep,name=ignore,proto3" json:"ignore,omitempty"`
+	// Feature level 6. A command without one of these three keeps the stored list. A row has none that is empty.
+	Model         *TenantAliasNames `protobuf:"bytes,5,opt,name=model,proto3" json:"model,omitempty"`
+	Cost          *TenantAliasNames `protobuf:"bytes,6,opt,name=cost,proto3" json:"cost,omitempty"`
+	NotACall      *TenantAliasNames `protobuf:"bytes,7,opt,name=not_a_call,json=notACall,proto3" json:"not_a_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -430,6 +434,71 @@ func (x *TenantAliases) GetIgnore() []string {
 	return nil
 }
 
+func (x *TenantAliases) GetModel() *TenantAliasNames {
+	if x != nil {
+		return x.Model
+	}
+	return nil
+}
+
+func (x *TenantAliases) GetCost() *TenantAliasNames {
+	if x != nil {
+		return x.Cost
+	}
+	return nil
+}
+
+func (x *TenantAliases) GetNotACall() *TenantAliasNames {
+	if x != nil {
+		return x.NotACall
+	}
+	return nil
+}
+
+type TenantAliasNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantAliasNames) Reset() {
+	*x = TenantAliasNames{}
+	mi := &file_llm_memory_graph_log_v1_tenant_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantAliasNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantAliasNames) ProtoMessage() {}
+
+func (x *TenantAliasNames) ProtoReflect() protoreflect.Message {
+	mi := &file_llm_memory_graph_log_v1_tenant_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantAliasNames.ProtoReflect.Descriptor instead.
+func (*TenantAliasNames) Descriptor() ([]byte, []int) {
+	return file_llm_memory_graph_log_v1_tenant_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TenantAliasNames) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 var File_llm_memory_graph_log_v1_tenant_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
@@ -466,12 +535,18 @@ const file_llm_memory_graph_log_v1_tenant_proto_rawDesc = "" +
 	"_suspendedB\x13\n" +
 	"\x11_max_stored_bytesB\x1a\n" +
 	"\x18_max_requests_per_secondB\x0e\n" +
-	"\f_max_streams\"m\n" +
+	"\f_max_streams\"\xb6\x02\n" +
 	"\rTenantAliases\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04user\x18\x02 \x03(\tR\x04user\x12\x18\n" +
 	"\asession\x18\x03 \x03(\tR\asession\x12\x16\n" +
-	"\x06ignore\x18\x04 \x03(\tR\x06ignore*\x95\x01\n" +
+	"\x06ignore\x18\x04 \x03(\tR\x06ignore\x12?\n" +
+	"\x05model\x18\x05 \x01(\v2).llm.memory.graph.log.v1.TenantAliasNamesR\x05model\x12=\n" +
+	"\x04cost\x18\x06 \x01(\v2).llm.memory.graph.log.v1.TenantAliasNamesR\x04cost\x12G\n" +
+	"\n" +
+	"not_a_call\x18\a \x01(\v2).llm.memory.graph.log.v1.TenantAliasNamesR\bnotACall\"(\n" +
+	"\x10TenantAliasNames\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names*\x95\x01\n" +
 	"\vTenantState\x12\x1c\n" +
 	"\x18TENANT_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13TENANT_STATE_ACTIVE\x10\x01\x12\x1a\n" +
@@ -492,21 +567,25 @@ func file_llm_memory_graph_log_v1_tenant_proto_rawDescGZIP() []byte {
 }
 
 var file_llm_memory_graph_log_v1_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_llm_memory_graph_log_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_llm_memory_graph_log_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_llm_memory_graph_log_v1_tenant_proto_goTypes = []any{
-	(TenantState)(0),      // 0: llm.memory.graph.log.v1.TenantState
-	(*Tenant)(nil),        // 1: llm.memory.graph.log.v1.Tenant
-	(*CreateTenant)(nil),  // 2: llm.memory.graph.log.v1.CreateTenant
-	(*UpdateTenant)(nil),  // 3: llm.memory.graph.log.v1.UpdateTenant
-	(*TenantAliases)(nil), // 4: llm.memory.graph.log.v1.TenantAliases
+	(TenantState)(0),         // 0: llm.memory.graph.log.v1.TenantState
+	(*Tenant)(nil),           // 1: llm.memory.graph.log.v1.Tenant
+	(*CreateTenant)(nil),     // 2: llm.memory.graph.log.v1.CreateTenant
+	(*UpdateTenant)(nil),     // 3: llm.memory.graph.log.v1.UpdateTenant
+	(*TenantAliases)(nil),    // 4: llm.memory.graph.log.v1.TenantAliases
+	(*TenantAliasNames)(nil), // 5: llm.memory.graph.log.v1.TenantAliasNames
 }
 var file_llm_memory_graph_log_v1_tenant_proto_depIdxs = []int32{
 	0, // 0: llm.memory.graph.log.v1.Tenant.state:type_name -> llm.memory.graph.log.v1.TenantState
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	5, // 1: llm.memory.graph.log.v1.TenantAliases.model:type_name -> llm.memory.graph.log.v1.TenantAliasNames
+	5, // 2: llm.memory.graph.log.v1.TenantAliases.cost:type_name -> llm.memory.graph.log.v1.TenantAliasNames
+	5, // 3: llm.memory.graph.log.v1.TenantAliases.not_a_call:type_name -> llm.memory.graph.log.v1.TenantAliasNames
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_log_v1_tenant_proto_init() }
@@ -521,7 +600,7 @@ func file_llm_memory_graph_log_v1_tenant_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_llm_memory_graph_log_v1_tenant_proto_rawDesc), len(file_llm_memory_graph_log_v1_tenant_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
