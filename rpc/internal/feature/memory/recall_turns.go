@@ -1,0 +1,230 @@
+package memory
+
+// This file finds the past turns of a recall.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+// findTurns returns the turns that match the words of the question, and then those of the time that it is about.
+func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) ([]candidate, error) {
+	accept := isTurn
+	var failed error
+	// An empty value must not widen a recall to the sessions without the key, which a search would select.
+	hasEmpty := slices.Contains(slices.Collect(maps.Values(req.Metadata)), "")
+	if req.ExcludeSession != "" || hasEmpty {
+		key := map[string]string{stored.SessionKeyMetadata: req.ExcludeSession}
+		accept = func(n *pb.Node) bool {
+			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
+			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
+			failed = cmp.Or(failed, err, otherErr)
+			excluded := req.ExcludeSession != "" && (strings.EqualFold(n.SessionId, req.ExcludeSession) || r.Lookup.Has(metadata, key))
+			return isTurn(n) && !excluded && r.Lookup.Has(metadata, req.Metadata)
+		}
+	}
+	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
+	experiments := recorded.Experiments{View: r.View}
+	ofTask, err := turnsOfTraces(r.Run.State.Graph, req.ExperimentTraceIds)
+	if err != nil {
+		return nil, err
+	}
+	checks := recorded.Checks{View: r.Run.State.Graph}
+	remembered := func(n *pb.Node) bool {
+		forgotten, err := IsForgotten(r.Run.State, n)
+		isExperiment := !req.IncludeExperiments && !ofTask[n.Id] && experiments.Own(n)
+		isCheck, checkErr := checks.Repeats(n)
+		failed = cmp.Or(failed, err, experiments.Err, checkErr)
+		return !forgotten && !isExperiment && !isCheck
+	}
+	options := search.Options{Accept: search.Both(search.Both(accept, r.Narrow), remembered)}
+	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
+	scope := r.Run.SelectTurns(filters, options.Accept)
+	warning, err := scope.ArchiveWarning()
+	if err != nil {
+		return nil, err
+	}
+	r.archiveWarning = warning
+	byTime, err := r.turnsByTime(scope, floor)
+	if err != nil || r.Question.AsksOnlyWhatWasSaid() {
+		return byTime, cmp.Or(err, failed)
+	}
+	hits, err := r.Search(filters, options)
+	if len(hits) > 0 {
+		err = r.Question.Weigh(r.Run.Rows)
+	}
+	if err := cmp.Or(err, failed); err != nil {
+		return nil, err
+	}
+	byWords, err := r.relevant(hits, floor)
+	return append(byWords, byTime...), err
+}
+
+// turnsByTime returns the turns of the time that the question names, if it has no other subject.
+func (r *Recaller) turnsByTime(scope search.Turns, floor float64) (dated []candidate, _ error) {
+	if floor > datedRelevance {
+		return nil, nil
+	}
+	hits, err := scope.AtTimeOf(r.Question)
+	if err != nil {
+		return nil, err
+	}
+	for _, hit := range hits {
+		c, err := r.candidate(hit)
+		if err != nil {
+			return nil, err
+		}
+		c.Relevance = datedRelevance
+		if c.Text != "" && c.Timestamp != nil {
+			dated = append(dated, c)
+		}
+	}
+	return dated, nil
+}
+
+// isUndated reports whether a turn may be older than its timestamp. A session without a key is not linked to the archived
+// session whose history it repeats.
+func (r *Recaller) isUndated(turn stored.Node) (bool, error) {
+	if r.archiveWarning != "" && recorded.IsHistory(turn.Node) {
+		session, err := stored.Decode(r.View.NodeAt(turn.Record.Session))
+		isUnlinked := len(session.GetRecording().GetSessionKeys()) == 0 && recorded.ContinuedSession(session.Node) == ""
+		if err != nil || isUnlinked {
+			return true, err
+		}
+	}
+	return recorded.IsUndated(r.withFacts, turn)
+}
+
+// relevant returns the hits that reach the floor, in their order, but superseded turns last. A turn next to a match counts
+// almost as much as the best turn of its session, because an answer seldom repeats the words of its question.
+func (r *Recaller) relevant(hits []*pb.SearchHit, floor float64) (all []candidate, err error) {
+	best := map[string]float64{}
+	for _, hit := range hits {
+		c, err := r.candidate(hit)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, c)
+		best[c.SessionId] = max(best[c.SessionId], c.Relevance)
+	}
+	dateCopies(all, hits)
+	for i, c := range all {
+		if hits[i].Signals["neighbors"] > 0 {
+			c.Relevance = max(c.Relevance, 0.75*best[c.SessionId])
+		}
+	}
+	all = slices.DeleteFunc(all, func(c candidate) bool { return c.Text == "" || c.Relevance == 0 || c.Relevance < floor })
+	slices.SortStableFunc(all, func(a, b candidate) int { return min(len(a.SupersededBy), 1) - min(len(b.SupersededBy), 1) })
+	return all, nil
+}
+
+// dateCopies gives resent history the time of an earlier turn with its text in another session. Recording cannot always link the
+// two, for example after an import into another cluster. all has the candidate of each hit.
+func dateCopies(all []candidate, hits []*pb.SearchHit) {
+	type message struct{ kind, text string }
+	originals := map[message]candidate{}
+	for i, c := range all {
+		if !recorded.IsHistory(hits[i].Node) {
+			originals[message{c.Kind, c.Text}] = c
+		}
+	}
+	for i, c := range all {
+		original, found := originals[message{c.Kind, c.Text}]
+		isCopy := found && recorded.IsHistory(hits[i].Node) && original.SessionId != c.SessionId
+		if isCopy && original.Timestamp.AsTime().Before(c.Timestamp.AsTime()) {
+			c.Timestamp = original.Timestamp
+		}
+	}
+}
+
+func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
+	n := hit.Node
+	rec, _, err := r.View.NodeByID(n.Id)
+	if err != nil {
+		return c, err
+	}
+	if c, err = r.turn(hit, rec.Position); err != nil {
+		return c, err
+	}
+	c.Score = hit.Score
+	if r.Run.Similar(rec.Position) {
+		c.Relevance = max(c.Relevance, similarRelevance)
+	}
+	undated, err := r.isUndated(stored.Node{Node: n, Record: rec})
+	if undated {
+		c.Timestamp = nil
+	}
+	return c, err
+}
+
+func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err error) {
+	n := hit.Node
+	c = candidate{&pb.RecalledItem{
+		Id: n.Id, Kind: "assistant", Text: textOf(n), SessionId: n.SessionId, Timestamp: graph.Timestamp(graph.Time(n)),
+	}, hit.Snippet}
+	if n.GetPrompt() != nil {
+		c.Kind = "user"
+		if c.Text, err = r.ownText(n, at); err != nil {
+			return c, err
+		}
+		if c.Text != textOf(n) {
+			c.snippet = clip(c.Text, snippetChars)
+		}
+	}
+	c.Relevance = r.Question.Coverage(stored.Speaker(n), c.Text)
+	c.SupersededBy, err = r.correctionOf(n, c.Text)
+	return c, err
+}
+
+// correctionOf returns the id of the memory that superseded one that was derived from a turn, or "". A memory that names
+// the turn's prompt or its whole session counts if the turn repeats one of its words.
+func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
+	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
+	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
+		superseded, err := r.supersededFrom(source)
+		if err != nil {
+			return "", err
+		}
+		for _, m := range superseded {
+			if source == turn.Id || overlapWith(m)(terms()) > 0 {
+				return m.SupersededBy, nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// supersededFrom returns the newest superseded memories that have a source.
+func (r *Recaller) supersededFrom(source string) ([]*pb.Memory, error) {
+	found, known := r.corrections[source]
+	if known || source == "" {
+		return found, nil
+	}
+	set, err := search.SupersededFrom(r.Run.Rows, source)
+	if err != nil {
+		return nil, err
+	}
+	for at, err := range set.NewestFirst() {
+		s, readErr := stored.Decode(r.View.NodeAt(at))
+		if err := cmp.Or(err, readErr); err != nil {
+			return nil, err
+		}
+		if m := stored.Memory(s.Node); m != nil {
+			found = append(found, m)
+		}
+		if len(found) == maxCorrections {
+			break
+		}
+	}
+	r.corrections[source] = found
+	return found, nil
+}
