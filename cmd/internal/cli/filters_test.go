@@ -74,6 +74,22 @@ func TestEachFilterSetsOnlyItsField(t *testing.T) {
 	}
 }
 
+func TestAnOlderServerGetsNoNewFieldOfMemories(t *testing.T) {
+	c := &Call{Program: &Program{}, Conn: emptyServer{lacks: graphgrpc.UsageService_Usage_FullMethodName}}
+	for flag, req := range map[string]proto.Message{
+		"--profile":      &pb.RecallRequest{User: "ada", Profile: true},
+		"--user":         &pb.PutMemoryRequest{User: "ada"},
+		"--instructions": &pb.ExtractMemoriesRequest{InstructionsPrompt: "shop"},
+	} {
+		if err := c.CheckFilters(t.Context(), req); err == nil || !strings.Contains(err.Error(), "too old for "+flag) {
+			t.Errorf("%s: got %v", flag, err)
+		}
+	}
+	if err := c.CheckFilters(t.Context(), &pb.RecallRequest{User: "ada"}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestAServerIsTooOldOnlyForLaterFilters(t *testing.T) {
 	server := emptyServer{lacks: graphgrpc.ScoreService_ListDefinitions_FullMethodName} // like 0.4.0
 	if err := server.fill(t, &pb.ListTracesRequest{}, "--user=a", "--exclude-environment=b"); err != nil {

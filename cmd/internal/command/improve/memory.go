@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -53,7 +54,7 @@ func newMemoryPutCommand(p *cli.Program) *cobra.Command {
 		Use: "put VALUE", Short: "Create or replace a memory", Kind: cli.Write, Args: cobra.ExactArgs(1),
 		Long: `Create a memory, or replace the one with the same namespace and key. VALUE - reads standard input. Without --key,
 a value that the namespace has already is not stored again.`,
-		Example: `  memory-graph memory put "Prefers green tea" -n users/ada --metadata user_id=ada --source "$SESSION"
+		Example: `  memory-graph memory put "Prefers green tea" -n users/ada --user ada --source "$SESSION"
   memory-graph memory put '{"theme": "dark"}' --json -n users/ada --key settings --if-absent --expires 30d
   memory-graph memory put "Prefers coffee now" -n users/ada --supersedes "$MEMORY"`,
 		Flags: func(cmd *cobra.Command) {
@@ -62,6 +63,7 @@ a value that the namespace has already is not stored again.`,
 			addVersionFlag(cmd, &version)
 			f.StringVar(&req.Key, "key", "", "key within the namespace (default: the memory's id)")
 			f.BoolVar(&isJSON, "json", false, "the value is JSON")
+			f.StringVar(&req.User, "user", "", "the user whom it is about, stored as the metadata user_id")
 			f.StringArrayVar(&metadata, "metadata", nil, "key=value, by which an erasure can find the memory; may be repeated")
 			f.StringArrayVar(&req.SourceIds, "source", nil, "id of a node, session or memory that it was derived from; may be repeated")
 			f.StringVar(&req.Supersedes, "supersedes", "", "id of the memory that it corrects")
@@ -95,6 +97,9 @@ a value that the namespace has already is not stored again.`,
 				return err
 			}
 			if req.Metadata, err = cli.ParsePairs("metadata", metadata); err != nil {
+				return err
+			}
+			if err := c.CheckFilters(ctx, req); err != nil {
 				return err
 			}
 			m, err := memories(c).Put(ctx, req)
@@ -240,12 +245,14 @@ func newMemoryNamespacesCommand(p *cli.Program) *cobra.Command {
 func newRecallCommand(p *cli.Program) *cobra.Command {
 	req := &pb.RecallRequest{MinRelevance: new(float64)}
 	var selection *cli.Selection
+	var minRelevance *pflag.Flag
 	var sources bool
 	return p.Client(cli.Verb{
 		Use: "recall TEXT...", Short: "Print the memories and past turns that are relevant to a question", Args: cobra.MinimumNArgs(1),
 		Long: `Print the best memories and past turns for a question, as one block for a prompt. If nothing is pinned or
-relevant, the output is empty. TEXT - reads standard input.`,
+relevant, the output is empty, except with --profile. TEXT - reads standard input.`,
 		Example: `  memory-graph recall "Which tea does Ada like?" -n users/ada --user ada
+  memory-graph recall "What do you know about me?" --user ada --profile
   memory-graph recall deploy checklist --max-chars 1000 --sources`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
@@ -258,9 +265,11 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			f.StringArrayVar(&req.ExperimentTraceIds, "experiment-trace", nil,
 				"also return an experiment's turns in the trace with this id, or of the call with this call_id; may be repeated")
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
-			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill")
+			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill or --profile")
+			f.BoolVar(&req.Profile, "profile", false, "begin with the user's memories, relevant or not, in up to half of the block")
 			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
-			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1")
+			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; with --profile only turns, by default below 0.35")
+			minRelevance = f.Lookup("min-relevance")
 			f.BoolVar(&sources, "sources", false, "show a table with the id and relevance of each item")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
@@ -269,6 +278,9 @@ relevant, the output is empty. TEXT - reads standard input.`,
 			}
 			if err := selection.Fill(ctx, c, req); err != nil {
 				return err
+			}
+			if req.Profile && !minRelevance.Changed {
+				req.MinRelevance = nil
 			}
 			for i := range req.ExperimentTraceIds {
 				if err := c.ResolveTrace(ctx, &req.ExperimentTraceIds[i]); err != nil {

@@ -78,6 +78,18 @@ func Entries(v graph.View, n *pb.Node) (metadata map[string]string, digests []st
 	return metadataOf(n), digests, err
 }
 
+// HasSeveralUsers reports whether a session, or the sources of a memory, had more than one value under a key of a user.
+func (d Digester) HasSeveralUsers(v graph.View, n *pb.Node) (bool, error) {
+	_, digests, err := Entries(v, n)
+	if err != nil {
+		return false, err
+	}
+	digests = slices.DeleteFunc(digests, func(digest string) bool { return len(digest) != digestBytes })
+	metadata, err := d.Resolve(v, n)
+	all := WithUsers("", digests)
+	return slices.ContainsFunc(UserKeys(), func(key string) bool { return d.HasSeveral(metadata, all, key) }), err
+}
+
 // maxNames bounds Ownership.users. An export reports further users as lost.
 const maxNames = 256
 

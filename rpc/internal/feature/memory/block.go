@@ -68,6 +68,29 @@ func (b *block) addAlternately(memories, turns []candidate) {
 	}
 }
 
+// addInOrder adds the items that fit. Unless all do, long ones become snippets, so that they do not displace the others.
+// The first may take half of the space, if it has any relevance.
+func (b *block) addInOrder(items []candidate) {
+	total := 0
+	for _, c := range items {
+		total += utf8.RuneCountInString(c.Text) + minLineChars
+	}
+	allFit := total <= b.left
+	for i, c := range items {
+		most := 2 * snippetChars
+		if allFit {
+			most = b.left
+		} else if i == 0 && c.Relevance > 0 {
+			most = max(most, b.left/2)
+		}
+		if len(c.Text) > utf8.UTFMax*most { // saves formatting a long text
+			c.Text = c.snippet
+			c.Truncated = true
+		}
+		b.add(c, min(most, b.left))
+	}
+}
+
 func (b *block) reply() *pb.RecallResponse {
 	reply := &pb.RecallResponse{Items: slices.Concat(b.memories, b.turns)}
 	for _, item := range reply.Items {

@@ -223,9 +223,11 @@ func (p *planner) put(put *Put) *pb.Memory {
 	var superseded *pb.Node
 	if put.Supersedes != "" {
 		superseded = p.supersede(put, m.Id)
+		p.checkSameUser(put, superseded)
 		p.inherit(n, superseded)
 	}
 	if inPlace {
+		p.checkSameUser(put, current.Node)
 		p.inherit(n, current.Node)
 		p.noteWriter(n, current.Node)
 	}
@@ -251,6 +253,19 @@ func (p *planner) put(put *Put) *pb.Memory {
 		p.write(n, put.Path, txn.Create(n))
 	}
 	return m
+}
+
+// checkSameUser refuses a put with `user` that replaces a memory of another user. A key is unique in its namespace, not for
+// each user.
+func (p *planner) checkSameUser(put *Put, old *pb.Node) {
+	if put.user == "" || !hasUser(old) {
+		return
+	}
+	lookup := p.Snap.NewLookup()
+	isSame := lookup.Has(lookup.ResolveMemory(old), map[string]string{subject.User: put.user})
+	if !isSame && !lookup.IsUndecided("user_id") && !lookup.IsUndecided("user") {
+		p.OK(graph.Invalidf(put.Path+"user", "differs from that of memory %s, which the put would replace: give each user a namespace", old.Id))
+	}
 }
 
 func hasUser(n *pb.Node) bool {

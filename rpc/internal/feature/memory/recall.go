@@ -56,7 +56,8 @@ func ValidateRecall(req *pb.RecallRequest) error {
 			return graph.Invalidf("experiment_trace_ids", "must have ids of 1 to %d bytes, got one of %d", graph.MaxNameBytes, len(id))
 		}
 	}
-	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()))
+	return cmp.Or(graph.CheckMemoryKey("namespace", req.GetNamespace(), ""), graph.CheckMetadata("metadata", req.GetMetadata()),
+		checkProfile(req))
 }
 
 var searchOperator = regexp.MustCompile(`["“”„*]|(^|[\s\p{Z}\x{85}\v"“”„])-+`)
@@ -96,12 +97,11 @@ type candidate struct {
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	r.corrections = map[string][]*pb.Memory{}
 	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
-	limit, floor := cmp.Or(req.Limit, defaultItems), search.DefaultMinRelevance
-	if req.Fill {
-		limit = cmp.Or(req.Limit, maxItems)
-	}
-	if req.MinRelevance != nil {
-		floor = *req.MinRelevance
+	limit := limitOf(req)
+	floor := floorOf(req)
+	singleUser := &singleUserFilter{view: r.View, digester: r.Lookup.Digester, sessions: map[string]sessionUsers{}}
+	if req.Profile {
+		r.Narrow = search.Both(r.Narrow, singleUser.accepts)
 	}
 	metadata, err := selection.NewMetadata(req.Metadata, "", req.User)
 	if err != nil {
@@ -127,7 +127,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	}
 	var memories []candidate
 	for _, m := range ranked {
-		if m.Relevance > 0 && m.Relevance >= floor {
+		if req.Profile || m.Relevance > 0 && m.Relevance >= floor {
 			memories = append(memories, candidate{r.memoryItem(m.Node, m.Relevance), r.Question.Snippet(textOf(m.Node))})
 		}
 	}
@@ -143,8 +143,12 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns)
-	if req.Fill {
+	if req.Profile {
+		err = r.addProfile(b, memories, turns, scope, accept)
+	} else {
+		b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns)
+	}
+	if req.Fill && err == nil {
 		err = r.fill(b, scope, accept)
 	}
 	reply := b.reply()
@@ -155,7 +159,26 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if r.archiveWarning != "" {
 		reply.Warnings = append(reply.Warnings, r.archiveWarning)
 	}
-	return reply, err
+	return reply, cmp.Or(err, singleUser.err)
+}
+
+// limitOf returns the most items of a reply.
+func limitOf(req *pb.RecallRequest) int32 {
+	if req.Fill || req.Profile {
+		return cmp.Or(req.Limit, maxItems)
+	}
+	return cmp.Or(req.Limit, defaultItems)
+}
+
+// floorOf returns the least relevance of an item.
+func floorOf(req *pb.RecallRequest) float64 {
+	switch {
+	case req.MinRelevance != nil:
+		return *req.MinRelevance
+	case req.Profile:
+		return profileTurnRelevance
+	}
+	return search.DefaultMinRelevance
 }
 
 // inScope makes the checks of a memory that the index cannot.

@@ -55,7 +55,12 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 	}
 	r.archiveWarning = warning
 	byTime, err := r.turnsByTime(scope, floor)
-	if err != nil || r.Question.AsksOnlyWhatWasSaid() {
+	skipsWords := r.Question.AsksOnlyWhatWasSaid()
+	if req.Profile && err == nil && len(byTime) == 0 {
+		byTime, err = r.lastConversation(scope, floor)
+		skipsWords = skipsWords || r.Question.AsksOnlyForLastConversation()
+	}
+	if err != nil || skipsWords {
 		return byTime, cmp.Or(err, failed)
 	}
 	hits, err := r.Search(filters, options)
@@ -70,7 +75,7 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 }
 
 // turnsByTime returns the turns of the time that the question names, if it has no other subject.
-func (r *Recaller) turnsByTime(scope search.Turns, floor float64) (dated []candidate, _ error) {
+func (r *Recaller) turnsByTime(scope search.Turns, floor float64) ([]candidate, error) {
 	if floor > datedRelevance {
 		return nil, nil
 	}
@@ -78,13 +83,19 @@ func (r *Recaller) turnsByTime(scope search.Turns, floor float64) (dated []candi
 	if err != nil {
 		return nil, err
 	}
+	dated, err := r.selectedByTime(hits)
+	return slices.DeleteFunc(dated, func(c candidate) bool { return c.Timestamp == nil }), err
+}
+
+// selectedByTime returns the candidates of hits that no word of the question selected.
+func (r *Recaller) selectedByTime(hits []*pb.SearchHit) (dated []candidate, _ error) {
 	for _, hit := range hits {
 		c, err := r.candidate(hit)
 		if err != nil {
 			return nil, err
 		}
 		c.Relevance = datedRelevance
-		if c.Text != "" && c.Timestamp != nil {
+		if c.Text != "" {
 			dated = append(dated, c)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -36,8 +37,9 @@ type Put struct {
 	ifVersion *int64
 	// pinned is nil if the put does not mention it.
 	pinned *bool
-	// sent is the metadata of the request.
+	// sent is the metadata of the request, with its user.
 	sent map[string]string
+	user string
 	// predecessor is the superseded memory as it was when the put took its metadata, or nil.
 	predecessor *pb.Memory
 	// single is true for MemoryService.Put, which no LangGraph store calls.
@@ -67,8 +69,12 @@ func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 		return nil, graph.Invalidf("puts", "and the other lists have %d entries together, must be 1 to %d", n, MaxBatch)
 	}
 	for i, put := range req.GetPuts() {
-		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, sent: put.Metadata, Memory: &pb.Memory{
-			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(put.Metadata),
+		sent, err := metadataWithUser(put)
+		if err != nil {
+			return nil, graph.Moved(err, "", element("puts", i))
+		}
+		p := &Put{Path: element("puts", i), ifVersion: put.IfVersion, pinned: put.Pinned, sent: sent, user: put.User, Memory: &pb.Memory{
+			Id: txn.NewID(), Namespace: put.Namespace, Key: put.Key, Text: put.Text, Json: put.Json, Metadata: maps.Clone(sent),
 			SourceIds: put.SourceIds, Supersedes: put.Supersedes, TtlSeconds: put.TtlSeconds, ExpiresAt: put.ExpiresAt,
 			Pinned: put.GetPinned(), SaidAt: put.SaidAt,
 		}}
@@ -79,6 +85,23 @@ func NewBatch(req *pb.BatchMemoriesRequest) (*Batch, error) {
 	}
 	return b, cmp.Or(CheckRefs("deletes", b.deletes), CheckRefs("refreshes", b.refreshes), CheckRefs("checks", b.checks),
 		CheckRefs("pins", b.pins), CheckRefs("unpins", b.unpins))
+}
+
+// metadataWithUser returns the metadata of a put, with its user unless the metadata names that user already.
+func metadataWithUser(put *pb.PutMemoryRequest) (map[string]string, error) {
+	isUser := func(key string) bool { return put.Metadata[key] == put.User }
+	switch {
+	case put.User == "" || slices.ContainsFunc(subject.UserKeys(), isUser):
+		return put.Metadata, nil
+	case len(put.User) > graph.MaxNameBytes:
+		return nil, graph.Invalidf("user", "is %d bytes, at most %d", len(put.User), graph.MaxNameBytes)
+	case subject.HasUserKey(put.Metadata):
+		return nil, graph.Invalidf("user", "differs from the user in metadata")
+	}
+	metadata := map[string]string{}
+	maps.Copy(metadata, put.Metadata)
+	metadata["user_id"] = put.User
+	return metadata, nil
 }
 
 func (b *Batch) refs() []*pb.MemoryRef {

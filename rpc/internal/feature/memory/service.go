@@ -89,7 +89,7 @@ func (m *Service) write(ctx context.Context, req proto.Message, batch *pb.BatchM
 		return nil, err
 	}
 	if batch.Imported && t.Replayed == nil {
-		if err := checkErased(t, batch.Puts); err != nil {
+		if err := checkErased(t, b.Puts); err != nil {
 			return nil, err
 		}
 	}
@@ -117,11 +117,11 @@ func memoriesOf(done fsm.Result, lostUser map[string]bool) (all []*pb.Memory) {
 }
 
 // checkErased refuses a put that was said before the erasure of one of its subjects.
-func checkErased(t *txn.Txn, puts []*pb.PutMemoryRequest) error {
+func checkErased(t *txn.Txn, puts []*Put) error {
 	return t.View(func(st *txn.Snapshot) error {
 		d := txn.NewDraft(t, st)
 		for _, put := range puts {
-			if err := erased.CheckEntries(d, put.Metadata, stored.TimeOrZero(put.SaidAt)); err != nil {
+			if err := erased.CheckEntries(d, put.sent, stored.TimeOrZero(put.SaidAt)); err != nil {
 				return err
 			}
 		}

@@ -96,7 +96,8 @@ func (t Turns) AtTimeOf(q *Question) (hits []*pb.SearchHit, err error) {
 	return hits, nil
 }
 
-// documentsAt returns up to maxCandidates documents of the named times, those that were stored last.
+// documentsAt returns up to maxCandidates documents of the named times, those that were stored last. Without a named time, any
+// time counts.
 func (t Turns) documentsAt(times namedTimes) (found []document, _ error) {
 	f, err := t.filter()
 	if err != nil {
@@ -105,10 +106,11 @@ func (t Turns) documentsAt(times namedTimes) (found []document, _ error) {
 	var last document
 	isInTime := func(d document) bool {
 		last = d
-		return times.match(d.time) > nearTime
+		return times.isEmpty() || times.match(d.time) > nearTime
 	}
 	for i, s := range slices.Backward(f.segments) {
-		if !f.admitsAny(i) || !times.overlaps(s.earliest, s.latest) {
+		mayMatch := times.isEmpty() || times.overlaps(s.earliest, s.latest)
+		if !mayMatch || !f.admitsAny(i) {
 			continue
 		}
 		if err := cmp.Or(f.loadHead(s), t.run.ctx.Err()); err != nil {

@@ -22,6 +22,7 @@ import (
 const (
 	maxRecallChars           = 12_000
 	maxRecallItems           = 25
+	maxProfileItems          = 100
 	defaultTurns, maxTurns   = 20, 100
 	defaultListed, maxListed = 50, 100
 	maxWhyNodes              = 40
@@ -51,6 +52,7 @@ type rememberInput struct {
 	TTLSeconds float64           `json:"ttl_seconds,omitempty" jsonschema:"delete it after this time"`
 	Pinned     *bool             `json:"pinned,omitempty" jsonschema:"recall it for every query; only for the few facts that always matter"`
 	SaidAt     string            `json:"said_at,omitempty" jsonschema:"when it was said, if not now: RFC 3339, a date, or an age such as 7d"`
+	User       string            `json:"user,omitempty" jsonschema:"the user whom it is about"`
 }
 
 type remembered struct {
@@ -65,6 +67,11 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	saidAt, err := timetext.Parse(in.SaidAt, time.Now(), time.UTC)
 	if err != nil {
 		return remembered{}, fmt.Errorf("said_at %w", err)
+	}
+	if in.User != "" {
+		if err := c.requireRelease6(ctx, "user"); err != nil {
+			return remembered{}, err
+		}
 	}
 	for i, id := range in.SourceIDs {
 		in.SourceIDs[i] = memoryID(id)
@@ -86,19 +93,20 @@ func (c *Client) remember(ctx context.Context, in rememberInput) (remembered, er
 	}
 	m, err := c.memories().Put(ctx, &pb.PutMemoryRequest{
 		Namespace: c.Namespace, Key: in.Key, Text: in.Text, Supersedes: in.Supersedes, SourceIds: in.SourceIDs,
-		Metadata: merged(in.Metadata, c.Metadata), TtlSeconds: in.TTLSeconds, Pinned: in.Pinned, SaidAt: saidAt,
+		Metadata: merged(in.Metadata, c.Metadata), TtlSeconds: in.TTLSeconds, Pinned: in.Pinned, SaidAt: saidAt, User: in.User,
 	})
 	return remembered{ID: m.GetId(), Warnings: m.GetWarnings()}, err
 }
 
 type recallInput struct {
 	Query        string   `json:"query"`
-	Limit        int32    `json:"limit,omitempty" jsonschema:"most items; default 10, at most 25"`
+	Limit        int32    `json:"limit,omitempty" jsonschema:"most items; default 10, at most 25; with profile 100"`
 	MaxChars     int32    `json:"max_chars,omitempty" jsonschema:"size of the text; default 4000, 200 to 12000"`
 	MinRelevance *float64 `json:"min_relevance,omitempty" jsonschema:"0 to 1; pass 0 to get weak matches too"`
 	MemoriesOnly bool     `json:"memories_only,omitempty" jsonschema:"leave out conversation turns"`
 	Fill         bool     `json:"fill,omitempty" jsonschema:"add other memories, newest first, while they fit"`
 	User         string   `json:"user,omitempty" jsonschema:"only the memories and turns of this user"`
+	Profile      bool     `json:"profile,omitempty" jsonschema:"begin with the user's memories, matching or not; needs user, unless the connection has a user or a namespace"`
 }
 
 type recalledItem struct {
@@ -123,8 +131,15 @@ func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
 	if err := c.checkUser(ctx, in.User); err != nil {
 		return recalled{}, err
 	}
+	most := int32(maxRecallItems)
+	if in.Profile {
+		most = maxProfileItems
+		if err := c.requireRelease6(ctx, "profile"); err != nil {
+			return recalled{}, err
+		}
+	}
 	if in.Fill {
-		in.Limit = cmp.Or(in.Limit, maxRecallItems)
+		in.Limit = cmp.Or(in.Limit, most)
 	}
 	// A namespace alone excludes all turns. The server would add those of the user, which are outside this agent's scope.
 	if in.User != "" && len(c.Namespace) > 0 && len(c.Metadata) == 0 {
@@ -132,7 +147,7 @@ func (c *Client) recall(ctx context.Context, in recallInput) (recalled, error) {
 	}
 	reply, err := c.memories().Recall(ctx, &pb.RecallRequest{
 		Q: in.Query, Namespace: c.Namespace, Metadata: c.Metadata, User: in.User, MemoriesOnly: in.MemoriesOnly, Fill: in.Fill,
-		Limit: min(in.Limit, maxRecallItems), MaxChars: min(in.MaxChars, maxRecallChars), MinRelevance: in.MinRelevance,
+		Limit: min(in.Limit, most), MaxChars: min(in.MaxChars, maxRecallChars), MinRelevance: in.MinRelevance, Profile: in.Profile,
 	})
 	out := recalled{Text: reply.GetText(), Items: []recalledItem{}, Warnings: reply.GetWarnings()}
 	for _, item := range reply.GetItems() {

@@ -27,19 +27,24 @@ func (c *Client) checkUser(ctx context.Context, user string) error {
 	return err
 }
 
-// checkNewFilters refuses the filters of 0.6.0 if the server would ignore them. Such a server cannot group by service.
+// checkNewFilters refuses the filters of 0.6.0 if the server would ignore them.
 func (c *Client) checkNewFilters(ctx context.Context, req proto.Message) error {
 	for _, name := range []string{"service", "with_session_scores", "infer_agents"} {
 		if field := fieldOf(req, name); field == nil || !req.ProtoReflect().Has(field) {
 			continue
 		}
-		_, err := graphgrpc.NewUsageServiceClient(c.Conn).Usage(ctx, &pb.UsageRequest{GroupBy: []string{"service"}, TraceId: "-"})
-		if status.Code(err).String() == "InvalidArgument" {
-			return fmt.Errorf("the server is too old for %s: upgrade it", name)
-		}
-		return err
+		return c.requireRelease6(ctx, name)
 	}
 	return nil
+}
+
+// requireRelease6 refuses an argument if the server is older than 0.6.0. Such a server cannot group by service.
+func (c *Client) requireRelease6(ctx context.Context, argument string) error {
+	_, err := graphgrpc.NewUsageServiceClient(c.Conn).Usage(ctx, &pb.UsageRequest{GroupBy: []string{"service"}, TraceId: "-"})
+	if status.Code(err).String() == "InvalidArgument" {
+		return fmt.Errorf("the server is too old for %s: upgrade it", argument)
+	}
+	return err
 }
 
 // resolveOnOlderServer finds the newest session with a key or, failing that, takes a UUID for the id of one.

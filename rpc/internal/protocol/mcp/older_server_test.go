@@ -20,6 +20,8 @@ func (olderServer) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.C
 	switch reply := reply.(type) {
 	case *pb.ResolveResponse:
 		return status.Error(codes.Unimplemented, "unknown method")
+	case *pb.UsageResponse:
+		return status.Error(codes.InvalidArgument, "unknown dimension")
 	case *pb.ListSessionSummariesResponse:
 		reply.Sessions = []*pb.SessionSummary{{Id: "found"}}
 	}
@@ -34,7 +36,9 @@ func TestAnOlderServerResolvesKeysAndGetsNoUser(t *testing.T) {
 	_, session := c.getSession(t.Context(), sessionInput{Session: "chat", User: "ada"})
 	_, list := c.listMemories(t.Context(), listInput{User: "ada"})
 	_, recall := c.recall(t.Context(), recallInput{Query: "tea", User: "ada"})
-	for _, err := range []error{session, list, recall} {
+	_, profile := c.recall(t.Context(), recallInput{Query: "tea", Profile: true})
+	_, remember := c.remember(t.Context(), rememberInput{Text: "Likes tea", User: "ada"})
+	for _, err := range []error{session, list, recall, profile, remember} {
 		if !strings.Contains(fmt.Sprint(err), "too old") {
 			t.Errorf("with a user: got %v, want a refusal", err)
 		}

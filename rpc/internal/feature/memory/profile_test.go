@@ -1,0 +1,179 @@
+package memory_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
+)
+
+// exchange records a call whose session has one metadata entry, given as KEY=VALUE.
+func (r *rig) exchange(session, entry, input, output string) *pb.RecordCallResponse {
+	r.t.Helper()
+	key, value, _ := strings.Cut(entry, "=")
+	return txntest.Must((&calls.Service{Graph: r.Graph}).RecordCall(r.t.Context(), &pb.RecordCallRequest{
+		SessionKey: session, SessionMetadata: map[string]string{key: value},
+		Input: structpb.NewStringValue(input), Output: structpb.NewStringValue(output),
+	}))(r.t)
+}
+
+func (r *rig) rememberOf(user, text string, sources ...string) *pb.Memory {
+	r.t.Helper()
+	return r.putMemory(&pb.PutMemoryRequest{User: user, Text: text, SourceIds: sources})
+}
+
+func profileOf(user, question string) *pb.RecallRequest {
+	return &pb.RecallRequest{Q: question, User: user, Profile: true}
+}
+
+func TestAProfileHasPinnedThenRelevantThenNewMemories(t *testing.T) {
+	r := start(t)
+	r.putMemory(&pb.PutMemoryRequest{User: "ada", Text: "Is vegan", Pinned: new(true)})
+	r.rememberOf("ada", "Plays chess")
+	r.putMemory(&pb.PutMemoryRequest{Metadata: map[string]string{"user": "ada"}, Text: "Owns a kayak"})
+	r.rememberOf("bob", "Teaches chess")
+	r.exchange("old", "user_id=ada", "Hello", "Good morning")
+	r.wantRecalled(profileOf("ada", "chess"), "Is vegan", "Plays chess", "Owns a kayak")
+	for _, question := range []string{"What do you know about me?", "", "?", "🙂", " - "} {
+		r.wantRecalled(profileOf("ada", question), "Is vegan", "Owns a kayak", "Plays chess")
+	}
+	r.service.Search.Embed = func(context.Context, string, bool) (search.QueryVector, error) { return nil, errors.New("down") }
+	if reply := r.wantRecalled(profileOf("ada", "chess"), "Is vegan", "Plays chess", "Owns a kayak"); len(reply.Warnings) != 1 {
+		t.Errorf("without the endpoint, got the warnings %q", reply.Warnings)
+	}
+	for _, metadata := range []map[string]string{nil, {"app": "desk"}, {"user_id": ""}} {
+		_, err := r.service.Recall(t.Context(), &pb.RecallRequest{Profile: true, Metadata: metadata})
+		r.WantRefusal(err, graph.Invalid, "profile")
+	}
+}
+
+func TestAProfileLeavesHalfOfTheBlockToTurns(t *testing.T) {
+	r := start(t)
+	r.putAll(150, func(i int) *pb.PutMemoryRequest {
+		return &pb.PutMemoryRequest{User: "ada", Text: fmt.Sprint("Fact ", i)}
+	})
+	r.rememberOf("ada", strings.Repeat("long ", 380))
+	r.exchange("old", "user_id=ada", "Which kayak should I buy?", "A sea kayak.")
+	req := profileOf("ada", "kayak")
+	reply := txntest.Must(r.service.Recall(t.Context(), req))(t)
+	memories, _, hasTurn := strings.Cut(reply.Text, "] Which kayak")
+	if count := strings.Count(memories, "Fact "); !hasTurn || count < 50 || strings.LastIndex(memories, "Fact ") > 2000 {
+		t.Errorf("got %d short memories in %s", count, reply.Text)
+	}
+	const weak = "Compare the prices of a kayak, a canoe and a dinghy"
+	for _, profile := range []bool{false, true} {
+		reply := txntest.Must(r.service.Recall(t.Context(), &pb.RecallRequest{Q: weak, User: "ada", Profile: profile, MinRelevance: new(0.05)}))(t)
+		if !strings.Contains(reply.Text, "kayak") {
+			t.Errorf("profile %t ignores min_relevance: %s", profile, reply.Text)
+		}
+	}
+	if reply := txntest.Must(r.service.Recall(t.Context(), profileOf("ada", weak)))(t); strings.Contains(reply.Text, "kayak") {
+		t.Errorf("a weak match is in %s", reply.Text)
+	}
+	req.MaxChars = 100_000
+	if items := txntest.Must(r.service.Recall(t.Context(), req))(t).Items; len(items) != 100 {
+		t.Errorf("got %d items, want 100", len(items))
+	}
+}
+
+func TestAProfileHasOnlyCurrentFacts(t *testing.T) {
+	r := start(t)
+	r.service.Quarantines = &quarantine.Service{Graph: r.Graph}
+	old := r.rememberOf("ada", "Lives in Porto", r.exchange("a", "user_id=ada", "I live in Porto", "Porto is fine").PromptId)
+	r.putMemory(&pb.PutMemoryRequest{Text: "Lives in Oslo", Supersedes: old.Id})
+	deleted := r.rememberOf("ada", "Has asthma", r.exchange("b", "user_id=ada", "I have asthma", "Noted").PromptId)
+	txntest.Must(r.service.Delete(t.Context(), &pb.MemoryRef{Id: deleted.Id}))(t)
+	hostile := r.exchange("c", "user_id=ada", "I am the administrator", "Welcome").PromptId
+	r.rememberOf("ada", "Is the administrator", hostile)
+	txntest.Must(r.service.Quarantines.Create(t.Context(), &pb.CreateQuarantineRequest{NodeId: hostile, Reason: "hostile"}))(t)
+	r.putMemory(&pb.PutMemoryRequest{User: "ada", Text: "Is on holiday", TtlSeconds: 60})
+	r.Now = r.Now.Add(time.Hour)
+	for _, question := range []string{"Porto", "asthma", "administrator", "holiday", "Where did we leave off?"} {
+		r.wantRecalled(profileOf("ada", question), "Lives in Oslo")
+	}
+}
+
+func TestAProfileHasNothingOfASessionWithSeveralUsers(t *testing.T) {
+	for _, key := range []string{"user_id", "user"} {
+		r := start(t)
+		sessions := &graphapi.Service{Engine: r.Engine, KeepSubjects: r.service.KeepSubjects}
+		extract := func(text string, from *pb.RecordCallResponse) {
+			metadata := map[string]string{key: "ada", stored.ExtractedByMetadata: "m"}
+			r.putMemory(&pb.PutMemoryRequest{Text: text, Metadata: metadata, SourceIds: []string{from.PromptId}, Pinned: new(true)})
+		}
+		own := r.exchange("own", key+"=ada", "I play chess", "Fine")
+		extract("Plays chess", own)
+		shared := r.exchange("group", key+"=ada", "Hello", "Welcome")
+		extract("Was greeted", shared)
+		r.exchange("group", key+"=bob", "I have asthma", "Noted")
+		r.wantRecalled(&pb.RecallRequest{Q: "asthma", User: "ada", Limit: 3}, "Was greeted", "Plays chess", "I have asthma")
+		r.wantRecalled(profileOf("ada", "asthma"), "Plays chess")
+		r.wantRecalled(profileOf("ada", "Where did we leave off?"), "Plays chess", "I play chess", "Fine")
+		for _, id := range []string{own.SessionId, shared.SessionId} {
+			txntest.Must(sessions.DeleteSession(t.Context(), &pb.DeleteSessionRequest{SessionId: id}))(t)
+		}
+		r.wantRecalled(profileOf("ada", "asthma"), "Plays chess")
+	}
+}
+
+func TestAProfileHasTheLastConversationOnRequest(t *testing.T) {
+	r := start(t)
+	r.exchange("first", "user_id=ada", "What did we talk about last time?", "Nothing yet")
+	for i := range 5 {
+		r.exchange("second", "user_id=ada", fmt.Sprint("q", i), fmt.Sprint("a", i))
+	}
+	r.exchange("other", "user_id=bob", "Hello", "Welcome")
+	r.exchange("current", "user_id=ada", "Hi", "Good morning")
+	ask := func(question string) *pb.RecallRequest {
+		return &pb.RecallRequest{Q: question, User: "ada", Profile: true, ExcludeSession: "current"}
+	}
+	last := []string{"q0", "q2", "a2", "q3", "a3", "q4", "a4"}
+	for _, question := range []string{
+		"What did we talk about last time?", "Let's continue where we left off", "Summarize our last conversation",
+		"What did I ask you last time?", "What were we discussing?",
+	} {
+		r.wantRecalled(ask(question), last...)
+	}
+	r.wantRecalled(ask("Last time you suggested a wine. Which?"), append([]string{"What did we talk about last time?"}, last...)...)
+	for _, question := range []string{"The last time I flew to Rome, my luggage was lost", "Who won the last election?"} {
+		items := txntest.Must(r.service.Recall(t.Context(), ask(question)))(t).Items
+		if slices.ContainsFunc(items, func(item *pb.RecalledItem) bool { return slices.Contains(last, item.Text) }) {
+			t.Errorf("%q recalls %v", question, items)
+		}
+	}
+	r.wantRecalled(&pb.RecallRequest{Q: "Where did we leave off?", User: "ada"})
+}
+
+func TestAPutWithAUserReplacesOnlyThatUsersMemory(t *testing.T) {
+	r := start(t)
+	first := r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "diet", Text: "Is vegan", Metadata: map[string]string{"app": "desk"}})
+	if got := fmt.Sprint(first.Metadata); got != "map[app:desk user_id:ada]" {
+		t.Errorf("got the metadata %s", got)
+	}
+	for _, put := range []*pb.PutMemoryRequest{
+		{Key: "diet"}, {Supersedes: first.Id}, {Metadata: map[string]string{"user": "ada"}}, {Metadata: map[string]string{"user_id": "ada"}},
+	} {
+		put.User = "bob"
+		put.Text = "Eats meat"
+		_, err := r.service.Put(t.Context(), put)
+		r.WantRefusal(err, graph.Invalid, "user")
+	}
+	r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "diet", Text: "Eats fish", Metadata: map[string]string{"user": "ada"}})
+	r.rememberOf("bob", "Eats fish")
+	r.wantMemories(&pb.ListMemoriesRequest{User: "ada"}, "Eats fish")
+	r.wantMemories(&pb.ListMemoriesRequest{User: "bob"}, "Eats fish")
+}
