@@ -9,6 +9,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 )
 
 // ExtractionConfig describes the OpenAI-compatible endpoint that extracts memories from conversations.
@@ -38,7 +39,8 @@ func (s *Server) connectExtractor() {
 	}
 	s.extractor.Dependencies = extract.Dependencies{
 		Graph: s.engine, Memories: s.memories, Clock: s.cfg.Clock, Logger: s.logger.Named("extraction"), Stop: s.stop,
-		Count: func(event string, n int) { counts.WithLabelValues(event).Add(float64(n)) },
+		GetPrompt: (&prompt.Service{Graph: s.engine}).GetPrompt,
+		Count:     func(event string, n int) { counts.WithLabelValues(event).Add(float64(n)) },
 	}
 }
 

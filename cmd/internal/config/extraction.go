@@ -24,7 +24,7 @@ func (c *Extraction) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.endpoint.Model, "extraction-model", "", "chat model that extracts memories (EXTRACTION_MODEL)")
 	f.StringVar(&c.keyFile, "extraction-api-key-file", "", "file with the extraction endpoint's API key (or set the key in "+extractionKeyVariable+")")
 	f.StringSliceVar(&c.endpoint.Rules, "extraction-rules", nil, "sessions that the leader extracts from, each rule as "+
-		"[TENANT:]NAMESPACE[?KEY=VALUE], such as users/{user}; without a rule, only on request (EXTRACTION_RULES)")
+		"[TENANT:]NAMESPACE[?KEY=VALUE&instructions:PROMPT], such as users/{user_id}; without a rule, only on request (EXTRACTION_RULES)")
 	f.DurationVar(&c.endpoint.Idle, "extraction-idle", rpc.DefaultExtractionIdle,
 		"time without a write after which the leader extracts from a session (EXTRACTION_IDLE)")
 	f.DurationVar(&c.endpoint.Timeout, "extraction-timeout", rpc.DefaultExtractionTimeout, "time limit of one model call (EXTRACTION_TIMEOUT)")

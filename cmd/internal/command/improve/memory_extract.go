@@ -20,10 +20,11 @@ func newMemoryExtractCommand(p *cli.Program) *cobra.Command {
 		Use: "extract SESSION", Short: "Store the facts that a user stated in a session", Kind: cli.Upload, Args: cobra.ExactArgs(1),
 		Long: `Ask the server's extraction model for the facts in the user's messages of a session, and store those that quote a
 message. Messages that were read before are skipped. SESSION is an id or a session key.`,
-		Example: `  memory-graph memory extract chat-42 -n 'users/{user}' --dry-run
+		Example: `  memory-graph memory extract chat-42 -n 'users/{user_id}' --dry-run
   memory-graph memory extract "$SESSION" -n users/ada`,
 		Flags: func(cmd *cobra.Command) {
 			cli.AddNamespaceFlag(cmd, &req.Namespace, "namespace, in which {KEY} is that metadata of the session (default: by the server's rules)")
+			cmd.Flags().StringVar(&req.InstructionsPrompt, "instructions", "", "name of a managed prompt that says what to remember (default: the rule's, without --namespace)")
 			cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the facts of the next batch of messages, and store none")
 			cmd.Flags().BoolVar(&req.IncludeExperiments, "include-experiments", false, "also read messages in the environment experiment")
 			cmd.Flags().BoolVar(&isKey, "key", false, "SESSION is a session key, although it looks like an id")
@@ -33,6 +34,9 @@ message. Messages that were read before are skipped. SESSION is an id or a sessi
 				req.SessionKey = args[0]
 			} else {
 				req.SessionId = args[0]
+			}
+			if err := c.CheckFilters(ctx, req); err != nil {
+				return err
 			}
 			all, err := extractAll(ctx, c, req)
 			if all == nil {

@@ -8,8 +8,8 @@ import (
 )
 
 // estimateTokens returns what is reserved for a call, and stays charged if its usage is never known.
-func estimateTokens(input string) int64 {
-	return int64(len(instructions)+len(input))/3 + maxOutputTokens
+func estimateTokens(system, input string) int64 {
+	return int64(len(system)+len(input))/3 + maxOutputTokens
 }
 
 // checkBudget refuses a model call once the budget is used up.

@@ -30,6 +30,7 @@ type Config struct {
 	Key   outbound.Key
 	Model string
 	// Rules select the sessions of the leader's job, each as [TENANT:]NAMESPACE[?KEY=VALUE&…]. The first match counts.
+	// In place of one KEY=VALUE, instructions:PROMPT names a managed prompt that says what to remember.
 	Rules []string
 	// Idle is how long the job waits after the last write to a session. Timeout bounds one model call.
 	Idle, Timeout time.Duration
@@ -59,6 +60,8 @@ type rule struct {
 	namespace []string
 	// metadata are the entries that a session must have, besides those that the namespace names.
 	metadata map[string]string
+	// promptName is empty if the rule has no instructions.
+	promptName string
 }
 
 func parseRules(texts []string) (rules []rule, err error) {
@@ -87,6 +90,13 @@ func parseRule(text string) (rule, error) {
 	}
 	filters, err := url.ParseQuery(query)
 	for key, values := range filters {
+		if name, ok := strings.CutPrefix(key, instructionsOption); ok && values[0] == "" {
+			if name == "" || r.promptName != "" || len(values) > 1 {
+				return r, fmt.Errorf("%s must name one prompt", instructionsOption)
+			}
+			r.promptName = name
+			continue
+		}
 		if len(values) > 1 || values[0] == "" {
 			return r, fmt.Errorf("%s must have one value", key)
 		}

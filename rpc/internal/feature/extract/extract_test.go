@@ -25,6 +25,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/prompt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -61,6 +62,7 @@ func (h *harness) node() *Extractor {
 	x := txntest.Must(New(h.config))(h.t)
 	x.Dependencies = Dependencies{
 		Graph: h.Graph, Memories: h.memories, Clock: h.Clock, Logger: h.Logger, Stop: h.Stop, Count: func(event string, n int) { h.events[event] += n },
+		GetPrompt: (&prompt.Service{Graph: h.Graph}).GetPrompt,
 	}
 	h.t.Cleanup(x.Close)
 	return x

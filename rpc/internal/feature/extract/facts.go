@@ -27,8 +27,8 @@ const (
 	maxFactBytes = 1000
 	// Limits of the memories that the model sees, and of the candidates for that from each source.
 	maxShown, maxCandidates = 100, 100
-	// maxInputBytes bounds the messages and the memories together. A memory's id and date take as many tokens as shownOverhead
-	// bytes of text.
+	// maxInputBytes bounds the messages, the memories and a team's instructions together. A memory's id and date take as many
+	// tokens as shownOverhead bytes of text.
 	maxInputBytes, shownOverhead = 13_000, 140
 	// The memories nearest to the facts of an answer are found by up to maxFactQueries recalls, nearPerFact for each fact.
 	maxFactQueries   = 8
@@ -136,7 +136,7 @@ func refused(err error) bool {
 // them: one sentence cannot replace those.
 func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
-		left := maxInputBytes - min(b.bytes, maxBatchBytes)
+		left := maxInputBytes - min(b.bytes, maxBatchBytes) - len(r.ownInstructions)
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
 			text := stored.Memory(n.Node).GetText()

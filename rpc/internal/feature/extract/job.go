@@ -45,6 +45,8 @@ type Job struct {
 	// failing has the active tenants whose last model call failed or whose budget is used up. A sweep that has
 	// nothing to do for them is no recovery.
 	failing map[graph.Tenant]bool
+	// nearMisses has the warnings about rules that were logged since the last full sweep began.
+	nearMisses map[string]bool
 }
 
 // Run sweeps until ctx is done. It returns at once if there is no rule.
@@ -83,6 +85,7 @@ func (j *Job) step(ctx context.Context) (more bool, err error) {
 func (j *Job) Sweep(ctx context.Context) (facts int, failure error) {
 	if now := j.Clock(); now.Sub(j.fullSweep) >= fullSweepInterval {
 		j.swept, j.exhausted, j.fullSweep = map[graph.Tenant]int64{}, map[graph.Tenant]bool{}, now
+		j.nearMisses = map[string]bool{}
 	}
 	tenants, err := j.Tenants()
 	failed := j.failing
@@ -135,13 +138,14 @@ type sweep struct {
 
 // A dueSession is idle, matches a rule, and may have new messages.
 type dueSession struct {
-	id        string
-	updated   int64
-	namespace []string
+	id      string
+	updated int64
+	rule    *rule
 }
 
 func (s *sweep) run(ctx context.Context) error {
 	settled := s.until
+	unusablePrompts := map[string]bool{}
 	for first := true; first || s.from != nil; first = false {
 		due, err := s.scan(ctx)
 		if errors.Is(err, errNotNow) {
@@ -150,6 +154,10 @@ func (s *sweep) run(ctx context.Context) error {
 			return err
 		}
 		for _, d := range due {
+			if unusablePrompts[d.rule.promptName] {
+				settled = min(settled, d.updated-1)
+				continue
+			}
 			switch err := s.extract(ctx, d); {
 			case errors.Is(err, errNotNow):
 				return nil
@@ -157,6 +165,10 @@ func (s *sweep) run(ctx context.Context) error {
 				return err
 			case err == nil, errors.Is(err, graph.NotFound), txn.HasReason(err, graph.ReasonHeld, graph.ReasonSessionArchived):
 			case txn.HasReason(err, reasonInProgress):
+				settled = min(settled, d.updated-1)
+			case txn.HasReason(err, reasonInstructions):
+				s.fail(&s.failure, err)
+				unusablePrompts[d.rule.promptName] = true
 				settled = min(settled, d.updated-1)
 			default:
 				s.fail(&s.failure, fmt.Errorf("session %s: %w", d.id, err))
@@ -202,8 +214,13 @@ func (s *sweep) scan(ctx context.Context) (due []dueSession, err error) {
 			if err = cmp.Or(err, resolveErr); err != nil {
 				return nil, err
 			}
-			if namespace := ruleFor(s.rules, s.tenant.Name, st, metadata); namespace != nil {
-				due = append(due, dueSession{n.GetId(), state.Updated, namespace})
+			matching, nearMiss := ruleFor(s.rules, s.tenant.Name, st, metadata)
+			if matching != nil {
+				due = append(due, dueSession{n.GetId(), state.Updated, matching})
+			}
+			if nearMiss != "" && !s.nearMisses[nearMiss] {
+				s.nearMisses[nearMiss] = true
+				s.Logger.Warn("extraction "+nearMiss, "tenant", s.tenant.Name, "session", n.GetId())
 			}
 		}
 		read++
@@ -223,7 +240,8 @@ func isActive(st *txn.Snapshot) (bool, error) {
 
 // extract reads a session to its end, unless its tenant is suspended meanwhile.
 func (s *sweep) extract(ctx context.Context, d dueSession) error {
-	r := s.newRun(ctx, d.id, d.namespace)
+	r := s.newRun(ctx, d.id, d.rule.namespace)
+	r.promptName = d.rule.promptName
 	r.byJob = true
 	defer func() {
 		if len(r.reply.Warnings) > 0 {

@@ -73,12 +73,12 @@ func newModel(c Config) (*model, error) {
 
 // complete makes one call. A retry has the endpoint's own temperature: at 0, a model that repeats itself without end would
 // do so again.
-func (m *model) complete(ctx context.Context, input string, maxTokens int, retry bool) (answer, error) {
+func (m *model) complete(ctx context.Context, system, input string, maxTokens int, retry bool) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	request := map[string]any{
 		"model": m.name, "max_tokens": maxTokens, "response_format": json.RawMessage(responseFormat),
-		"messages": []map[string]string{{"role": "system", "content": instructions}, {"role": "user", "content": input}},
+		"messages": []map[string]string{{"role": "system", "content": system}, {"role": "user", "content": input}},
 	}
 	if !retry {
 		request["temperature"] = 0
@@ -92,6 +92,6 @@ func (m *model) probe(ctx context.Context) (tokens int64, works bool) {
 	const probeTokens = 16
 	ctx, cancel := context.WithTimeout(ctx, commitTime*2/3)
 	defer cancel()
-	a, err := m.complete(ctx, input([]passage{}, nil, false), probeTokens, false)
+	a, err := m.complete(ctx, instructions, input([]passage{}, nil, false), probeTokens, false)
 	return a.tokens(), err == nil || chat.IsBadRequest(err) // a reasoning model may refuse so few tokens
 }

@@ -29,18 +29,59 @@ func checkNamespace(namespace []string) error {
 	return graph.CheckMemoryKey("namespace", namespace, "")
 }
 
-// ruleFor returns the namespace of the first rule that matches a session, or nil.
-func ruleFor(rules []rule, tenant string, st *txn.Snapshot, metadata subject.Resolved) []string {
-	lacks := func(element string) bool {
-		key, ok := placeholder(element)
-		return ok && metadata[key] == ""
-	}
-	for _, r := range rules {
-		if (r.tenant == "" || r.tenant == tenant) && !slices.ContainsFunc(r.namespace, lacks) && st.NewLookup().Has(metadata, r.metadata) {
-			return r.namespace
+// ruleFor returns the first rule that matches a session, or nil. nearMiss describes an earlier rule that fails only because
+// the session names its user by the other key, unless the matching rule is for that key.
+func ruleFor(rules []rule, tenant string, st *txn.Snapshot, metadata subject.Resolved) (_ *rule, nearMiss string) {
+	sameKey := func(key string) string { return key }
+	for i, r := range rules {
+		if r.tenant != "" && r.tenant != tenant {
+			continue
+		}
+		if r.matches(st, metadata, sameKey) {
+			if r.userKey() != "" {
+				nearMiss = ""
+			}
+			return &rules[i], nearMiss
+		}
+		if key := r.userKey(); nearMiss == "" && key != "" && r.matches(st, metadata, otherUserKey) {
+			nearMiss = fmt.Sprintf("rule %d needs the metadata %q, and misses sessions that have %q instead: add a rule with that key",
+				i+1, key, otherUserKey(key))
 		}
 	}
-	return nil
+	return nil, nearMiss
+}
+
+// matches reports whether metadata has what the rule needs, under the keys that rename returns.
+func (r rule) matches(st *txn.Snapshot, metadata subject.Resolved, rename func(string) string) bool {
+	for _, element := range r.namespace {
+		if key, ok := placeholder(element); ok && metadata[rename(key)] == "" {
+			return false
+		}
+	}
+	wanted := map[string]string{}
+	for key, value := range r.metadata {
+		wanted[rename(key)] = value
+	}
+	return st.NewLookup().Has(metadata, wanted)
+}
+
+// userKey returns the key of a user that the rule names, or "".
+func (r rule) userKey() string {
+	for _, key := range subject.UserKeys() {
+		if r.metadata[key] != "" || slices.Contains(r.namespace, "{"+key+"}") {
+			return key
+		}
+	}
+	return ""
+}
+
+// otherUserKey swaps the two keys of a user, and keeps any other.
+func otherUserKey(key string) string {
+	keys := subject.UserKeys()
+	if i := slices.Index(keys, key); i >= 0 {
+		return keys[1-i]
+	}
+	return key
 }
 
 // checkOneUser refuses a session that has several values for a placeholder. It keeps only the first, and a message does
@@ -76,6 +117,8 @@ func fillNamespace(t *txn.Txn, st *txn.Snapshot, s *session, template []string) 
 		switch {
 		case err != nil:
 			return nil, err
+		case element == "" && s.metadata[otherUserKey(key)] != "":
+			return nil, graph.Invalidf(field, "names the metadata %q, which the session lacks: write {%s}", key, otherUserKey(key))
 		case element == "":
 			return nil, graph.Invalidf(field, "names the metadata %q, which the session lacks", key)
 		case digest != "":

@@ -46,7 +46,9 @@ type run struct {
 	dryRun, byJob, includesExperiments bool
 	// template is the namespace before its placeholders are filled.
 	template []string
-	reply    *pb.ExtractMemoriesResponse
+	// promptName names the managed prompt with a team's instructions, and ownInstructions has them once they are read.
+	promptName, ownInstructions string
+	reply                       *pb.ExtractMemoriesResponse
 	// steps counts the batches that it has finished, and abandoned those that the session had at the last step.
 	steps, abandoned int
 	// previewed is the batch that a dry run has shown.
@@ -94,6 +96,9 @@ func (r *run) step(ctx context.Context, peek bool) (more bool, err error) {
 	defer cancel()
 	t, err := r.Graph.Begin(ctx, action, nil)
 	if err != nil {
+		return false, err
+	}
+	if err := r.loadInstructions(ctx); err != nil {
 		return false, err
 	}
 	a := &attempt{run: r, t: t}
@@ -147,7 +152,7 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 	if a.batch, err = a.nextBatch(a.t, st, s); a.batch == nil {
 		return err
 	}
-	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name, input(a.passages, nil, false)}, a.reply.Namespace...)...)
+	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name + a.ownInstructions, input(a.passages, nil, false)}, a.reply.Namespace...)...)
 	if !bytes.Equal(a.inputDigest, a.InputDigest) {
 		return nil
 	}
@@ -190,7 +195,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 		a.shown = append(a.shown, m.ID)
 	}
 	text := input(a.passages, memories, true)
-	reserved := estimateTokens(text)
+	reserved := estimateTokens(a.systemPrompt(), text)
 	if err := a.claim(reserved); err != nil {
 		return err
 	}
@@ -199,7 +204,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	defer cancel()
 	defer context.AfterFunc(a.stop, cancel)()
 	start := a.Clock()
-	answer, err := a.model.complete(ctx, text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
+	answer, err := a.model.complete(ctx, a.systemPrompt(), text, maxOutputTokens, a.Failures > 1) // the claim has counted this call
 	unprocessed := chat.IsOutage(err) || chat.IsBadRequest(err)
 	a.logOnce(answer.warnings)
 	if err != nil && !unprocessed || isForbidden(err) {
@@ -287,7 +292,7 @@ func (a *attempt) write(st *txn.Snapshot, plan *txn.Plan, state *pb.Extraction) 
 func (a *attempt) record(ctx context.Context, input string, start time.Time, answer answer, failure error) error {
 	call := &request.Call{
 		Aside: true, SessionID: a.reply.SessionId, CallID: a.CallId, Service: stored.ExtractionService, Agent: stored.ExtractionService,
-		Input:     []message.Message{message.NewText(message.System, instructions), message.NewText(message.User, input)},
+		Input:     []message.Message{message.NewText(message.System, a.systemPrompt()), message.NewText(message.User, input)},
 		MemoryIDs: a.shown, Incomplete: len(a.shown) > 0,
 		Model: a.model.name, FinishReason: answer.finishReason[:cutAt(answer.finishReason, graph.MaxNameBytes)], Usage: answer.usage,
 		Start: start, End: a.Clock(),

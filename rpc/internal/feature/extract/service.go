@@ -75,8 +75,10 @@ type Memories interface {
 type Dependencies struct {
 	Graph    Graph
 	Memories Memories
-	Clock    func() time.Time
-	Logger   hclog.Logger
+	// GetPrompt reads a managed prompt of the context's tenant.
+	GetPrompt func(context.Context, *pb.PromptRequest) (*pb.Prompt, error)
+	Clock     func() time.Time
+	Logger    hclog.Logger
 	// Stop is cancelled when the server begins to shut down.
 	Stop context.Context
 	// Count adds to the counter of one of the [Events].
@@ -140,6 +142,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	}
 	start, r := time.Now(), x.newRun(x.Stop, strings.ToLower(req.SessionId), req.Namespace)
 	r.dryRun = req.DryRun
+	r.promptName = req.InstructionsPrompt
 	r.includesExperiments = req.IncludeExperiments
 	t, err := x.Graph.Begin(ctx, action, req)
 	if err != nil {
@@ -175,7 +178,7 @@ func (x *Extractor) Extract(ctx context.Context, req *pb.ExtractMemoriesRequest)
 	return r.finish(ctx, req, err)
 }
 
-// find sets the session and the namespace template of a request.
+// find sets the session and the namespace template of a request, and the prompt of its rule.
 func (r *run) find(st *txn.Snapshot, key, tenant string) (err error) {
 	if key != "" {
 		if r.reply.SessionId, err = routing.SessionOfKey(st, key); err != nil {
@@ -186,10 +189,18 @@ func (r *run) find(st *txn.Snapshot, key, tenant string) (err error) {
 	if err != nil || len(r.template) > 0 {
 		return err
 	}
-	r.template = ruleFor(r.rules, tenant, st, s.metadata)
-	if r.template == nil {
-		return graph.Invalidf("namespace", "is required, because no extraction rule matches the session")
+	const noRule = "is required, because no extraction rule matches the session"
+	matching, nearMiss := ruleFor(r.rules, tenant, st, s.metadata)
+	switch {
+	case matching == nil && nearMiss == "":
+		return graph.Invalidf("namespace", noRule)
+	case matching == nil:
+		return graph.Invalidf("namespace", noRule+"; %s", nearMiss)
+	case nearMiss != "":
+		r.warn(nearMiss)
 	}
+	r.template = matching.namespace
+	r.promptName = cmp.Or(r.promptName, matching.promptName)
 	return nil
 }
 
