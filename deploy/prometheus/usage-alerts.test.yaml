@@ -3,10 +3,10 @@ tests:
   - name: replicas count once, and small samples raise no alert
     interval: 1m
     input_series:
-      - { series: 'memory_graph_usage_calls{window="10m", model="a"}', values: 100x20 }
-      - { series: 'memory_graph_usage_failed_calls{window="10m", model="a"}', values: 10x20 }
-      - { series: 'memory_graph_usage_calls{window="10m", model="b"}', values: 2x20 }
-      - { series: 'memory_graph_usage_failed_calls{window="10m", model="b"}', values: 1x20 }
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="a"}', values: 100x20 }
+      - { series: 'memory_graph_usage_requested_failed_calls{window="10m", model="a"}', values: 10x20 }
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="b"}', values: 2x20 }
+      - { series: 'memory_graph_usage_requested_failed_calls{window="10m", model="b"}', values: 1x20 }
       - { series: 'memory_graph_usage_cost{window="today", currency="USD", model="a", instance="n1"}', values: 60x20 }
       - { series: 'memory_graph_usage_cost{window="today", currency="USD", model="a", instance="n2"}', values: 60x20 }
       - { series: 'memory_graph_usage_cost{window="today", currency="USD", model="b", instance="n1"}', values: 50x20 }

@@ -5,8 +5,8 @@ groups:
     rules:
       - alert: ModelCallsFail
         expr: >-
-          max by (job, namespace, tenant, model) (memory_graph_usage_failed_calls{window="10m"})
-          / (max by (job, namespace, tenant, model) (memory_graph_usage_calls{window="10m"}) >= 20) > 0.05
+          max by (job, namespace, tenant, model) (memory_graph_usage_requested_failed_calls{window="10m"})
+          / (max by (job, namespace, tenant, model) (memory_graph_usage_requested_calls{window="10m"}) >= 20) > 0.05
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -46,6 +46,7 @@ var filters = []filter{
 	{"tags", "tag", release4InScores, "only those with this tag"},
 
 	{"model", "model", nil, "only {calls} of this model"},
+	{"requested_model", "requested-model", release6, "only {calls} that asked for this model, whichever name the reply has"},
 	{"agent", "agent", nil, "only {calls} of the agent with this name"},
 	{"tool", "tool", nil, "only {records} that invoked this tool"},
 	{"template", "template", nil, "only {calls} from the prompt or template with this name"},

@@ -30,8 +30,8 @@ else from the built-in list prices.`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.StringSliceVar(&by, "by", []string{"model"},
-				"group by model, agent, tool, template, template_version, session, user, service, environment, release, tag, finish_reason, "+
-					"error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
+				"group by model, requested_model, agent, tool, template, template_version, session, user, service, environment, release, tag, "+
+					"finish_reason, error, cache_cause, metadata.KEY, call_metadata.KEY, and one of minute, hour, day, week and month")
 			selection = p.AddSelectionFlags(f, req)
 			f.Lookup("tool").Usage = "only invocations of this tool"
 			addSortFlag(f, &req.OrderBy, "calls, total_tokens, cost, failures, failed_calls, tool_calls, tool_failures, lost_tokens or lost_cost")

@@ -352,7 +352,9 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 		modelCall.PromptVersion = version
 	}
 	isAlias := c.RequestedModel != "" && c.RequestedModel != c.Model
-	if isAlias && modelCall.RequestedModel == "" && w.keepsRequests() {
+	// The usage index removes the date from a name that is not known to be the requested one.
+	isPinned := modelCall.ServiceIndexed && message.WithoutDate(c.RequestedModel) != c.RequestedModel
+	if (isAlias || isPinned) && modelCall.RequestedModel == "" && w.keepsRequests() {
 		modelCall.RequestedModel = recorded.Clip(c.RequestedModel, graph.MaxNameBytes)
 		return true
 	}

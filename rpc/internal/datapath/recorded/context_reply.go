@@ -149,7 +149,9 @@ func (p *contextPage) readRequest(reply *pb.GetContextResponse) error {
 	tools, parameters := p.seen.OrderedSettings()
 	reply.ToolsJson = tools.reordered
 	reply.ParametersJson = parameters.reordered
-	reply.RequestedModel = call.GetRequestedModel()
+	if requested := call.GetRequestedModel(); requested != stored.Model(p.seen.Response) {
+		reply.RequestedModel = requested
+	}
 	reply.Missing = p.seen.missing()
 	if !slices.Equal(reply.Missing, []string{message.Signature}) { // every turn of a reasoning model has one
 		reply.Warnings = slices.Concat(reply.Warnings, missingWarning(reply.Missing))

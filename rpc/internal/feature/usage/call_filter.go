@@ -48,7 +48,7 @@ func (s *callFilter) matchesCell(c *cell) (bool, error) {
 	is := func(filter *string, value string) bool { return filter == nil || *filter == value }
 	labels := s.selected.Labels
 	agent, template, err := s.namesOf(c)
-	return is(req.Model, c.model) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
+	return is(req.Model, c.model) && c.hasRequested(req.RequestedModel) && is(req.Tool, c.tool) && is(req.Agent, agent) &&
 		is(req.Template, template.name) && is(req.TemplateVersion, template.version) &&
 		is(req.FinishReason, c.finishReason) && is(req.Error, c.failure) && is(req.CacheCause, c.cacheCause) &&
 		(req.Failed == nil || *req.Failed == (c.failure != "")) && labels.MatchService(c.service) &&

@@ -162,7 +162,7 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 		rank := appendFlag(appendFlag(nil, e.kind == otherFailure), e.kind == otherFailure && e.node == t.root)
 		rank = appendOrdered(appendOrdered(rank, e.end()), ^e.start)
 		if t.Origin == nil || bytes.Compare(rank, t.originRank) < 0 {
-			t.Origin = s.periods.Factor(e.step())
+			t.Origin = s.periods.Factor(e.origin())
 			t.originRank = rank
 		}
 	}
@@ -175,6 +175,7 @@ func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
 	t.Tokens += float64(max(e.counters[totalTokens], e.counters[promptTokens]+e.counters[completionTokens]))
 	agent, prompt, err := s.namesOf(&e.cell)
 	s.addFactor(t, e.step())
+	s.addFactor(t, e.origin())
 	s.addFactor(t, changes.Key{Kind: "agent", Name: agent})
 	s.addFactor(t, changes.Key{Kind: "prompt", Name: prompt.name, Version: prompt.version})
 	return err

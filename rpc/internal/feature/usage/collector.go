@@ -96,6 +96,10 @@ func windowGauges(tenant string, w Window) (gauges []prometheus.Metric) {
 		add("unpriced_calls", "Model calls without a price or token counts", float64(row.UnpricedCalls), "model", model)
 		add("cost", "Cost of the priced calls", row.GetCost(), "model", model, "currency", w.Currency)
 	}
+	for model, row := range w.Requested {
+		add("requested_calls", "Model calls by requested model", float64(row.Calls), "model", model)
+		add("requested_failed_calls", "Failed model calls by requested model", float64(row.FailedCalls), "model", model)
+	}
 	for name, s := range w.Scores {
 		add("scores", "Scores", float64(s.Count), "score", name)
 		if s.Mean != nil {

@@ -124,5 +124,6 @@ func totalsOfList(req pagedRequest) (filters *pb.UsageRequest, lists func(*cell)
 		}
 	}
 	// Different steps of a trace or a session can meet different filters, so one total cannot decide them all.
-	return &pb.UsageRequest{Model: filters.Model}, func(c *cell) bool { return c.class() != scoreClass }
+	models := &pb.UsageRequest{Model: filters.Model, RequestedModel: filters.RequestedModel}
+	return models, func(c *cell) bool { return c.class() != scoreClass }
 }

@@ -39,3 +39,13 @@ func (c *cell) step() changes.Key {
 	}
 	return changes.Key{Kind: "model", Name: c.model}
 }
+
+// origin is step, but identifies a call by its requested model.
+func (c *cell) origin() changes.Key {
+	key := c.step()
+	if key.Kind == "model" {
+		key.Name = c.requested()
+		key.Requested = true
+	}
+	return key
+}

@@ -27,7 +27,9 @@ type Window struct {
 	Currency string
 	// Models has the calls, failures and cost of each model.
 	Models map[string]*pb.UsageRow
-	Scores map[string]*pb.ScoreSummary
+	// Requested has the same by requested model. Only the last ten minutes have it, because alerts need no more.
+	Requested map[string]*pb.UsageRow
+	Scores    map[string]*pb.ScoreSummary
 	// Unswept is true if the totals include records under a tombstone.
 	Unswept bool
 }
@@ -52,19 +54,35 @@ func (u *Service) Windows(ctx context.Context, now time.Time) (windows []Window,
 	}
 	r := &Reader{View: rows.View, Rows: rows.Tx, Prices: prices}
 	for name, start := range starts {
-		query, err := NewQuery(&pb.UsageRequest{GroupBy: []string{"model"}, OrderBy: "calls", Limit: maxMetricModels, After: start})
+		w, err := r.window(ctx, "model", start)
 		if err != nil {
 			return nil, err
 		}
-		reply, err := r.Usage(ctx, query)
-		if err != nil {
-			return nil, err
+		if name == "10m" {
+			requested, err := r.window(ctx, "requested_model", start)
+			if err != nil {
+				return nil, err
+			}
+			w.Requested = requested.Models
 		}
-		w := newWindow(name, reply)
+		w.Name = name
 		w.Unswept = !excluded
 		windows = append(windows, w)
 	}
 	return windows, nil
+}
+
+// window returns the totals since a time, with the models named by a dimension.
+func (r *Reader) window(ctx context.Context, dimension string, start *timestamppb.Timestamp) (Window, error) {
+	query, err := NewQuery(&pb.UsageRequest{GroupBy: []string{dimension}, OrderBy: "calls", Limit: maxMetricModels, After: start})
+	if err != nil {
+		return Window{}, err
+	}
+	reply, err := r.Usage(ctx, query)
+	if err != nil {
+		return Window{}, err
+	}
+	return newWindow(dimension, reply), nil
 }
 
 // maxScrapeHidden bounds the records under tombstones that a scrape subtracts. More could outlast it.
@@ -87,13 +105,13 @@ func excludeFewHidden(rows *derived.Reader) (bool, error) {
 	return true, rows.ExcludeHidden()
 }
 
-func newWindow(name string, reply *pb.UsageResponse) Window {
+func newWindow(dimension string, reply *pb.UsageResponse) Window {
 	rest := reply.Total
-	w := Window{Name: name, Currency: reply.Currency, Models: map[string]*pb.UsageRow{}, Scores: rest.Scores}
+	w := Window{Currency: reply.Currency, Models: map[string]*pb.UsageRow{}, Scores: rest.Scores}
 	w.Models[otherModels] = rest
 	hasOthers := reply.Truncated
 	for _, row := range reply.Rows {
-		model := cmp.Or(row.Group["model"], "unknown")
+		model := cmp.Or(row.Group[dimension], "unknown")
 		if model == otherModels {
 			hasOthers = true
 			continue

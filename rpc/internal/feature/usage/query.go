@@ -308,7 +308,7 @@ func (a *aggregation) resolve(key []byte) (target, error) {
 		return target{cell: c, totalOnly: true}, nil
 	}
 	named := map[string]string{
-		"model": c.model, "tool": c.tool, "agent": agent, "session": a.session.GetId(),
+		"model": c.model, "requested_model": c.requested(), "tool": c.tool, "agent": agent, "session": a.session.GetId(),
 		"template": template.name, "template_version": template.version, "prompt": template.name, "prompt_version": template.version,
 		"environment": c.environment, "release": c.release, "service": c.service,
 		"finish_reason": c.finishReason, "error": c.failure, "cache_cause": c.cacheCause,

@@ -35,7 +35,7 @@ var (
 	// cellDimensions are the dimensions that a cell decides.
 	cellDimensions = []string{
 		"model", "agent", "tool", "template", "template_version", "prompt", "prompt_version", "environment", "release",
-		"service", "tag", "tags", "finish_reason", "error", "cache_cause",
+		"service", "requested_model", "tag", "tags", "finish_reason", "error", "cache_cause",
 	}
 )
 
@@ -144,7 +144,8 @@ func (q *Query) hasNoGroup(c *cell) bool {
 	case sessionScore:
 		return len(q.callKeys) > 0 || q.groupsBy(cellDimensions...)
 	case otherFailure:
-		return len(q.callKeys) > 0 || q.groupsBy("model", "agent", "template", "template_version", "prompt", "prompt_version", "finish_reason")
+		return len(q.callKeys) > 0 || q.groupsBy(
+			"model", "requested_model", "agent", "template", "template_version", "prompt", "prompt_version", "finish_reason")
 	}
 	return false
 }
@@ -152,7 +153,7 @@ func (q *Query) hasNoGroup(c *cell) bool {
 // filtersCalls reports whether the query selects by a property of calls, which excludes the scores of sessions.
 func (q *Query) filtersCalls() bool {
 	r := q.req
-	return r.Failed != nil || len(r.Tags)+len(r.CallMetadata) > 0 || cmp.Or(r.Model, r.Agent, r.Tool, r.Template,
+	return r.Failed != nil || len(r.Tags)+len(r.CallMetadata) > 0 || cmp.Or(r.Model, r.RequestedModel, r.Agent, r.Tool, r.Template,
 		r.TemplateVersion, r.Environment, r.Release, r.Service, r.FinishReason, r.Error, r.CacheCause) != nil
 }
 

@@ -95,7 +95,7 @@ type cell struct {
 // An application is what the cells of marked nodes have since feature level 6. Other cells keep their earlier encoding.
 type application struct {
 	isMarked bool
-	// requestedModel is empty unless it differs from the model.
+	// requestedModel is empty unless it differs from the model or has a date. See [cell.requested].
 	service, requestedModel string
 }
 

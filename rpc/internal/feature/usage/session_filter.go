@@ -24,7 +24,9 @@ type SessionFilter struct {
 	hasFailure, hasFailedStep    bool
 	excludedEnvironment          string
 	model, tool, agent, template *string
-	service                      *string
+	service, requestedModel      *string
+	// answeringModels are the values of `model` that calls of requestedModel have.
+	answeringModels map[string]bool
 	// labels are the terms of the environment, the release, the tags and the names of scores.
 	labels []term
 	scores []scoreFilter
@@ -65,8 +67,8 @@ func NewSessionFilter(req *pb.ListSessionSummariesRequest) (*SessionFilter, erro
 		sessionID: selected.SessionID, metadata: selected.Metadata,
 		started: started, active: active, hasFailure: req.GetHasFailure(), labels: labels,
 		hasFailedStep: req.GetHasFailedStep(), excludedEnvironment: selected.Labels.ExcludedEnvironment,
-		service: req.Service,
-		model:   req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
+		service: req.Service, requestedModel: req.RequestedModel,
+		model: req.Model, tool: req.Tool, agent: req.Agent, template: req.Template, scores: scores, order: order, limit: limit,
 	}, nil
 }
 
@@ -121,6 +123,13 @@ func (r *Reader) clauses(f *SessionFilter) ([]clause, error) {
 	}
 	if f.model != nil {
 		all = append(all, clause{{term: modelTerm(*f.model)}})
+	}
+	if f.requestedModel != nil {
+		var anyModel clause
+		for model := range f.answeringModels {
+			anyModel = append(anyModel, posting{term: modelTerm(model)})
+		}
+		all = append(all, anyModel)
 	}
 	if f.tool != nil {
 		all = append(all, clause{{term: toolTerm(*f.tool)}})

@@ -64,7 +64,7 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 		start := named.StartedAt.AsTime().UnixNano()
 		f.started = span{max(f.started.from, start), min(f.started.to, start+1)}
 	}
-	if err := r.addServiceTerm(ctx, f); err != nil {
+	if err := cmp.Or(r.addServiceTerm(ctx, f), r.findAnsweringModels(ctx, f)); err != nil {
 		return nil, nil, err
 	}
 	err := r.eachListed(ctx, f, &found, func(place graph.Place, session *pb.Session) (bool, error) {
@@ -80,6 +80,9 @@ func (r *Reader) Sessions(ctx context.Context, f *SessionFilter, after *graph.Pl
 			return true, err
 		}
 		if ok, err := r.sessionHasService(ctx, place.Position, f.service); err != nil || !ok {
+			return true, err
+		}
+		if ok, err := r.sessionHasRequested(place.Position, f.requestedModel); err != nil || !ok {
 			return true, err
 		}
 		if !byTime {

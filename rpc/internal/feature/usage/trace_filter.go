@@ -81,6 +81,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	query, err := NewQuery(&pb.UsageRequest{
 		Model: req.Model, Agent: req.Agent, Tool: req.Tool, Template: req.Template, TemplateVersion: req.TemplateVersion,
 		FinishReason: req.FinishReason, Error: req.Error, CacheCause: req.CacheCause, CallMetadata: req.CallMetadata,
+		RequestedModel: req.RequestedModel,
 	})
 	if err != nil {
 		return nil, err
@@ -96,7 +97,7 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	}
 	if req.FailedStep != "" {
 		filters = append(filters, stepFilter{stepClasses, func(e *entry) (bool, error) {
-			return e.failure != "" && e.step().Name == req.FailedStep, nil
+			return e.failure != "" && (e.step().Name == req.FailedStep || e.origin().Name == req.FailedStep), nil
 		}})
 	}
 	return filters, nil

@@ -65,7 +65,7 @@ func options(choices ...string) (all []reference) {
 
 const (
 	selectionFields = " session metadata release tag after before"
-	callFields      = " agent tool template template_version finish_reason call_metadata service environment" + selectionFields + " experiments"
+	callFields      = " requested_model agent tool template template_version finish_reason call_metadata service environment" + selectionFields + " experiments"
 )
 
 // pageFilters has the fields of each page: those that are always visible, and those that are folded.
@@ -73,7 +73,7 @@ var pageFilters = map[string][2]string{
 	"traces":     {"from to user model score lacks_score", "name source min_duration_ms" + callFields},
 	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
 	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
-	"sessions":   {"from to user model score failed", "lacks_score agent tool template service environment" + selectionFields + " experiments"},
+	"sessions":   {"from to user model score failed", "lacks_score requested_model agent tool template service environment" + selectionFields + " experiments"},
 	"scores":     {"from to user name source low", "service environment" + selectionFields + " experiments"},
 	"search":     {"from to user type status order", "model agent service environment" + selectionFields},
 	"health":     {"from to user service environment", "low_score" + selectionFields + " experiments"},
@@ -178,7 +178,8 @@ func (c *console) knownValuesPage(v *visit) error {
 		known.Add("user", t.User)
 		known.Add("session", t.SessionKey)
 	}
-	for _, name := range append([]string{"model", "agent", "tool", "template", "template_version", "finish_reason"}, labelDimensions...) {
+	ofCalls := []string{"model", "requested_model", "agent", "tool", "template", "template_version", "finish_reason"}
+	for _, name := range slices.Concat(ofCalls, labelDimensions) {
 		order := groupOrder(v, name, name == "tool")
 		usage, err := c.usage.Usage(v.ctx, &pb.UsageRequest{GroupBy: []string{name}, OrderBy: order, Limit: maxKnownValues})
 		if err != nil {

@@ -175,6 +175,10 @@ func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) st
 		return f.To("traces", "template", cause.Name, "template_version", cause.Version)
 	case cause.Kind == "prompt":
 		return f.To("traces", "template", cause.Name)
+	case cause.Requested && countsOrigins:
+		return f.To("traces", "failed_step", cause.Name, "requested_model", cause.Name)
+	case cause.Requested:
+		return f.To("traces", "requested_model", cause.Name)
 	case countsOrigins && slices.Contains([]string{"model", "tool", "step"}, cause.Kind):
 		return f.To("traces", "failed_step", cause.Name)
 	}

@@ -34,7 +34,7 @@ func (c *console) sessionFilter(v *visit) (*pb.ListSessionSummariesRequest, erro
 	req := selection.Copy(&pb.ListSessionSummariesRequest{
 		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
 		Score: v.scoreFilters(), HasFailedStep: v.Param("failed") != "", ActiveAfter: selected.After, ActiveBefore: selected.Before,
-		OrderBy: v.Param("order_by"), Limit: sessionsPerPage, PageToken: v.Param("page"),
+		OrderBy: v.Param("order_by"), Limit: sessionsPerPage, PageToken: v.Param("page"), RequestedModel: v.filter("requested_model"),
 	}, selected)
 	req.After, req.Before = nil, nil // these bound a session's start, but the selection is of its calls
 	return req, nil

@@ -46,6 +46,13 @@ type breakdown struct {
 	By        string
 	Rows      []breakdownRow
 	Truncated bool
+	// HidesFailures is set for the models if the requested ones differ, because only those compare like with like.
+	HidesFailures bool
+}
+
+// hasSameCalls reports whether two breakdowns have the same names and counts.
+func (b *breakdown) hasSameCalls(other *breakdown) bool {
+	return slices.EqualFunc(b.Rows, other.Rows, func(x, y breakdownRow) bool { return x.Name == y.Name && x.Calls == y.Calls })
 }
 
 type breakdownRow struct {
@@ -185,7 +192,7 @@ func (c *console) usagePage(v *visit) error {
 	if v.Param("metric") == "" && view.Total.GetTotalTokens() == 0 {
 		view.Metric = metricNamed("calls")
 	}
-	for _, by := range append([]string{"model", "agent", "prompt", "tool"}, labelDimensions...) {
+	for _, by := range append([]string{"model", "requested_model", "agent", "prompt", "tool"}, labelDimensions...) {
 		m := view.Metric
 		if by == "tool" {
 			m = metric{orderBy: "tool_calls", of: func(u *pb.UsageRow) float64 { return float64(u.GetToolCalls()) }}
@@ -207,6 +214,14 @@ func (c *console) usagePage(v *visit) error {
 		}
 		if len(b.Rows) == 1 && b.Rows[0].Name == "" && (by == "prompt" || slices.Contains(labelDimensions, by)) {
 			continue // no call states it
+		}
+		if by == "requested_model" {
+			byModel := &view.Breakdowns[0]
+			if b.hasSameCalls(byModel) {
+				continue
+			}
+			byModel.HidesFailures = true
+			b.By = "requested model"
 		}
 		if by == "service" {
 			b.By = "application"

@@ -40,7 +40,7 @@ var investigationReads = []read{{
 	request: &pb.ListTracesRequest{Limit: 10}, reply: &pb.ListTracesResponse{},
 	description: "List traces with their question, answer, scores and cost. For a finding of changes, pass its condition " +
 		`as score, such as ["helpful<0.5"], and its cause as source, model, release, service, tool, or template and template_version ` +
-		"for a prompt. For a score of whole sessions, set with_session_scores.",
+		"for a prompt, or requested_model if it is marked as requested. For a score of whole sessions, set with_session_scores.",
 }, {
 	name: "trace", method: graphgrpc.TraceService_GetTrace_FullMethodName,
 	request: &pb.GetTraceRequest{PageSize: 30}, reply: &pb.Trace{},
@@ -57,7 +57,8 @@ var investigationReads = []read{{
 }, {
 	name: "usage", method: graphgrpc.UsageService_Usage_FullMethodName,
 	request: &pb.UsageRequest{Limit: 100}, reply: &pb.UsageResponse{},
-	description: "Total the calls, tokens, cost, latency, failures and scores by group. If truncated is true, raise limit or add a filter.",
+	description: "Total the calls, tokens, cost, latency, failures and scores by group. Compare the failures of models by " +
+		"requested_model. If truncated is true, raise limit or add a filter.",
 }, {
 	name: "runs", method: graphgrpc.DatasetService_ListRuns_FullMethodName,
 	request: &pb.ListDatasetRunsRequest{Limit: 20}, reply: &pb.ListDatasetRunsResponse{},

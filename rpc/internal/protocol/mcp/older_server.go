@@ -29,7 +29,7 @@ func (c *Client) checkUser(ctx context.Context, user string) error {
 
 // checkNewFilters refuses the filters of 0.6.0 if the server would ignore them.
 func (c *Client) checkNewFilters(ctx context.Context, req proto.Message) error {
-	for _, name := range []string{"service", "with_session_scores", "infer_agents"} {
+	for _, name := range []string{"service", "requested_model", "with_session_scores", "infer_agents"} {
 		if field := fieldOf(req, name); field == nil || !req.ProtoReflect().Has(field) {
 			continue
 		}

@@ -27,7 +27,11 @@ const (
 )
 
 // A Key names something that traces can have in common.
-type Key struct{ Kind, Name, Version string }
+type Key struct {
+	Kind, Name, Version string
+	// Requested marks a model as the request names it. Failures are compared by those, and other measures by the reply's name.
+	Requested bool
+}
 
 // A Factor is the one copy of a Key.
 type Factor struct {

@@ -91,7 +91,7 @@ func (m *measure) cause(c candidate, asOrigin bool) *pb.RiseCause {
 	}
 	return &pb.RiseCause{
 		Kind: key.Kind, Name: key.Name, Version: key.Version, Current: m.figures(sums.current), Previous: m.figures(sums.previous),
-		Share: min(c.share, 1), Estimated: len(rows) < len(m.rows),
+		Share: min(c.share, 1), Estimated: len(rows) < len(m.rows), Requested: key.Requested,
 	}
 }
 

@@ -169,6 +169,9 @@ type candidate struct {
 func (m *measure) rank(minimum float64, shareOf func(*Factor, *periodSums) float64) (ranked []candidate) {
 	for i := range m.groups {
 		f := m.periods.factors[i]
+		if f.Kind == "model" && f.Requested != (m.name == failures) {
+			continue
+		}
 		if share := shareOf(f, &m.groups[i]); share >= minimum {
 			ranked = append(ranked, candidate{Factor: f, share: roundTo(share, 1e3)})
 		}
