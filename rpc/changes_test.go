@@ -28,7 +28,7 @@ func (w *webClient) recordTwoDays(later int, edit func(i int, call, score obj)) 
 		at, id := changeTime.Add(time.Duration(i)*17*time.Minute), fmt.Sprint("c", i)
 		call := obj{
 			"call_id": id, "session_key": id, "session_metadata": obj{"user": "ada"}, "input": "q" + id, "output": "a" + id,
-			"model": []string{"gpt-4o", "gpt-4o-2024-08-06"}[i&1], "release": "r1", "usage": obj{"prompt_tokens": 1000},
+			"model": []string{"gpt-4o", "openai/gpt-4o"}[i&1], "release": "r1", "usage": obj{"prompt_tokens": 1000},
 			"template": obj{"name": "p", "version": "1"}, "documents": []obj{{"source": "faq", "text": "d"}},
 			"start_time": at, "end_time": at.Add(time.Second),
 		}
@@ -104,6 +104,28 @@ func TestChangesNameWhatAccountsForARise(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAKnownSourceThatTurnsBadLinksToItsTraces(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	// The page has 10 of the 100 answers of each day, and the others get better by as much as it gets worse.
+	var calls, scores []obj
+	for i := range 200 {
+		id := fmt.Sprint("c", i)
+		source := []string{"returns", "faq"}[min(i%10, 1)]
+		isBad := i%10 == 1-i/100
+		calls = append(calls, obj{
+			"call_id": id, "session_key": id, "input": "q" + id, "output": "a" + id, "documents": []obj{{"source": source, "text": "d"}},
+			"end_time": changeTime.Add(time.Duration(i-100) * 10 * time.Minute),
+		})
+		scores = append(scores, obj{"call_id": id, "name": "good", "value": !isBad})
+	}
+	w.call("POST /v1/calls:batch", message.JSONText(obj{"calls": calls})).want(200).without(`"error"`)
+	w.call("POST /v1/scores/batch", message.JSONText(obj{"scores": scores})).want(200)
+	w.call("GET /v1/usage/changes?"+secondDay, "").want(200, `"kind":"regression"`, `"verdict":"worse"`)
+	page := w.page("health?"+secondDay, "with the source returns", "10 of 10 traces (100%), against 0 of 10")
+	w.page(html.UnescapeString(page.matches(`class="headline" href="([^"]+)`)[0]), ">10 traces<")
 }
 
 func TestHealthColoursOnlyTheChartsWithFindings(t *testing.T) {

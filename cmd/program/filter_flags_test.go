@@ -109,6 +109,7 @@ func TestFilterFlagsAgreeWithTheConsole(t *testing.T) {
 		{"traces --min-duration-ms 2000", "traces?experiments=1&min_duration_ms=2000", "23"},
 		{"traces --failed-step mark3", "traces?failed_step=mark3", "3"},
 		{"traces --failed=false --arrived-after 1d", "traces?experiments=1&failed=0", "12"},
+		{"traces --requested-model mark3", "traces?requested_model=mark3", "3"},
 		{"traces --model=", "traces?without=model", ""},
 		{"export --table traces --text --source wiki", "traces?source=wiki", "1"},
 	} {

@@ -183,7 +183,7 @@ func readRollups(w *world) {
 		return total
 	}
 	want := sum(w.get("/v1/usage?group_by=model&group_by=day").list("rows"))
-	for _, group := range []string{"user", "session", "month", "hour", "environment", "service", "call_metadata.team"} {
+	for _, group := range []string{"user", "session", "month", "hour", "environment", "service", "requested_model", "call_metadata.team"} {
 		reply := w.get("/v1/usage?group_by=" + group)
 		total, _ := reply["total"].(map[string]any)
 		w.fields(nil, "usage-by-"+group, "the rows", sum(reply.list("rows")), want)

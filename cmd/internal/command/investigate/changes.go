@@ -20,7 +20,7 @@ func newChangesCommand(p *cli.Program) *cobra.Command {
 	return p.Client(cli.Verb{
 		Use: "changes", Short: "Explain what got worse: failures, latency, cost or scores", Args: cobra.NoArgs,
 		Long: `Compare the traces of a period, by default the last 7 days, with those of the equally long period before it.
-Each new release, prompt version, model or source is also compared with the rest.
+Each new release, prompt version, model or source is also compared with the rest, and each known model or source with its own past.
 The environment experiment is left out unless --environment names it.`,
 		Example: `  memory-graph changes
   memory-graph changes --after 24h --low-score 'toxicity>0.8'

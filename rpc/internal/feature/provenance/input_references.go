@@ -18,6 +18,14 @@ type Reference struct {
 	Key string
 }
 
+// Source returns the source of a document as TraceSources names it, or "" for any other reference.
+func (r Reference) Source() string {
+	if r.Kind != namedDocument {
+		return ""
+	}
+	return shorten(r.Key)
+}
+
 // A ReferenceKind says how a reference is resolved.
 type ReferenceKind byte
 

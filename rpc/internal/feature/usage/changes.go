@@ -28,6 +28,9 @@ type comparedTrace struct {
 	services string
 	// originRank is the lowest rank of its failed steps.
 	originRank []byte
+	// scoredCall is 0 unless a call has a score. mayLackSources is set if its stored inputs may not be those of the whole trace.
+	scoredCall     graph.Position
+	mayLackSources bool
 }
 
 // A changeSearch is a running ListChanges.
@@ -67,7 +70,7 @@ func (u *Service) ListChanges(ctx context.Context, req *pb.PeriodRequest) (reply
 		}
 		warnings, err := c.traceWarnings()
 		reply.Untested = append(reply.Untested, untested...)
-		reply.Warnings = slices.Concat(warnings, assumptions)
+		reply.Warnings = slices.Concat(warnings, assumptions, reply.Warnings)
 		if s.truncated {
 			reply.Warnings = append(reply.Warnings, fmt.Sprintf(
 				"only %d score names, and %d models, prompts and tools of each trace, were compared", maxScoreNames, maxFactors))
@@ -96,6 +99,7 @@ func (s *changeSearch) collect() error {
 		case t == nil:
 		case e.class() == scoreClass:
 			s.addRating(&t.Trace, e)
+			t.noteScored(e)
 		default:
 			return s.addStep(t, e)
 		}
@@ -156,7 +160,17 @@ func (s *changeSearch) addFactor(t *comparedTrace, key changes.Key) {
 	}
 }
 
+// noteScored takes a score of the trace. The stored inputs of an answer have the documents of all calls in its session, and
+// a scored call is the answer unless another is scored too, or a later call retried or continued it.
+func (t *comparedTrace) noteScored(e *entry) {
+	isSecond := t.scoredCall != 0 && t.scoredCall != e.call
+	mayBeStep := e.failure != "" || e.finishReason == "tool_calls"
+	t.mayLackSources = t.mayLackSources || isSecond || mayBeStep
+	t.scoredCall = e.call
+}
+
 func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
+	t.mayLackSources = t.mayLackSources || int64(e.session) != t.Session
 	if e.failure != "" {
 		// An error also fails the spans around its origin. Those are neither calls nor tools, end later and start earlier.
 		rank := appendFlag(appendFlag(nil, e.kind == otherFailure), e.kind == otherFailure && e.node == t.root)
@@ -188,10 +202,31 @@ func (s *changeSearch) idOf(t *changes.Trace) (string, error) {
 	return id, d.err
 }
 
-func (s *changeSearch) readSources(t *changes.Trace) ([]string, error) {
+// readSources takes the sources of a trace from the stored inputs of its scored answer, or else from the graph.
+func (s *changeSearch) readSources(trace *changes.Trace) ([]string, error) {
+	t := s.byKey[trace.Digest]
+	if t.scoredCall != 0 && !t.mayLackSources {
+		inputs, err := s.Rows.Get(kindInputs, factKey(graph.Position(t.Session), t.scoredCall))
+		if err != nil {
+			return nil, err
+		}
+		if inputs != nil {
+			return sourcesIn(inputs)
+		}
+	}
 	row, err := s.traceRow(t.Digest)
 	if err != nil {
 		return nil, err
 	}
 	return s.sourcesOf(row.lastCall)
+}
+
+func sourcesIn(inputs []byte) (sources []string, err error) {
+	_, references, err := decodeInputs(inputs)
+	for _, reference := range references {
+		if source := reference.Source(); source != "" {
+			sources = append(sources, source)
+		}
+	}
+	return sources, err
 }

@@ -228,12 +228,17 @@ func (r *Reader) Inputs(in *provenance.InputReader, c ScoredCall) (string, map[p
 		inputs, inputsErr := in.Inputs(n.GetId())
 		return n.GetId(), inputs, cmp.Or(err, inputsErr)
 	}
+	id, references, decodeErr := decodeInputs(row)
+	inputs, err := in.Resolve(references, c.prompt)
+	return id, inputs, cmp.Or(decodeErr, err)
+}
+
+// decodeInputs returns the id of a call and its references.
+func decodeInputs(row []byte) (id string, references []provenance.Reference, err error) {
 	d := decoder{rest: row}
-	id := d.text()
-	var references []provenance.Reference
+	id = d.text()
 	for len(d.rest) > 0 {
 		references = append(references, provenance.Reference{Kind: provenance.ReferenceKind(d.number()), ID: d.text(), Key: d.text()})
 	}
-	inputs, err := in.Resolve(references, c.prompt)
-	return id, inputs, cmp.Or(d.err, err)
+	return id, references, d.err
 }

@@ -149,11 +149,15 @@ func (h *healthView) ChangesLink() string {
 	return f.To("changes")
 }
 
+// IsOfOneCause reports whether the figures of a finding are those of its only cause.
+func (*healthView) IsOfOneCause(finding *pb.ChangeFinding) bool {
+	return finding.Kind == "canary" || finding.Kind == "regression"
+}
+
 // Affected returns the list of the traces or sessions of a finding, or with a cause of those that have it.
 func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) string {
 	f := h.Whole()
-	isCanary := finding.Kind == "canary"
-	if isCanary {
+	if h.IsOfOneCause(finding) {
 		cause = finding.Causes[0]
 	}
 	condition := cmp.Or(finding.Condition, scoring.Quote(finding.Score))
@@ -167,7 +171,7 @@ func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) st
 	case finding.Score != "":
 		f = f.of(nil, "score", condition)
 	}
-	countsOrigins := finding.Measure == "failures" && !isCanary
+	countsOrigins := finding.Measure == "failures" && !h.IsOfOneCause(finding)
 	switch {
 	case cause == nil:
 		return f.To("traces")

@@ -16,8 +16,9 @@ const (
 	screeningZScore = 1.5
 )
 
-// canaries returns the new factors that are worse than their peers, unless one of the named causes explains that.
-func (m *measure) canaries(level float64, named []candidate) (findings []*pb.ChangeFinding) {
+// canaries returns the new factors that are worse than their peers, unless one of the named causes explains that. It also returns
+// the named causes with those factors added.
+func (m *measure) canaries(level float64, named []candidate) (findings []*pb.ChangeFinding, _ []candidate) {
 	// Sources and versions each get half of the level, so that many new sources do not hide a version.
 	tests := map[bool]float64{}
 	ranked := m.rank(screeningZScore, func(f *Factor, g *periodSums) float64 {
@@ -35,7 +36,7 @@ func (m *measure) canaries(level float64, named []candidate) (findings []*pb.Cha
 		_, sideOf := m.peers(f.Factor)
 		rows := m.rowsFor(f.Factor)
 		c := m.compare(rows, sideOf)
-		if !c.isWorse(level/2/tests[f.Kind == "source"]) || m.isIncumbent(f.Factor, sideOf) {
+		if !c.isWorse(level/2/tests[f.Kind == "source"]) || m.isIncumbent(f.Factor, sideOf) || m.ranOnUsualBadDay(f.Factor) {
 			continue
 		}
 		if m.isExplained(f.Factor, named) || adjust(rows, sideOf, strataOf(m.features())).vanishes() {
@@ -44,7 +45,7 @@ func (m *measure) canaries(level float64, named []candidate) (findings []*pb.Cha
 		named = append(named, f)
 		findings = append(findings, m.describeCanary(f.Factor, sideOf, c.p))
 	}
-	return findings
+	return findings, named
 }
 
 func (m *measure) isFirstPeriod() bool { return m.all.previous.N < minTraces }

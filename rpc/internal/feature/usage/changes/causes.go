@@ -82,7 +82,10 @@ func (m *measure) causes() []candidate {
 		}
 		return 0
 	})
-	return m.unexplained(slices.DeleteFunc(ranked, func(c candidate) bool { return !m.isOrigin(c.Factor) && !m.gotWorse(c.Factor) }))
+	isInnocent := func(c candidate) bool {
+		return !m.isOrigin(c.Factor) && !m.gotWorse(c.Factor) || m.ranOnUsualBadDay(c.Factor)
+	}
+	return m.unexplained(slices.DeleteFunc(ranked, isInnocent))
 }
 
 // canBeCause is false for a family, whose members are named instead, and for a tag, which is often set after the outcome.

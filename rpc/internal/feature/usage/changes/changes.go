@@ -20,10 +20,11 @@ const (
 	maxCauses    = 5
 	// maxCandidates bounds the factors that get a test, which costs a pass over the traces.
 	maxCandidates = 12
-	// These are the accepted probabilities of a false rise and of a false canary, over all tests, and of one false cause.
-	riseLevel   = 0.025
-	canaryLevel = 0.015
-	causeLevel  = 0.01
+	// These are the accepted probabilities of a false rise, canary and regression, each over all tests, and of one false cause.
+	riseLevel       = 0.025
+	canaryLevel     = 0.015
+	regressionLevel = 0.01
+	causeLevel      = 0.01
 )
 
 // A Key names something that traces can have in common.
@@ -133,7 +134,8 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 	slices.SortFunc(p.Traces, BySession)
 	reply := &pb.ListChangesResponse{Currency: p.Currency, Verdict: "too_little_data"}
 	measures := p.measures()
-	for _, m := range measures {
+	var sampled []string
+	for i, m := range measures {
 		findings, err := m.findings(1 / float64(len(measures)))
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
@@ -146,6 +148,13 @@ func (p *Periods) Compare(ctx context.Context) (*pb.ListChangesResponse, error) 
 		for _, f := range findings {
 			addFinding(reply, f)
 		}
+		if m.isSampled() {
+			sampled = append(sampled, m.name)
+		}
+		measures[i] = nil // it holds sums for every source
+	}
+	if len(sampled) > 0 {
+		reply.Warnings = []string{samplingWarning(sampled)}
 	}
 	if slices.ContainsFunc(reply.Findings, func(f *pb.ChangeFinding) bool { return f.Kind != "traffic" }) {
 		reply.Verdict = "worse"

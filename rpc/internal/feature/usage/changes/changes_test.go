@@ -16,7 +16,10 @@ const fortnights = 300
 
 // A session has the rates and typical amounts of its traces.
 type session struct {
-	week, index                              int
+	week, index int
+	// day counts from the start of the first week.
+	day                                      int
+	model                                    string
 	release, prompt, version, source, tag    string
 	failure, low, quality, slowness, verbose float64
 }
@@ -26,7 +29,9 @@ type simulation struct {
 	sessions [2]int
 	// With longTails, a session has up to 200 traces, which share its mood and whose context grows.
 	longTails bool
-	edit      func(*session)
+	// dailyNoise is the standard deviation of the logarithm of a day's latency.
+	dailyNoise float64
+	edit       func(*session)
 }
 
 func (s simulation) run(t testing.TB, seed int) *pb.ListChangesResponse {
@@ -53,11 +58,18 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 		p.Scores[score].Values = append(p.Scores[score].Values, ScoreValue{Trace: t, IsBad: value < 0.5, BadShare: indicator(value < 0.5), Mean: value})
 	}
 	spread := func(sigma float64) float64 { return math.Exp(sigma * r.NormFloat64()) }
+	var loads [14]float64
+	for day := range loads {
+		loads[day] = 1
+		if s.dailyNoise > 0 {
+			loads[day] = spread(s.dailyNoise)
+		}
+	}
 	for w, sessions := range s.sessions {
 		for i := range sessions {
 			c := session{
 				week: w, index: i, release: []string{"v1", "v2"}[w], prompt: "support", version: "1", source: strconv.Itoa(r.IntN(20) + 5*w),
-				failure: 0.03, low: 0.1, quality: 0.8, slowness: spread(0.6), verbose: spread(0.6),
+				failure: 0.03, low: 0.1, quality: 0.8, slowness: spread(0.6), verbose: spread(0.6), day: 7*w + 7*i/sessions, model: "large",
 			}
 			if w == 1 && i%20 == 0 {
 				c.version = "2"
@@ -78,12 +90,13 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 				t := &Trace{Session: id, Start: int64(w*week + i), IsCurrent: w == 1, Failed: r.Float64() < c.failure, HasCost: true}
 				t.Factors = make([]*Factor, 0, 6)
 				binary.BigEndian.PutUint64(t.Digest[:], r.Uint64())
-				t.Milliseconds = 1000 * c.slowness * spread(0.6)
+				t.Milliseconds = 1000 * loads[c.day] * c.slowness * spread(0.6)
 				t.Tokens = float64(1000+200*turn) * c.verbose * spread(0.4)
 				t.Cost = t.Tokens / 1e6 * spread(0.2)
 				t.Add(p.Factor(Key{Kind: "release", Name: c.release}))
 				t.Add(p.Factor(Key{Kind: "prompt", Name: c.prompt, Version: c.version}))
 				t.Add(p.Factor(Key{Kind: "tag", Name: c.tag}))
+				t.Add(p.Factor(Key{Kind: "model", Name: c.model}))
 				p.Traces = append(p.Traces, t)
 				rate(0, t, indicator(r.Float64() >= c.low))
 				rate(1, t, max(0, min(1, c.quality+0.1*r.NormFloat64())))
@@ -108,6 +121,8 @@ func badCanary(c *session) {
 	}
 }
 
+func releaseDaily(c *session) { c.release = fmt.Sprint("build", c.day) }
+
 // In an unchanged week, a release, a prompt version and five sources are new, and harmless.
 //
 //test:norace
@@ -117,6 +132,7 @@ func TestUnchangedWeeksRarelyRaiseAnAlarm(t *testing.T) {
 		"long tails":     {sessions: [2]int{250, 250}, longTails: true},
 		"few long tails": {sessions: [2]int{40, 40}, longTails: true},
 		"the first week": {sessions: [2]int{0, 250}, longTails: true},
+		"daily releases": {sessions: [2]int{1000, 1000}, dailyNoise: 0.1, edit: releaseDaily},
 	} {
 		var alarms []string
 		for seed := range fortnights {
@@ -145,6 +161,28 @@ func TestABadCanaryIsFound(t *testing.T) {
 		if len(missed) > fortnights/10 {
 			t.Errorf("after %d sessions: want the canary found in 90%% of the weeks, missed it for the seeds %v", earlier, missed)
 		}
+	}
+}
+
+// One of 50 pages has 20 answers a week, and their share of low scores rises from 10 to 70 %.
+//
+//test:norace
+func TestAKnownPageThatTurnsBadIsFound(t *testing.T) {
+	edit := func(c *session) {
+		c.source = fmt.Sprint("page", c.index%50)
+		if c.week == 1 && c.source == "page1" {
+			c.low = 0.7
+		}
+	}
+	found := 0
+	for seed := range fortnights {
+		if reply := (simulation{sessions: [2]int{1000, 1000}, edit: edit}).run(t, seed); strings.Contains(summary(reply)+",", "helpful source page1,") {
+			found++
+		}
+	}
+	t.Logf("found in %d of %d weeks", found, fortnights)
+	if found < fortnights/2 {
+		t.Errorf("want the page found in half of %d weeks, got %d", fortnights, found)
 	}
 }
 
@@ -182,23 +220,59 @@ func TestFindingsNameTheirKindAndCause(t *testing.T) {
 		c.release = "v0"
 		c.low = 0.6
 	}
+	// slowDays has a release every day, and multiplies the latency of some days.
+	slowDays := func(factors map[int]float64) func(*session) {
+		return func(c *session) {
+			releaseDaily(c)
+			c.slowness *= max(1, factors[c.day])
+		}
+	}
+	slowCanary := func(c *session) {
+		slowDays(map[int]float64{2: 4})(c)
+		if c.version == "2" {
+			c.slowness *= 3
+		}
+	}
+	// smallModel gives a twentieth of the sessions to a faster model, whose latency is multiplied in the second week.
+	smallModel := func(factor float64) func(*session) {
+		return func(c *session) {
+			if c.index%20 == 1 {
+				c.model = "small"
+				c.slowness *= []float64{0.2, 0.2 * factor}[c.week]
+			}
+		}
+	}
+	alwaysBad := func(c *session) {
+		if c.index%10 == 1 {
+			c.source = "hard"
+			c.low = 0.6
+		}
+	}
+	busy := [2]int{1400, 1400}
 	for name, c := range map[string]struct {
 		sessions [2]int
 		edit     func(*session)
 		want     string
 	}{
-		"slower":         {usual, change(1, 0, 400, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
-		"a slow tail":    {usual, change(1, 0, 50, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
-		"a lower mean":   {usual, change(0, 0, 400, func(c *session) { c.quality = 0.95 }), "worse, rise mean_score quality release v2"},
-		"runaways":       {usual, change(1, 1, 3, func(c *session) { c.verbose = 500 }), "worse, runaway cost"},
-		"a bad source":   {usual, change(1, 0, 100, outdated), "worse, rise low_scores helpful source outdated"},
-		"a rare source":  {[2]int{3000, 3000}, change(1, 0, 30, outdated), "worse, canary low_scores helpful source outdated"},
-		"a shift":        {usual, legal(60, 240, "1"), "worse, shift low_scores helpful prompt legal 1"},
-		"a hard feature": {usual, legal(80, 80, "2"), "steady"},
-		"a tag of blame": {usual, disliked, "worse, rise low_scores helpful release v2"},
-		"an early fix":   {[2]int{0, 400}, change(1, 0, 100, replaced), "too_little_data"},
-		"few sessions":   {[2]int{15, 15}, nil, "too_little_data"},
-		"less traffic":   {[2]int{400, 40}, nil, "steady, traffic traces"},
+		"slower":           {usual, change(1, 0, 400, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
+		"a slow tail":      {usual, change(1, 0, 50, func(c *session) { c.slowness *= 10 }), "worse, rise latency release v2"},
+		"a lower mean":     {usual, change(0, 0, 400, func(c *session) { c.quality = 0.95 }), "worse, rise mean_score quality release v2"},
+		"runaways":         {usual, change(1, 1, 3, func(c *session) { c.verbose = 500 }), "worse, runaway cost"},
+		"a bad source":     {usual, change(1, 0, 100, outdated), "worse, rise low_scores helpful source outdated"},
+		"a rare source":    {[2]int{3000, 3000}, change(1, 0, 30, outdated), "worse, canary low_scores helpful source outdated"},
+		"a shift":          {usual, legal(60, 240, "1"), "worse, shift low_scores helpful prompt legal 1"},
+		"a hard feature":   {usual, legal(80, 80, "2"), "steady"},
+		"a tag of blame":   {usual, disliked, "worse, rise low_scores helpful release v2"},
+		"a usual slow day": {busy, slowDays(map[int]float64{2: 2, 9: 2}), "steady"},
+		"a slower day":     {busy, slowDays(map[int]float64{2: 2, 3: 2, 9: 3.5}), "worse, canary latency release build9"},
+		"more slow days":   {busy, slowDays(map[int]float64{2: 3, 9: 3, 11: 3, 13: 3}), "worse, rise latency"},
+		"a slow canary":    {busy, slowCanary, "worse, canary latency prompt support 2"},
+		"a slower model":   {busy, smallModel(4), "worse, regression latency model small"},
+		"a hard source":    {busy, alwaysBad, "steady"},
+		"an even rise":     {busy, change(1, 0, 1400, func(c *session) { c.low = 0.3 }), "worse, rise low_scores helpful release v2"},
+		"an early fix":     {[2]int{0, 400}, change(1, 0, 100, replaced), "too_little_data"},
+		"few sessions":     {[2]int{15, 15}, nil, "too_little_data"},
+		"less traffic":     {[2]int{400, 40}, nil, "steady, traffic traces"},
 	} {
 		const seeds = 10
 		wrong := map[int]string{}
@@ -210,6 +284,23 @@ func TestFindingsNameTheirKindAndCause(t *testing.T) {
 		if len(wrong) > seeds/5 {
 			t.Errorf("%s: got, by seed, %#v, want %q", name, wrong, c.want)
 		}
+	}
+}
+
+//test:norace
+func TestABusyWeekSamplesOnlyTheSourcesOfUnscoredMeasures(t *testing.T) {
+	reply := simulation{sessions: [2]int{5000, 5000}, edit: change(1, 0, 15, func(c *session) {
+		c.source = "outdated"
+		c.low = 1
+	})}.run(t, 0)
+	if got, want := summary(reply), "worse, canary low_scores helpful source outdated"; got != want {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+	if cause := reply.Findings[0].Causes[0]; cause.Estimated || cause.Current.Traces != 15 {
+		t.Errorf("got the cause %v, want exactly 15 traces", cause)
+	}
+	if len(reply.Warnings) != 1 || !strings.HasPrefix(reply.Warnings[0], "for failures, sources were read for a sample") {
+		t.Errorf("got the warnings %q, want one of the sample of failures", reply.Warnings)
 	}
 }
 

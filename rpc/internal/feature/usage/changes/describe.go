@@ -72,6 +72,15 @@ func (m *measure) describeCanary(factor *Factor, sideOf func(*Trace) side, p flo
 	return f
 }
 
+func (m *measure) describeRegression(factor *Factor, p float64) *pb.ChangeFinding {
+	f := m.finding("regression", m.rowsFor(factor), factor.byOwnPeriod)
+	f.PValue = &p
+	f.Causes = []*pb.RiseCause{m.cause(candidate{Factor: factor}, false)}
+	f.Title += ", with the " + causeNames(f.Causes)
+	f.Detail = fmt.Sprintf("%s, against %s with it before.", m.text(f.Current), m.text(f.Baseline))
+	return f
+}
+
 // cause returns a factor's figures. With asOrigin, they count only the failures that began there.
 func (m *measure) cause(c candidate, asOrigin bool) *pb.RiseCause {
 	var sums periodSums
@@ -125,6 +134,11 @@ func (m *measure) amount(value float64) string {
 		return fmt.Sprintf("%.0f tokens", value)
 	}
 	return fmt.Sprint(roundTo(value, 1e3))
+}
+
+func samplingWarning(measures []string) string {
+	return fmt.Sprintf("for %s, sources were read for a sample of the traces, so a source in few traces can be missed; "+
+		"select at most %d traces in the two periods to have all read", strings.Join(measures, " and "), maxUnsampled)
 }
 
 func (m *measure) untested() *pb.UntestedMeasure {

@@ -19,7 +19,8 @@ const (
 	meanScore = "mean_score"
 )
 
-// Sources are read for about this many of a period's bad traces, and as many others; or for all traces if they are few.
+// Except for scores, sources are read for about maxSourceReads of a period's bad traces, and as many others; or for all
+// traces if they are few.
 const (
 	maxSourceReads = 300
 	maxUnsampled   = 2000
@@ -53,6 +54,8 @@ type measure struct {
 	score   *Score
 	// sample has the rows whose sources were read.
 	rows, sample []row
+	// byStart has the rows in order of time, once a test has needed that.
+	byStart []row
 	// total compares the periods. groups has the sums of each factor, by its index.
 	total  contrast
 	all    periodSums
@@ -82,17 +85,20 @@ func (m *measure) findings(part float64) (findings []*pb.ChangeFinding, err erro
 	} else if billRose {
 		findings = m.higherBill()
 	}
+	canaries, named := m.canaries(part*canaryLevel, causes)
 	runaways, err := m.runaways()
-	return slices.Concat(findings, m.canaries(part*canaryLevel, causes), runaways), err
+	return slices.Concat(findings, canaries, m.regressions(part*regressionLevel, named), runaways), err
 }
 
-// sampleSources reads the sources of a weighted sample of the rows, because no index has them.
+func (m *measure) isSampled() bool { return m.sample != nil && len(m.sample) < len(m.rows) }
+
+// sampleSources reads the sources of the rows. Only those of scored answers are indexed, so other measures take a weighted sample.
 func (m *measure) sampleSources() error {
 	if m.periods.Sources == nil || m.score.OfSessions || m.all.current.Sum == 0 {
 		return nil
 	}
 	m.sample = m.rows
-	if len(m.rows) > maxUnsampled {
+	if len(m.rows) > maxUnsampled && !isOneOf(m.name, lowScores, meanScore) {
 		pooled := m.all.previous.Plus(m.all.current)
 		m.sample = sampleOf(m.rows, pooled.Mean())
 	}
