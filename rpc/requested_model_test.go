@@ -63,7 +63,7 @@ func TestFailuresAndSuccessesShareTheRequestedModel(t *testing.T) {
 	if failed := a.usageGauge("requested_failed_calls", "window", "10m", "model", "gpt-4o"); failed != 1 || calls != 4 {
 		t.Errorf("the gauges have %v failures in %v calls, want 1 in 4", failed, calls)
 	}
-	w.page("usage", "By requested model", "requested_model=smart")
+	w.page("usage?days=all", "By requested model", "requested_model=smart")
 	w.page("calls?group_by=requested_model", "1 · 25")
 	w.page("sessions?requested_model=smart", "qalias").without("qdated")
 	a.checkRebuiltTraces()
