@@ -14,7 +14,7 @@ import (
 )
 
 // profileTurnRelevance is the default of min_relevance in a profile, where it applies only to turns.
-const profileTurnRelevance = 0.35
+const profileTurnRelevance = 0.4
 
 // checkProfile refuses a profile that would have the memories of all users.
 func checkProfile(req *pb.RecallRequest) error {

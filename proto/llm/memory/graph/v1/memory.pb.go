@@ -1138,7 +1138,7 @@ type RecallRequest struct {
 	// Also return the turns of an experiment's calls in these traces, at most 16. In a task, the SDKs send that of the task.
 	ExperimentTraceIds []string `protobuf:"bytes,330,rep,name=experiment_trace_ids,json=experimentTraceIds,proto3" json:"experiment_trace_ids,omitempty"`
 	// Begin with the scope's memories, best first and whatever their relevance, in up to half of max_chars. Turns get the rest,
-	// and the default of min_relevance is 0.35 for them. The default of `limit` is 100. Sessions with several users, and the
+	// and the default of min_relevance is 0.4 for them. The default of `limit` is 100. Sessions with several users, and the
 	// facts that were extracted from them, are left out. It needs a user or a namespace.
 	Profile       bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
 	unknownFields protoimpl.UnknownFields
