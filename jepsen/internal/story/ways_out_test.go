@@ -293,6 +293,8 @@ func readRecall(w *world) {
 				marker := firstMarker(text)
 				block := w.post("/v1/recall", object{"q": marker, "user": s.User}).text("text")
 				w.count(s, answer+trait, marker, strings.Count(block, marker), stored && trait == "")
+				profile := w.post("/v1/recall", object{"q": marker, "user": s.User, "profile": true}).text("text")
+				w.count(s, answer+"[profile]"+trait, marker, strings.Count(profile, marker), stored && trait == "")
 			}
 			recall("recall-memory", t.Memory, s.State != Erased)
 			recall("recall-turn", t.Answer().Output.Text, s.State == Live)
