@@ -79,14 +79,19 @@ func BenchmarkLoCoMo(b *testing.B) { benchmarkRanking(b, readLoCoMo(b), func(*se
 
 func BenchmarkBEAM(b *testing.B) { benchmarkRanking(b, readBEAM(b), func(*server, int) {}) }
 
-// benchmarkRanking reports the quality of search beside that of SQLite FTS5, with an empty store for each conversation.
-// It starts the servers with args, and calls loaded before it asks the questions of a conversation.
+// benchmarkRanking reports the quality of search beside that of SQLite FTS5, over all turns and over the user's alone.
+// Each conversation has an empty store. It starts the servers with args, and calls loaded before it asks the questions of a conversation.
 func benchmarkRanking(b *testing.B, conversations []conversation, loaded func(s *server, turns int), args ...string) {
-	var ours, fts5 quality
+	var ours, fts5, fts5User quality
 	for _, c := range conversations {
 		s := start(b, b.TempDir(), args...)
 		turnOf := c.load(b, s)
 		loaded(s, len(turnOf))
+		ofUser := c
+		ofUser.Turns = slices.DeleteFunc(slices.Clone(c.Turns), func(t turn) bool { return t.Assistant })
+		for i, theirs := range ofUser.rankWithFTS5(b) {
+			fts5User.add(theirs, c.Questions[i].Evidence)
+		}
 		for i, theirs := range c.rankWithFTS5(b) {
 			q := c.Questions[i]
 			var ranking []string
@@ -102,6 +107,7 @@ func benchmarkRanking(b *testing.B, conversations []conversation, loaded func(s 
 	b.ReportMetric(ours.questions, "questions")
 	ours.report(b, "")
 	fts5.report(b, "fts5-")
+	fts5User.report(b, "fts5-user-")
 }
 
 // rankWithFTS5 returns the ids of the best ten turns for each question.

@@ -24,15 +24,23 @@ type user struct {
 	unrelated []string
 }
 
-// readFacts returns users with ten facts each, on different topics. The questions of the other topics are unrelated.
-func readFacts(b *testing.B) (users []user) {
-	const topics, perTopic, perUser = 16, 8, 10
-	var rows [][]string
+// The facts are sorted by topic, and followed by general questions.
+const topics, perTopic = 16, 8
+
+// readFactRows returns the topic, the memory and the question of each row.
+func readFactRows(b *testing.B) (rows [][]string) {
 	for line := range strings.Lines(string(must(os.ReadFile("testdata/facts.tsv"))(b))) {
 		if !strings.HasPrefix(line, "#") {
 			rows = append(rows, strings.Split(strings.TrimSuffix(line, "\n"), "\t"))
 		}
 	}
+	return rows
+}
+
+// readFacts returns users with ten facts each, on different topics. The questions of the other topics are unrelated.
+func readFacts(b *testing.B) (users []user) {
+	const perUser = 10
+	rows := readFactRows(b)
 	general := rows[topics*perTopic:]
 	for n := range 2 * topics {
 		u := user{related: map[string][]string{}}
