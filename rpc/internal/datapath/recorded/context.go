@@ -69,6 +69,11 @@ func (c *Context) Len() int { return len(c.entries) }
 // Item returns a message by its index.
 func (c *Context) Item(i int) (Item, error) {
 	it := c.message(c.entries[i])
+	if stored.IsAppendedBlock(string(it.Role), it.Name) {
+		it.Role = message.User
+		it.Name = ""
+		it.appended = true
+	}
 	if seen := c.Response.GetRecording().GetCall().GetReasoning(); i/8 >= len(seen) || seen[i/8]&(1<<(i%8)) == 0 {
 		it.Parts = slices.DeleteFunc(it.Parts, func(p message.Part) bool { return p.Kind == message.Reasoning })
 	}

@@ -29,7 +29,7 @@ func ContextPage(ctx context.Context, st *txn.Snapshot, req *pb.GetContextReques
 	if first == 0 || size == 0 { // the first page needs the whole input for its documents
 		seen.load(first, seen.Len())
 	} else {
-		seen.load(first, first+size)
+		seen.load(first, seen.pageEnd(first+size))
 	}
 	page := &contextPage{ctx: ctx, view: st.Graph, req: req, seen: seen, size: size}
 	reply, next, err := page.read(first)
@@ -63,12 +63,12 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 			return nil, 0, err
 		}
 	}
-	for next = first; next <= p.seen.Len(); next++ {
+	for next = first; next <= p.seen.Len(); {
 		isOutput := next == p.seen.Len()
-		if p.size > 0 && len(reply.Messages) == p.size && !isOutput {
+		if p.size > 0 && next-first >= p.size && !isOutput {
 			break
 		}
-		item, m, err := p.message(next)
+		item, m, after, err := p.message(next)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -89,21 +89,24 @@ func (p *contextPage) read(first int) (reply *pb.GetContextResponse, next int, e
 			reply.Messages = append(reply.Messages, m)
 			reply.NodeIds = append(reply.NodeIds, item.NodeID)
 		}
+		next = after
 	}
 	return reply, next, nil
 }
 
-func (p *contextPage) message(i int) (item Item, m *structpb.Struct, err error) {
+// message returns the message at an index, and the index of the next.
+func (p *contextPage) message(i int) (item Item, m *structpb.Struct, next int, err error) {
+	next = i + 1
 	if i == p.seen.Len() {
 		item, err = p.seen.Output()
 	} else {
-		item, err = p.seen.Item(i)
+		item, next, err = p.seen.Joined(i)
 	}
 	if err := cmp.Or(err, p.ctx.Err()); err != nil {
-		return item, nil, err
+		return item, nil, 0, err
 	}
 	m, err = structpb.NewStruct(item.Chat())
-	return item, m, err
+	return item, m, next, err
 }
 
 // readTrace adds the documents of the call, and its span.

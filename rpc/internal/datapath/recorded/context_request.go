@@ -139,7 +139,11 @@ func (c *Context) addChatRequest(reply *pb.GetContextResponse, without []string)
 		for _, call := range it.ToolCalls {
 			called[call.ID] = true
 		}
-		if !lost || it.Role == message.Tool && called[it.ToolCallID] { // every tool call needs a result
+		joinsPrevious := it.appended && i > 0 && items[i-1].Role == message.User && items[i-1].NodeID != ""
+		if joinsPrevious {
+			last := len(r.Messages) - 1
+			r.Messages[last] = withBlock(r.Messages[last], messages[i].Text())
+		} else if !lost || it.Role == message.Tool && called[it.ToolCallID] { // every tool call needs a result
 			r.Messages = append(r.Messages, messages[i])
 		}
 	}

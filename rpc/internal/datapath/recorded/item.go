@@ -17,6 +17,8 @@ type Item struct {
 	// NodeID is empty if the message is deleted or refused.
 	NodeID                    string
 	Deleted, Refused, Changed bool
+	// appended marks a block that the model saw at the end of the user message before it.
+	appended bool
 }
 
 // Chat renders the item in OpenAI chat form, with its marks.

@@ -179,9 +179,15 @@ func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, valu
 		Parameters json.RawMessage   `json:"parameters,omitempty"`
 		Model      string            `json:"model,omitempty"`
 	}{Messages: []json.RawMessage{}, Model: stored.Model(call.Response)}
-	for i, size := 0, 0; i < call.Len() && r.err == nil; i++ {
-		if text := r.chat(call.Item(i)); text != "" {
-			input.Messages, size = append(input.Messages, json.RawMessage(text)), size+len(text)
+	lacksMessage := false
+	for i, size := 0, 0; i < call.Len() && r.err == nil; {
+		item, next, err := call.Joined(i)
+		i = next
+		if text := r.chat(item, err); text != "" {
+			input.Messages = append(input.Messages, json.RawMessage(text))
+			size += len(text)
+		} else {
+			lacksMessage = true
 		}
 		if size > maxRecordBytes {
 			r.ok(graph.Invalidf("source_response_id", "has a context of more than %d bytes, the limit of an item", maxRecordBytes))
@@ -203,7 +209,7 @@ func (r *reader) copyCall(call *recorded.Context, it *pb.StoredDatasetItem, valu
 		}
 	}
 	isWhole := call.Complete || it.Inferred && call.Len() < recorded.MaxMessages
-	it.Incomplete = !isWhole || len(input.Messages) < call.Len()
+	it.Incomplete = !isWhole || lacksMessage
 }
 
 // GetItem returns an item.

@@ -94,12 +94,13 @@ func (t *transcript) read(ctx context.Context, v stored.View, id string) error {
 		t.heading("tool definition")
 		t.body(message.JSONText(tool))
 	}
-	for i := 0; i < seen.Len() && !t.isFull(); i++ {
-		it, err := seen.Item(i)
+	for i := 0; i < seen.Len() && !t.isFull(); {
+		it, next, err := seen.Joined(i)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 		t.add(it)
+		i = next
 	}
 	if t.isFull() {
 		return &graph.Error{Kind: graph.Exhausted, Reason: graph.ReasonReplyTooLarge,

@@ -51,6 +51,9 @@ func Summarize(n *pb.Node) *pb.ProvenanceNode {
 		s.Name = d.Session.GetMetadata()[stored.SessionKeyMetadata]
 	default:
 		s.Role, s.Name, s.Text = r.GetRole(), r.GetName(), r.GetText()
+		if stored.IsAppendedBlock(s.Role, s.Name) {
+			s.Role = "user"
+		}
 	}
 	if d := r.GetDocument(); d != nil {
 		s.Name, s.Timestamp = cmp.Or(d.Source, d.Id), cmp.Or(d.RetrievedAt, s.Timestamp)

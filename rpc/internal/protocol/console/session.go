@@ -176,7 +176,8 @@ func (b *builder) instructions(sessionID string) (entries []*entry) {
 		b.v.noteCut("The system prompts of early calls may be missing. The context of each call has its own.")
 	}
 	for _, n := range slices.Backward(reply.GetNodes()) {
-		if role := n.GetRecording().GetRole(); role == "system" || role == "developer" {
+		role := n.GetRecording().GetRole()
+		if (role == "system" || role == "developer") && !stored.IsAppendedBlock(role, n.GetRecording().GetName()) {
 			if len(entries) == maxSystemPrompts {
 				b.v.noteCut("Only %d system prompts are shown. The context of each call has its own.", maxSystemPrompts)
 				break
