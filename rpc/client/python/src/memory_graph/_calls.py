@@ -242,18 +242,20 @@ class Calls:
         if_version: int | None = None,
         pinned: bool | None = None,
         said_at: Time | None = None,
+        user: str | None = None,
         **fields: Any,
     ) -> Request:
         """Store a text, or any JSON `value`. With `if_version` it raises Aborted if the memory has changed.
 
         `recall` returns a `pinned` memory for every query. None keeps the setting of the memory that is replaced.
         `said_at` is when it was said, by default now: `recall` shows that date and ranks by it.
+        `user` is whom it is about. It becomes the metadata `user_id`, by which recall and erasure find the memory.
         In a run of LangGraph or the Agents SDK, `source_ids` is by default the run's latest recorded call.
         """
         if value is not _NO_VALUE:
             fields["json"] = encode(value).decode()
         fields |= {"key": key, "metadata": metadata, "if_version": if_version, "pinned": pinned, "said_at": said_at}
-        request = _post("/v1/memories", text=text, namespace=_list(namespace), **fields)
+        request = _post("/v1/memories", text=text, namespace=_list(namespace), user=user, **fields)
         # A repeat under the caller's idempotency key must have the same body.
         return replace(request, derived="source_ids" not in request.body and not request.idempotency_key)
 
@@ -327,12 +329,15 @@ class Calls:
         metadata: Metadata | None = None,
         fill: bool | None = None,
         user: str | None = None,
+        profile: bool | None = None,
         **fields: Any,
     ) -> Request:
         """Return the best memories and past turns for a query, as one block for a prompt.
 
+        `profile` begins with the memories of the user or namespace, whatever their relevance.
         `fill` uses the rest of `max_chars` for the other memories, newest first.
         `include_experiments=True` also returns turns in the environment `experiment`.
         A task of `run_experiment` recalls its own turns without it.
         """
-        return _post("/v1/recall", q=q, namespace=_list(namespace), metadata=metadata, fill=fill, user=user, **fields)
+        fields |= {"metadata": metadata, "fill": fill, "user": user, "profile": profile or None}
+        return _post("/v1/recall", q=q, namespace=_list(namespace), **fields)

@@ -41,6 +41,8 @@ class Target:
     # It stands for several wraps that differ in this respect.
     unknown_fields: bool = False
     unknown_tenant: bool = False
+    # The seconds for the recall before each call. None if the calls get no memory.
+    memory_timeout: float | None = None
 
     def warn_unrecorded(self, what: str) -> None:
         self.recorder._warn(what, "wrap does not record %s, so usage and cost lack them", what)
@@ -71,6 +73,8 @@ class Exchange:
             call["template"] = with_variables(call["template"], request)
         if isinstance(request.get("prompt"), dict):  # names a prompt that OpenAI stores, with its variables
             call["parameters"] = {"prompt": request.pop("prompt")}
+        if isinstance(thread := request.get("thread"), dict) and thread.get("previous_message_id"):
+            call["previous_call_id"] = thread["previous_message_id"]  # Anthropic keeps the earlier messages
         if not request.keys() & {"messages", "contents"}:  # optional in the Responses API
             request["input"] = request.get("input") or []
         call |= self._outcome()
@@ -160,7 +164,7 @@ class Capture:
     def __init__(
         self, target: Target, request: bytes, model: str | None = None, kind: Kind = "chat", host: str | None = None
     ) -> None:
-        self._target = target
+        self.target = target
         self._recorder = target.recorder
         _frameworks.observe()
         run = _run.current()
@@ -206,12 +210,16 @@ class Capture:
         if self._size > MAX_RESPONSE_BYTES:
             self._recorder._drop(self._label(), f"the response is larger than {MAX_RESPONSE_BYTES >> 20} MiB")
             return
-        if self._target.unknown_tenant:
+        if self.target.unknown_tenant:
             self._recorder._drop(self._label(), f"its cluster or tenant is unknown: {_AMBIGUOUS}")
             return
         size = len(exchange.request) + self._size
-        entry = Entry(self._label(), size, partial(_build, exchange, self._target), exchange.fields.get("session_key"))
+        entry = Entry(self._label(), size, partial(_build, exchange, self.target), exchange.fields.get("session_key"))
         self._recorder._submit(self._trail.follow(entry, self._recorder) if self._trail else entry)
+
+    def discard(self) -> None:
+        """Record nothing, because the request was not sent."""
+        self._unfinished.pop(id(self), None)
 
     def closed(self) -> None:
         """The response was closed. If a read closed it, that read knows why, and finishes the call."""

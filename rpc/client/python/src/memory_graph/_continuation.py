@@ -52,7 +52,7 @@ class Conversation:
     @staticmethod
     def of(call: Fields) -> "Conversation | None":
         body = call.get("input")
-        if not isinstance(body, dict) or body.get("previous_response_id"):
+        if not isinstance(body, dict) or body.get("previous_response_id") or call.get("previous_call_id"):
             return None
         member = next((name for name in _LISTS if body.get(name) is not None), "")
         return Conversation(call, member) if isinstance(body.get(member), list) else None

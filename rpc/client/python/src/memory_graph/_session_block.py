@@ -33,15 +33,15 @@ class Block:
 
     def fields_for(self, inner: _scope.Fields) -> _scope.Fields:
         """Return what a block inside this one may inherit. A task that outlives its block may serve other requests."""
-        if not _scope.changes_key(self.fields, inner) or not self._user_has_left():
+        if not _scope.changes_key(self.fields, inner) or not self.user_has_left():
             return self.fields
         if _scope.users(self.fields) and not _scope.users(inner):
             warn_of_no_user("their session began after the block around it had ended; name the user in it")
         return self.fields | {"session_metadata": {}}
 
-    def _user_has_left(self) -> bool:
+    def user_has_left(self) -> bool:
         """Report whether the block that named the user has ended."""
-        return self.ended if self._names_user or self.outer is None else self.outer._user_has_left()
+        return self.ended if self._names_user or self.outer is None else self.outer.user_has_left()
 
     def is_within(self, other: "Block") -> bool:
         block: Block | None = self

@@ -141,6 +141,7 @@ def _intersect(earlier: Target, later: Target) -> Target:
         fields,
         unknown_fields=earlier.unknown_fields or earlier.fields != later.fields,
         unknown_tenant=earlier.unknown_tenant or is_elsewhere,
+        memory_timeout=earlier.memory_timeout and later.memory_timeout,
     )
 
 

@@ -37,6 +37,8 @@ def wrap(
     environment: str | None = None,
     release: str | None = None,
     tags: str | Iterable[str] | None = None,
+    memory: bool = False,
+    memory_timeout: float = 2.0,
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
 
@@ -46,13 +48,19 @@ def wrap(
     `to` is the cluster: its addresses, a Client or a Recorder; by default MEMORY_GRAPH_ADDRESS. The other arguments
     apply to every call, unless a `memory_graph.session` block overrides them. Wrapping again replaces them, but
     concurrent tasks and threads that wrap one client each keep their own.
+
+    With `memory`, the newest user message of each call also carries the recalled profile of the user that an open
+    `memory_graph.session` block names. After `memory_timeout` seconds, the call goes on without it.
     """
+    if not memory_timeout > 0:
+        raise ValueError("memory_timeout must be positive")
     clients = _sdk_clients(client)
     if not clients:
         kinds = "a client of openai, anthropic or google.genai, or a LangChain model that uses one"
         raise TypeError(f"wrap takes {kinds}, not {type(client).__qualname__}")
     labels = _scope.labels(environment, release, tags)
-    target = Target(_recorder(to), _scope.fields(session_key, metadata, agent=agent, service=service, **labels))
+    fields = _scope.fields(session_key, metadata, agent=agent, service=service, **labels)
+    target = Target(_recorder(to), fields, memory_timeout=memory_timeout if memory else None)
     for sdk, attach in clients:
         if type(sdk).__name__.endswith("AnthropicBedrock"):
             log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)

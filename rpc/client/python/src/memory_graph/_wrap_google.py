@@ -4,11 +4,12 @@ import re
 from typing import Any
 from urllib.parse import urlsplit
 
-from . import _json
+from . import _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._targets import Targets
 from ._unrecorded import warn_on_use
+from .types import Json
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
 _UNRECORDED = re.compile(r"(?::batchGenerateContent|:asyncBatchEmbedContent|batchPredictionJobs|(:predict\w*))(?:\?|$)")
@@ -37,6 +38,15 @@ def _event(response: Any) -> bytes:
     return b"data: " + _body(response) + b"\n\n"
 
 
+def _with_body(args: tuple[Any, ...], kwargs: Json, body: Json | None) -> tuple[tuple[Any, ...], Json]:
+    """Return the arguments of a request method with another `request_dict`, which is its third."""
+    if body is None:
+        return args, kwargs
+    if "request_dict" in kwargs:
+        return args, kwargs | {"request_dict": body}
+    return (*args[:2], body, *args[3:]), kwargs
+
+
 class _Recording:
     def __init__(self, inner: dict[str, Any], target: Target, host: str | None) -> None:
         self.inner = inner
@@ -61,6 +71,7 @@ class _Recording:
     def request(self, *args: Any, **kwargs: Any) -> Any:
         if (capture := self._begin(*args, **kwargs)) is None:
             return self.inner["request"](*args, **kwargs)
+        args, kwargs = _with_body(args, kwargs, _memory.add(capture, "gemini"))
         with capture:
             response = self.inner["request"](*args, **kwargs)
         capture.complete(_body(response))
@@ -69,19 +80,22 @@ class _Recording:
     async def async_request(self, *args: Any, **kwargs: Any) -> Any:
         if (capture := self._begin(*args, **kwargs)) is None:
             return await self.inner["async_request"](*args, **kwargs)
+        args, kwargs = _with_body(args, kwargs, await _memory.async_add(capture, "gemini"))
         with capture:
             response = await self.inner["async_request"](*args, **kwargs)
         capture.complete(_body(response))
         return response
 
     def request_streamed(self, *args: Any, **kwargs: Any) -> Any:
-        capture = self._begin(*args, **kwargs)
-        chunks = self.inner["request_streamed"](*args, **kwargs)
-        return chunks if capture is None else capture.tee(chunks, _event)
+        if (capture := self._begin(*args, **kwargs)) is None:
+            return self.inner["request_streamed"](*args, **kwargs)
+        args, kwargs = _with_body(args, kwargs, _memory.add(capture, "gemini"))
+        return capture.tee(self.inner["request_streamed"](*args, **kwargs), _event)
 
     async def async_request_streamed(self, *args: Any, **kwargs: Any) -> Any:
         if (capture := self._begin(*args, **kwargs)) is None:
             return await self.inner["async_request_streamed"](*args, **kwargs)
+        args, kwargs = _with_body(args, kwargs, await _memory.async_add(capture, "gemini"))
         with capture:
             chunks = await self.inner["async_request_streamed"](*args, **kwargs)
         return capture.atee(chunks, _event)

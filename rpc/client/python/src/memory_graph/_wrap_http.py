@@ -8,10 +8,13 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+from . import _json, _memory
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._targets import Targets
+from ._turn import Api
 from ._unrecorded import warn_on_use
+from .types import Json
 
 _MODEL_CALL = re.compile(
     r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
@@ -103,6 +106,8 @@ class _Recording:
     def send(self, request: Any, **options: Any) -> Any:
         if (capture := self._begin(request)) is None:
             return self._inner.send(request, **options)
+        if api := _memory_api(request, capture):
+            request = _with_body(request, _memory.add(capture, api))
         with capture:
             response = self._inner.send(request, **options)
         return _observe(response, capture)
@@ -112,9 +117,32 @@ class _AsyncRecording(_Recording):
     async def send(self, request: Any, **options: Any) -> Any:
         if (capture := self._begin(request)) is None:
             return await self._inner.send(request, **options)
+        if api := _memory_api(request, capture):
+            request = _with_body(request, await _memory.async_add(capture, api))
         with capture:
             response = await self._inner.send(request, **options)
         return _observe(response, capture)
+
+
+def _memory_api(request: Any, capture: Capture) -> Api | None:
+    """Return the API of a request that is to get memory."""
+    if capture.target.memory_timeout is None:
+        return None
+    if request.headers.get("authorization", "").startswith("AWS4-"):
+        _memory.warn_once(capture, "their requests are signed with AWS credentials, and so cannot be changed")
+        return None
+    if request.url.path.endswith("/responses"):
+        return "responses"
+    return "chat" if request.url.path.endswith("/completions") else "anthropic"
+
+
+def _with_body(request: Any, body: Json | None) -> Any:
+    if body is None:
+        return request
+    headers = request.headers.copy()
+    headers.pop("content-length", None)
+    content = _json.encode(body)
+    return type(request)(request.method, request.url, headers=headers, content=content, extensions=request.extensions)
 
 
 def _observe(response: Any, capture: Capture) -> Any:

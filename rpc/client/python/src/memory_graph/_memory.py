@@ -1,0 +1,164 @@
+"""wrap(memory=True): recalls the user's profile before a model call. A failure costs the call only its memory."""
+
+import asyncio
+import hashlib
+import json
+import time
+import weakref
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from . import _blocks, _json, _scope
+from ._capture import Capture
+from ._client import AsyncClient, Client
+from ._errors import InvalidArgument
+from ._recorder import Recorder, log
+from ._retry import Request
+from ._turn import Api, Turn
+from .types import Json, Recall
+
+MAX_BLOCKS = 5000
+BLOCK_IDLE_SECONDS = 600.0
+_MAX_QUERY_CHARS = 8000
+_NO_USER = "no open session block names a user; use `with memory_graph.session(key, metadata={'user_id': ...})`"
+
+
+class _State:
+    """What the wrapped clients of one recorder share. So a block is never found under another cluster or tenant."""
+
+    def __init__(self, client: Client) -> None:
+        self.async_client = AsyncClient.__new__(AsyncClient)
+        vars(self.async_client).update(vars(client), _pools={})
+        self.warned: set[str] = set()
+        self._blocks: OrderedDict[bytes, tuple[str, float]] = OrderedDict()
+
+    def find(self, key: bytes) -> str | None:
+        block, expiry = self._blocks.get(key, (None, 0.0))
+        return block if time.monotonic() < expiry else None
+
+    def keep(self, key: bytes, block: str) -> None:
+        self._blocks.pop(key, None)
+        self._blocks[key] = (block, time.monotonic() + BLOCK_IDLE_SECONDS)
+        if len(self._blocks) > MAX_BLOCKS:
+            self._blocks.popitem(last=False)
+
+
+_states: weakref.WeakKeyDictionary[Recorder, _State] = weakref.WeakKeyDictionary()
+
+
+def _state_of(recorder: Recorder) -> _State:
+    return _states.get(recorder) or _states.setdefault(recorder, _State(recorder.client))
+
+
+@dataclass
+class _Lookup:
+    """The block for one call. It is None while it must be recalled."""
+
+    capture: Capture
+    turn: Turn
+    request: Request
+    key: bytes
+    block: str | None
+
+    def accept(self, reply: Recall) -> None:
+        self.block = reply["text"]
+        for warning in reply["warnings"]:
+            self.capture.target.recorder._warn("recall warning", "recalled with a warning: %s", warning)
+
+    def finish(self) -> Json | None:
+        """Return the request to send. The turn keeps its block, or its lack of one, for the rest of a tool loop."""
+        _state_of(self.capture.target.recorder).keep(self.key, self.block or "")
+        exchange = self.capture.exchange
+        exchange.start = time.time()
+        if not self.block:
+            return None
+        sent, recorded = self.turn.with_block(self.block)
+        exchange.request = _json.encode(recorded)
+        return sent
+
+
+def add(capture: Capture, api: Api) -> Json | None:
+    """Return the request of a call with the user's memories, or None if it is to be sent as it is."""
+    with _without_failing(capture):
+        if lookup := _begin(capture, api):
+            if lookup.block is None:
+                with _without_failing(capture):
+                    lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
+            return lookup.finish()
+    return None
+
+
+async def async_add(capture: Capture, api: Api) -> Json | None:
+    """As `add`, without blocking the event loop."""
+    with _without_failing(capture):
+        if lookup := _begin(capture, api):
+            if lookup.block is None:
+                client = _state_of(capture.target.recorder).async_client
+                with _without_failing(capture):
+                    async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
+                        lookup.accept(await client._send(lookup.request, Recall))
+            return lookup.finish()
+    return None
+
+
+def warn_once(capture: Capture, cause: str) -> None:
+    warned = _state_of(capture.target.recorder).warned
+    if cause not in warned:
+        warned.add(cause)
+        log.warning("memory_graph: calls get no memory, because %s", cause)
+
+
+def _begin(capture: Capture, api: Api) -> _Lookup | None:
+    timeout = capture.target.memory_timeout
+    if timeout is None or capture.exchange.kind != "chat":
+        return None
+    user = _user(capture)
+    turn = Turn.of(api, capture.exchange.request) if user else None
+    if turn is None or turn.has_block():
+        return None
+    text, session_key = turn.text(), capture.exchange.fields.get("session_key")
+    # Without a key, the server could not leave out the turns of this conversation.
+    scope = {"exclude_session": session_key} if session_key else {"memories_only": True}
+    body = {"q": _query(text), "user": user, "profile": True, **scope}
+    key = hashlib.sha256(json.dumps([user, session_key, text]).encode()).digest()
+    block = _state_of(capture.target.recorder).find(key) if turn.is_in_tool_loop() else None
+    return _Lookup(capture, turn, Request("POST", "/v1/recall", body, max_timeout=timeout), key, block)
+
+
+def _user(capture: Capture) -> str | None:
+    """Return the user of the open block. A thread's `wrap`, or a task that outlives its block, may serve others too."""
+    block = _blocks.current()
+    users = _scope.users(block.fields) if block and not block.user_has_left() else set()
+    if not users:
+        warn_once(capture, _NO_USER)
+    elif len(users) > 1:
+        warn_once(capture, "their session block names different users as `user_id` and `user`")
+    elif capture.target.unknown_tenant:
+        warn_once(capture, "concurrent requests wrap their client for different clusters or tenants")
+    else:
+        return users.pop()
+    return None
+
+
+def _query(text: str) -> str:
+    """Return a text that the server accepts. The question in a long message is usually at one of its ends."""
+    if len(text) > _MAX_QUERY_CHARS:
+        text = f"{text[: _MAX_QUERY_CHARS // 2]}\n{text[-_MAX_QUERY_CHARS // 2 :]}"
+    return text.encode(errors="replace").decode().strip() or "?"
+
+
+@contextmanager
+def _without_failing(capture: Capture) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, InvalidArgument) and error.field == "profile":
+            warn_once(capture, f"memory=True needs a server of release 0.6.0 or later ({error})")
+        else:
+            cause = f"no reply in {capture.target.memory_timeout} s" if isinstance(error, TimeoutError) else repr(error)
+            capture.target.recorder._warn("recall", "a call goes on without memory: %s", cause)
+    except BaseException:  # it was cancelled before anything was sent to the model
+        capture.discard()
+        raise

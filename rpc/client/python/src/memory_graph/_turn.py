@@ -1,0 +1,95 @@
+"""Finds the newest user message in the body of a model call, and adds a block of recalled text to it."""
+
+import json
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from .types import Json
+
+Api = Literal["chat", "responses", "anthropic", "gemini"]
+
+_LISTS: dict[Api, str] = {"chat": "messages", "responses": "input", "anthropic": "messages", "gemini": "contents"}
+_BLOCK_NAME = "recalled-context"
+_MAX_CACHE_BREAKPOINTS = 4  # Anthropic's limit, which includes the automatic one
+
+
+@dataclass(frozen=True)
+class Turn:
+    """A request, and the index of its newest user message."""
+
+    api: Api
+    body: Json
+    messages: list[Json]
+    index: int
+
+    @staticmethod
+    def of(api: Api, request: bytes) -> "Turn | None":
+        """Return None if the request has no user message, as when the provider keeps the conversation."""
+        body = json.loads(request)
+        messages = body.get(_LISTS[api]) or []
+        if isinstance(messages, str):
+            messages = [{"role": "user", "content": messages}]
+        default_role = "user" if api == "gemini" else None
+        for index, message in reversed(list(enumerate(messages))):
+            if message.get("role", default_role) == "user" and not _is_tool_result(message):
+                return Turn(api, body, messages, index)
+        return None
+
+    def text(self) -> str:
+        return "\n".join(part["text"] for part in _parts(self.messages[self.index]) if part.get("text"))
+
+    def has_block(self) -> bool:
+        """Report whether the application has added a block itself."""
+        return self.text().rstrip().endswith(f"</{_BLOCK_NAME}>")
+
+    def is_in_tool_loop(self) -> bool:
+        return any(map(_is_tool_result, self.messages[self.index + 1 :]))
+
+    def with_block(self, block: str) -> tuple[Json, Json]:
+        """Return the request to send, and the request to record.
+
+        The block follows the user's words, so that the provider's cached prefix includes them. It is recorded as a
+        named system message, which the server keeps outside the conversation and joins to the user's in the context.
+        """
+        message = self._with_cache_breakpoint(self.messages[self.index])
+        sent = self._replace(self._append(message, block))
+        if isinstance(self.body[_LISTS[self.api]], str):
+            sent["input"] = sent["input"][0]["content"]
+        return sent, self._replace(message, {"role": "system", "name": _BLOCK_NAME, "content": block})
+
+    def _replace(self, *messages: Json) -> Json:
+        return self.body | {
+            _LISTS[self.api]: [*self.messages[: self.index], *messages, *self.messages[self.index + 1 :]]
+        }
+
+    def _append(self, message: Json, block: str) -> Json:
+        if self.api == "gemini":
+            return message | {"parts": [*_parts(message), {"text": block}]}
+        if self.api != "anthropic" and isinstance(message["content"], str):  # some compatible servers take no parts
+            return message | {"content": f"{message['content']}\n{block}"}
+        kind = "input_text" if self.api == "responses" else "text"
+        return message | {"content": [*_parts(message), {"type": kind, "text": block}]}
+
+    def _with_cache_breakpoint(self, message: Json) -> Json:
+        """Anthropic's automatic breakpoint follows the block, which the next turn lacks. Add one before the block."""
+        control = self.body.get("cache_control")
+        if self.api != "anthropic" or not control or self.index != len(self.messages) - 1:
+            return message
+        if json.dumps(self.body).count('"cache_control":') >= _MAX_CACHE_BREAKPOINTS:
+            return message
+        *parts, last = _parts(message)
+        return message | {"content": [*parts, {"cache_control": control} | last]}
+
+
+def _parts(message: Json) -> list[Json]:
+    content: Any = message.get("content") or message.get("parts") or []
+    return [{"type": "text", "text": content}] if isinstance(content, str) else list(content)
+
+
+def _is_tool_result(message: Json) -> bool:
+    if message.get("role") in ("tool", "function") or str(message.get("type")).endswith("_output"):
+        return True
+    return any(
+        part.get("type") == "tool_result" or part.get("functionResponse") or part.get("function_response")
+        for part in _parts(message)
+    )
