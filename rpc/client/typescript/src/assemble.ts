@@ -22,7 +22,8 @@ export function assemble(stream: string): Assembled {
   });
   const failure = events.find((event) => event.error || event.type === "error");
   const error = failure && describe(failure.error ?? failure);
-  for (const { choices, type } of events) {
+  for (const { choices, type, candidates, promptFeedback } of events) {
+    if (candidates || promptFeedback) return { ...gemini(events), error };
     if (choices) return { ...chat(events), error };
     if (typeof type === "string" && type.startsWith("response.")) return { ...responses(events), error };
     if (type === "message_start") return { ...anthropic(events), error };
@@ -134,4 +135,26 @@ function anthropic(events: Json[]): Assembled {
     input && typeof input === "string" ? { ...block, input: parse(input) ?? input } : block,
   );
   return { body: { ...body, content: [...objects(body.content), ...content] }, complete: Boolean(body.stop_reason) };
+}
+
+function gemini(events: Json[]): Assembled {
+  let body: Json = {};
+  const candidates = new Map<number, Json & { content: { role: string; parts: Json[] } }>();
+  for (const event of events) {
+    body = { ...body, ...event };
+    for (const { content, ...piece } of objects(event.candidates)) {
+      const index = Number(piece.index ?? 0);
+      const candidate = { content: { role: "model", parts: [] }, ...candidates.get(index), ...piece };
+      candidates.set(index, candidate);
+      for (const part of objects(object(content).parts)) addPart(candidate.content.parts, part);
+    }
+  }
+  const all = inOrder(candidates);
+  return { body: { ...body, candidates: all }, complete: all.length > 0 && all.every((candidate) => candidate.finishReason) };
+}
+
+function addPart(parts: Json[], part: Json): void {
+  const last = parts.at(-1);
+  if (typeof last?.text === "string" && typeof part.text === "string" && last.thought === part.thought) last.text += part.text;
+  else parts.push(part);
 }

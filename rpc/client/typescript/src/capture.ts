@@ -9,6 +9,8 @@ export type Kind = "chat" | "compaction" | "embedding";
 
 export interface ModelRequest {
   kind: Kind;
+  /** The URL without its query. */
+  path: string;
   body: string;
   /** The model that the URL names. */
   model?: string;
@@ -71,7 +73,10 @@ export class Capture {
       call.parameters = { prompt: input.prompt };
       delete input.prompt;
     }
-    if (!input.messages) input.input ??= []; // it is optional in the Responses API
+    // Anthropic keeps the earlier messages of a thread.
+    const { previous_message_id } = object(input.thread);
+    if (typeof previous_message_id === "string") call.previous_call_id = previous_message_id;
+    if (!input.messages && !input.contents) input.input ??= []; // it is optional in the Responses API
     if (this.status >= 300) return { ...call, error: clip(`HTTP ${this.status}: ${text}`) };
     if (kind === "embedding") return { ...call, error: clip(this.#error) };
     const whole = parse(text);
@@ -82,6 +87,10 @@ export class Capture {
     if (kind === "compaction" && body) {
       // The other items repeat the user's messages.
       body.output = objects(body.output).filter((item) => item.type === "compaction");
+    }
+    const { blockReason } = object(body?.promptFeedback);
+    if (typeof blockReason === "string") {
+      return { ...call, output: { candidates: [], ...body }, error: clip(`the prompt was blocked: ${blockReason}`), finish_reason: "error" };
     }
     if (error || (!complete && (this.#error || this.#exhausted))) {
       const cause = error || this.#error || "the response ended before it was complete";
@@ -95,7 +104,7 @@ export class Capture {
     const { session_key, session_metadata, agent, environment, release, tags, host } = this.request.fields;
     const reply = object(parse(response));
     const { prompt_tokens, total_tokens } = object(reply.usage);
-    const tokens = prompt_tokens || total_tokens;
+    const tokens = prompt_tokens || total_tokens || object(reply.usageMetadata).promptTokenCount;
     const model = reply.model || input.model;
     return {
       ...{ session_key, session_metadata, agent, environment, release, tags, host },

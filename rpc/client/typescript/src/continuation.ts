@@ -44,7 +44,7 @@ export class Continuations {
   async prepare(call: Call): Promise<Prepared | undefined> {
     const body = call.input;
     // A page that is not served over TLS has no crypto.subtle.
-    if (!isObject(body) || body.previous_response_id || !crypto.subtle) return undefined;
+    if (!isObject(body) || body.previous_response_id || call.previous_call_id || !crypto.subtle) return undefined;
     const member = body.messages ? "messages" : "input";
     const list: unknown[] = Array.isArray(body[member]) ? body[member] : [];
     const first = list.findIndex((message) => !isSystem(message));

@@ -9,8 +9,8 @@ const timerSlackMs = 20;
 
 let collected: FinalizationRegistry<Capture> | undefined;
 
-export async function recordedFetch(capture: Capture, send: () => Promise<Response>, init?: RequestInit): Promise<Response> {
-  const start = performance.now();
+/** @param start When the SDK called fetch, and so started its timeout. */
+export async function recordedFetch(capture: Capture, send: () => Promise<Response>, start: number, init?: RequestInit): Promise<Response> {
   let response: Response;
   try {
     response = await send();

@@ -64,7 +64,7 @@ export class Queue {
   #batchesPausedUntil = 0;
 
   constructor(
-    private readonly client: Client,
+    readonly client: Client,
     private readonly options: RecorderOptions,
   ) {
     if (hooked) return;
@@ -118,15 +118,15 @@ export class Queue {
   drop(label: string, cause: string, detail = cause): void {
     active.add(this);
     this.dropped++;
-    this.#warnRarely(cause, `dropped a call (${label}): ${detail}; ${this.dropped} dropped so far`);
+    this.warnRarely(cause, `dropped a call (${label}): ${detail}; ${this.dropped} dropped so far`);
   }
 
   warnUnrecorded(what: string): void {
-    this.#warnRarely(what, `wrap does not record ${what}, so usage and cost lack them`);
+    this.warnRarely(what, `wrap does not record ${what}, so usage and cost lack them`);
   }
 
   warnOfNoUser(cause: string): void {
-    this.#warnRarely(cause, `a call has no user: ${cause}`);
+    this.warnRarely(cause, `a call has no user: ${cause}`);
   }
 
   flush(timeoutMs: number): Promise<boolean> {
@@ -213,10 +213,10 @@ export class Queue {
     this.recorded++;
     prepared?.remember(reply.continuation_token);
     for (const { field, reason } of reply.refused ?? []) {
-      this.#warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);
+      this.warnRarely("refused", `dropped ${field} of a call (${entry.label}): ${reason}`);
     }
     for (const { reason, message } of reply.warnings ?? []) {
-      this.#warnRarely(reason ?? "", `recorded a call (${entry.label}) with a warning: ${message}`);
+      this.warnRarely(reason ?? "", `recorded a call (${entry.label}) with a warning: ${message}`);
     }
   }
 
@@ -236,10 +236,10 @@ export class Queue {
           prepared?.forget();
           shortened = undefined;
         } else if (error.field.startsWith("output") && call.output !== undefined) {
-          this.#warnRarely("output", `dropped the output of a call (${entry.label}): ${error.message}`);
+          this.warnRarely("output", `dropped the output of a call (${entry.label}): ${error.message}`);
           call.output = undefined;
         } else if (error.field === "host" && call.host !== undefined) {
-          this.#warnRarely("host", `dropped the host of a call (${entry.label}): ${error.message}`);
+          this.warnRarely("host", `dropped the host of a call (${entry.label}): ${error.message}`);
           call.host = undefined;
         } else {
           throw error;
@@ -267,7 +267,7 @@ export class Queue {
   }
 
   async #pause(error: MemoryGraphError, round: number): Promise<void> {
-    this.#warnRarely("retry", `cannot record yet, ${this.#entries.length} calls are queued: ${error.message}`);
+    this.warnRarely("retry", `cannot record yet, ${this.#entries.length} calls are queued: ${error.message}`);
     const pauseMs = Math.max(Math.min(firstPauseMs * 2 ** round, maxPauseMs), error.retryAfterMs ?? 0);
     await new Promise<void>((resolve) => backgroundTimer(resolve, pauseMs));
   }
@@ -311,10 +311,11 @@ export class Queue {
     if (this.dropped + unsent > 0) this.#warn(`dropped ${this.dropped + unsent} calls in all${detail}`);
   }
 
-  #warnRarely(cause: string, message: string): void {
+  /** Warns at most once in `intervalMs` for each cause. */
+  warnRarely(cause: string, message: string, intervalMs = warnIntervalMs): void {
     const now = performance.now();
     if (now < (this.#warned.get(cause) ?? 0)) return;
-    this.#warned.set(cause, now + warnIntervalMs);
+    this.#warned.set(cause, now + intervalMs);
     this.#warn(message);
   }
 

@@ -28,6 +28,8 @@ export interface SessionOptions extends Labels {
 }
 
 let storage: Storage<Call> | undefined;
+/** For the fields of each session, the state of the session that named their user. */
+const owners = new WeakMap<Call, { ended: boolean }>();
 
 /**
  * Runs `body` and returns its result. The calls of wrapped clients that begin in it, or in asynchronous work that it
@@ -42,12 +44,35 @@ export function session<T>(options: string | number | SessionOptions, body: () =
 export function withFields<T>(inner: Call, body: () => T): T {
   const current = (storage ??= newStorage<Call>());
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
-  const fields = nest(current.getStore() ?? {}, inner);
+  const outer = current.getStore() ?? {};
+  const fields = nest(outer, inner);
+  const state = { ended: false };
+  owners.set(fields, users(inner).length > 0 ? state : (owners.get(outer) ?? state));
   const result = current.run(fields, body);
   const keep = <V>(value: V): V => bindIterator(value, (step) => current.run(fields, step));
   // Not a subclass: `then` makes the promise of a provider's SDK read its response.
   if (!(result instanceof Promise) || result.constructor !== Promise) return keep(result);
-  return Object.assign(result.then(keep), Object.fromEntries(Object.entries(result))) as T;
+  const resolved = (value: unknown): unknown => {
+    state.ended = !isLazy(value);
+    return keep(value);
+  };
+  const rejected = (error: unknown): never => {
+    state.ended = true;
+    throw error;
+  };
+  return Object.assign(result.then(resolved, rejected), Object.fromEntries(Object.entries(result))) as T;
+}
+
+/** Reports whether a result may still make calls: a generator, a stream or a tool runner. */
+function isLazy(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value);
+}
+
+/** Returns the users of the current session, unless its promise has settled: work that outlives it may serve others. */
+export function openSessionUsers(): unknown[] {
+  const fields = storage?.getStore();
+  return fields && !owners.get(fields)?.ended ? [...new Set(users(fields))] : [];
 }
 
 /** Makes an iterator take its steps in `run`. Otherwise they run in its consumer's session, which may be another user's. */

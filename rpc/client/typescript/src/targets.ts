@@ -13,6 +13,8 @@ export interface Target {
   /** It stands for several wraps that differ in this respect. */
   unknownFields?: boolean;
   unknownTenant?: boolean;
+  /** The time for the recall before each call. Undefined if the calls get no memory. */
+  memoryTimeoutMs?: number;
   /** The calls that wait for their response. Undefined before the first. */
   waiting?: number;
 }
@@ -109,6 +111,7 @@ function intersect(earlier: Target, later: Target): Target {
     fields,
     unknownFields: earlier.unknownFields || !equal(earlier.fields, later.fields),
     unknownTenant: earlier.unknownTenant || earlier.queue.destination !== later.queue.destination,
+    memoryTimeoutMs: earlier.memoryTimeoutMs && later.memoryTimeoutMs,
   };
 }
 

@@ -2,7 +2,8 @@
 
 /** Their names, and the paths to which they are posted. */
 export const unrecorded = Object.entries({
-  batches: /\/batches$/,
+  batches: /(\/batches|:batchGenerateContent|:asyncBatchEmbedContent|\/batchPredictionJobs)$/,
+  "predict requests": /:predict\w*$/,
   "legacy completions": /\/(completions|complete)$/,
   "Bedrock calls": /\/invoke(-with-response-stream)?$/,
   "image, audio and video calls": /\/(images\/\w+|audio\/(speech|transcriptions|translations)|videos(\/.+)?)$/,
@@ -31,4 +32,17 @@ export function observeWebSockets(client: object, report: (fetch: object) => voi
     if (path === "/responses" && query instanceof Object && !httpQueries.has(query)) report(this.fetch);
     return buildURL.call(this, path, query, ...rest);
   };
+}
+
+/** Reports the use of those parts of a Google client that do not send through its `apiClient`. */
+export function observeGoogle(client: object, report: (what: string) => void): void {
+  for (const [name, what] of Object.entries({ live: "WebSocket calls", interactions: "interactions" })) {
+    const own = Object.getOwnPropertyDescriptor(client, name);
+    const get = (): unknown => {
+      report(what);
+      return own ? own.value : Reflect.get(Object.getPrototypeOf(client) as object, name, client);
+    };
+    const set = (value: unknown) => Object.defineProperty(client, name, { value, writable: true });
+    if (name in client) Object.defineProperty(client, name, { configurable: true, enumerable: false, get, set });
+  }
 }

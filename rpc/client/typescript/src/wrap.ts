@@ -1,17 +1,23 @@
-// Records an OpenAI or Anthropic client at its fetch function, which every method, helper and copy of it goes through.
-import { Capture, type Kind } from "./capture.js";
+// Records an OpenAI or Anthropic client at its fetch function, which every method, helper and copy of it goes through,
+// and a Google GenAI client at the method that calls fetch.
+import { Capture, type Kind, type ModelRequest } from "./capture.js";
 import { Client } from "./client.js";
 import { recordedFetch } from "./fetch.js";
+import { addMemory } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { currentFields, type Labels, toFields, users } from "./session.js";
 import { type Target, Targets } from "./targets.js";
-import { observeWebSockets, unrecorded } from "./unrecorded.js";
+import { observeGoogle, observeWebSockets, unrecorded } from "./unrecorded.js";
 
 export interface WrapOptions extends Labels {
   sessionKey?: string | number;
   /** The application's name. Calls without a session key join by their history only within one service. */
   service?: string;
+  /** Adds the recalled profile of the open `session`'s user to the newest user message of each call. */
+  memory?: boolean;
+  /** After this time a call goes on without memory. The default is 2 s. */
+  memoryTimeoutMs?: number;
 }
 
 const queues = new WeakMap<Recorder, Queue>();
@@ -47,20 +53,24 @@ const recordings = new WeakMap<object, { original: typeof fetch; queue: Queue }>
 const wrapped = new WeakMap<object, { targets: Targets; original?: typeof fetch }>();
 
 /**
- * Records the model calls of an OpenAI or Anthropic client in the background, and returns the client.
+ * Records the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and returns the client.
  *
  * @param to The cluster: its addresses, a Client or a Recorder. The default is MEMORY_GRAPH_ADDRESS.
  * @param options They apply to every call, unless a `session` overrides them. Wrapping again replaces them, but
  * concurrent requests that wrap one client each keep their own.
  */
 export function wrap<T extends object>(client: T, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): T {
-  const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown };
+  const sdk = client as { fetch?: typeof fetch; fetchWithTimeout?: unknown; apiClient?: GoogleApi };
+  if (typeof sdk.apiClient?.apiCall === "function") {
+    wrapGoogle(client, sdk.apiClient, targetOf(to, options));
+    return client;
+  }
   const known = wrapped.get(client);
   const inner = known?.original ?? sdk.fetch;
   if (typeof inner !== "function" || typeof sdk.fetchWithTimeout !== "function") {
-    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk");
+    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai");
   }
-  const target = { queue: queues.get(recorderOf(to))!, fields: toFields({ ...options, key: options.sessionKey }) };
+  const target = targetOf(to, options);
   const original = recordings.get(inner)?.original ?? inner;
   known?.targets.add(target);
   const targets = known?.targets ?? new Targets(target);
@@ -78,13 +88,41 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
   return client;
 }
 
+function targetOf(to: string | string[] | Client | Recorder | undefined, options: WrapOptions): Target {
+  const { memory, memoryTimeoutMs = 2000 } = options;
+  if (!(memoryTimeoutMs > 0)) throw new TypeError("memoryTimeoutMs must be positive");
+  const fields = toFields({ ...options, key: options.sessionKey });
+  return { queue: queues.get(recorderOf(to))!, fields, memoryTimeoutMs: memory ? memoryTimeoutMs : undefined };
+}
+
+interface GoogleApi {
+  apiCall: (url: RequestInfo | URL, init?: RequestInit, ...rest: unknown[]) => Promise<Response>;
+}
+
+function wrapGoogle(client: object, api: GoogleApi, target: Target): void {
+  const known = wrapped.get(client);
+  if (known) return known.targets.add(target);
+  const targets = new Targets(target);
+  wrapped.set(client, { targets });
+  const inner = api.apiCall.bind(api);
+  api.apiCall = (url, init, ...rest) => {
+    const signal = init?.signal ?? rest.find((value) => value instanceof AbortSignal);
+    return recording((to, sent) => inner(to, sent, ...rest), targets.current())(url, { ...init, signal });
+  };
+  observeGoogle(client, (what) => targets.current().queue.warnUnrecorded(what));
+}
+
 function recording(original: typeof fetch, target: Target): typeof fetch {
   const record: typeof fetch = async (url, init) => {
-    const capture = begin(target, url, init);
-    if (!capture) return original(url, init);
+    const request = begin(target, url, init);
+    if (!request) return original(url, init);
+    const start = performance.now();
     target.waiting = (target.waiting ?? 0) + 1;
     try {
-      return await recordedFetch(capture, () => original(url, init), init);
+      const bodies = target.memoryTimeoutMs ? await addMemory(target, request, init) : undefined;
+      const capture = new Capture(target.queue, bodies ? { ...request, body: bodies.recorded } : request);
+      const sent = bodies ? { ...init, body: bodies.sent } : init;
+      return await recordedFetch(capture, () => original(url, sent), start, init);
     } finally {
       target.waiting--;
     }
@@ -128,16 +166,17 @@ function clientOf(to?: string | string[]): Client {
 }
 
 const modelCall =
-  /(?:\/chat\/completions|\/responses|\/v1\/messages|(\/embeddings)|(\/responses\/compact)|\/models\/(?!count-tokens)([^/:]+):(?:streamR|r)awPredict)$/;
+  /(?:\/chat\/completions|\/responses|\/v1\/messages|(?<embedding>\/embeddings)|(?<compaction>\/responses\/compact)|\/models\/(?!count-tokens)(?<model>[^/:]+):(?:streamR|r)awPredict)$/;
+const googleCall = /\/(?<model>[^/:]+):(?:(?:streamG|g)enerateContent|(?<embedding>embedContent|batchEmbedContents))$/;
 
 const ambiguous = "concurrent requests wrap one client, and the call may be any one's; wrap it in the function that calls";
 
-function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Capture | undefined {
+function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): ModelRequest | undefined {
   const { queue } = target;
   const address = typeof url === "object" && "url" in url ? url.url : String(url);
   if (init?.method?.toUpperCase() !== "POST") return undefined;
   const path = address.replace(/[?#].*/s, "");
-  const match = modelCall.exec(path);
+  const match = modelCall.exec(path) ?? googleCall.exec(path);
   if (!match) {
     const [what] = unrecorded.find(([, pattern]) => pattern.test(path)) ?? [];
     if (what) queue.warnUnrecorded(what);
@@ -154,12 +193,15 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Capt
   const fields = currentFields(target.fields);
   if (target.unknownFields && users(fields).length === 0) queue.warnOfNoUser(`${ambiguous}, or use session()`);
   Queue.watchSignals();
-  const kind: Kind = match[1] ? "embedding" : match[2] ? "compaction" : "chat";
-  return new Capture(queue, { kind, body: init.body, model: match[3], fields: { ...fields, host: hostOf(address) } });
+  const { embedding, compaction, model } = match.groups ?? {};
+  const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";
+  return { kind, path, body: init.body, model, fields: { ...fields, host: hostOf(address) } };
 }
+
+const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
 
 /** Returns the host name of a URL, unless it is one that the server assumes. */
 function hostOf(address: string): string | undefined {
   const host = /^\w+:\/\/(?:[^/?#]*@)?([^/?#]+)/.exec(address)?.[1];
-  return host === "api.openai.com" || host === "api.anthropic.com" ? undefined : host;
+  return defaultHosts.includes(host ?? "") ? undefined : host;
 }

@@ -15,6 +15,9 @@ for await (const event of graph.events({ event_types: ["EVENT_TYPE_NODE_CREATED"
 
 const model = wrap({ ask: async () => "text" }, new Recorder(graph, { maxCalls: 1 }), { sessionKey: 7, metadata: { user_id: 1 } });
 export const answer: string = await session({ key: "ticket-42", tags: ["t"] }, () => model.ask());
+wrap(model, graph, { memory: true, memoryTimeoutMs: 500 });
+await graph.post("/v1/memories", { body: { text: "Likes tea", user: "ada" } });
+await graph.post("/v1/recall", { body: { q: "Drinks?", user: "ada", profile: true } });
 export const sent: boolean = await flush();
 
 // @ts-expect-error: no such route
