@@ -214,8 +214,6 @@ func ReasonAdvice(reason string) string {
 		return "check the server's --evaluation flags (docs/reference/configuration.md)"
 	case "EXTRACTION_FAILED":
 		return "see what the model was sent and answered with: memory-graph context CALL_ID"
-	case "EXTRACTION_INSTRUCTIONS":
-		return "create or label the prompt with: memory-graph prompt (docs/memory/extraction.md)"
 	case "EXTRACTION_IN_PROGRESS":
 		return "repeat the command later; it reads only what is left"
 	case "NO_LEADER":

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
@@ -110,7 +110,6 @@ func TestAProfileHasOnlyCurrentFacts(t *testing.T) {
 func TestAProfileHasNothingOfASessionWithSeveralUsers(t *testing.T) {
 	for _, key := range []string{"user_id", "user"} {
 		r := start(t)
-		sessions := &graphapi.Service{Engine: r.Engine, KeepSubjects: r.service.KeepSubjects}
 		extract := func(text string, from *pb.RecordCallResponse) {
 			metadata := map[string]string{key: "ada", stored.ExtractedByMetadata: "m"}
 			r.putMemory(&pb.PutMemoryRequest{Text: text, Metadata: metadata, SourceIds: []string{from.PromptId}, Pinned: new(true)})
@@ -124,7 +123,9 @@ func TestAProfileHasNothingOfASessionWithSeveralUsers(t *testing.T) {
 		r.wantRecalled(profileOf("ada", "asthma"), "Plays chess")
 		r.wantRecalled(profileOf("ada", "Where did we leave off?"), "Plays chess", "I play chess", "Fine")
 		for _, id := range []string{own.SessionId, shared.SessionId} {
-			txntest.Must(sessions.DeleteSession(t.Context(), &pb.DeleteSessionRequest{SessionId: id}))(t)
+			txntest.Must(0, r.service.KeepSubjects(t.Context(), id))(t)
+			deletion := &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: id}}}
+			txntest.Must(r.ProposeInternal(t.Context(), graph.DefaultTenant, deletion))(t)
 		}
 		r.wantRecalled(profileOf("ada", "asthma"), "Plays chess")
 	}
