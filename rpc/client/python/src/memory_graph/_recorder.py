@@ -85,9 +85,8 @@ class Recorder:
             if not self._running:
                 threading.Thread(target=self._run, name="memory-graph-recorder", daemon=True).start()
                 self._running = True
-            if not self._exit_hooked and (processes := sys.modules.get("multiprocessing.util")):
-                processes.Finalize(None, _at_exit, exitpriority=0)  # its children skip atexit
-                self._exit_hooked = True
+            if not self._exit_hooked:
+                self._exit_hooked = _hook_worker_exit()
 
     def _submit(self, entry: Entry) -> None:
         with self._changed:
@@ -256,6 +255,21 @@ def _at_exit() -> None:
     began = time.monotonic()  # the recorders send at the same time, so their timeouts do not add up
     for recorder in list(_recorders):
         recorder._close(began)
+
+
+def _at_celery_exit(**_: object) -> None:
+    _at_exit()
+
+
+def _hook_worker_exit() -> bool:
+    """The children of multiprocessing and of Celery's pool skip atexit. Return whether either library is loaded."""
+    processes = sys.modules.get("multiprocessing.util")
+    if processes:
+        processes.Finalize(None, _at_exit, exitpriority=0)
+    shutdown = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
+    if shutdown:
+        shutdown.connect(_at_celery_exit)
+    return bool(processes or shutdown)
 
 
 def _after_fork() -> None:
