@@ -163,7 +163,7 @@ func TestAContextThatTheProviderKeepsIsIncomplete(t *testing.T) {
 func TestTokensThatFitNowhereAreNoted(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	id := r.record(obj{"input": "q", "output": "r", "usage": obj{"prompt_tokens": 3, "completion_tokens": 1, "total_tokens": 90}}).ResponseId
+	id := r.record(obj{"input": "q", "output": "r", "usage": obj{"input_tokens": 3, "output_tokens": 1, "total_tokens": 90}}).ResponseId
 	if got := r.nodeByID(id).GetResponse().Metadata.Custom["usage_warning"]; !strings.Contains(got, "total of 90") {
 		t.Errorf("the warning is %q", got)
 	}
@@ -230,4 +230,14 @@ func TestParallelToolCallsThatAHistorySplitsCountOnce(t *testing.T) {
 	r := start(t)
 	r.ingest(eachSpan(chat(1, nil, call("a"), call("b")), chat(2, history[:4], call("c")), chat(3, history, "Done."))...)
 	r.wantCountedTools("a {} success 0", "b {} success 0", "c {} success 0")
+}
+
+func TestThinkingAndCostInTheUsageAreKept(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	usage := obj{"prompt_tokens": 3, "completion_tokens": 1, "total_tokens": 90, "cost": 0.5}
+	n := r.nodeByID(r.record(obj{"input": "q", "output": "r", "usage": usage}).ResponseId)
+	if u := n.GetResponse().TokenUsage; u.CompletionTokens != 87 || u.ReasoningTokens != 86 || n.Recording.Call.GetCost() != 0.5 {
+		t.Errorf("got %v", n)
+	}
 }

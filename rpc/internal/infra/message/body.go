@@ -62,6 +62,8 @@ type Response struct {
 	ServiceTier  string
 	// HourWrites is that of [Counts].
 	HourWrites int64
+	// Cost is that of [StatedCost].
+	Cost *float64
 	// Referenced is the member that names input which the provider keeps.
 	Referenced string
 	// Error is the text of an error body.
@@ -106,6 +108,7 @@ func ParseResponse(v any) (Response, error) {
 	}
 	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
 	counts, problem := readUsage(o.object(key), false)
+	r.Cost = StatedCost(o.object(key))
 	r.Usage = counts.Usage
 	r.UsageProblem = counts.Problem()
 	r.HourWrites = counts.HourWrites

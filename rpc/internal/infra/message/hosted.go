@@ -88,7 +88,7 @@ func hostedRun(o object) (run HostedRun, ok bool) {
 }
 
 // placeholders are what instrumentations send in place of content that they hide, or store elsewhere.
-var placeholders = []string{"__REDACTED__", "@@@langfuseMedia:", "[Scrubbed due to ", "redacted-by-litellm"}
+var placeholders = []string{"__REDACTED__", langfuseMedia, "[Scrubbed due to ", "redacted-by-litellm"}
 
 // emptyTypes are the types of a part that is of kind Other only if its content is missing.
 var emptyTypes = []string{"item_reference", "text", "blob", "binary", "uri", "image", "image_url", "audio", "file", "media"}

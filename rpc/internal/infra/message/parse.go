@@ -254,6 +254,7 @@ func (r *reader) body(o object) *Error {
 		return err.under(".%s", key)
 	}
 	r.message.addText(Refusal, o.text("refusal"))
+	r.message.addImages(o["images"])
 	if audio := o.object("audio"); audio != nil {
 		r.message.addText(Text, audio.text("transcript"))
 		r.message.Parts = append(r.message.Parts, Part{Kind: Audio, Data: audio.text("data"), FileID: audio.text("id")})

@@ -11,7 +11,6 @@ import (
 var (
 	callMembers   = []string{"functionCall", "function_call", "toolUse"}
 	resultMembers = []string{"functionResponse", "function_response", "toolResult"}
-	mediaMembers  = []string{"inlineData", "inline_data", "fileData", "file_data"}
 )
 
 var (
@@ -83,10 +82,6 @@ func contentPart(o object) (p Part, known bool) {
 		return Part{Kind: Reasoning, Text: reasoningText(o)}, true
 	case "refusal":
 		return Part{Kind: Refusal, Text: o.text("refusal", "content")}, true
-	case "image", "image_url", "input_image", "audio", "input_audio", "file", "input_file", "document", "blob", "uri", "binary", "media":
-		if p, ok := mediaPart(o, kind); ok {
-			return p, true
-		}
 	case "":
 		if text, ok := o["text"].(string); ok && o.isTrue("thought") {
 			return Part{Kind: Reasoning, Text: text}, true
@@ -96,9 +91,9 @@ func contentPart(o object) (p Part, known bool) {
 		if thought := o.object("reasoningContent"); thought != nil {
 			return Part{Kind: Reasoning, Text: thought.object("reasoningText").text("text")}, true
 		}
-		if p, ok := mediaPart(o.object(mediaMembers...), ""); ok {
-			return p, true
-		}
+	}
+	if p, ok := readMedia(o); ok {
+		return p, true
 	}
 	return Part{Kind: Other, Text: JSONText(map[string]any(o))}, false
 }
@@ -118,49 +113,6 @@ func reasoningText(o object) string {
 		}
 	}
 	return strings.Join(texts, "\n")
-}
-
-// mediaPart reads an image, audio or a file. It returns false if the part has neither data nor a reference.
-func mediaPart(o object, kind string) (Part, bool) {
-	source := o
-	if inner := o.object("source", "image_url", "input_audio", "file"); inner != nil {
-		source = inner
-	}
-	if source["type"] == "text" { // an Anthropic document of plain text
-		return Part{Kind: Text, Text: source.text("data")}, true
-	}
-	p := Part{
-		MediaType: source.text("media_type", "mime_type", "mimeType", "mediaType"), FileID: source.text("file_id"),
-		Filename: source.text("filename"), Detail: source.text("detail"),
-		URL:  source.text("url", "image_url", "file_url", "uri", "fileUri", "file_uri"),
-		Data: source.text("data", "file_data", "image", "content", "base64"),
-	}
-	if source["type"] == "content" && p.MediaType == "" { // an Anthropic document whose content is a string
-		p.MediaType = "text/plain"
-	}
-	if strings.Contains(p.Data[:min(len(p.Data), 16)], ":") { // a URL, since base64 has no colon
-		p.URL = p.Data
-		p.Data = ""
-	}
-	if rest, ok := strings.CutPrefix(p.URL, "data:"); ok {
-		if mediaType, data, ok := strings.Cut(rest, ";base64,"); ok {
-			p.MediaType = mediaType
-			p.Data = data
-			p.URL = ""
-		}
-	}
-	if format := source.text("format"); format != "" && strings.Contains(kind, "audio") {
-		p.MediaType = "audio/" + format
-	}
-	switch hint := kind + " " + o.text("modality") + " " + p.MediaType; {
-	case strings.Contains(hint, "image"):
-		p.Kind = Image
-	case strings.Contains(hint, "audio"):
-		p.Kind = Audio
-	default:
-		p.Kind = File
-	}
-	return p, p.Data != "" || p.URL != "" || p.FileID != ""
 }
 
 // resultOf returns the tool result that a part is or wraps, or nil.

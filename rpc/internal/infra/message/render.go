@@ -57,7 +57,9 @@ func (m Message) chatContent() any {
 func (p Part) chat() map[string]any {
 	url := p.URL
 	inner := map[string]any{}
-	if p.Data != "" {
+	if strings.HasPrefix(p.Data, langfuseMedia) { // Langfuse's SDKs resolve it to a data URL
+		url = p.Data
+	} else if p.Data != "" {
 		url = "data:" + p.MediaType + ";base64," + p.Data
 	}
 	switch {

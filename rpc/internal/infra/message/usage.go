@@ -43,6 +43,34 @@ type Counts struct {
 	HourWrites int64
 }
 
+// CountThinking counts as reasoning the part of the total that no other count explains. Gemini bills its thinking as
+// output, and its OpenAI-compatible endpoint reports it only in the total.
+func (c *Counts) CountThinking() {
+	u := c.Usage
+	if !c.Unbalanced || u == nil || len(c.Unknown) > 0 {
+		return
+	}
+	if surplus := c.Total - u.Prompt - u.Completion; surplus > 0 && u.Prompt > 0 && u.Reasoning == 0 {
+		u.Completion += surplus
+		u.Reasoning = surplus
+		c.Unbalanced = false
+	}
+}
+
+// IsGemini reports whether a model is one of Gemini's, with or without the name of a provider.
+func IsGemini(model string) bool { return strings.Contains(strings.ToLower(model), "gemini") }
+
+// StatedCost returns the cost in a usage object, or nil. LangChain states a total_cost of 0 for an answer from its cache.
+func StatedCost(usage map[string]any) *float64 {
+	o := object(usage)
+	for _, v := range []any{o["cost"], o["total_cost"], o.object("cost")["total_cost"]} {
+		if cost, ok := number(v); ok && cost >= 0 && cost <= MaxTokens {
+			return &cost
+		}
+	}
+	return nil
+}
+
 // Problem describes the counts that Usage does not account for, or is empty.
 func (c Counts) Problem() string {
 	var problems []string
@@ -181,6 +209,9 @@ func readUsage(o object, included bool) (Counts, *Error) {
 		t.details[cacheReadField].beside, t.details[cacheWriteField].beside = false, false
 	}
 	t.balance(o.value("input_tokens_cache_read", "input_tokens_cache_write") != nil)
+	if o["prompt_tokens"] != nil && o["completion_tokens"] != nil { // in other forms, a surplus may be cached input
+		t.CountThinking()
+	}
 	return t.Counts, nil
 }
 

@@ -36,6 +36,9 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	counts, _ := v.decode("usage", structpb.NewStructValue(req.GetUsage()), 0).(map[string]any)
 	stated, err := message.ReadUsage(counts, false)
 	v.parsed("usage", err)
+	if message.IsGemini(cmp.Or(req.GetModel(), output.Model, input.Model)) {
+		stated.CountThinking()
+	}
 	usage := stated.Usage
 	if usage == nil && len(counts) > 0 {
 		v.fail("usage", "has no known count; use prompt_tokens and completion_tokens")
@@ -67,6 +70,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.Host = message.Host(req.GetHost())
 	c.ServiceTier = req.GetServiceTier()
 	c.describe(output, stated)
+	c.Cost = statedCost(counts, output)
 	c.addBodyUser(input.User)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
@@ -139,6 +143,15 @@ func (c *Call) describe(output message.Response, stated message.Counts) {
 	if stated.Usage != nil {
 		c.UsageProblem = stated.Problem()
 	}
+}
+
+// statedCost returns the cost in the usage of a request or of its output. A gateway's cost of 0 means that it has no price.
+func statedCost(counts map[string]any, output message.Response) *float64 {
+	cost := cmp.Or(message.StatedCost(counts), output.Cost)
+	if cost != nil && *cost == 0 && counts["total_cost"] == nil {
+		return nil
+	}
+	return cost
 }
 
 // misspelledCount returns an unknown member that counts tokens, if the input or the output count is missing. Providers
