@@ -192,8 +192,7 @@ func (a *applier) dispatchSetting(c *logpb.Command) (Result, error) {
 	case *logpb.Command_UpdatePrices:
 		return Result{}, a.updatePrices(op.UpdatePrices)
 	case *logpb.Command_SetAliases:
-		a.batch.PutAliases(a.tenant, op.SetAliases)
-		return Result{}, nil
+		return Result{}, a.batch.UpdateAliases(a.tenant, op.SetAliases)
 	case *logpb.Command_SetPolicy:
 		return Result{}, a.setPolicy(op.SetPolicy.Policy)
 	case *logpb.Command_RemovePolicy:

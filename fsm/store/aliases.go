@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -17,8 +18,12 @@ func aliasesKey(tenant uint32) []byte { return be32(extend(aliasesPrefix), tenan
 
 // Aliases returns a tenant's own names for the attributes of spans, or nil if it has none.
 func (sn *Snapshot) Aliases(t graph.Tenant) (*logpb.TenantAliases, error) {
+	return readAliases(sn.reader(), t)
+}
+
+func readAliases(rows reader, t graph.Tenant) (*logpb.TenantAliases, error) {
 	key := aliasesKey(uint32(t))
-	value, ok, err := sn.reader().get(key)
+	value, ok, err := rows.get(key)
 	if err != nil || !ok {
 		return nil, withKey(key, err)
 	}
@@ -26,14 +31,39 @@ func (sn *Snapshot) Aliases(t graph.Tenant) (*logpb.TenantAliases, error) {
 	return row, withKey(key, err)
 }
 
+// UpdateAliases is [Batch.PutAliases], but keeps the stored model, cost and not_a_call where names lacks that list.
+func (b *Batch) UpdateAliases(t graph.Tenant, names *logpb.TenantAliases) error {
+	old, err := readAliases(b.rows, t)
+	if err != nil {
+		return err
+	}
+	b.PutAliases(t, &logpb.TenantAliases{
+		User: names.GetUser(), Session: names.GetSession(), Ignore: names.GetIgnore(),
+		Model:    cmp.Or(names.GetModel(), old.GetModel()),
+		Cost:     cmp.Or(names.GetCost(), old.GetCost()),
+		NotACall: cmp.Or(names.GetNotACall(), old.GetNotACall()),
+	})
+	return nil
+}
+
 // PutAliases replaces the aliases of a tenant. A tenant without any has no row.
 func (b *Batch) PutAliases(t graph.Tenant, names *logpb.TenantAliases) {
-	row := &logpb.TenantAliases{Tenant: uint32(t), User: names.GetUser(), Session: names.GetSession(), Ignore: names.GetIgnore()}
-	if len(row.User)+len(row.Session)+len(row.Ignore) == 0 {
+	row := &logpb.TenantAliases{
+		Tenant: uint32(t), User: names.GetUser(), Session: names.GetSession(), Ignore: names.GetIgnore(),
+		Model: nilIfEmpty(names.GetModel()), Cost: nilIfEmpty(names.GetCost()), NotACall: nilIfEmpty(names.GetNotACall()),
+	}
+	if len(row.User)+len(row.Session)+len(row.Ignore) == 0 && cmp.Or(row.Model, row.Cost, row.NotACall) == nil {
 		b.take(aliasesKey(row.Tenant))
 		return
 	}
 	b.rows.set(aliasesKey(row.Tenant), encodeSetting(row))
+}
+
+func nilIfEmpty(list *logpb.TenantAliasNames) *logpb.TenantAliasNames {
+	if len(list.GetNames()) == 0 {
+		return nil
+	}
+	return list
 }
 
 func (w *recordWalk) aliases(_, value []byte) error {

@@ -35,6 +35,9 @@ const BalanceLevel = 5
 // AliasLevel is the feature level of a tenant's attribute names, and of session keys that are matched by their ending.
 const AliasLevel = 4
 
+// CorrectionLevel is the feature level of a tenant's aliases for models and costs, and of its spans that are no call.
+const CorrectionLevel = 6
+
 // FactsLevel is the feature level of the facts of archived sessions, and of daily totals.
 const FactsLevel = 4
 

@@ -24,24 +24,62 @@ func (s *Service) GetAliases(ctx context.Context, _ *pb.GetAliasesRequest) (*pb.
 	}
 	defer st.Close()
 	row, err := st.Aliases(st.Tenant)
-	return &pb.Aliases{User: row.GetUser(), Session: row.GetSession(), Ignore: row.GetIgnore()}, err
+	return &pb.Aliases{
+		User: row.GetUser(), Session: row.GetSession(), Ignore: row.GetIgnore(),
+		Model: shownNames(row.GetModel()), Cost: shownNames(row.GetCost()), NotACall: shownNames(row.GetNotACall()),
+	}, err
 }
 
-// SetAliases replaces the attribute names of the call's tenant.
+func shownNames(list *logpb.TenantAliasNames) *pb.AliasNames {
+	if list == nil {
+		return nil
+	}
+	return &pb.AliasNames{Names: list.Names}
+}
+
+func storedNames(list *pb.AliasNames) *logpb.TenantAliasNames {
+	if list == nil {
+		return nil
+	}
+	return &logpb.TenantAliasNames{Names: list.Names}
+}
+
+// SetAliases replaces the attribute names of the call's tenant, and returns them with the lists that it kept.
 func (s *Service) SetAliases(ctx context.Context, req *pb.Aliases) (*pb.Aliases, error) {
-	seen := aliasLists{}
-	if err := cmp.Or(seen.add("user", req.User), seen.add("session", req.Session), seen.add("ignore", req.Ignore)); err != nil {
+	if err := checkAliases(req); err != nil {
 		return nil, err
 	}
 	if err := s.Graph.RequireLevel(ctx, txn.AliasLevel, "setting aliases"); err != nil {
 		return nil, err
 	}
 	row := &logpb.TenantAliases{User: req.User, Session: req.Session, Ignore: req.Ignore}
+	if cmp.Or(req.Model, req.Cost, req.NotACall) != nil {
+		err := s.Graph.RequireLevel(ctx, txn.CorrectionLevel, "setting the aliases model, cost or not_a_call")
+		onlyClears := len(req.Model.GetNames())+len(req.Cost.GetNames())+len(req.NotACall.GetNames()) == 0
+		switch {
+		case err == nil:
+			row.Model = storedNames(req.Model)
+			row.Cost = storedNames(req.Cost)
+			row.NotACall = storedNames(req.NotACall)
+		case !onlyClears || !txn.HasReason(err, "FEATURE_LEVEL"): // at a lower level, the lists are empty already
+			return nil, err
+		}
+	}
 	command := &logpb.Command{Operation: &logpb.Command_SetAliases{SetAliases: row}}
 	if _, err := s.Graph.ProposeInternal(ctx, txn.TenantOf(ctx), command); err != nil {
 		return nil, err
 	}
-	return req, nil
+	return s.GetAliases(ctx, &pb.GetAliasesRequest{})
+}
+
+func checkAliases(req *pb.Aliases) error {
+	ids := aliasLists{}
+	values := aliasLists{}
+	return cmp.Or(
+		ids.add("user", req.User), ids.add("session", req.Session), ids.add("ignore", req.Ignore),
+		values.add("model.names", req.Model.GetNames()), values.add("cost.names", req.Cost.GetNames()),
+		aliasLists{}.add("not_a_call.names", req.NotACall.GetNames()),
+	)
 }
 
 // aliasLists has the list of each name, by its letters and digits in lower case.
