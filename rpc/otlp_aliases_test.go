@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
+	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -54,6 +56,53 @@ func TestOTLPAliasesOfSessionsNeedFeatureLevel4(t *testing.T) {
 	r.ingest(spans(chatSpanWith(obj{"x.session_id": "s", "x.user_id": "ann"})))
 	if got := r.nodesOf(pb.NodeType_NODE_TYPE_SESSION)[0].GetSession().Metadata; got["session_key"] != "" || got["user_id"] != "ann" {
 		t.Errorf("the session has %v, want only the user", got)
+	}
+}
+
+func TestOTLPAliasesOfModelsCostsAndSpansNeedFeatureLevel6(t *testing.T) {
+	t.Parallel()
+	r := startOtherCluster(t, 5)
+	names := &pb.AliasNames{Names: []string{"x"}}
+	for _, req := range []*pb.Aliases{{Model: names}, {Cost: names}, {NotACall: names}} {
+		wantRefusal(t, r.setAliases(req), codes.FailedPrecondition, "FEATURE_LEVEL", "level 6")
+	}
+	if err := r.setAliases(&pb.Aliases{User: []string{"customer"}, Model: &pb.AliasNames{}}); err != nil {
+		t.Errorf("a request that only clears a list: %v", err)
+	}
+}
+
+func TestOTLPAliasesCorrectLaterSpansAndOutlastAnOlderClient(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	list := func(name string) *pb.AliasNames { return &pb.AliasNames{Names: []string{name}} }
+	for _, req := range []*pb.Aliases{{Model: list("upstream"), Cost: list("usd"), NotACall: list("lookup")}, {User: []string{"customer"}}} {
+		if err := r.setAliases(req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lookup := chatSpan(1, 3, 9, "other", "a:cached")
+	lookup.Name = "lookup"
+	r.ingest(spans(chatSpanWith(obj{"x.upstream": "gpt-4o", "x.usd": 0.5}), lookup))
+	calls := r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)
+	if len(calls) != 1 || calls[0].GetResponse().Metadata.Model != "gpt-4o" || calls[0].Recording.Call.GetCost() != 0.5 {
+		t.Errorf("got %v, want one call of gpt-4o that cost 0.5", calls)
+	}
+	if trace := r.storedTrace(1); !strings.Contains(trace.String(), "cached") {
+		t.Errorf("the trace lacks the span lookup: %v", trace)
+	}
+}
+
+func TestOTLPALogRecordWithoutIDsAndItsSpanAreOneCall(t *testing.T) {
+	t.Parallel()
+	call := chatSpan(1, 2, 0, "q", "a:r")
+	record := &logspb.LogRecord{EventName: "gen_ai.client.inference.operation.details", TimeUnixNano: call.EndTimeUnixNano, Attributes: call.Attributes}
+	logs := &logscollector.ExportLogsServiceRequest{ResourceLogs: []*logspb.ResourceLogs{{ScopeLogs: []*logspb.ScopeLogs{{LogRecords: []*logspb.LogRecord{record}}}}}}
+	for order, requests := range [][]proto.Message{{logs, spans(call), logs}, {spans(call), logs, logs, spans(call)}} {
+		r := start(t)
+		r.ingest(requests...)
+		if got := r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE); len(got) != 1 {
+			t.Errorf("order %d: got %v, want one call", order, got)
+		}
 	}
 }
 

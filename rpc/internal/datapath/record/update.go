@@ -66,8 +66,8 @@ func completeUpdate(d *txn.Draft, reported *request.Call) (*request.Call, error)
 	if !u.Wins(kept, recorded.ObservationPrefix+"level") {
 		c.Error = ""
 	}
-	// An embedding is recognized only by the part with its model.
-	c.Amendment = kept.GetKind() == "embedding" || kept.GetKind() == "reranker"
+	// An embedding is recognized only by the part with its model, and a span that an alias excludes by the part with its name.
+	c.Amendment = kept.GetKind() == "embedding" || kept.GetKind() == "reranker" || kept.GetKind() == "chain"
 	response := d.Newest(recorded.ChoiceKey(c.TraceID, c.SpanID, 0))
 	root := d.Newest(recorded.SpanKey(c.TraceID, u.RootID))
 	mayFollowRoot := response == nil && root != nil && c.SessionKey == ""

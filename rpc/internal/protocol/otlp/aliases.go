@@ -22,6 +22,8 @@ const (
 	userTarget target = iota
 	sessionTarget
 	agentTarget
+	// correctionTarget is a model or a cost, which are searched for separately.
+	correctionTarget
 	targetCount
 )
 
@@ -96,6 +98,8 @@ type aliases struct {
 	// own are the tenant's rows, and ignored the names that it excludes.
 	own     []alias
 	ignored []string
+	// models and costs are the tenant's names for those attributes, and notCalls its names of spans that are no call.
+	models, costs, notCalls []string
 }
 
 func newAliases(level uint32, own *logpb.TenantAliases) aliases {
@@ -105,7 +109,10 @@ func newAliases(level uint32, own *logpb.TenantAliases) aliases {
 		}
 		return all
 	}
-	a := aliases{level: level, ignored: endings(own.GetIgnore())}
+	a := aliases{
+		level: level, ignored: endings(own.GetIgnore()),
+		models: endings(own.GetModel().GetNames()), costs: endings(own.GetCost().GetNames()), notCalls: own.GetNotACall().GetNames(),
+	}
 	if own != nil {
 		a.own = []alias{{userTarget, tenantRank, 0, endings(own.User)}, {sessionTarget, tenantRank, 0, endings(own.Session)}}
 	}
@@ -279,7 +286,7 @@ func (row alias) identifier(v any) string {
 		id = unquote(id)
 	}
 	switch {
-	case id == message.Redacted, strings.HasPrefix(id, "[Scrubbed due to "):
+	case id == message.Redacted, id == liteLLMAdmin, strings.HasPrefix(id, "[Scrubbed due to "):
 		return ""
 	case row.rank == statedRank:
 		return id

@@ -17,6 +17,8 @@ type requestBody struct {
 	messages, system any
 	isData           bool
 	tools            []any
+	// hasAppendedTools: the tools were at the end of the list of messages.
+	hasAppendedTools bool
 	whole            object
 }
 
@@ -35,7 +37,8 @@ var pythonObject = regexp.MustCompile(`^(\w+Message\(\w+=|role='\w+' content=)`)
 func readRequest(v any) requestBody {
 	o := asObject(v)
 	if o == nil || o["role"] != nil {
-		return requestBody{messages: plainMessages(v)}
+		_, tools := cutAppendedTools(asList(v))
+		return requestBody{messages: plainMessages(v), tools: tools, hasAppendedTools: tools != nil}
 	}
 	// A decorator reports the arguments of the function that calls the model.
 	if len(o) <= 2 {
@@ -100,6 +103,7 @@ func plainMessages(v any) any {
 	if list == nil {
 		return v
 	}
+	list, _ = cutAppendedTools(list)
 	plain := make([]any, 0, len(list))
 	for _, item := range list {
 		o := asObject(item)
@@ -110,9 +114,7 @@ func plainMessages(v any) any {
 			}
 			item = map[string]any(inner)
 		}
-		if o["role"] != "tool" || asObject(o["content"])["function"] == nil { // Langfuse appends tool definitions as such messages
-			plain = append(plain, item)
-		}
+		plain = append(plain, item)
 	}
 	return withToolMessages(plain)
 }

@@ -3,6 +3,7 @@ package otlp
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -19,9 +20,10 @@ func (s *span) call() *request.Call {
 		s.request = sent.whole
 	}
 	asked := s.requested()
+	sent.system = firstValue(sent.system, s.liteLLMSystem(asked))
 	c := &request.Call{
 		Service: s.resource.name("service.name"), TraceID: s.traceID, SpanID: s.id, ParentSpanID: s.parentID, Start: s.start, End: s.end,
-		CallID: s.short("the response id", cmp.Or(s.text(responseID), reply.id)),
+		CallID: s.callID(reply),
 		Model: s.short("the model", cmp.Or(
 			s.text(responseModel), reply.model, s.text(requestModel), asked.text(modelMembers...), sent.whole.text(modelMembers...))),
 		FinishReason: cmp.Or(a.name(keysOf[finishReason]...), reply.finishReason),
@@ -51,6 +53,8 @@ func (s *span) call() *request.Call {
 	c.Host = s.host(asked)
 	c.HourWrites = s.hourWrites
 	describeRequest(s, c, asked)
+	s.correctLiteLLM(c)
+	s.applyAliases(c)
 	s.own = s.scope()
 	s.own.Apply(c)
 	if user := s.resourceUser(); user != "" && user != s.own.User {
@@ -62,6 +66,15 @@ func (s *span) call() *request.Call {
 	c.Incomplete = s.incomplete
 	c.MarkHandoffs(nil, true)
 	return c
+}
+
+// callID returns the provider's id of the response, or "".
+func (s *span) callID(r reply) string {
+	id := cmp.Or(s.text(responseID), r.id)
+	if len(id) > graph.MaxNameBytes && s.isLiteLLM() { // it encrypts the ids of the Responses API, and their beginnings differ
+		return clip(id, graph.MaxNameBytes)
+	}
+	return s.short("the response id", id)
 }
 
 var previousMembers = []string{"previous_response_id", "previous_interaction_id"}
@@ -104,11 +117,12 @@ func (s *span) tools() (tools []any) {
 		s.addToolText(list)
 		return tools
 	}
-	for _, o := range a.indexed("llm.tools.") {
-		tools = append(tools, s.definition(o["tool.json_schema"]))
-		s.addToolText(o["tool.json_schema"])
-	}
-	for _, o := range a.indexed("llm.request.functions.") {
+	for _, o := range slices.Concat(a.indexed("llm.tools."), a.indexed("llm.request.functions.")) {
+		if schema := o["tool.json_schema"]; schema != nil {
+			tools = append(tools, s.definition(schema))
+			s.addToolText(schema)
+			continue
+		}
 		o["parameters"] = o.decoded("parameters", "input_schema")
 		tools = append(tools, map[string]any(o))
 	}

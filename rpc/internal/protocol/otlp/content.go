@@ -95,6 +95,7 @@ func (s *span) input(c *request.Call, body requestBody, r reply) []message.Messa
 		if c.Tools == nil || s.truncated && body.tools != nil {
 			c.Tools = body.tools
 		}
+		s.unaligned = s.unaligned || body.hasAppendedTools // they must not be skipped like known turns
 	} else if len(input) > 0 {
 		if asList(body.messages) == nil && body.whole["model"] == nil && wrapsMessages(input) {
 			s.keptAsText()

@@ -21,17 +21,20 @@ var vercel = convention{
 		toolArguments: {"ai.toolCall.args", "ai.toolCall.input"},
 		toolResult:    {"ai.toolCall.result", "ai.toolCall.output"},
 		tagList:       {"ai.telemetry.metadata.tags"},
-		otherContent:  {"ai.response.text", "ai.response.object", "ai.response.toolCalls", "ai.response.reasoning"},
+		otherContent:  {"ai.response.text", "ai.response.object", "ai.response.toolCalls", "ai.response.reasoning", "ai.response.files"},
 	},
 }
 
 func (s *span) vercelOutput() []message.Message {
 	a := s.attributes
-	text := a.value("ai.response.text", "ai.response.object")
+	content := a.value("ai.response.text", "ai.response.object")
+	if files := asList(s.decodeAttribute("ai.response.files")); len(files) > 0 {
+		content = append([]any{content}, files...)
+	}
 	calls := s.decodeAttribute("ai.response.toolCalls")
-	if text == nil && calls == nil {
+	if content == nil && calls == nil {
 		return nil
 	}
-	m := map[string]any{"role": "assistant", "content": text, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}
+	m := map[string]any{"role": "assistant", "content": content, "tool_calls": calls, "reasoning": a["ai.response.reasoning"]}
 	return s.parse("ai.response", m, message.Assistant)
 }

@@ -49,7 +49,9 @@ func blocksOrText(content any) any {
 	}
 	list := asList(decoded(content))
 	for _, item := range list {
-		if o := asObject(item); !slices.Contains(blockTypes, o.text("type")) && (len(o) != 1 || o.value(blockMembers...) == nil) {
+		o := asObject(item)
+		isBlock := slices.Contains(blockTypes, o.text("type")) || len(o) == 1 && o.value(blockMembers...) != nil
+		if !isBlock && !message.IsMedia(o) {
 			return content
 		}
 	}

@@ -36,10 +36,23 @@ var otherKinds = map[string]string{
 
 // keptKind returns the kind of a span as it is stored, or "" if it is not an AI span.
 func (s *span) keptKind(k kind) string {
-	a := s.attributes
 	if k != otherSpan {
 		return map[kind]string{modelSpan: "llm", toolSpan: "tool", agentSpan: "agent", suspectSpan: "other"}[k]
 	}
+	stated := s.otherKind()
+	isReplaced := s.isExcluded() && slices.Contains([]string{"", "other", "embedding", "reranker"}, stated)
+	switch {
+	case !isReplaced:
+		return stated
+	case s.partial: // a later update has no name, and would make a call of the kind "other"
+		return "chain"
+	}
+	return "other"
+}
+
+// otherKind is keptKind for a span that is neither a model call, a tool run nor an agent.
+func (s *span) otherKind() string {
+	a := s.attributes
 	for _, attribute := range kindAttributes {
 		if known := otherKinds[strings.ToLower(a.text(attribute.key))]; known != "" {
 			return known
@@ -123,7 +136,7 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 	if c != nil {
 		s.checkUnread(c, rest)
 		kept.StatedUsage = request.TokenUsage(c.Usage)
-	} else if kept.TokenUsage == nil && !s.isFetch() {
+	} else if kept.TokenUsage == nil && !s.isFetch() && !s.isExcluded() {
 		kept.StatedUsage = request.TokenUsage(s.detached().usage(reply{}))
 	}
 	kept.Warnings = s.warnings
@@ -133,8 +146,8 @@ func (s *span) kept(l *ingest.Link, c *request.Call, raw *tracepb.Span, withCont
 // countCall gives an embedding or a reranking span its model and, if it is a call, its tokens.
 func (s *span) countCall(kept *pb.StoredSpan) {
 	a := s.attributes
-	kept.Model = a.name("gen_ai.response.model", "embedding.model_name", "reranker.model_name", "llm.model_name",
-		"langfuse.observation.model.name", "gen_ai.request.model", "ai.model.id")
+	kept.Model = cmp.Or(s.aliasedModel(), s.liteLLMModel(), a.name("gen_ai.response.model", "embedding.model_name", "reranker.model_name", "llm.model_name",
+		"langfuse.observation.model.name", "gen_ai.request.model", "ai.model.id"))
 	input, counted := a.count("ai.usage.tokens", "gen_ai.usage.total_tokens", "llm.token_count.total", "llm.usage.total_tokens")
 	if u := s.usage(reply{}); u != nil && u.Prompt > 0 {
 		input = u.Prompt

@@ -37,7 +37,7 @@ func containsAny(name string, words ...string) bool {
 func (s *span) kind() kind {
 	k := s.statedKind()
 	mayBeCall := k == modelSpan || k == suspectSpan
-	if mayBeCall && (s.isEmbedding() || s.hasOnlyBaggage()) {
+	if mayBeCall && (s.isExcluded() || s.isEmbedding() || s.hasOnlyBaggage()) {
 		return otherSpan
 	}
 	return k
@@ -140,7 +140,7 @@ func statesSpanType(key string) bool {
 func (s *span) kindByShape(stated label) kind {
 	e := s.gather(true)
 	s.found = e
-	model := cmp.Or(s.attributes.text(modelKeys...), e.model)
+	model := cmp.Or(s.aliasedModel(), s.attributes.text(modelKeys...), e.model)
 	c := callSigns{
 		evidence:  e,
 		stated:    stated,

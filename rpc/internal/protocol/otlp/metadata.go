@@ -79,7 +79,7 @@ func (s *span) metadata() map[string]string {
 	}
 	for _, source := range metadataSources {
 		own := s.metadataOf(source)
-		for _, key := range slices.Sorted(maps.Keys(own)) {
+		for _, key := range s.metadataKeys(own) {
 			value := own.text(key)
 			attribute := source + "." + key
 			switch _, replaces := kept[key]; {
@@ -88,12 +88,23 @@ func (s *span) metadata() map[string]string {
 				s.warn(unreadable, "an entry of %s was left out: its key is reserved or invalid", source)
 			case (replaces || len(kept) < maxMetadataEntries) && len(key)+len(value) <= maxMetadataEntryBytes:
 				kept[key] = value
+			case s.isLiteLLM() && isLiteLLMState(key): // the span keeps it
 			case !isInternal(key):
 				s.warn(cutByServer, "entries of %s were left out: a call keeps %d of up to %d bytes", source, maxMetadataEntries, maxMetadataEntryBytes)
 			}
 		}
 	}
 	return kept
+}
+
+// metadataKeys returns the keys of metadata in the order in which they are kept: the application's own before LiteLLM's.
+func (s *span) metadataKeys(metadata object) []string {
+	keys := slices.Sorted(maps.Keys(metadata))
+	if !s.isLiteLLM() {
+		return keys
+	}
+	own := slices.DeleteFunc(slices.Clone(keys), isLiteLLMState)
+	return append(own, slices.DeleteFunc(keys, func(key string) bool { return !isLiteLLMState(key) })...)
 }
 
 func (s *span) metadataOf(source string) object {

@@ -185,6 +185,7 @@ func (r *Request) read(raw *tracepb.Span, resource object) reading {
 
 func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 	s.aliases = r.options.aliases
+	s.correctGeminiCLI(r.counter.sender.Instrumentation)
 	k := s.kind()
 	l := s.link(k)
 	if l.Kind != "" {
@@ -335,12 +336,16 @@ func (r *Request) addEvent(s *span, body any, repeats map[string]int) {
 	}
 	if s.name == detailsEvent {
 		s.addAttributes(asObject(body))
+		s.correctGeminiCLI(r.counter.sender.Instrumentation)
 		if s.attributes["gen_ai.operation.name"] == nil || s.kind() == modelSpan {
 			s.failed = s.attributes["error.type"] != nil
 			c := s.call()
 			s.checkUnread(c, s.attributes)
 			c.Labels = s.labels(true)
 			c.Instrumentation = r.counter.sender.Instrumentation
+			if s.id == "" { // no id joins it with its span, so the two are compared like the reports of two libraries
+				c.Reporter = "log " + c.Instrumentation
+			}
 			r.batch.AddCall(c)
 		} else {
 			s.warn(unreadable, "a log record %s was left out: it is no model call", detailsEvent)

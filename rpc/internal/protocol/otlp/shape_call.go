@@ -77,12 +77,16 @@ func (e *evidence) extends(input []message.Message) bool {
 // addFoundFacts gives a call the id, the model and the tokens that it lacks.
 func (s *span) addFoundFacts(c *request.Call) {
 	e := s.found
-	c.CallID = cmp.Or(c.CallID, s.short("the response id", e.reply.id))
+	if c.CallID == "" {
+		c.CallID = s.short("the response id", e.reply.id)
+	}
 	c.FinishReason = cmp.Or(c.FinishReason, e.reply.finishReason)
 	if s.partial || s.isRawText(c.Output) && !e.isReplyBody { // a later update may state them, and the model's own JSON does not
 		return
 	}
-	c.CallID = cmp.Or(c.CallID, s.short("the response id", e.id))
+	if c.CallID == "" {
+		c.CallID = s.short("the response id", e.id)
+	}
 	if s.value(responseModel) == nil {
 		c.Model = cmp.Or(s.short("the model", e.reply.model), c.Model, e.model)
 	}

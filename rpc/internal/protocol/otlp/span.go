@@ -46,7 +46,7 @@ type span struct {
 	bodies map[string]any
 	// toolTexts are the attribute values that the call's tool definitions were decoded from.
 	toolTexts []string
-	// unaligned: the raw request does not have the same messages as the convention's attributes.
+	// unaligned: the raw request does not have the same messages as the call.
 	unaligned bool
 	// hasRawInput: the input was read from the raw request.
 	hasRawInput bool

@@ -33,16 +33,26 @@ func (s *span) usage(r reply) *message.Usage {
 	}
 	all := []message.Counts{s.readUsage(own, true)}
 	for _, key := range keysOf[usageObject] {
-		if o := a.object(key); o != nil {
+		o := a.object(key)
+		if o != nil && s.isLiteLLM() {
+			o = withWholeInput(o)
+		}
+		if o != nil {
 			all = append(all, s.readUsage(o, false))
 		}
+	}
+	if o := s.liteLLMUsage(); o != nil {
+		all = append(all, s.readUsage(o, false))
 	}
 	for _, o := range []object{r.usage, s.providerUsage(all[0])} {
 		all = append(all, s.readUsage(o, false))
 	}
 	var u *message.Usage
-	for _, c := range all {
-		if v := c.Usage; v != nil {
+	for i := range all {
+		if all[i].Unbalanced && message.IsGemini(cmp.Or(a.text(modelKeys...), r.model)) {
+			all[i].CountThinking()
+		}
+		if v := all[i].Usage; v != nil {
 			u = cmp.Or(u, &message.Usage{})
 			u.Prompt = max(u.Prompt, v.Prompt)
 			u.Completion = max(u.Completion, v.Completion)
@@ -168,7 +178,7 @@ func (o object) amount(keys ...string) (float64, bool) {
 func (s *span) cost(r reply) *float64 {
 	a := s.attributes
 	// These libraries send 0 for a model whose price they do not know.
-	if n, _ := a.amount("gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost"); n > 0 {
+	if n, _ := a.amount("gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost", "litellm.cost.total"); n > 0 {
 		return &n
 	}
 	for _, details := range []object{a.object(costDetailsKey), a.below("llm.cost.")} {
@@ -187,10 +197,13 @@ func (s *span) cost(r reply) *float64 {
 			return &sum
 		}
 	}
-	if n, ok := r.usage.amount("cost"); ok { // OpenRouter
-		return &n
+	cost := message.StatedCost(r.usage)
+	for _, key := range keysOf[usageObject] {
+		if cost == nil && strings.Contains(a.text(key), "cost") {
+			cost = message.StatedCost(a.object(key))
+		}
 	}
-	return nil
+	return cost
 }
 
 // firstChunkEvents are the events that instrumentations add to a span when a stream begins, or for each of its chunks.

@@ -26,7 +26,8 @@ var (
 // The attributes of a model call, by the type of their value.
 var (
 	amountKeys = []string{
-		"gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost", "llm.cost.total", "llm.cost.prompt", "llm.cost.completion",
+		"gen_ai.usage.cost", "operation.cost", "gen_ai.cost.total_cost", "litellm.cost.total",
+		"llm.cost.total", "llm.cost.prompt", "llm.cost.completion",
 		"gen_ai.response.time_to_first_chunk", "gen_ai.client.operation.time_to_first_chunk", "gen_ai.server.time_to_first_token",
 		"ai.response.msToFirstChunk", "ai.stream.msToFirstChunk",
 	}
