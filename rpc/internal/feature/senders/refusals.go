@@ -62,7 +62,7 @@ func CountRefusal(t *tally.Tally, method, reason string) {
 }
 
 var (
-	exportPath    = regexp.MustCompile(`(?i)^/*(v1/*)?$|/(traces?|spans?|logs?|metrics|calls?|ingestion)/*$|/(otlp|otel|opentelemetry)\b`)
+	exportPath    = regexp.MustCompile(`(?i)^/*(v1/*)?$|/(traces?|spans?|logs?|metrics|calls?|ingestion)/*$|/(otlp|otel|opentelemetry)\b|/runs/(multipart|batch)$`)
 	exporterAgent = regexp.MustCompile(`(?i)otlp|opentelemetry`)
 )
 

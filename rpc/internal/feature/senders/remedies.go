@@ -14,12 +14,15 @@ const (
 	withoutPrice   = "without_price"
 )
 
+// notACall ends the remedies of the findings that a span causes if it is mistaken for a model call.
+const notACall = "; if the span is no model call, run memory-graph alias set --not-a-call NAME"
+
 // remedies lists the findings, the most serious first. Those without a constant are reasons of OTLP warnings.
 var remedies = []struct{ reason, text string }{
 	{refusedRole, "send with a key of the role writer; memory-graph audit list --chain refusal names the key that was used"},
 	{refusedTenant, "the tenant was suspended, or the header memory-graph-tenant names another tenant than that of the key"},
 	{refusedPath, "send to the path /v1/traces, /v1/logs or /v1/calls; OTEL_EXPORTER_OTLP_ENDPOINT takes the server's address alone, " +
-		"and OTEL_EXPORTER_OTLP_TRACES_ENDPOINT needs the path"},
+		"and OTEL_EXPORTER_OTLP_TRACES_ENDPOINT needs the path; LangSmith's SDK needs its OpenTelemetry mode"},
 	{refusedSize, "too large; lower the batch size, such as OTEL_BSP_MAX_EXPORT_BATCH_SIZE, or give a small server more --memory"},
 	{refusedQuota, "the quota of requests or of stored bytes was reached, and not every exporter retries; " +
 		"send fewer requests, delete data, or raise the tenant's quota"},
@@ -32,8 +35,8 @@ var remedies = []struct{ reason, text string }{
 		"or set gen_ai.operation.name, gen_ai.input.messages and gen_ai.output.messages on its model spans"},
 	{tally.Rejected, "invalid, refused by a plugin, or of an erased session; the reply that the sender got names the cause"},
 	{tally.NotUnderstood, "send the messages as gen_ai.input.messages and gen_ai.output.messages, " +
-		"or as the provider's own request and reply in JSON"},
-	{tally.LikelyDuplicate, recorded.DuplicateRemedy},
+		"or as the provider's own request and reply in JSON" + notACall},
+	{tally.LikelyDuplicate, recorded.DuplicateRemedy + notACall},
 	{recorded.OtherSessionReason, "these calls were stored without their session key or user, and could not move; set both on the model spans"},
 	{recorded.SecondUserReason, "filters and usage attribute a session to its first user; give each user a session key of their own"},
 	{recorded.OtherLabelReason, "a call keeps its first environment and release; set them when you create the trace"},
@@ -42,10 +45,11 @@ var remedies = []struct{ reason, text string }{
 		"metadata, or name your own attribute with memory-graph alias set"},
 	{withoutContent, "content capture is off, so these calls lack their messages; enable it in the instrumentation, " +
 		"such as with OTEL_INSTRUMENTATION_GENAI_CAPTURE_MESSAGE_CONTENT"},
-	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage"},
+	{withoutTokens, "report the provider's usage; an OpenAI chat stream has it only with stream_options.include_usage" + notACall},
 	{unbalanced, "these spans state more tokens than the calls below them, so usage may be wrong; send a model span for each call, " +
-		"or set gen_ai.operation.name to chat on an agent that the provider runs"},
-	{withoutPrice, "report the model's name, and set its price with memory-graph price set"},
+		"or set gen_ai.operation.name to chat on an agent that the provider runs" + notACall},
+	{withoutPrice, "report the model's name, and set its price with memory-graph price set; if another attribute has the model or " +
+		"the cost, name it with memory-graph alias set --model or --cost"},
 	{"no_answer", "enable the capture of outputs in the instrumentation, and read each stream to its end"},
 	{"cut_by_sender", "raise the SDK's limits, such as OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT and OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"},
 	{"cut_by_server", "a value exceeded a limit of this server; send a shorter one"},
