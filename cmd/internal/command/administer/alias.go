@@ -57,7 +57,7 @@ func newAliasSetCommand(p *cli.Program) *cobra.Command {
 		Use: "set", Short: "Set the tenant's own attribute names", Args: cobra.NoArgs, Kind: cli.Plain,
 		Long: `set replaces the lists that you give, and keeps the others; an empty value clears one. A name matches the last words of
 a key, also inside metadata, and outranks the built-in names. It applies to the spans that arrive afterwards.
---not-a-call matches the whole name of a span, which is then stored without counting as a model call.`,
+A span whose whole name is in --not-a-call is stored, and does not count as a model call.`,
 		Example: `  memory-graph alias set --user shop.customer --session ticket_no,case_no
   memory-graph alias set --model gateway.upstream --cost gateway.usd --not-a-call "cache lookup"`,
 		Flags: func(cmd *cobra.Command) {
