@@ -87,7 +87,7 @@ func TestOTLPAliasesCorrectLaterSpansAndOutlastAnOlderClient(t *testing.T) {
 	if len(calls) != 1 || calls[0].GetResponse().Metadata.Model != "gpt-4o" || calls[0].Recording.Call.GetCost() != 0.5 {
 		t.Errorf("got %v, want one call of gpt-4o that cost 0.5", calls)
 	}
-	if trace := r.storedTrace(1); !strings.Contains(trace.String(), "cached") {
+	if trace := r.trace(strings.Repeat("01", 16)); !strings.Contains(trace.String(), "cached") {
 		t.Errorf("the trace lacks the span lookup: %v", trace)
 	}
 }

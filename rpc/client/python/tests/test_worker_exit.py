@@ -17,7 +17,7 @@ url, model, key = sys.argv[1:]
 recorder = memory_graph.Recorder(memory_graph.Client(url), exit_timeout=120)
 client = memory_graph.wrap(openai.OpenAI(base_url=model, api_key="none"), recorder)
 with memory_graph.session(key):
-    client.chat.completions.create(model="m", messages=[{"role": "user", "content": "q"}])
+    client.chat.completions.create(model="m", messages=[{"role": "user", "content": "q-1"}])
 (receiver,) = receivers
 receiver(signal=signal, sender=None, pid=os.getpid(), exitcode=0)
 os._exit(0)
