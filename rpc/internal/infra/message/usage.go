@@ -65,7 +65,7 @@ func StatedCost(usage map[string]any) *float64 {
 	o := object(usage)
 	for _, v := range []any{o["cost"], o["total_cost"], o.object("cost")["total_cost"]} {
 		if cost, ok := number(v); ok && cost >= 0 && cost <= MaxTokens {
-			return &cost
+			return new(cost)
 		}
 	}
 	return nil
