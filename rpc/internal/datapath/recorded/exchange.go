@@ -283,11 +283,14 @@ func (x *Exchange) countDocuments(call stored.Node) int {
 	return len(uses)
 }
 
-// Asked returns the call whose prompt holds the question: the first that does not merely check, route or rewrite it.
-// It is zero if the trace has no calls, or more than were read.
+// Asked returns the call whose prompt holds the question: the first of the answer's turn that does not merely check, route or
+// rewrite it. It is zero if the trace has no calls, or if that turn began before the calls that were read.
 func (x *Exchange) Asked() stored.Node {
-	if kept := x.kept((*pb.ArchivedNode).GetAskedId); kept.Node != nil || len(x.Calls) == MaxTraceResponses {
+	if kept := x.kept((*pb.ArchivedNode).GetAskedId); kept.Node != nil {
 		return kept
+	}
+	if later := x.askedInLaterTurn(); later.Node != nil || len(x.Calls) == MaxTraceResponses {
+		return later
 	}
 	byStart := slices.SortedStableFunc(slices.Values(x.Calls), func(a, b stored.Node) int { return startOf(a.Node).Compare(startOf(b.Node)) })
 	for i, n := range byStart {
