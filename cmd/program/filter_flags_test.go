@@ -107,6 +107,7 @@ func TestFilterFlagsAgreeWithTheConsole(t *testing.T) {
 		{"session list --exclude-environment experiment", "sessions?", "13"},
 		{"traces --exclude-environment experiment", "traces?limit=1&offset=1&without_content=1", "13"},
 		{"traces --min-duration-ms 2000", "traces?experiments=1&min_duration_ms=2000", "23"},
+		{"traces --outcome failed", "traces?outcome=failed", "3"},
 		{"traces --failed-step mark3", "traces?failed_step=mark3", "3"},
 		{"traces --failed=false --arrived-after 1d", "traces?experiments=1&failed=0", "12"},
 		{"traces --requested-model mark3", "traces?requested_model=mark3", "3"},

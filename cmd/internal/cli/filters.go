@@ -62,6 +62,7 @@ var filters = []filter{
 
 	{"failed", "failed", nil, "only those with a failure; --failed=false leaves them out"},
 	{"has_failure", "failed", nil, "only {records} with a failed step of any kind"},
+	{"outcome", "outcome", release6, "only traces that ended this way: succeeded, failed, paused or abandoned"},
 	{"failed_step", "failed-step", nil, "only traces in which a model, tool or span with this name failed"},
 	{"error", "error", nil, "only those with this error, ignoring ids and numbers in its text"},
 

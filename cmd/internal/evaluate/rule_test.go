@@ -191,3 +191,14 @@ func TestIdleRuleReadsAndWritesNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestPausedAndAbandonedTracesAreNotJudged(t *testing.T) {
+	withRule(t, func(t *testing.T, s *ruleServer) {
+		for i, outcome := range []string{"succeeded", "paused", "abandoned"} {
+			s.record(outcome, 0)
+			s.traces[i].Outcome = outcome
+		}
+		s.run(10 * time.Minute)
+		s.want(1, 0, map[string]int64{"scored": 1, "without_answer": 2})
+	})
+}

@@ -62,6 +62,8 @@ func (s *scorer) score(ctx context.Context, c *candidate) (outcome, error) {
 		return "", err
 	case trace == nil || trace.Archived:
 		return gone, nil
+	case trace.Outcome == "paused" || trace.Outcome == "abandoned":
+		return unanswered, nil
 	}
 	seen, err := s.readContext(ctx, trace.ResponseId)
 	if err != nil {

@@ -61,7 +61,7 @@ func CallTable(calls []*pb.CallSummary) string {
 		rows = append(rows, []string{
 			c.ResponseId, c.CallId, Timestamp(c.StartTime), c.Model, cmp.Or(optionalInteger(c.LatencyMs), "-"),
 			tokensText(nil, c.TotalTokens), costText(&pb.UsageRow{Calls: 1, Cost: c.Cost}), c.FinishReason,
-			scoreSummaryText(c.Scores), cacheLossText(c), cmp.Or(c.Error, c.Output, archivedMark(c.Archived)),
+			scoreSummaryText(c.Scores), cacheLossText(c), interruptionMark(c.Outcome) + cmp.Or(c.Error, c.Output, archivedMark(c.Archived)),
 		})
 	}
 	heading := []string{
@@ -104,7 +104,7 @@ func ToolCallTable(tools []*pb.ToolInvocationSummary) string {
 	for _, t := range tools {
 		rows = append(rows, []string{
 			t.Id, Timestamp(t.Timestamp), t.ToolName, t.Status, cmp.Or(optionalInteger(t.DurationMs), "-"),
-			cmp.Or(t.Parameters, archivedMark(t.Archived)), cmp.Or(t.Error, t.Result),
+			cmp.Or(t.Parameters, archivedMark(t.Archived)), interruptionMark(t.Outcome) + cmp.Or(t.Error, t.Result),
 		})
 	}
 	return Table([]string{"id", "time", "tool", "status", "ms", "parameters", "error or result"}, rows)

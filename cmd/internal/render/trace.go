@@ -71,6 +71,12 @@ func (d *traceDrawer) drawSpan(s *pb.Span, branch, below string, depth int) {
 	if s.Error != "" {
 		d.lines = append(d.lines, d.line(trunk+"error: ", oneLine(s.Error), ""))
 	}
+	if isInterruption(s.Outcome) {
+		d.lines = append(d.lines, d.line(trunk, s.Outcome, ""))
+	}
+	if s.SentStatus != "" {
+		d.lines = append(d.lines, d.line(trunk+"sent as: ", sentStatus(s), ""))
+	}
 	for _, warning := range s.Warnings {
 		d.block(trunk, "warning: ", oneLine(warning)) // whole, because it ends with the remedy
 	}
@@ -84,6 +90,21 @@ func (d *traceDrawer) drawSpan(s *pb.Span, branch, below string, depth int) {
 		}
 		d.drawSpan(child, below+fork, below+further, depth+1)
 	}
+}
+
+func isInterruption(outcome string) bool { return outcome == "paused" || outcome == "abandoned" }
+
+// interruptionMark returns the prefix for the text of a trace, a call or a tool invocation that paused or was abandoned.
+func interruptionMark(outcome string) string {
+	if isInterruption(outcome) {
+		return "(" + outcome + ") "
+	}
+	return ""
+}
+
+// sentStatus returns the sender's status and message, or "" if the outcome agrees with them.
+func sentStatus(s *pb.Span) string {
+	return strings.TrimSuffix(oneLine(s.GetSentStatus())+": "+oneLine(s.GetSentMessage()), ": ")
 }
 
 // HasDuration reports whether the duration of a span is known. A span that the server derives from a call or a tool
@@ -131,6 +152,6 @@ func SpanFields(s *pb.Span) string {
 	return Fields("span", s.GetSpanId(), "parent", s.GetParentSpanId(), "name", s.GetName(), "kind", s.GetKind(),
 		"started", Timestamp(s.GetStartTime()), "duration", spanDuration(s),
 		"session", s.GetSessionId(), "response", s.GetResponseId(), "nodes", strings.Join(s.GetNodeIds(), "\n"),
-		"error", s.GetError(), "warnings", strings.Join(s.GetWarnings(), "\n"),
+		"outcome", s.GetOutcome(), "sent as", sentStatus(s), "error", s.GetError(), "warnings", strings.Join(s.GetWarnings(), "\n"),
 		"input", s.GetInput(), "output", s.GetOutput(), "attributes", strings.Join(attributes, "\n"))
 }

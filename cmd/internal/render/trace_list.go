@@ -19,7 +19,7 @@ func TraceTable(traces []*pb.TraceSummary) string {
 	for _, t := range traces {
 		usage := cmp.Or(t.Usage, &pb.UsageRow{})
 		currency = cmp.Or(currency, usage.Currency)
-		outcome := cmp.Or(t.Answer, archivedMark(t.Archived))
+		outcome := interruptionMark(t.Outcome) + cmp.Or(t.Answer, archivedMark(t.Archived))
 		if t.Failed {
 			outcome = strings.TrimSuffix("failed: "+t.Error, ": ")
 		}

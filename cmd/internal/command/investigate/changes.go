@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -41,13 +43,32 @@ The environment experiment is left out unless --environment names it.`,
 			if err != nil {
 				return err
 			}
+			check.footer = func() string { return interruptedTraces(ctx, c, req) }
 			return check.show(c, reply)
 		},
 	})
 }
 
 // A changesCheck has the flags that turn a verdict into an exit code.
-type changesCheck struct{ requested, requireEvidence bool }
+type changesCheck struct {
+	requested, requireEvidence bool
+	// footer returns what follows the report in the format text.
+	footer func() string
+}
+
+// interruptedTraces returns a paragraph that counts the abandoned and the paused traces of a period, or "" if it has none.
+func interruptedTraces(ctx context.Context, c *cli.Call, req *pb.PeriodRequest) string {
+	health, err := graphgrpc.NewUsageServiceClient(c.Conn).GetHealth(ctx, req)
+	if err != nil {
+		c.PrintWarnings([]string{"the abandoned and paused traces were not counted: " + err.Error()})
+	}
+	total := health.GetTotal()
+	if total.GetAbandonedTraces()+total.GetPausedTraces() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\n\nNot counted as failures: %d abandoned (%d before) and %d paused of %d traces",
+		total.AbandonedTraces, health.PreviousTotal.GetAbandonedTraces(), total.PausedTraces, total.Traces)
+}
 
 func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 	isOn := k.requested || k.requireEvidence
@@ -68,7 +89,7 @@ func (k changesCheck) show(c *cli.Call, reply *pb.ListChangesResponse) error {
 		return cmp.Or(c.Out.Text(render.ChangesMarkdown(reply)), failure)
 	}
 	c.PrintWarnings(reply.Warnings)
-	return cmp.Or(c.Out.Show(reply, func() string { return render.Changes(reply) }), failure)
+	return cmp.Or(c.Out.Show(reply, func() string { return strings.TrimRight(render.Changes(reply), "\n") + k.footer() }), failure)
 }
 
 // unreliableScores describes the conditions that cannot match, and the scores outside their range.

@@ -52,7 +52,7 @@ func (t *trace) findAnswers(kept recorded.Trace, read AnswerReader) error {
 			l.addToolCallIDs(own[l.Parent])
 		} else if l.unanswered && l.Parent != "" {
 			lastSteps[l.Parent] = nil
-		} else if l.Failed && !l.Call {
+		} else if l.endedEarly() && !l.Call {
 			lastSteps[l.Span] = nil
 		}
 	}
@@ -77,7 +77,15 @@ func (t *trace) findAnswers(kept recorded.Trace, read AnswerReader) error {
 			continue
 		}
 		if parent.Failed && l.mayHaveFailed {
-			t.amend(l, own[l.Span]).Error = "no reply, and the parent span failed"
+			c := t.amend(l, own[l.Span])
+			c.Error = "no reply, and the parent span failed"
+			c.SpanOutcome = stored.Failed
+			continue
+		}
+		if parent.Outcome == stored.Abandoned && l.mayHaveFailed {
+			c := t.amend(l, own[l.Span])
+			c.Error = "no reply, and the parent span was cancelled"
+			c.SpanOutcome = stored.Abandoned
 			continue
 		}
 		answer, err := parent.answer(kept, read)
@@ -128,7 +136,7 @@ func (l *Link) answer(kept recorded.Trace, read AnswerReader) ([]message.Message
 	if l.Answer != nil {
 		return l.Answer(), nil
 	}
-	if l.Failed {
+	if l.endedEarly() {
 		return nil, nil
 	}
 	n, err := kept.Span(l.Span)

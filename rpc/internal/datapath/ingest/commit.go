@@ -4,6 +4,7 @@ package ingest
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
@@ -142,6 +143,32 @@ func (r *round) moveSpans() error {
 			return err
 		}
 		if err := record.MergeSessions(r.txn, mergesOf(results.Spans)...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// failTimedOut is [record.FailTimedOut] for the traces in which the round has stored a timeout or an abandoned step.
+func (r *round) failTimedOut() error {
+	spanIDs := map[string][]string{} // by trace
+	for _, s := range r.planned.Spans {
+		if s.TimedOut || s.Outcome == stored.Abandoned {
+			spanIDs[s.TraceId] = append(spanIDs[s.TraceId], s.SpanId)
+		}
+	}
+	for _, c := range r.planned.Calls {
+		if c.SpanID != "" && c.Outcome() == stored.Abandoned {
+			spanIDs[c.TraceID] = append(spanIDs[c.TraceID], c.SpanID)
+		}
+	}
+	for _, e := range r.planned.Executions {
+		if e.SpanOutcome == stored.Abandoned {
+			spanIDs[e.TraceID] = append(spanIDs[e.TraceID], e.SpanID)
+		}
+	}
+	for _, traceID := range slices.Sorted(maps.Keys(spanIDs)) {
+		if err := record.FailTimedOut(r.txn, traceID, spanIDs[traceID]); err != nil {
 			return err
 		}
 	}

@@ -127,6 +127,9 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 		most--
 		if s := stored.Span(n.Node); s != nil {
 			t.addLink(t.linkOf(s))
+			if !t.own[s.SpanId] { // its link may be that of a waiting scope, which has no warnings
+				t.links[s.SpanId].SetOutcome(s.Warnings)
+			}
 			if visit != nil {
 				visit(t.links[s.SpanId])
 			}
@@ -138,6 +141,7 @@ func (t *trace) addKept(spans iter.Seq2[stored.Node, error], most int, visit fun
 // linkOf returns the link of a kept span. Its session key and its user are known for as long as they wait.
 func (t *trace) linkOf(s *pb.StoredSpan) *Link {
 	l := &Link{Span: s.SpanId, Parent: s.ParentSpanId, Call: s.Kind == "llm", Model: s.Model, Failed: s.Failed, NoContent: s.NoContent}
+	l.Outcome = s.Outcome
 	l.Agent = s.Agent
 	l.Labels = recorded.LabelsOf(s.Labels)
 	l.SetOutcome(s.Warnings)

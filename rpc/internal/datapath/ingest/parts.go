@@ -30,6 +30,10 @@ type Link struct {
 	Failed  bool      `json:"failed,omitempty"`
 	Error   string    `json:"error,omitempty"`
 	Service string    `json:"service,omitempty"`
+	// These are as in StoredSpan.
+	Outcome    string `json:"outcome,omitempty"`
+	SentStatus string `json:"sent_status,omitempty"`
+	TimedOut   bool   `json:"timed_out,omitempty"`
 	// The rest is set for a model span.
 	Call      bool   `json:"call,omitempty"`
 	Model     string `json:"model,omitempty"`
@@ -44,11 +48,15 @@ type Link struct {
 	Answer func() []message.Message `json:"-"`
 }
 
+// endedEarly reports whether the span failed, paused or was abandoned.
+func (l *Link) endedEarly() bool { return l.Failed || l.Outcome != "" }
+
 // Bare returns what is kept of any span.
 func (l *Link) Bare(traceID string) *request.Span {
 	return &request.Span{Sender: tally.Sender{Service: l.Service}, StoredSpan: &pb.StoredSpan{
 		TraceId: traceID, SpanId: l.Span, ParentSpanId: l.Parent, Name: l.Name, Kind: l.Kind, Failed: l.Failed, Error: l.Error,
 		StartTime: timestampOf(l.Start), EndTime: timestampOf(l.End), Agent: l.Agent, Model: l.Model, NoContent: l.NoContent,
+		Outcome: l.Outcome, SentStatus: l.SentStatus, TimedOut: l.TimedOut,
 	}}
 }
 

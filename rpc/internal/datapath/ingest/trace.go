@@ -134,7 +134,7 @@ func (t *trace) derivedCalls(now tree) (assembled, amendments []*request.Call) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.fragments)) {
 		if l := cmp.Or(t.links[id], &Link{}); t.changed[id] {
-			if c := assemble(t.fragments[id], l.Failed); c != nil {
+			if c := assemble(t.fragments[id], l.endedEarly()); c != nil {
 				c.TraceID = t.id
 				c.Model = l.Model
 				assembled = append(assembled, now.place(c))

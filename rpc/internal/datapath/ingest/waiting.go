@@ -34,7 +34,7 @@ func (r *round) storeScopes() error {
 		for _, l := range t.newScopes() {
 			p.Scopes = append(p.Scopes, &Link{
 				Span: l.Span, Parent: l.Parent, Scope: l.Scope,
-				Call: l.Call, Model: l.Model, NoContent: l.NoContent, Failed: l.Failed, End: l.End,
+				Call: l.Call, Model: l.Model, NoContent: l.NoContent, Failed: l.Failed, Outcome: l.Outcome, End: l.End,
 			})
 		}
 		if t.keeps && p.Scopes != nil {

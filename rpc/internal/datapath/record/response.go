@@ -140,6 +140,7 @@ func (w *callWriter) takeOver(inferred, half *pb.Node) *pb.Node {
 		to.Metadata = from.Metadata
 		inferred.Recording.Unstated = half.Recording.Unstated
 		inferred.Recording.Keys = half.Recording.Keys
+		inferred.Recording.Outcome = half.Recording.Outcome
 		noteReplaced(inferred, half)
 		toolcalls.CarryExecutions(w.draft, inferred, half)
 		w.draft.Delete(half.Id)
@@ -193,13 +194,18 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 // still counted, without the text that this report adds.
 func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput bool) {
 	before := w.draft.Nodes[n.Id]
-	describeResponse(n, c)
+	outcome := outcomeOf(w.draft, c.Call)
+	describeResponse(n, c, outcome)
 	w.describeCall(n.Recording.Call, c)
 	bare := proto.CloneOf(n)
 	labelled := w.labelCall(n.Recording.Call, c)
 	recorded.AddCustom(n, c.Metadata)
 	if c.Error != "" {
-		recorded.AddCustom(n, map[string]string{stored.ErrorMetadata: recorded.Clip(c.Error, recorded.MaxErrorBytes)})
+		key := stored.SentErrorMetadata
+		if outcome == stored.Failed {
+			key = stored.ErrorMetadata
+		}
+		recorded.AddCustom(n, map[string]string{key: recorded.Clip(c.Error, recorded.MaxErrorBytes)})
 	}
 	if c.UsageProblem != "" && c.Choice == 0 {
 		recorded.AddCustom(n, map[string]string{request.UsageWarningMetadata: recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8)})
@@ -224,7 +230,7 @@ func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput boo
 }
 
 // describeResponse fills in the fields of a response that no earlier report stated, and raises its token counts.
-func describeResponse(n *pb.Node, c *request.Prepared) {
+func describeResponse(n *pb.Node, c *request.Prepared, outcome string) {
 	r := n.GetResponse()
 	metadata := r.Metadata
 	if c.Model != "" && recorded.MarkStated(n, recorded.ModelField) {
@@ -237,10 +243,7 @@ func describeResponse(n *pb.Node, c *request.Prepared) {
 	if c.Choice == 0 {
 		reason = cmp.Or(message.NormalizeFinishReason(c.FinishReason), reason)
 	}
-	if c.Error != "" {
-		n.Recording.Call.Failed = true
-		reason = cmp.Or(reason, "error")
-	}
+	reason = setCallOutcome(n, outcome, reason)
 	if reason != "" && recorded.MarkStated(n, recorded.FinishField) {
 		metadata.FinishReason = recorded.Clip(reason, graph.MaxNameBytes)
 	}

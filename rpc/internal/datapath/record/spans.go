@@ -117,6 +117,9 @@ func newSpan(d *txn.Draft, session *txn.Session, notes *request.Notes, s *reques
 	if d.Snap.System().FeatureLevel >= txn.ServiceLevel {
 		n.Recording.Span.Service = new(s.Sender.Service)
 	}
+	if !keepsOutcomes(d) {
+		revertToSentStatus(n.Recording.Span)
+	}
 	if !d.Balances() {
 		n.Recording.Span.StatedUsage = nil
 	}
@@ -144,7 +147,7 @@ func withoutTexts(s *pb.StoredSpan) *pb.StoredSpan {
 	return &pb.StoredSpan{
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, ScopeSpanId: s.ScopeSpanId, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, TokenUsage: s.TokenUsage, NoContent: s.NoContent,
-		StatedUsage: s.StatedUsage, Service: s.Service,
+		StatedUsage: s.StatedUsage, Service: s.Service, Outcome: s.Outcome, SentStatus: s.SentStatus, TimedOut: s.TimedOut,
 	}
 }
 

@@ -65,6 +65,7 @@ func completeUpdate(d *txn.Draft, reported *request.Call) (*request.Call, error)
 	}
 	if !u.Wins(kept, recorded.ObservationPrefix+"level") {
 		c.Error = ""
+		c.SpanOutcome = ""
 	}
 	// An embedding is recognized only by the part with its model, and a span that an alias excludes by the part with its name.
 	c.Amendment = kept.GetKind() == "embedding" || kept.GetKind() == "reranker" || kept.GetKind() == "chain"
@@ -123,9 +124,11 @@ func clearUpdated(d *txn.Draft, n *pb.Node, c *request.Prepared) {
 	if wins("prompt.name") {
 		modelCall.PromptName = ""
 	}
-	if wins("level") && modelCall.Failed {
+	if wins("level") && (modelCall.Failed || n.Recording.Outcome != "") {
 		unstate(recorded.FinishField)
 		modelCall.Failed = false
+		n.Recording.Outcome = ""
+		delete(r.Metadata.Custom, stored.SentErrorMetadata)
 		r.Metadata.FinishReason = defaultFinish
 		delete(r.Metadata.Custom, stored.ErrorMetadata)
 	}

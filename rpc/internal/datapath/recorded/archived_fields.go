@@ -56,7 +56,7 @@ func KeptNode(n *pb.Node) *pb.Node {
 	kept := &pb.Node{Id: n.Id, Type: n.Type, CreatedAt: n.CreatedAt, Recording: &pb.Recording{
 		Archived: &pb.ArchivedNode{}, Unstated: r.Unstated, Changed: r.Changed, Refused: r.Refused, Inferred: r.Inferred,
 		ToolInvocationIds: r.ToolInvocationIds, TraceId: r.TraceId, SpanId: r.SpanId, Role: r.Role, Name: r.Name,
-		Document: r.Document, Recalled: r.Recalled, Call: KeptCall(r.Call), Folded: r.Folded,
+		Document: r.Document, Recalled: r.Recalled, Call: KeptCall(r.Call), Folded: r.Folded, Outcome: r.Outcome,
 	}}
 	switch n.Type {
 	case stored.PromptType:
@@ -134,6 +134,7 @@ func keptSpan(s *pb.StoredSpan) *pb.StoredSpan {
 		TraceId: s.TraceId, SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind,
 		StartTime: s.StartTime, EndTime: s.EndTime, Failed: s.Failed, Error: keptError(s.Error), Documents: s.Documents,
 		Labels: s.Labels, Agent: s.Agent, Model: s.Model, TokenUsage: s.TokenUsage, Host: s.Host, Service: s.Service,
+		Outcome: s.Outcome, SentStatus: s.SentStatus, TimedOut: s.TimedOut,
 		Attributes:     only(s.Attributes, keptAttributes...),
 		JsonAttributes: slices.DeleteFunc(slices.Clone(s.JsonAttributes), func(key string) bool { return !slices.Contains(keptAttributes, key) }),
 	}

@@ -102,7 +102,7 @@ func (x *Exchange) findAnswer() stored.Node {
 	if kept := x.kept((*pb.ArchivedNode).GetAnswerId); kept.Node != nil {
 		return kept
 	}
-	calls := withoutSteps(x.Calls)
+	calls := withoutSteps(withoutDiscarded(x.Calls))
 	calls = prefer(calls, func(n stored.Node) bool { return !x.isInCheck(n) })
 	calls = prefer(calls, x.isScored)
 	calls = prefer(calls, func(n stored.Node) bool { return strings.TrimSpace(contentOf(n)) != stopWord })
@@ -121,6 +121,21 @@ func (x *Exchange) findAnswer() stored.Node {
 		}
 	}
 	return calls[0]
+}
+
+// withoutDiscarded leaves out the abandoned calls whose prompt another call has answered.
+func withoutDiscarded(calls []stored.Node) []stored.Node {
+	isAbandoned := func(n stored.Node) bool { return stored.Interruption(n.Node) == stored.Abandoned }
+	if !slices.ContainsFunc(calls, isAbandoned) {
+		return calls
+	}
+	answered := map[string]bool{}
+	for _, n := range calls {
+		if stored.Outcome(n.Node) == stored.Succeeded && !asksForTools(n) {
+			answered[n.GetResponse().PromptId] = true
+		}
+	}
+	return prefer(calls, func(n stored.Node) bool { return !isAbandoned(n) || !answered[n.GetResponse().PromptId] })
 }
 
 // withoutSteps leaves out the calls that failed or asked for tools, if a later call continued their turn.
@@ -144,9 +159,7 @@ func withoutSteps(calls []stored.Node) (final []stored.Node) {
 
 func contentOf(n stored.Node) string { return n.GetResponse().GetContent() }
 
-func hasFailed(n stored.Node) bool {
-	return stored.Call(n.Node).GetFailed() || n.GetResponse().GetMetadata().GetFinishReason() == "error"
-}
+func hasFailed(n stored.Node) bool { return stored.Outcome(n.Node) == stored.Failed }
 
 func asksForTools(n stored.Node) bool {
 	return len(n.GetRecording().GetToolInvocationIds()) > 0 || n.GetResponse().GetMetadata().GetFinishReason() == "tool_calls"

@@ -64,7 +64,7 @@ var kinds = []*Kind{{
 	Type: ResponseType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text: paths("response.content response.metadata.{model,finish_reason,custom} " +
 		"recording.call.{labels.environment,labels.release,labels.tags,prompt_name,prompt_version,requested_model}"),
-	Identifiers: paths("response.{id,prompt_id} recording.tool_invocation_ids " +
+	Identifiers: paths("response.{id,prompt_id} recording.{tool_invocation_ids,outcome} " +
 		"recording.call.{call_id,service,trace_id,span_id,agent_id,memory_ids,documents.node_id,service_tier,host} " +
 		"recording.call.{context.last_entry_id,parent_entry_id,tools_entry_id,parameters_entry_id,omitted}"),
 	Opaque: paths("recording.keys recording.call.{reasoning,input_digest,output_digest,tools_order,parameters_order} " +
@@ -73,7 +73,7 @@ var kinds = []*Kind{{
 }, {
 	Type: ToolType, Owner: Session, Subjects: OfSession, Screening: Direct,
 	Text:        paths("tool_invocation.{tool_name,parameters,result,error,metadata}"),
-	Identifiers: paths("tool_invocation.{id,response_id,status} recording.{tool_call_id,trace_id,span_id,recalled.node_id}"),
+	Identifiers: paths("tool_invocation.{id,response_id,status} recording.{tool_call_id,trace_id,span_id,recalled.node_id,outcome}"),
 	Opaque:      paths("recording.{keys,result_digest,execution_digest}"),
 	Searched: []NamedText{
 		{"result", "tool_invocation.result"}, {"error", "tool_invocation.error"},
@@ -137,7 +137,7 @@ var kinds = []*Kind{{
 	Text: paths("recording.span.{name,error,input,output,attributes,json_attributes,warnings.message,agent,model} " +
 		"recording.span.labels.{environment,release,tags}"),
 	Identifiers: paths("recording.span.{trace_id,span_id,parent_span_id,scope_span_id,host,service,kind,warnings.reason,documents.node_id} " +
-		"recording.span.shared.base_id"),
+		"recording.span.{shared.base_id,outcome,sent_status}"),
 	Opaque: paths("recording.keys recording.span.field_times"),
 }, {
 	Type: DocumentType, Owner: Session, Subjects: OfSession, Screening: EachText,

@@ -89,6 +89,9 @@ const EvaluationLevel = 6
 // ServiceLevel is the feature level of ModelCall.service_indexed, and of the service of a span.
 const ServiceLevel = 6
 
+// OutcomeLevel is the feature level of the outcomes paused and abandoned. Below it, the sender's status decides.
+const OutcomeLevel = 6
+
 // RequireLevel refuses an action unless the cluster has a feature level. action is the subject of the message. This
 // node may lag, so it waits for a read index before it refuses.
 func (e *Engine) RequireLevel(ctx context.Context, level uint32, action string) error {
@@ -142,6 +145,8 @@ func levelOf(n *pb.Node) uint32 {
 		return ReasonLevel
 	case c.ServiceIndexed, r.GetSpan() != nil && r.Span.Service != nil:
 		return ServiceLevel
+	case r.GetOutcome() != "", r.GetSpan().GetOutcome() != "", r.GetSpan().GetSentStatus() != "", r.GetSpan().GetTimedOut():
+		return OutcomeLevel
 	case r.GetFolded(), r.GetFoldedDigests() != nil:
 		return FoldedLevel
 	case c.Aside:

@@ -104,7 +104,7 @@ func (r *reader) task(n *pb.Node) *task {
 	if span := stored.Span(t.root); span.GetEndTime().AsTime().After(span.GetStartTime().AsTime()) {
 		latency = new(float64(span.EndTime.AsTime().Sub(span.StartTime.AsTime()).Microseconds()) / 1000)
 	}
-	if span := stored.Span(t.root); span.GetFailed() {
+	if span := stored.Span(t.root); span.GetFailed() || span.GetSentStatus() == stored.SentError && span.Outcome != "" {
 		t.Error = cmp.Or(t.Error, span.Error, "error")
 	} else if text, failed := stored.Failure(t.last); failed && span == nil && t.Output == nil {
 		t.Error = cmp.Or(t.Error, text, "error")

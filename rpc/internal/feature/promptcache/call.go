@@ -63,7 +63,7 @@ func (a *Analyzer) newCall(session, at graph.Position, n *pb.Node) *call {
 		a.asides[at] = true
 		return c
 	}
-	isRejected := c.recorded.GetFailed() && c.promptTokens == 0
+	isRejected := stored.EndedInError(n) && c.promptTokens == 0
 	if c.recorded != nil && c.recorded.Choice == 0 && !n.Recording.Inferred && !isRejected {
 		a.calls[at] = c
 	}

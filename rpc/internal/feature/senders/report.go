@@ -81,7 +81,7 @@ func (r *reporter) check(n *pb.Node) []string {
 		outcomes = append(outcomes, withoutUser)
 	}
 	hasTokens := cmp.Or(n.GetResponse().GetTokenUsage(), stored.Span(n).GetTokenUsage()).GetTotalTokens() > 0
-	failed := stored.Call(n).GetFailed() || stored.Span(n).GetFailed()
+	failed := stored.Call(n).GetFailed() || stored.Span(n).GetFailed() || stored.Interruption(n) != ""
 	if !hasTokens && !failed {
 		outcomes = append(outcomes, withoutTokens)
 	}

@@ -106,6 +106,9 @@ func (p *page) addNodes(span *pb.Span, n *pb.Node) (err error) {
 	}
 	call, err := stored.Decode(p.view().NodeByID(span.ResponseId))
 	span.Archived = span.Archived || stored.IsArchived(call.Node) // a resent span stands for the archived call
+	if span.Outcome == stored.Succeeded {                         // another report, or the parent span, may have shown an interruption
+		span.Outcome = cmp.Or(stored.Interruption(call.Node), span.Outcome)
+	}
 	span.Model = cmp.Or(stored.Model(call.Node), s.Model)
 	span.TokenUsage = call.GetResponse().GetTokenUsage()
 	if metadata := call.GetResponse().GetMetadata(); isDerived && metadata != nil {

@@ -226,10 +226,12 @@ func (p *page) present(n *pb.Node) (span *pb.Span, err error) {
 	span = &pb.Span{
 		SpanId: s.SpanId, ParentSpanId: s.ParentSpanId, Name: s.Name, Kind: s.Kind, StartTime: s.StartTime, EndTime: s.EndTime, SessionId: n.SessionId,
 		TraceId: s.TraceId, InputForm: s.InputForm, OutputForm: s.OutputForm, Labels: s.Labels, Archived: stored.IsArchived(n),
-		ArrivedAt: n.CreatedAt,
+		ArrivedAt: n.CreatedAt, Outcome: stored.Outcome(n), SentStatus: s.SentStatus,
 	}
 	if s.Failed {
 		span.Error = cmp.Or(s.Error, "error")
+	} else {
+		span.SentMessage = s.Error
 	}
 	for _, w := range s.Warnings {
 		span.Warnings = append(span.Warnings, w.Reason+": "+w.Message)

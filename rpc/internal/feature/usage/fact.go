@@ -377,6 +377,8 @@ func (d *deriver) callFact(session, at graph.Position, n *pb.Node) *fact {
 	}
 	if f.counters[failures] > 0 {
 		f.failure = errorGroup(errorOf(n))
+	} else {
+		f.setInterruption(stored.Interruption(n))
 	}
 	return f
 }

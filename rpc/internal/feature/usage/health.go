@@ -176,6 +176,7 @@ func healthPoint(s span, traces *totals, usage *pb.UsageRow) *pb.HealthPoint {
 	return &pb.HealthPoint{
 		After: graph.Timestamp(s.from), Before: graph.Timestamp(s.to), Usage: usage,
 		Traces: traces.counters[count], FailedTraces: traces.counters[failures],
+		AbandonedTraces: traces.counters[abandonments], PausedTraces: traces.counters[pauses],
 		Latency: latency(traces.durations, traces.counters[durationSum]),
 	}
 }

@@ -85,7 +85,7 @@ func (l *listing) describeCall(ctx context.Context, e *entry, n *pb.Node) (*pb.C
 		Scores: row.Scores, CacheCause: e.cacheCause, LostTokens: row.LostTokens, LostCost: row.LostCost,
 		Output: firstRunes(n.GetResponse().GetContent(), excerptRunes), Archived: stored.IsArchived(n),
 		ListedTraceId: stored.TraceOrTurnID(n), ArrivedAt: graph.Timestamp(e.arrived), Service: e.service,
-		RequestedModel: e.requested(),
+		RequestedModel: e.requested(), Outcome: stored.Outcome(n),
 	}
 	if e.isAside {
 		s.ListedTraceId = ""

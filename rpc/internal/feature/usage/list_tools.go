@@ -127,7 +127,7 @@ func (l *listing) describeTool(_ context.Context, e *entry, n *pb.Node) (*pb.Too
 	return &pb.ToolInvocationSummary{
 		Id: n.GetId(), ResponseId: t.GetResponseId(), SessionId: n.GetSessionId(), Archived: stored.IsArchived(n),
 		TraceId: cmp.Or(stored.TraceID(n), stored.TraceID(call)), ToolName: e.tool, Status: t.GetStatus(),
-		Timestamp: graph.Timestamp(e.time), DurationMs: e.statedLatency(), Model: e.model, Agent: agent,
+		Timestamp: graph.Timestamp(e.time), DurationMs: e.statedLatency(), Model: e.model, Agent: agent, Outcome: stored.Outcome(n),
 		Parameters: excerpt(texts[0], l.contains), Result: excerpt(texts[1], l.contains), Error: excerpt(texts[2], l.contains),
 	}, nil
 }

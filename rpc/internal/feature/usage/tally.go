@@ -139,7 +139,7 @@ func (t *tally) row(currency string) *pb.UsageRow {
 	chat := &kinds[chatCall]
 	c, e, r := &chat.counters, &kinds[embeddingCall].counters, &kinds[rerankCall].counters
 	row := &pb.UsageRow{
-		Calls: c[count], FailedCalls: c[failures], CallsWithoutTokens: c[withoutTokens],
+		Calls: c[count], FailedCalls: c[failures], AbandonedCalls: c[abandonments], CallsWithoutTokens: c[withoutTokens],
 		PromptTokens: c[promptTokens], CompletionTokens: c[completionTokens], TotalTokens: c[totalTokens],
 		CachedTokens: c[cachedTokens], CacheCreationTokens: c[cacheCreationTokens], ReasoningTokens: c[reasoningTokens],
 		Latency: latency(chat.durations, c[durationSum]), TimeToFirstToken: latency(chat.firstTokens, c[firstTokenSum]),

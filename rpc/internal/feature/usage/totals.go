@@ -32,6 +32,9 @@ const (
 	hourCacheTokens
 	hourRewrittenTokens
 	outOfRange // stated values that the other counters leave out
+	// Of steps that were recorded from feature level 6 on, and of their traces.
+	abandonments
+	pauses
 	numCounters
 )
 

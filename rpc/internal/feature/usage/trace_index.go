@@ -130,13 +130,18 @@ func (s *step) countInTrace(e *entry, sign int64) {
 		w.putEntry(partFirstCall, e.start, value)
 		// Imported calls may all have one time. The last is then the one that was stored last.
 		key := appendPlace(w.prefix(partLastCall), graph.Place{Time: e.end(), Position: e.node})
-		w.put(kindTracePart, key, appendFlag(nil, e.isTimed()))
+		flags := appendFlag(nil, e.isTimed())
+		if e.interruption() != "" {
+			flags = appendFlag(flags, true)
+		}
+		w.put(kindTracePart, key, flags)
 	} else {
 		w.putEntry(partToolEnd, ^e.end(), noValue)
 	}
 	if e.counters[failures] > 0 {
 		w.putFailure(e.end())
 	}
+	w.putInterruption(interruption{outcome: e.interruption(), start: e.start, end: e.end(), isCall: e.tool == ""})
 }
 
 // spanKind returns the kind of the span that stands for a chat call or a tool invocation.
@@ -185,6 +190,7 @@ func (s *step) countSpan(v *store.NodeVersion, sign int64) {
 	if span.Failed {
 		w.putFailure(end)
 	}
+	w.putInterruption(interruption{outcome: span.Outcome, start: start, end: end, isCall: span.Kind == "llm"})
 }
 
 // putText records what a span states about its trace. The span that starts last wins.
@@ -252,7 +258,7 @@ func deriveTrace(tx *derived.Tx, trace traceKey) (*traceRow, error) {
 	labels.setLabels(&pb.Labels{Tags: sortedNames(tags)})
 	row.tags = labels.tags
 	row.hasSeveralSessions = read[partSessions] > 1
-	return row, nil
+	return row, row.dropPassedInterruption(tx, trace)
 }
 
 // add applies the first entry of a part, or any entry of partServices.
@@ -300,6 +306,8 @@ func (t *traceRow) add(p part, key, value *decoder) {
 		t.arrived = ^key.ordered()
 	case partServices:
 		t.services += string(key.rest)
+	case partInterruption:
+		t.interruption = interruption{end: ^key.ordered(), outcome: value.text(), start: value.ordered(), isCall: value.flag()}
 	case partFailure:
 		t.failure = lastPosition(key.rest)
 	}

@@ -29,6 +29,9 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	if n := len(req.GetTraceIds()); n > maxListedTraces {
 		return nil, graph.Invalidf("trace_ids", "has %d entries, at most %d", n, maxListedTraces)
 	}
+	if err := checkOutcome(req.GetOutcome()); err != nil {
+		return nil, err
+	}
 	reply := &pb.ListTracesResponse{}
 	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
 		l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
@@ -87,7 +90,7 @@ type traceListing struct {
 
 // takeTotal returns where the number of matches will be after find, or nil. If rollups have it, find need not count.
 func (l *traceListing) takeTotal() (*int64, error) {
-	filtersRows := l.req.Name+l.req.Source != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
+	filtersRows := l.req.Name+l.req.Source+l.req.Outcome != "" || l.req.MinDurationMs > 0 || l.Arrival != nil
 	canSum := l.hasRollups() && len(l.required)+len(l.req.Score)+len(l.edges) == 0 && !filtersRows
 	if l.total == nil || !canSum {
 		return l.total, nil
@@ -164,6 +167,9 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 	if !allows(l.req.Name, row.name) || l.req.Failed != nil && *l.req.Failed != (row.failure != 0) {
 		return false, nil
 	}
+	if !allows(l.req.Outcome, row.outcome()) {
+		return false, nil
+	}
 	lacks := func(traces map[traceKey]bool) bool { return !traces[row.trace] }
 	if !l.HasArrival(row.arrived) || row.durationMs() < l.req.MinDurationMs || slices.ContainsFunc(l.required, lacks) {
 		return false, nil
@@ -211,7 +217,7 @@ func (l *traceListing) describe(value []byte) (*pb.TraceSummary, error) {
 	t := &pb.TraceSummary{
 		TraceId: trace.ID, Name: row.name, SessionId: session.GetId(), SessionKey: metadata[stored.SessionKeyMetadata],
 		User: l.userOf(&row, resolved), StartTime: graph.Timestamp(row.Time), DurationMs: row.durationMs(), DurationUnknown: !row.hasDuration(),
-		Failed: row.failure != 0, Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
+		Failed: row.failure != 0, Outcome: row.outcome(), Environment: row.environment, Release: row.release, IsPublic: row.isPublic,
 		PromptId: asked.GetResponse().GetPromptId(), ResponseId: exchange.Answer.GetId(), RootSpanId: stored.Span(root).GetSpanId(),
 		Archived: stored.IsArchived(root) || stored.IsArchived(exchange.Answer.Node), ArrivedAt: graph.Timestamp(row.arrived),
 	}

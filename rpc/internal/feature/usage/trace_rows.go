@@ -31,7 +31,7 @@ type part byte
 const (
 	partCallsAndTools part = iota // start, node → step
 	partFirstCall                 // in an experiment, start, node → step
-	partLastCall                  // in an experiment, ^end, ^node, node → whether it is timed
+	partLastCall                  // in an experiment, ^end, ^node, node → whether it is timed, and a further byte if it was interrupted
 	partToolEnd                   // in an experiment, ^end, node
 	partSpans                     // start, node → step
 	partSpanEnd                   // ^end, node
@@ -45,11 +45,12 @@ const (
 	partSpanKinds                 // "llm" or "tool" → count
 	partArrival                   // ^arrival, node
 	partServices                  // in an experiment, service → count; only of marked steps
+	partInterruption              // in an experiment, ^end, node → outcome, start, is a call
 )
 
 // separatesExperiments reports whether the steps of experiments come last in a part. A trace of production ignores them.
 func (p part) separatesExperiments() bool {
-	return slices.Contains([]part{partFirstCall, partLastCall, partToolEnd, partFailure, partServices}, p)
+	return slices.Contains([]part{partFirstCall, partLastCall, partToolEnd, partFailure, partServices, partInterruption}, p)
 }
 
 // part returns the prefix of the entries of a part, with capacity for the rest of most keys.
@@ -114,6 +115,8 @@ type traceRow struct {
 	services string
 	// isTimed is false if latest is only when the server stored a call.
 	isTimed bool
+	// interruption is the last one, if the trace ended with it. Only its outcome is stored.
+	interruption interruption
 	// isProduction is set, only while the row is derived, if a call and the root are outside experiments.
 	isProduction bool
 }
@@ -128,7 +131,9 @@ func (t *traceRow) encode() []byte {
 		b = appendNumber(b, int64(at))
 	}
 	b = appendText(appendText(b, t.user), t.tags)
-	b = appendFlag(appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions), t.isTimed)
+	b = appendFlag(appendFlag(b, t.isPublic), t.hasSeveralSessions)
+	b = appendFlag(b, t.isTimed)
+	b[len(b)-1] |= byte(slices.Index(interruptions, t.interruption.outcome)) << 1 // the rows of earlier releases have 0 there
 	return append(b, t.services...)
 }
 
@@ -141,8 +146,11 @@ func decodeTraceRow(value []byte) (traceRow, error) {
 	row := traceRow{
 		traceStep: d.traceStep(), earliest: d.ordered(), latest: d.ordered(),
 		firstCall: d.position(), lastCall: d.position(), failure: d.position(),
-		user: d.text(), tags: d.text(), isPublic: d.flag(), hasSeveralSessions: d.flag(), isTimed: d.flag(),
+		user: d.text(), tags: d.text(), isPublic: d.flag(), hasSeveralSessions: d.flag(),
 	}
+	flags := d.number()
+	row.isTimed = flags&1 != 0
+	row.interruption.outcome = interruptions[uint64(flags>>1)%uint64(len(interruptions))]
 	row.services = string(d.rest)
 	return row, d.err
 }

@@ -220,6 +220,13 @@ func (r *Reader) spanAt(at graph.Position) (stored.Node, error) {
 		StartTime: graph.Timestamp(f.start), EndTime: graph.Timestamp(f.end()),
 		Failed: f.counters[failures] > 0, Error: errorOf(n.Node), Labels: stored.Call(n.Node).GetLabels(),
 	}
+	if !s.Failed {
+		s.Outcome = f.interruption()
+		s.Error = stored.SentErrorOf(n.Node)
+		if s.Error != "" {
+			s.SentStatus = stored.SentError
+		}
+	}
 	if tool := n.GetToolInvocation(); tool != nil {
 		s.Input, s.Output = tool.Parameters, tool.GetResult()
 	} else {

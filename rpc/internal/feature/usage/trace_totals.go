@@ -20,7 +20,11 @@ func (t *traceRow) durationMs() int64 {
 	return max(0, t.latest-t.earliest) / millisecond
 }
 
-func (t *traceRow) totals() *totals { return new(single(t.failure != 0, t.durationMs(), false)) }
+func (t *traceRow) totals() *totals {
+	sum := single(t.failure != 0, t.durationMs(), false)
+	sum.setInterruption(t.outcome())
+	return &sum
+}
 
 // countTrace adds a trace to its hour if sign is 1, and removes it if it is -1.
 func (d deltas) countTrace(row *traceRow, sign int64) {

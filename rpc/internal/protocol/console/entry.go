@@ -187,6 +187,7 @@ func (b *builder) entry(n *pb.Node) *entry {
 	case *pb.Node_ToolInvocation:
 		t := d.ToolInvocation
 		e.Kind, e.Name, e.Status, e.Millis = kindTool, t.GetToolName(), t.GetStatus(), float64(t.GetDurationMs())
+		e.Status = cmp.Or(recording.GetOutcome(), e.Status)
 		e.Summary, e.Error = excerpt(t.GetParameters(), 160), b.text(e, n, "error", t.GetError())
 		e.Arguments = b.data(b.text(e, n, "parameters", t.GetParameters()))
 		if t.GetResult() != "" {
@@ -244,6 +245,7 @@ func describeResponse(e *entry, r *pb.ResponseNode, recording *pb.Recording) {
 	if reason := m.GetFinishReason(); stated("finish_reason") && slices.Contains([]string{"length", "max_tokens", "content_filter"}, reason) {
 		e.Notes = append(e.Notes, "stopped: "+strings.ReplaceAll(reason, "_", " "))
 	}
+	e.Status = recording.GetOutcome()
 	if recording.GetCall().GetFailed() {
 		e.Status, e.Error = "failed", cmp.Or(m.GetCustom()["error"], "The call failed.")
 	}

@@ -46,6 +46,7 @@ var filterFields = map[string]filterField{
 	"pinned":           {Label: "Only pinned", Type: "checkbox"},
 	"failed":           {Choices: options("=Any", "1=Yes", "0=No")},
 	"status":           {Choices: options("=Any", "failed", "success", "pending", "running")},
+	"outcome":          {Choices: options("=Any", "succeeded", "failed", "paused", "abandoned")},
 	"order":            {Choices: options("=Best first", "time=Newest first", "time_asc=Oldest first")},
 	"type":             {Choices: options("=Any", "prompt", "response", "tool_invocation", "memory", "session", "template", "message", "document")},
 
@@ -70,7 +71,7 @@ const (
 
 // pageFilters has the fields of each page: those that are always visible, and those that are folded.
 var pageFilters = map[string][2]string{
-	"traces":     {"from to user model score lacks_score", "name source min_duration_ms" + callFields},
+	"traces":     {"from to user model score lacks_score", "name outcome source min_duration_ms" + callFields},
 	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
 	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
 	"sessions":   {"from to user model score failed", "lacks_score requested_model agent tool template service environment" + selectionFields + " experiments"},

@@ -97,9 +97,10 @@ func costsOf(s *pb.Span) map[string]float64 {
 	return costs
 }
 
+// levelOf returns the status that the sender gave a span, whatever its outcome.
 func levelOf(s *pb.Span) string {
 	level := "DEFAULT"
-	if s.Error != "" {
+	if s.SentStatus == stored.SentError || s.SentStatus == "" && s.Error != "" {
 		level = "ERROR"
 	}
 	return cmp.Or(spanText(s, legacy.Observation+"level"), level)
@@ -121,7 +122,7 @@ func presentObservation(s *pb.Span, trace object) object {
 	o := object{
 		"id": s.SpanId, "traceId": s.TraceId, "parentObservationId": orNull(parent), "isRootObservation": parent == "",
 		"type": stored.ObservationType(text("type"), s.Kind), "name": orNull(s.Name), "level": levelOf(s),
-		"statusMessage": orNull(cmp.Or(text("status_message"), s.Error)), "version": orNull(spanText(s, "langfuse.version")),
+		"statusMessage": orNull(cmp.Or(text("status_message"), s.Error, s.SentMessage)), "version": orNull(spanText(s, "langfuse.version")),
 		"startTime": timeOf(startOf(s)), "endTime": timeOf(s.EndTime), "latency": secondsBetween(s.StartTime, s.EndTime),
 		"completionStartTime": timeOf(firstToken), "timeToFirstToken": secondsBetween(s.StartTime, firstToken),
 		"model": orNull(cmp.Or(s.Model, text("model.name"))), "providedModelName": orNull(text("model.name")),

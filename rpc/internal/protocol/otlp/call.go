@@ -38,9 +38,6 @@ func (s *span) call() *request.Call {
 	if reasons := s.finishReasons(); len(reasons) > 0 {
 		c.FinishReason = reasons[0]
 	}
-	if s.failed {
-		c.Error = cmp.Or(s.errorText(), "error")
-	}
 	for _, key := range notParameters {
 		delete(c.Parameters, key)
 	}
@@ -49,6 +46,7 @@ func (s *span) call() *request.Call {
 	c.PromptName, c.PromptVersion = s.managedPrompt(asked, sent.whole)
 	c.ServiceTier = s.serviceTier(reply, asked)
 	s.readContent(c, sent, reply)
+	s.decideCall(c)
 	s.checkADKReasoning(c.Usage)
 	c.Host = s.host(asked)
 	c.HourWrites = s.hourWrites

@@ -216,6 +216,7 @@ func (r *Request) translate(s *span, raw *tracepb.Span) reading {
 	case toolSpan:
 		got.execution = s.execution()
 	}
+	s.setOutcome(l, got.execution)
 	if k != modelSpan && k != toolSpan && s.mayAnswer() {
 		l.Answer = s.answer
 	}

@@ -19,8 +19,12 @@ type span struct {
 	attributes, resource        object
 	events                      []event
 	start, end                  time.Time
-	failed                      bool
-	status                      string
+	// failed: an error or an exception ended it. That may be a pause or a cancellation, as its outcome says.
+	failed bool
+	status string
+	// These are set by decide, and are as in StoredSpan.
+	outcome, sentStatus string
+	timedOut            bool
 	// succeeded: the status is OK, as opposed to unset.
 	succeeded bool
 	// truncated: the SDK dropped attributes, so a flattened list may lack any of its entries.
@@ -161,7 +165,6 @@ func (s *span) ownAgent() string {
 func (s *span) link(k kind) *ingest.Link {
 	l := &ingest.Link{
 		Span: s.id, Parent: s.parentID, Name: clip(s.name, maxErrorBytes), Kind: s.keptKind(k), Start: s.start, End: s.end,
-		Failed: s.failed, Error: clip(s.errorText(), maxErrorBytes),
 	}
 	if k != modelSpan { // the request of a call may name its user
 		l.Scope = s.scope()
@@ -178,11 +181,6 @@ func (s *span) errorText() string {
 	if !s.failed {
 		return ""
 	}
-	text := cmp.Or(s.status, s.attributes.text("langfuse.observation.status_message", "error.type"))
-	for _, e := range s.events {
-		if e.name == "exception" {
-			text = cmp.Or(e.body.text("exception.message"), text)
-		}
-	}
-	return text
+	e := s.ending()
+	return cmp.Or(e.Message, s.attributes.text("error.type"), e.Type)
 }

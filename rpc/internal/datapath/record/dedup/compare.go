@@ -38,7 +38,8 @@ type side struct {
 	model, callID, service         string
 	promptTokens, completionTokens int64
 	messages                       int
-	failed                         bool
+	// failed: an error ended the call, which may be its cancellation.
+	failed, abandoned bool
 }
 
 func (s side) dated() bool { return s.End != 0 }
@@ -53,7 +54,7 @@ func storedSide(d *txn.Draft, n *pb.Node, r *pb.CallReport) side {
 		CallReport: r, start: r.Start, end: r.End,
 		model: stored.Model(n), callID: modelCall.GetCallId(), service: modelCall.GetService(),
 		promptTokens: tokens.GetPromptTokens(), completionTokens: tokens.GetCompletionTokens(),
-		messages: recorded.ContextLength(modelCall), failed: modelCall.GetFailed(),
+		messages: recorded.ContextLength(modelCall), failed: stored.EndedInError(n), abandoned: stored.Interruption(n) == stored.Abandoned,
 	}
 	if !s.dated() {
 		s.end = d.TimeOf(cmp.Or(n, &pb.Node{})).UnixNano()
@@ -71,6 +72,7 @@ func (r *Report) side(d *txn.Draft, known *pb.Node) side {
 	s.service = c.Service
 	s.messages = cmp.Or(len(c.Messages), s.messages)
 	s.failed = s.failed || c.Error != ""
+	s.abandoned = s.abandoned || c.Outcome() == stored.Abandoned
 	if c.Usage != nil {
 		s.promptTokens = c.Usage.Prompt
 		s.completionTokens = c.Usage.Completion
@@ -260,14 +262,15 @@ func compareReports(a, b side, linked bool) reportMatch {
 	otherQuestion := question.different && plainQuestions && a.messages == b.messages
 	otherAnswer := answer.different && a.PlainAnswer && b.PlainAnswer
 	otherOutput := !answer.same && (!tokens.same || a.completionTokens == 0)
-	isRetry := a.failed != b.failed && otherOutput
+	endedAlike := a.failed && b.failed || a.abandoned && b.abandoned
+	isRetry := a.failed != b.failed && otherOutput && !endedAlike
 	otherExchange := otherQuestion && !answer.same
 	if id.different || isRetry || otherExchange {
 		return reportMatch{}
 	}
 	times := compareTimes(a, b)
 	nested := linked && isNested(a.CallReport, b.CallReport)
-	results := countTrue(tokens.same, answer.same, id.same, a.failed && b.failed)
+	results := countTrue(tokens.same, answer.same, id.same, endedAlike)
 	agreed := results + countTrue(question.same, nested)
 	beginTogether := times >= contained && distance(a.start, b.start) <= simultaneousEnds
 	distinctive := times >= contained && a.completionTokens >= distinctiveTokens

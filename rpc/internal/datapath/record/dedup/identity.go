@@ -120,7 +120,7 @@ func agrees(c *request.Prepared, response *pb.Node) bool {
 		return slices.Equal(c.OutputDigest, earlier.OutputDigest)
 	}
 	idsFit := c.CallID == "" || earlier.CallId == "" || c.CallID == earlier.CallId
-	return earlier.Failed == (c.Error != "") && idsFit
+	return stored.EndedInError(response) == (c.Error != "") && idsFit
 }
 
 // isOtherAttempt reports whether a call and a response with its id, or with its span (sameSpan), are a failed attempt and
@@ -128,8 +128,8 @@ func agrees(c *request.Prepared, response *pb.Node) bool {
 func isOtherAttempt(c *request.Prepared, response *pb.Node, sameSpan bool) bool {
 	earlier := response.Recording.Call
 	succeeds := c.Error == "" && c.Reply != nil
-	succeeded := !earlier.Failed && earlier.OutputDigest != nil
-	failed := earlier.Failed && earlier.OutputDigest == nil && succeeds
+	succeeded := !stored.EndedInError(response) && earlier.OutputDigest != nil
+	failed := stored.EndedInError(response) && earlier.OutputDigest == nil && succeeds
 	fails := c.Error != "" && c.Reply == nil && succeeded
 	isRetry := failed || fails
 	switch {

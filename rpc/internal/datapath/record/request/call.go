@@ -54,7 +54,8 @@ type Call struct {
 	// Usage is nil if the report has none. Of several reports the highest counts are kept.
 	Usage               *message.Usage
 	Model, FinishReason string
-	Error               string
+	// Error is the sender's, which may be a cancellation. SpanOutcome is set if the call's span has decided its outcome.
+	Error, SpanOutcome string
 	// Start and End are zero if unknown.
 	Start, End time.Time
 	Agent      string
@@ -128,6 +129,8 @@ type Execution struct {
 	Failed     bool
 	Error      string
 	Start, End time.Time
+	// SpanOutcome is as in [Call].
+	SpanOutcome string `json:",omitempty"`
 	// Echo marks what a message says of a run, as opposed to a report of the run itself. It is never a retry.
 	Echo bool `json:",omitempty"`
 	// Create adds an invocation to the trace's latest response if no tool call matches, as when content is not captured.

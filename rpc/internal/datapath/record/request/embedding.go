@@ -30,11 +30,17 @@ func EmbeddingSpan(c *Call) (*Span, error) {
 		tokens.TotalTokens = c.Usage.Prompt
 	}
 	sender := tally.Sender{Service: c.Service}
-	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, BodyUser: c.BodyUser, StoredSpan: &pb.StoredSpan{
+	kept := &pb.StoredSpan{
 		TraceId: c.TraceID, SpanId: c.SpanID, Name: "embeddings", Kind: "embedding", Model: c.Model, TokenUsage: tokens,
 		StartTime: stored.Timestamp(c.Start), EndTime: stored.Timestamp(c.End), Failed: c.Error != "", Error: recorded.Clip(c.Error, recorded.MaxErrorBytes),
 		Agent: c.Agent, Host: c.Host, Labels: c.Labels.Or(recorded.Labels{}).Stored(),
-	}}, nil
+	}
+	if outcome := c.Outcome(); kept.Failed && stored.IsInterruption(outcome) {
+		kept.Failed = false
+		kept.Outcome = outcome
+		kept.SentStatus = stored.SentError
+	}
+	return &Span{Sender: sender, SessionKey: c.SessionKey, SessionMetadata: c.SessionMetadata, BodyUser: c.BodyUser, StoredSpan: kept}, nil
 }
 
 func randomHex(bytes int) string {

@@ -79,6 +79,9 @@ func (u *Update) Merge(kept, sent *pb.StoredSpan) {
 		recorded.ObservationPrefix + "level": func() {
 			kept.Failed = sent.Failed
 			kept.Error = sent.Error
+			kept.Outcome = sent.Outcome
+			kept.SentStatus = sent.SentStatus
+			kept.TimedOut = sent.TimedOut
 		},
 		recorded.ObservationPrefix + "model.name": func() { kept.Model = sent.Model },
 		"langfuse.environment":                    func() { labels.Environment = sent.Labels.GetEnvironment() },

@@ -60,8 +60,21 @@ func isRetry(tool *pb.Node, e *request.Execution) bool {
 
 // complete plans an invocation with what an execution says of it, and returns it, or nil if a plugin refuses.
 func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
+	if w.draft.Snap.System().FeatureLevel >= txn.OutcomeLevel {
+		switch outcome := e.Outcome(); {
+		case stored.IsInterruption(outcome):
+			return w.interrupt(n, e, outcome)
+		case outcome == stored.Succeeded && e.HasFailed(): // an exception that only passes control on
+			e = new(*e)
+			e.Failed = false
+			e.Error = ""
+		}
+	}
 	t := n.GetToolInvocation()
 	r := n.Recording
+	if !e.Echo {
+		r.Outcome = ""
+	}
 	a := attemptOf(n, e)
 	addsFailure := !e.Echo && e.HasFailed() && t.Status != statusFailed
 	isNewAttempt := r.ExecutionDigest == nil || a == laterAttempt
@@ -110,6 +123,31 @@ func (w Writer) complete(n *pb.Node, e *request.Execution) *pb.Node {
 	return n
 }
 
+// interrupt is complete for a run that paused or was abandoned. The invocation stays open for the run that resumes it.
+func (w Writer) interrupt(n *pb.Node, e *request.Execution, outcome string) *pb.Node {
+	t := n.GetToolInvocation()
+	r := n.Recording
+	// A history has a result for a cancelled run too, because providers require one.
+	isOpen := t.Status == statusPending || t.Status == statusSuccess && outcome == stored.Abandoned
+	if isOpen && r.ExecutionDigest == nil {
+		r.Outcome = outcome
+		t.Timestamp = cmp.Or(stored.Timestamp(e.Start, e.End), t.Timestamp)
+		t.DurationMs, _ = stored.Milliseconds(e.Start, e.End)
+	}
+	if e.Error != "" {
+		if t.Metadata == nil {
+			t.Metadata = map[string]string{}
+		}
+		recorded.AddMissing(t.Metadata, map[string]string{stored.SentErrorMetadata: recorded.Clip(e.Error, recorded.MaxErrorBytes)})
+	}
+	stored.AddKey(n, executionDigest(w.draft, e))
+	if !w.plugins.Node(n, nil, "tool_executions") {
+		return nil
+	}
+	w.draft.Put(n, "")
+	return n
+}
+
 // hasExecution reports whether the execution with a digest has completed an invocation.
 func hasExecution(tool *pb.Node, digest []byte) bool {
 	return slices.Equal(tool.GetRecording().GetExecutionDigest(), digest) || stored.HasKey(tool, digest)
@@ -123,9 +161,11 @@ func CopyExecution(d *txn.Draft, n, duplicate *pb.Node) bool {
 	if to == nil || from == nil {
 		return false
 	}
-	if r.GetExecutionDigest() == nil || n.Recording.ExecutionDigest != nil {
+	hasRun := r.GetExecutionDigest() != nil || r.GetOutcome() != ""
+	if !hasRun || n.Recording.ExecutionDigest != nil {
 		return false
 	}
+	n.Recording.Outcome = r.Outcome
 	n.Recording.ExecutionDigest = r.ExecutionDigest
 	n.Recording.TraceId = r.TraceId
 	n.Recording.SpanId = r.SpanId
@@ -136,6 +176,9 @@ func CopyExecution(d *txn.Draft, n, duplicate *pb.Node) bool {
 	to.DurationMs = from.DurationMs
 	to.Metadata = from.Metadata
 	to.RetryCount = from.RetryCount
+	if r.ExecutionDigest == nil { // it was only interrupted
+		return true
+	}
 	var text *string
 	if n.Recording.ResultDigest == nil && graph.TextField(duplicate, stored.ResultField) != nil {
 		text = new(d.Text(duplicate, stored.ResultField))

@@ -83,6 +83,9 @@ func setOutcome(n *pb.Node, text *string, failed bool) {
 		stored.DropAttachment(n, stored.ResultField)
 		n.Recording.Changed = slices.DeleteFunc(n.Recording.Changed, func(field string) bool { return field == stored.ResultField })
 	}
+	if failed || n.Recording.Outcome == stored.Paused {
+		n.Recording.Outcome = ""
+	}
 	if failed || t.Status == statusFailed {
 		t.Status = statusFailed
 		t.Result = nil
