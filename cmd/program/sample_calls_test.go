@@ -22,6 +22,10 @@ func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 		"dataset list":            {"returns"},
 
 		"traces --session order-7304":                                {"Have a good trip", "hallucination="},
+		"traces --outcome abandoned":                                 {"Make it a decorator.", "(abandoned) Wrap it"},
+		"traces --outcome paused":                                    {"(paused) Checkout was slow"},
+		"changes":                                                    {"Not counted as failures: 1 abandoned (0 before) and 1 paused"},
+		"calls --failed --agent support -o csv":                      {",beacon-1,"},
 		"calls --session ticket-4169":                                {"SAFE"},
 		"score sources hallucination":                                {"(above 0.5)"},
 		"calls --sort lost_tokens":                                   {"5890 (system_changed)"},

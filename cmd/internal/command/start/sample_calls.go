@@ -39,7 +39,7 @@ type sampleStory struct {
 
 type sampleStep struct {
 	User, Say, Reasoning, Error, Remember string
-	Agent, Model, System, Handoff         string
+	Agent, Model, System, Handoff, Finish string
 	Picture                               bool
 	Ms, Rewind, Forget                    int
 	Publish, Comment                      string
@@ -185,7 +185,7 @@ func (r *storyRecorder) call(ctx context.Context, step sampleStep) error {
 	req := &pb.RecordCallRequest{
 		SessionKey: r.story.Key, CallId: fmt.Sprint(r.story.Key, "-", r.calls), Agent: r.agent, Model: r.model, Error: step.Error,
 		SessionMetadata: map[string]string{"user": r.story.User, "sample": sampleLabel}, StartTime: r.after(20), EndTime: r.after(step.Ms),
-		Template: r.template, Documents: r.documents, MemoryIds: r.memoryIDs, Release: r.story.Release,
+		Template: r.template, Documents: r.documents, MemoryIds: r.memoryIDs, Release: r.story.Release, FinishReason: step.Finish,
 	}
 	if r.story.Title != "" {
 		req.SessionMetadata["title"] = r.story.Title

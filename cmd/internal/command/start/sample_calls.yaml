@@ -2,6 +2,7 @@
 #
 # A step is a user message (user, with an optional picture), or a model call that says something, calls tools or fails.
 # agent, model and system apply from their step on. rewind and forget remove the last and the first messages of the history.
+# finish is the finish reason of a call. A tool whose error is an interrupt waits for an approval.
 # remember stores a memory that is derived from the call.
 # A user message quotes the first of its documents and, with recall, the user's memories. helpful and comment score a call,
 # case adds it to a dataset, and publish makes its system prompt a version of a managed prompt.
@@ -71,7 +72,7 @@ stories:
                       time.sleep(random.uniform(0, base * 2**attempt))
           ```
       - user: Make it a decorator.
-      - {say: "Wrap it with `functools.wraps`, and pass `lambda: fn(*args)` to `retry`.", ms: 1500}
+      - {say: "Wrap it with `functools.wraps`, and pass `lambda: fn(*args)` to `retry`.", ms: 1500, finish: abandoned}
       - {rewind: 2, user: Make it work with asyncio instead.}
       - {error: "429 Too Many Requests: rate limit reached", ms: 210}
       - {say: "Declare it `async def`, then use `await call()` and `await asyncio.sleep(...)`.", ms: 1720, remember: Grace writes asyncio code.}
@@ -90,7 +91,11 @@ stories:
           - {name: query_metrics, arguments: '{"metric":"db_queries_per_request"}', ms: 780, result: '{"before":3,"after":41}'}
       - {say: "Release **2.14.0** raised the queries per request from 3 to 41. Roll it back, then load the cart in one query.", ms: 2600}
       - {forget: 4, user: Write one line for the status page.}
-      - {model: atlas-mini, say: Checkout was slow for 22 minutes after a release. We have rolled it back., ms: 560}
+      - model: atlas-mini
+        say: Checkout was slow for 22 minutes after a release. We have rolled it back.
+        ms: 560
+        tools:
+          - {name: post_status, arguments: '{"page":"public"}', ms: 15, error: "GraphInterrupt: Post this on the public status page?"}
   - title: A wrong return period from the forum
     key: ticket-4712
     release: v1.4.0

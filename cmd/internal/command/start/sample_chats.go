@@ -92,8 +92,8 @@ func (c *chat) call(message map[string]any) (*pb.RecordCallRequest, error) {
 	outputTokens := len(render.CompactJSON(message)) / 4
 	key := "order-" + c.order
 	call := &pb.RecordCallRequest{
-		SessionKey: key, CallId: fmt.Sprint(key, "-", len(c.calls)+1), TraceId: c.traceID, Agent: "orders", Model: "beacon-1",
-		InputJson: input, Output: output, Usage: tokenUsage(inputTokens, c.cachedTokens, outputTokens),
+		SessionKey: key, CallId: fmt.Sprint(key, "-", len(c.calls)+1), TraceId: c.traceID, Agent: "orders", Model: answeringModel,
+		InputJson: requestBody(input), Output: output, Usage: tokenUsage(inputTokens, c.cachedTokens, outputTokens),
 		StartTime: c.after(20), EndTime: c.after(400 + 12*outputTokens), Environment: "production", Tags: []string{sampleLabel},
 		SessionMetadata: map[string]string{"user": c.user, "sample": sampleLabel},
 	}

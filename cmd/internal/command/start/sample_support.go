@@ -24,6 +24,9 @@ const (
 	sampleLabel    = "generated"
 	supportPrompt  = "support"
 	supportDataset = "support-basics"
+	// As with real providers, a reply names a dated version of the model. A call that fails has only the requested name.
+	requestedModel = "beacon-1"
+	answeringModel = "beacon-1-2026-03-02"
 
 	day            = 24 * time.Hour
 	supportPeriod  = 14 * day
@@ -93,6 +96,11 @@ func (s *supportSample) messages(version int, policy, question string) string {
 	})
 }
 
+// requestBody returns a request for requestedModel. messages is JSON.
+func requestBody(messages string) string {
+	return fmt.Sprintf(`{"model":%q,"messages":%s}`, requestedModel, messages)
+}
+
 func (s *supportSample) topic(i int) (question string, policy *pb.Document) {
 	t := s.Topics[i%len(s.Topics)]
 	return t[0], &pb.Document{Source: t[1], Text: t[2]}
@@ -107,7 +115,7 @@ func (s *supportSample) answer(version int, question string, policy *pb.Document
 	input := s.messages(version, policy.Text, question)
 	latency := time.Duration(400+9*len(output)) * time.Millisecond
 	return &pb.RecordCallRequest{
-		Agent: "support", Model: "beacon-1", InputJson: input, Output: structpb.NewStringValue(output),
+		Agent: "support", Model: answeringModel, InputJson: requestBody(input), Output: structpb.NewStringValue(output),
 		Template: &pb.CallTemplate{Name: supportPrompt, Version: fmt.Sprint(version)}, Documents: []*pb.Document{policy},
 		StartTime: timestamppb.New(end.Add(-latency)), EndTime: timestamppb.New(end),
 		Tags: []string{sampleLabel}, SessionMetadata: map[string]string{"sample": sampleLabel},
@@ -133,6 +141,7 @@ func (s *supportSample) ticket(i int, now time.Time) *pb.RecordCallRequest {
 	call.SessionMetadata["user"] = fmt.Sprint("customer-", 1+i*7%45)
 	if i%47 == 30 {
 		call.Error = "503 Service Unavailable: the model is overloaded"
+		call.Model = requestedModel
 		call.Output = nil
 		call.Usage = nil
 	}
