@@ -312,6 +312,7 @@ var (
 		"rpc/internal/feature/archives":    {"rpc/internal/feature/retention", "rpc/integration"},
 		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
 		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
+		"rpc/internal/protocol/otlp":       {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/importer":                     {"rpc/internal/feature/usage"},
