@@ -44,7 +44,7 @@ func spans(s *Session) (all []span) {
 				add(sp)
 			}
 		}
-		all = append(all, span{Interval: t.Interval, session: s, trace: t, id: spanID(t, 0), name: "desk"})
+		all = append(all, span{Interval: t.Interval, session: s, trace: t, id: spanID(t, 0), name: "desk", err: t.Exception()})
 	}
 	return all
 }
@@ -124,7 +124,8 @@ func genAI(sp span) (a object) {
 			"gen_ai.input.messages": each(c.Input, genAIMessage),
 		}
 		sp.onSuccess(a, object{
-			"gen_ai.response.id": c.ID, "gen_ai.output.messages": []object{genAIMessage(c.Output)},
+			"gen_ai.response.model": sp.session.DatedModel,
+			"gen_ai.response.id":    c.ID, "gen_ai.output.messages": []object{genAIMessage(c.Output)},
 			"gen_ai.usage.input_tokens": c.Prompt, "gen_ai.usage.output_tokens": c.Completion,
 			"gen_ai.usage.cache_read.input_tokens": c.Cached,
 		})
@@ -201,7 +202,7 @@ func openInference(sp span) (a object) {
 		sp.onSuccess(a, flatten("llm.output_messages.%d.message.", tool, "function.", c.Output))
 		sp.onSuccess(a, object{
 			"llm.token_count.prompt": c.Prompt, "llm.token_count.completion": c.Completion,
-			"llm.token_count.prompt_details.cache_read": c.Cached,
+			"llm.token_count.prompt_details.cache_read": c.Cached, "llm.model_name": sp.session.DatedModel,
 		})
 		if !c.Streamed {
 			sp.onSuccess(a, object{"output.value": openAIReply(sp.session, c), "output.mime_type": "application/json"})
@@ -239,6 +240,7 @@ func openLLMetry(sp span) (a object) {
 		sp.onSuccess(a, object{
 			"gen_ai.response.id": c.ID, "gen_ai.usage.prompt_tokens": c.Prompt, "gen_ai.usage.completion_tokens": c.Completion,
 			"llm.usage.total_tokens": c.Prompt + c.Completion, "gen_ai.usage.cache_read_input_tokens": c.Cached,
+			"gen_ai.response.model": sp.session.DatedModel,
 		})
 	case sp.tool != nil:
 		a = object{kind: "tool", "traceloop.entity.name": sp.name, input: pythonArguments(sp.tool)}
@@ -275,7 +277,7 @@ func vercel(sp span) (a object) {
 			a[operation] = "ai.streamText.doStream"
 		}
 		sp.onSuccess(a, object{
-			"ai.response.id": c.ID, "ai.response.text": c.Output.Text,
+			"ai.response.id": c.ID, "ai.response.model": sp.session.DatedModel, "ai.response.text": c.Output.Text,
 			"ai.usage.inputTokens": c.Prompt, "ai.usage.outputTokens": c.Completion, "ai.usage.cachedInputTokens": c.Cached,
 			"ai.response.toolCalls": each(c.Output.Tools, func(run ToolRun) object {
 				return object{"toolCallId": run.ID, "toolName": run.Name, "input": encode(arguments(run))}

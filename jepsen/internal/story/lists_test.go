@@ -68,8 +68,14 @@ func markerIn(path string) func(object) string {
 func firstMarker(text string) string { return markerPattern.FindString(text) }
 
 // callKey identifies a call within its session by what every way in carries.
-func callKey(c *Call) string        { return cmp.Or(c.Error, fmt.Sprint(c.Completion)) }
-func listedCallKey(o object) string { return cmp.Or(o.text("error"), o.text("completion_tokens")) }
+func callKey(c *Call) string { return cmp.Or(c.Error, fmt.Sprint(c.Completion)) }
+func listedCallKey(o object) string {
+	sentError := o.text("call_metadata.sent_error")
+	if text, _ := o["call_metadata"].(string); text != "" { // an exported table has it as JSON
+		sentError = decode(text).text("sent_error")
+	}
+	return cmp.Or(o.text("error"), sentError, o.text("completion_tokens"))
+}
 
 // start is the earliest time that the server knows of a call.
 func (s *session) start(c *Call) time.Time {
@@ -90,11 +96,15 @@ func callRows(s *session) []row {
 	return each(s.Calls(), func(c *Call) row {
 		r := row{key: callKey(c), at: c.End, fields: object{
 			"response_id": s.responseID(c), "prompt_tokens": c.Prompt, "cached_tokens": c.Cached, "cost": Sum(c).Cost,
-			"end_time": c.End, "latency_ms": int(c.End.Sub(s.start(c)).Milliseconds()), "failed": c.Error != "",
-			"environment": s.Environment, "release": s.Release,
+			"end_time": c.End, "latency_ms": int(c.End.Sub(s.start(c)).Milliseconds()), "failed": c.Failed(),
+			"environment": s.Environment, "release": s.Release, "outcome": "succeeded",
 		}}
-		if c.Error != "" {
+		if c.Failed() {
 			r.trait = ":failed"
+			r.fields["outcome"] = "failed"
+		} else if c.Cancelled {
+			r.trait = ":cancelled"
+			r.fields["outcome"] = "abandoned"
 		} else if c.Streamed {
 			r.trait = ":streamed"
 		}
@@ -117,7 +127,7 @@ func traceRows(s *session) []row {
 		sum := Sum(slices.Concat(t.Calls, t.Trials)...)
 		fields := object{
 			"user": s.User, "session_key": s.key(), "environment": s.Environment, "release": s.Release,
-			"failed": t.Failed(), "response_id": s.responseID(t.Answer()),
+			"failed": t.Failed(), "outcome": t.Outcome(), "response_id": s.responseID(t.Answer()),
 			"usage.calls": sum.Calls, "usage.cost": sum.Cost, "usage.tool_calls": sum.Tools, "usage.scores.helpful.mean": 0,
 		}
 		if t.Has(Score) {

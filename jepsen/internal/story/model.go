@@ -37,8 +37,8 @@ const (
 // Session is the model of a conversation: what happened in it, and what has happened to it since.
 type Session struct {
 	Conversation
-	// Model is the session's own, so that a wrong total can be attributed to a way in.
-	Model                     string
+	// Model is the session's own, so that a wrong total can be attributed to a way in. Replies name DatedModel instead.
+	Model, DatedModel         string
 	Key, Environment, Release string
 	Traces                    []*Trace
 	// Texts has the role of each marker.
@@ -81,7 +81,8 @@ type Call struct {
 	ID, Error string
 	Input     []Message
 	Output    Message
-	Streamed  bool
+	// Cancelled says that Error is no failure.
+	Streamed, Cancelled bool
 	// Completion differs for all successful calls of a session. Lost counts the tokens of an expired cache.
 	Prompt, Cached, Completion, Lost int
 }
@@ -104,6 +105,7 @@ func NewSession(c Conversation, epoch time.Time) *Session {
 	s := &Session{Conversation: c, State: Live, Texts: map[string]string{}}
 	s.Key = fmt.Sprint("chat-", c.ID)
 	s.Model = fmt.Sprintf("atlas-%db", c.ID)
+	s.DatedModel = s.Model + "-2024-08-06"
 	if c.Has(Labels) {
 		s.Environment = []string{"production", "staging"}[c.Minute%2]
 		s.Release = fmt.Sprint("v", c.Day/30)
@@ -160,6 +162,11 @@ func (s *Session) addTrace(turn Turn, start time.Time) {
 	if t.Has(Retry) {
 		failed := &Call{Interval: t.next(time.Second), Input: slices.Clone(s.history), Error: s.text("call-error")}
 		t.Calls = append(t.Calls, failed)
+	}
+	if t.Has(Cancel) {
+		stopped := &Call{Interval: t.next(time.Second), Input: slices.Clone(s.history), Cancelled: true}
+		stopped.Error = "CancelledError: " + s.text("call-error")
+		t.Calls = append(t.Calls, stopped)
 	}
 	if t.Has(Tool) || t.Has(FailedTool) {
 		s.addTools(t)
@@ -290,6 +297,33 @@ func (t *Trace) Answer() *Call {
 // Failed reports whether any step failed.
 func (t *Trace) Failed() bool { return t.Has(Retry) || t.Has(FailedTool) || t.Has(FailedRetrieval) }
 
+// Outcome returns how the trace ended.
+func (t *Trace) Outcome() string {
+	switch {
+	case t.Failed():
+		return "failed"
+	case t.Has(Approval):
+		return "paused"
+	case t.Has(Disconnect):
+		return "abandoned"
+	}
+	return "succeeded"
+}
+
+// Exception returns what ended the root span, or "".
+func (t *Trace) Exception() string {
+	switch {
+	case t.Has(Approval):
+		return "GraphInterrupt((Interrupt(value='Book it?'),))"
+	case t.Has(Disconnect):
+		return "CancelledError()"
+	}
+	return ""
+}
+
+// Failed reports whether the call failed.
+func (c *Call) Failed() bool { return c.Error != "" && !c.Cancelled }
+
 // Gone reports whether the session was deleted.
 func (s *Session) Gone() bool { return s.State == Expired || s.State == Erased }
 
@@ -311,16 +345,19 @@ func (s *Session) Documents(t *Trace) (seen []Retrieved) {
 
 // Totals are the sums of some calls.
 type Totals struct {
-	Calls, Failed, Prompt, Cached, Completion, Lost, Tools int
-	Cost                                                   float64
+	Calls, Failed, Abandoned, Prompt, Cached, Completion, Lost, Tools int
+	Cost                                                              float64
 }
 
 // Sum adds up calls.
 func Sum(calls ...*Call) (t Totals) {
 	for _, call := range calls {
 		t.Calls++
-		if call.Error != "" {
+		if call.Failed() {
 			t.Failed++
+		}
+		if call.Cancelled {
+			t.Abandoned++
 		}
 		t.Prompt += call.Prompt
 		t.Cached += call.Cached

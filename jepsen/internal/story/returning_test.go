@@ -26,8 +26,8 @@ func returningConversations(step Step) []Conversation {
 		offset := 7000 + 3*c.ID
 		c.ID += offset
 		c.Turns = each(c.Turns, func(t Turn) Turn {
-			// A failed RecordCall has no id, and another cluster cannot recognize its keyed digest after an import.
-			hasNoID := func(f Feature) bool { return f == Retry && strings.HasPrefix(c.Way, "record-") }
+			// A failed or cancelled RecordCall has no id, and another cluster cannot recognize its keyed digest after an import.
+			hasNoID := func(f Feature) bool { return (f == Retry || f == Cancel) && strings.HasPrefix(c.Way, "record-") }
 			return Turn{Features: slices.DeleteFunc(slices.Clone(t.Features), hasNoID), ID: t.ID + offset}
 		})
 		return c
@@ -95,7 +95,7 @@ func (w *world) checkHistoryDate(r *returner) {
 
 // readReturners checks that each call, tool invocation and span counts once, however often it was sent.
 func readReturners(w *world) {
-	totals := groupBy(w.get("/v1/usage?group_by=model&group_by=day").list("rows"), member("group.model"))
+	totals := groupBy(w.get("/v1/usage?group_by=requested_model&group_by=day").list("rows"), member("group.requested_model"))
 	table := each(slices.Collect(strings.Lines(w.command("export", "--table", "spans"))), decode)
 	spans := groupBy(table, member("trace_id"))
 	for _, r := range w.returners {

@@ -31,7 +31,10 @@ const (
 	Memory          Feature = "memory"
 	Score           Feature = "score"
 	Experiment      Feature = "experiment"
-	Replay          Feature = "replay" // the answer is replayed as an aside, and tried again as an experiment
+	Cancel          Feature = "cancel"     // the user stops a first attempt, and asks again
+	Approval        Feature = "approval"   // the root span ends with an interrupt that waits for an approval
+	Disconnect      Feature = "disconnect" // the root span is cancelled, unless it waits for an approval
+	Replay          Feature = "replay"     // the answer is replayed as an aside, and tried again as an experiment
 )
 
 // Features of a conversation.
@@ -54,6 +57,7 @@ const (
 var (
 	turnFeatures = []Feature{
 		Tool, FailedTool, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Pause, Address, Memory, Score, Experiment, Check, Replay,
+		Cancel, Approval, Disconnect,
 	}
 	conversationFeatures = []Feature{Labels, Reordered, Split, Repeated, Late}
 

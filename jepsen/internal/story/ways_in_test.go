@@ -17,7 +17,7 @@ type wayIn struct {
 }
 
 var waysIn = []wayIn{
-	{"record-call", recordCalls, Features{FailedRetrieval, Check}},
+	{"record-call", recordCalls, Features{FailedRetrieval, Check, Approval, Disconnect}},
 	{"genai", otlp(genAI), nil},
 	{"genai-logs", genAILogs, nil},
 	{"openinference", otlp(openInference), nil},
@@ -27,13 +27,15 @@ var waysIn = []wayIn{
 	{"anthropic-sdk", otlp(anthropicSDK), Features{Text, Tool, FailedTool, Retrieval, FailedRetrieval, Memory, Experiment, Check}},
 	{"langsmith", otlp(langSmith), Features{Tool, FailedTool, Retrieval, FailedRetrieval}},
 	{"mlflow", otlp(mlflow), Features{Tool, FailedTool, Retrieval, FailedRetrieval}},
-	{"langfuse-events", langfuseEvents, nil},
+	{"langfuse-events", langfuseEvents, Features{Approval, Disconnect}},
 	{"span-file", spanFile, Features{Split}},
-	{"request-log", requestLog, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Labels, Split, Check}},
-	{"chat-file", chatFile, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency, Check}},
+	{"request-log", requestLog, Features{FailedTool, ToolTime, Retrieval, FailedRetrieval, Labels, Split, Check, Approval, Disconnect}},
+	{"chat-file", chatFile, Features{
+		FailedTool, ToolTime, Retrieval, FailedRetrieval, Stream, Retry, Parallel, Labels, Key, Latency, Check, Cancel, Approval, Disconnect,
+	}},
 	{"two-instrumentations", twoInstrumentations, Features{FailedRetrieval}},
 	{"record-call-and-otlp", recordCallsAndOTLP, Features{FailedRetrieval}},
-	{"record-batch", recordBatch, Features{FailedRetrieval, Check}},
+	{"record-batch", recordBatch, Features{FailedRetrieval, Check, Approval, Disconnect}},
 	{"record-call-in-span", recordCallsInSpans, Features{FailedRetrieval}},
 }
 
@@ -131,7 +133,7 @@ func openAIRequest(s *Session, c *Call) object {
 
 func openAIReply(s *Session, c *Call) object {
 	return object{
-		"id": c.ID, "object": "chat.completion", "model": s.Model, "usage": openAIUsage(c),
+		"id": c.ID, "object": "chat.completion", "model": s.DatedModel, "usage": openAIUsage(c),
 		"choices": []object{{"index": 0, "message": openAIMessage(c.Output)}},
 	}
 }

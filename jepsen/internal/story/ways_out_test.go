@@ -143,7 +143,7 @@ func dailyTotals(s *session, f selection) (rows []row) {
 	for date, calls := range groupBy(calls, func(c *Call) string { return c.End.Format(time.DateOnly) }) {
 		sum := Sum(calls...)
 		rows = append(rows, row{key: date, fields: object{
-			"calls": sum.Calls, "failed_calls": sum.Failed, "tool_calls": sum.Tools, "cost": sum.Cost,
+			"calls": sum.Calls, "failed_calls": sum.Failed, "abandoned_calls": sum.Abandoned, "tool_calls": sum.Tools, "cost": sum.Cost,
 			"prompt_tokens": sum.Prompt, "cached_tokens": sum.Cached, "completion_tokens": sum.Completion,
 		}})
 	}
@@ -153,7 +153,7 @@ func dailyTotals(s *session, f selection) (rows []row) {
 // readTotals checks that only an erasure changes a past day. A selection may lack expired sessions if it says so.
 func readTotals(w *world) {
 	compare := func(answer string, f selection, reply object, sessions []*session) {
-		got := w.byOwner(reply.list("rows"), "group.model")
+		got := w.byOwner(reply.list("rows"), "group.requested_model")
 		for _, s := range sessions {
 			excused := s.folded && len(f) > 0 && strings.Contains(reply.text("warnings"), "lacks expired")
 			if !excused {
@@ -161,21 +161,21 @@ func readTotals(w *world) {
 			}
 		}
 	}
-	const path = "/v1/usage?group_by=model&group_by=day"
+	const path = "/v1/usage?group_by=requested_model&group_by=day"
 	compare("usage", nil, w.get(path), w.in())
 	selections := w.selections()
 	for _, f := range selections {
 		compare("usage"+f.String(), f, w.get(path+f.query(nil)), w.in())
 	}
 	f := selections[len(selections)-1]
-	compare("usage-command"+f.String(), f, decode(w.command(f.commandLine("usage --by model,day")...)), w.in())
+	compare("usage-command"+f.String(), f, decode(w.command(f.commandLine("usage --by requested_model,day")...)), w.in())
 }
 
 // readRollups checks that every grouping adds up to the rows that readTotals has compared with the model.
 func readRollups(w *world) {
 	sum := func(rows []object) object {
 		total := object{}
-		for _, figure := range []string{"calls", "failed_calls", "total_tokens", "tool_calls", "cost"} {
+		for _, figure := range []string{"calls", "failed_calls", "abandoned_calls", "total_tokens", "tool_calls", "cost"} {
 			for _, r := range rows {
 				total[figure] = total.number(figure) + r.number(figure)
 			}
@@ -206,11 +206,11 @@ func readFailedSessions(w *world) {
 
 // readHealth checks that the two periods of the health report add up to the traces that traceList has compared with the model.
 func readHealth(w *world) {
-	want, got := object{"traces": 0.0, "failed_traces": 0.0}, object{}
+	want, got := object{"traces": 0.0, "failed_traces": 0.0, "paused_traces": 0.0, "abandoned_traces": 0.0}, object{}
 	for _, t := range w.pages("/v1/traces?without_content=true", "traces") {
 		want["traces"] = want.number("traces") + 1
-		if t["failed"] == true {
-			want["failed_traces"] = want.number("failed_traces") + 1
+		if figure := t.text("outcome") + "_traces"; want[figure] != nil {
+			want[figure] = want.number(figure) + 1
 		}
 	}
 	report := w.get("/v1/usage/health?after=60d&time_zone=Asia/Kolkata")
@@ -226,7 +226,7 @@ func readCacheReport(w *world) {
 	for _, s := range w.withText(Live, Archived) {
 		sum := Sum(s.Calls()...)
 		want := object{"total.cached_tokens": sum.Cached, "total.lost_tokens": sum.Lost}
-		w.fields(s, "cache", s.Key, w.get("/v1/cache?model="+s.Model), want)
+		w.fields(s, "cache", s.Key, w.get("/v1/cache?requested_model="+s.Model), want)
 	}
 }
 

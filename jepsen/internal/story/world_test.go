@@ -153,6 +153,7 @@ func (w *world) newSession(c Conversation) *session {
 	s.unsent = disturb(way.report(s.Session), c, w.story.Seed)
 	s.imported = s.unsent[0].via == viaFile
 	w.owners[s.Model] = s
+	w.owners[s.DatedModel] = s
 	for marker := range s.Texts {
 		w.owners[marker] = s
 	}
@@ -168,7 +169,7 @@ func (w *world) send(s *session, parts int) {
 
 // learnIDs reads the ids once. No event may change them.
 func (w *world) learnIDs(s *session) {
-	for _, call := range w.pages("/v1/calls?model="+s.Model, "calls") {
+	for _, call := range w.pages("/v1/calls?requested_model="+s.Model, "calls") {
 		s.responses[listedCallKey(call)] = call.text("response_id")
 		if id := call.text("session_id"); !slices.Contains(s.ids, id) {
 			s.ids = append(s.ids, id)
