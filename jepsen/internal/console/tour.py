@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from html import unescape
 from pathlib import Path
 from typing import Any, Literal
-from urllib.parse import parse_qs, urljoin, urlsplit
+from urllib.parse import parse_qs, urldefrag, urljoin, urlsplit
 
 from playwright.sync_api import Browser, expect
 
@@ -125,8 +125,8 @@ class Tour:
             reply = self.page.request.get(url)
             if not reply.ok:
                 self.problems.append(f"{sources[url]}: dead link: {url} gives {reply.status}")
-            for href in re.findall(r'<a [^>]*href="([^"#]+)', reply.text()):
-                link = urljoin(root, unescape(href))
+            for href in re.findall(r'<a [^>]*href="([^"#][^"]*)', reply.text()):
+                link = urldefrag(urljoin(root, unescape(href))).url
                 if not link.startswith(root) or link in sources:
                     continue
                 pages = [urlsplit(address).path.split("/")[2] for address in (url, link)]
