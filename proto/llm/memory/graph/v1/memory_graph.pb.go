@@ -7366,7 +7366,7 @@ type ModelCall struct {
 	// The fields below need feature level 5. The order of the tool definitions and of the parameters, if not that of their entry.
 	ToolsOrder      []byte `protobuf:"bytes,380,opt,name=tools_order,json=toolsOrder,proto3" json:"tools_order,omitempty"`
 	ParametersOrder []byte `protobuf:"bytes,381,opt,name=parameters_order,json=parametersOrder,proto3" json:"parameters_order,omitempty"`
-	// The model that the request named, if the reply named another.
+	// The model that the request named, if the reply named another. With service_indexed, also if it has a date suffix.
 	RequestedModel string `protobuf:"bytes,382,opt,name=requested_model,json=requestedModel,proto3" json:"requested_model,omitempty"`
 	// The names of the request's members that may shape an answer and are not stored.
 	Omitted []string `protobuf:"bytes,383,rep,name=omitted,proto3" json:"omitted,omitempty"`

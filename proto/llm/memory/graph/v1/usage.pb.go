@@ -83,8 +83,8 @@ type UsageRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// In `score`, a call without a score of the name takes that of its whole session. `helpful=` is not affected.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
-	// The model that the application asked for, without a date suffix. Compare failures by it: `model` is the name in the reply,
-	// which a failed call lacks. Calls recorded before feature level 6 have `model` without its date suffix.
+	// The model that the request named. Compare failures by it: `model` is the name in the reply, which a failed call lacks.
+	// If it was not stated, or the call was recorded before feature level 6, it is `model` without its date suffix.
 	RequestedModel *string `protobuf:"bytes,650,opt,name=requested_model,json=requestedModel,proto3,oneof" json:"requested_model,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3819,7 +3819,7 @@ func (x *ListChangesResponse) GetUntested() []*UntestedMeasure {
 type ChangeFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// rise: worse than in the period before. shift: the same, but because the traffic changed. canary: a new version or source is
-	// worse than the rest. regression: a known source or model is worse than it was in the period before, and than the rest.
+	// worse than the rest. regression: a known source or model is worse than in the period before, and the rest did not follow.
 	// runaway: a few traces used far more than the others. traffic: far more or fewer traces.
 	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
