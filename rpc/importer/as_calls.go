@@ -3,6 +3,7 @@ package importer
 // This file decides which chats are sent as calls.
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -67,7 +68,25 @@ func (r *importRun) addAsCalls(g sourcedGraph, chat *records.Chat) error {
 
 func (g Graph) hasAnswers() bool { return len(g.events) > 0 && g.events[0].Answer != nil }
 
-// splitAnswers returns the answers to send, and those that were erased or are stored as chats.
+// divergesFrom reports whether a chain and a graph each have an answer that the other lacks.
+func (c *chain) divergesFrom(g Graph, pairs pairing) bool {
+	if pairs == nil { // the ids of the nodes decide, and those agree
+		return false
+	}
+	shared := countAnswers(slices.Collect(maps.Values(pairs)))
+	return shared < countAnswers(g.facts()) && shared < countAnswers(c.nodes())
+}
+
+func countAnswers(nodes []*records.NodeFacts) (count int) {
+	for _, n := range nodes {
+		if n.Kind == pb.NodeType_NODE_TYPE_RESPONSE {
+			count++
+		}
+	}
+	return count
+}
+
+// splitAnswers returns the answers to send, and those that are stored as chats.
 func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, err error) {
 	stored := r.run.merger.stored
 	var batch []sourcedGraph
@@ -89,9 +108,17 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 	}
 	for i, g := range batch {
 		withID := found.results[i].GetSessionIds()
-		chain, _ := found.choose(&g.Graph, withID)
+		chain, pairs := found.choose(&g.Graph, withID)
 		isIDStored := len(withID) > 0 && !records.IsCounter(g.conversation.ID)
-		if chain != nil || isIDStored {
+		hasOtherAnswers := isIDStored
+		if chain != nil {
+			hasOtherAnswers = chain.divergesFrom(g.Graph, pairs)
+		}
+		if hasOtherAnswers {
+			r.run.problem(g.problem("its id is stored as a chat with other answers; import it without --as-calls to keep both"))
+			continue
+		}
+		if chain != nil {
 			r.run.note(Note(g.problem("is already stored as a chat, and skipped; delete its session first, or import it without --as-calls")))
 			known = append(known, g.events...)
 			continue
@@ -100,7 +127,6 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		erased := 0
 		for _, e := range g.events {
 			if erasedAt != nil && e.Time.AsTime().Before(erasedAt.AsTime()) { // the server would take an undated call for a new one
-				known = append(known, e)
 				erased++
 			} else {
 				fresh = append(fresh, e)
