@@ -129,6 +129,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	})
 	options.Note = func(text string) { fmt.Fprintf(c.Stderr, "note: %s\n", render.Sanitize(text)) }
 	others := map[string]json.RawMessage{}
+	var repeats repeatedIDs
 	size := 0
 	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
 		size += len(row.JSON)
@@ -145,6 +146,7 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 		}
 		items = append(items, fileItem{item, row.Where, isChat})
 		maps.Copy(others, row.Values)
+		repeats.add(item.Id, row)
 		return nil
 	})
 	if err != nil {
@@ -153,7 +155,30 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	if len(others) > 0 {
 		fmt.Fprintf(c.Stderr, "note: these columns become metadata: %.40q\n", slices.Sorted(maps.Keys(others)))
 	}
+	if repeats.count > 0 {
+		fmt.Fprintf(c.Stderr, "warning: %d rows overwrite an earlier row with the same id, first %s\n", repeats.count, repeats.first)
+	}
 	return items, nil
+}
+
+// repeatedIDs counts the rows of a file that have the id of an earlier row, but other content.
+type repeatedIDs struct {
+	digests map[string][sha256.Size]byte
+	count   int
+	first   string
+}
+
+func (r *repeatedIDs) add(id string, row importer.Row) {
+	if r.digests == nil {
+		r.digests = map[string][sha256.Size]byte{}
+	}
+	digest := sha256.Sum256(row.JSON)
+	earlier, seen := r.digests[id]
+	r.digests[id] = digest
+	if seen && earlier != digest {
+		r.count++
+		r.first = cmp.Or(r.first, fmt.Sprintf("%.80q in %s", id, render.Sanitize(row.Where)))
+	}
 }
 
 // storeItems creates the dataset if it is new, adds the items, and returns the number of those whose source exists.
