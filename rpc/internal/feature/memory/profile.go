@@ -91,9 +91,35 @@ func (r *Recaller) addProfile(b *block, ranked, turns []candidate, scope *search
 	b.left -= reserved
 	b.addInOrder(memories)
 	b.left += reserved
-	// Such a turn states the fact that was superseded.
-	b.addInOrder(slices.DeleteFunc(turns, func(c candidate) bool { return c.SupersededBy != "" }))
-	return nil
+	nodes := stored.NewCache(r.View)
+	isOutdated := func(c candidate) bool { return c.SupersededBy != "" || r.sawOutdatedMemory(nodes, nodes.Node(c.Id)) }
+	b.addInOrder(slices.DeleteFunc(turns, isOutdated))
+	return nodes.Err
+}
+
+// sawOutdatedMemory reports whether a turn is an answer whose call was given a memory that has since been deleted, replaced
+// or superseded, or has expired. The answer may repeat that fact in other words.
+func (r *Recaller) sawOutdatedMemory(nodes *stored.Cache, turn *pb.Node) bool {
+	call := stored.Call(turn)
+	if call == nil {
+		return false
+	}
+	// A block is in the question, or else in a message outside the conversation, which is a run of its own.
+	links := slices.Clone(nodes.Node(turn.GetResponse().GetPromptId()).GetRecording().GetRecalled())
+	for _, run := range call.Context {
+		last := stored.Entry(nodes.Node(run.LastEntryId))
+		links = append(links, nodes.Node(last.GetNodeId()).GetRecording().GetRecalled()...)
+	}
+	isOutdated := func(id string) bool {
+		n := nodes.Node(id)
+		m := stored.Memory(n)
+		if m == nil {
+			return n == nil
+		}
+		return !stored.Current(m, r.Now) || m.UpdatedAt.AsTime().After(turn.CreatedAt.AsTime())
+	}
+	return slices.ContainsFunc(call.MemoryIds, isOutdated) ||
+		slices.ContainsFunc(links, func(link *pb.RecalledPassage) bool { return isOutdated(link.NodeId) })
 }
 
 // lastConversation returns turns of the scope's latest session, if the question asks for it.

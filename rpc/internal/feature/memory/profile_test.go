@@ -178,3 +178,43 @@ func TestAPutWithAUserReplacesOnlyThatUsersMemory(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{User: "ada"}, "Eats fish")
 	r.wantMemories(&pb.ListMemoriesRequest{User: "bob"}, "Eats fish")
 }
+
+func TestAProfileHasNoAnswerThatSawAnOutdatedMemory(t *testing.T) {
+	const answer = "You cannot eat peanuts."
+	changes := map[string]func(*rig, *pb.Memory){
+		"deleted":    func(r *rig, m *pb.Memory) { txntest.Must(r.service.Delete(t.Context(), &pb.MemoryRef{Id: m.Id}))(t) },
+		"superseded": func(r *rig, m *pb.Memory) { r.putMemory(&pb.PutMemoryRequest{Text: "Eats all", Supersedes: m.Id}) },
+		"replaced": func(r *rig, m *pb.Memory) {
+			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Eats all"})
+		},
+		"expired": func(r *rig, _ *pb.Memory) { r.Now = r.Now.Add(time.Hour) },
+	}
+	for name, change := range changes {
+		for _, form := range []string{"appended", "in the question", "by id"} {
+			r := start(t)
+			m := r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "diet", Text: "Has a nut allergy", TtlSeconds: 600})
+			block := txntest.Must(r.service.Recall(t.Context(), profileOf("ada", "Hello")))(t).Text
+			call := &pb.RecordCallRequest{SessionKey: "s", SessionMetadata: map[string]string{"user_id": "ada"}, Output: structpb.NewStringValue(answer)}
+			input := []any{"Hello"}
+			switch form {
+			case "appended":
+				input = append(input, map[string]any{"role": "system", "name": "recalled-context", "content": block})
+			case "in the question":
+				input[0] = "Hello\n" + block
+			default:
+				call.MemoryIds = []string{m.Id}
+			}
+			call.Input = txntest.Must(structpb.NewValue(input))(t)
+			txntest.Must((&calls.Service{Graph: r.Graph}).RecordCall(t.Context(), call))(t)
+			hasAnswer := func() bool {
+				return strings.Contains(txntest.Must(r.service.Recall(t.Context(), profileOf("ada", "peanuts")))(t).Text, answer)
+			}
+			before := hasAnswer()
+			r.Now = r.Now.Add(time.Second)
+			change(r, m)
+			if after := hasAnswer(); !before || after {
+				t.Errorf("%s, %s: the profile has the answer before: %t, and after: %t", form, name, before, after)
+			}
+		}
+	}
+}
