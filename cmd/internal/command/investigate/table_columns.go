@@ -92,7 +92,7 @@ func (r *tableRow) metadataJSON(metadata map[string]string) any {
 	if !r.withText {
 		metadata = maps.Clone(metadata)
 		maps.DeleteFunc(metadata, func(key, value string) bool {
-			return key == "thinking" || key == "title" || len(value) > maxLabelBytes
+			return key == "thinking" || key == "title" || key == "sent_error" || len(value) > maxLabelBytes
 		})
 	}
 	if len(metadata) == 0 {
