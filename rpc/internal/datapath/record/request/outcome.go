@@ -45,8 +45,13 @@ var (
 	// leadingName matches an exception as languages print it: "Name", "module.Name: text" or "Name(arguments)".
 	leadingName = regexp.MustCompile(`^[(\[]?(?:\w+\.)*([A-Z]\w+)(\(|:|$)`)
 	// cancelledText matches the cancellations of JavaScript and Go, whose types say nothing.
-	cancelledText = regexp.MustCompile(`^(Error: )?(Th(e|is) operation|Request) was aborted\.?$|(^|: )context canceled$`)
-	timeoutText   = regexp.MustCompile(`(?i)time(d[ _]?)?out|deadline[ _]?exceeded`)
+	cancelledText = regexp.MustCompile(`^(Error: )?(Th(e|is) operation|Request) was aborted\.?$|(^|: |code = Canceled desc = )context canceled$`)
+	// A provider's error may quote a cancellation within the provider. It has a status, or a type of its own.
+	errorStatus   = regexp.MustCompile(`(^|\s)[45]\d\d\b`)
+	specificError = regexp.MustCompile(`^[A-Z]\w*Error$`)
+	// codingError matches the exceptions whose text quotes a name from the code, such as the argument `timeout`.
+	codingError = regexp.MustCompile(`\b(Key|Type|Attribute|Name)Error\b`)
+	timeoutText = regexp.MustCompile(`(?i)time(d[ _]?)?out|deadline[ _]?exceeded`)
 
 	cancelledReasons = []string{stored.Abandoned, "cancelled", "canceled", "abort", "aborted"}
 )
@@ -70,7 +75,8 @@ func (e Ending) Outcome() string {
 
 // StatesTimeout reports whether the type or the message names a timeout.
 func (e Ending) StatesTimeout() bool {
-	return timeoutText.MatchString(e.Type) || timeoutText.MatchString(e.headline())
+	text := e.Type + " " + e.headline()
+	return timeoutText.MatchString(text) && !codingError.MatchString(text)
 }
 
 // signal returns the outcome that the exception stands for, or "" for any other error. The message names the exception
@@ -86,10 +92,11 @@ func (e Ending) signal() string {
 		name = match[1]
 	}
 	isPlainWord := name == "Command" || name == "Interrupt"
+	isProviderError := specificError.MatchString(name) || errorStatus.MatchString(headline)
 	switch {
 	case isPlainWord && !strings.Contains(headline, "Command(graph=") && !strings.Contains(headline, "Interrupt(value="):
 		return ""
-	case signals[name] == "" && cancelledText.MatchString(headline):
+	case signals[name] == "" && !isProviderError && cancelledText.MatchString(headline):
 		return stored.Abandoned
 	}
 	return signals[name]

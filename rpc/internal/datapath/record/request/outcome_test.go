@@ -15,6 +15,7 @@ func TestAnEndingHasOneOutcome(t *testing.T) {
 			sent("AbortError", "The operation was aborted due to timeout"), sent("", "context deadline exceeded"),
 			sent("System.Threading.Tasks.TaskCanceledException", "canceled due to the configured HttpClient.Timeout of 100 seconds"),
 			{Raised: true, IsCall: true, LacksResult: true, Type: "KeyError"}, {Raised: true, LacksResult: true, Type: "TimeoutError"},
+			sent("openai.InternalServerError", "upstream: context canceled"), sent("", "500 Internal Server Error: context canceled"),
 			{IsError: true, Message: "overloaded", FinishReason: "abandoned"},
 		},
 		"paused": {
@@ -24,6 +25,8 @@ func TestAnEndingHasOneOutcome(t *testing.T) {
 		"abandoned": {
 			sent("", "asyncio.exceptions.CancelledError"), sent("GeneratorExit", ""), sent("20", "This operation was aborted"),
 			sent("Error", "Request was aborted."), sent("*url.Error", `Post "http://model/v1": context canceled`),
+			sent("*status.Error", "rpc error: code = Canceled desc = context canceled"),
+			sent("*fmt.wrapError", `Post "https://model:443/v1": context canceled`),
 			sent("Exception", "CancelledError()Traceback (most recent call last): timeouts.py"), {FinishReason: "abandoned"},
 		},
 	} {
@@ -31,6 +34,19 @@ func TestAnEndingHasOneOutcome(t *testing.T) {
 			if got := e.Outcome(); got != want {
 				t.Errorf("%+v: got %s, want %s", e, got, want)
 			}
+		}
+	}
+}
+
+func TestANameInACodingErrorStatesNoTimeout(t *testing.T) {
+	for e, want := range map[Ending]bool{
+		{Type: "KeyError", Message: "'timeout'"}:                      false,
+		{Message: "TypeError: unexpected keyword argument 'timeout'"}: false,
+		{Type: "RuntimeError", Message: "the agent timed out"}:        true,
+		{Type: "TimeoutError"}:                                        true,
+	} {
+		if got := e.StatesTimeout(); got != want {
+			t.Errorf("%+v: got %t, want %t", e, got, want)
 		}
 	}
 }
