@@ -59,6 +59,13 @@ func (h *privacyHistory) ownItem(user string) {
 	h.putItem(h.own(user), &pb.DatasetItem{Metadata: must[*structpb.Value](h.t)(structpb.NewValue(obj{recorded.UserMetadata: user}))})
 }
 
+// watchSession stores a score rule that selects a session.
+func (h *privacyHistory) watchSession(o *owned) {
+	selection := &pb.ListTracesRequest{SessionId: o.id, Metadata: map[string]string{"topic": h.mark(h.derive(o))}}
+	rule := &pb.ScoreRule{Judge: "tone", Model: "m", Selection: selection}
+	must[*pb.ScoreRule](h.t)(graphgrpc.NewScoreServiceClient(h.conn).SetRule(h.ctx(), rule))
+}
+
 // evaluatedCall writes a call, and records that refer to it, before and after it arrives.
 func (h *privacyHistory) evaluatedCall(user string) {
 	o := h.own(user)

@@ -397,6 +397,7 @@ func (h *privacyHistory) write(steps int) {
 	for _, path := range paths {
 		path(erasedUser)
 	}
+	h.watchSession(h.sessions[0])
 	h.remember(otherUser, nil)
 	h.takeBackup("")
 	h.tagMemory(h.memories[len(h.memories)-1], erasedUser)
@@ -446,7 +447,7 @@ func TestAnErasureRemovesItsSubjectAndNothingElse(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := &privacyHistory{forgetful: startForgetful(t, extractingWith(extracttest.New(t))), Rand: rand.New(rand.NewPCG(seed, 39))}
+			h := &privacyHistory{forgetful: startForgetful(t, extractingWith(extracttest.New(t)), withScoreRules(t)), Rand: rand.New(rand.NewPCG(seed, 39))}
 			if seed%2 == 1 {
 				h.usePlugins(maskingHost(t))
 			}
