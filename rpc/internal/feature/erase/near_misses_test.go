@@ -24,9 +24,8 @@ func TestNearMissesAreListedAndNotErased(t *testing.T) {
 			service := &erase.Service{Engine: g.Engine, Machine: g.Machine, Logger: g.Logger}
 			const ada = "ada@example.com"
 			want := storeNearMisses(t, g, ada)
-			for _, c := range consumers {
-				_, rows, err := g.OpenDerived(t.Context(), c.Name)
-				txntest.Must(rows, err)(t).Close()
+			if err := g.Indexer.CatchUp(); err != nil {
+				t.Fatal(err)
 			}
 			req := &pb.EraseRequest{User: ada}
 			_, err := service.Erase(t.Context(), req)
