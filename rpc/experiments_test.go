@@ -164,8 +164,8 @@ func TestLangfuseExperimentsAreInTheEnvironmentExperiment(t *testing.T) {
 		r := start(t)
 		r.ingest(spans(chatSpanWith(attributes)))
 		for _, list := range []string{"calls", "traces"} {
-			r.web(nil).call("GET /v1/"+list+"?environment=experiment", "").want(200, "trace_id")
-			r.web(nil).call("GET /v1/"+list+"?exclude_environment=experiment", "").want(200).without("trace_id")
+			r.web(nil).call("GET /v1/"+list+"?environment=experiment", "").want(200, `"trace_id"`)
+			r.web(nil).call("GET /v1/"+list+"?exclude_environment=experiment", "").want(200).without(`"trace_id"`)
 		}
 	}
 }
