@@ -67,6 +67,7 @@ func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 		{`sluggish.*quick.*third`, "older"},
 		{`timeout after \* \(\*\) 2 2 .*overloaded 1 1 `, "req_"},
 		{`v2 3 3 `, "v3"},
+		{`gpt-4o 6 3 `, "v2"},
 		{`T09:15:00Z 1 1 .*T09:16:00Z 2 2 `, "T09:02"},
 		{`read_file.*/ETC/hosts`, "list_files"},
 	}
