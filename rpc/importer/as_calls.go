@@ -86,7 +86,7 @@ func countAnswers(nodes []*records.NodeFacts) (count int) {
 	return count
 }
 
-// splitAnswers returns the answers to send, and those that are stored as chats.
+// splitAnswers returns the answers to send, and those that were erased or whose id is stored as a chat.
 func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, err error) {
 	stored := r.run.merger.stored
 	var batch []sourcedGraph
@@ -116,6 +116,7 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		}
 		if hasOtherAnswers {
 			r.run.problem(g.problem("its id is stored as a chat with other answers; import it without --as-calls to keep both"))
+			known = append(known, g.events...)
 			continue
 		}
 		if chain != nil {
@@ -127,6 +128,7 @@ func (r *recorder) splitAnswers(queue []Graph) (fresh, known []records.Event, er
 		erased := 0
 		for _, e := range g.events {
 			if erasedAt != nil && e.Time.AsTime().Before(erasedAt.AsTime()) { // the server would take an undated call for a new one
+				known = append(known, e)
 				erased++
 			} else {
 				fresh = append(fresh, e)
