@@ -100,7 +100,8 @@ func TestAListedFailureDoesNotHideANewOne(t *testing.T) {
 	story := Story{Subject: Users[0], Steps: []Step{{Conversations: []Conversation{scored}}, {Event: "archival"}, {Event: "archive-restore"}}}
 	failures := play(t, serverBinary(t), story, &lossyRestore{})
 	unlisted, _ := compareKnown(knownFailures(t), failures)
-	if want := []string{"archive-restore live scores missing"}; !slices.Equal(unlisted, want) {
+	want := []string{"archive-restore all score-rules.scores missing", "archive-restore live scores missing"}
+	if !slices.Equal(unlisted, want) {
 		t.Errorf("unlisted failures are %q, want %q; all: %v", unlisted, want, failures)
 	}
 }
