@@ -92,7 +92,8 @@ func (r *tableRow) metadataJSON(metadata map[string]string) any {
 	if !r.withText {
 		metadata = maps.Clone(metadata)
 		maps.DeleteFunc(metadata, func(key, value string) bool {
-			return key == "thinking" || key == "title" || key == "sent_error" || len(value) > maxLabelBytes
+			isText := key == "thinking" || key == "title" || key == "sent_error"
+			return isText || len(value) > maxLabelBytes
 		})
 	}
 	if len(metadata) == 0 {

@@ -357,7 +357,8 @@ func (w *callWriter) labelCall(modelCall *pb.ModelCall, c *request.Prepared) boo
 	isAlias := c.RequestedModel != "" && c.RequestedModel != c.Model
 	// The usage index removes the date from a name that is not known to be the requested one.
 	isPinned := modelCall.ServiceIndexed && message.WithoutDate(c.RequestedModel) != c.RequestedModel
-	if (isAlias || isPinned) && modelCall.RequestedModel == "" && w.keepsRequests() {
+	needsRequestedModel := isAlias || isPinned
+	if needsRequestedModel && modelCall.RequestedModel == "" && w.keepsRequests() {
 		modelCall.RequestedModel = recorded.Clip(c.RequestedModel, graph.MaxNameBytes)
 		return true
 	}

@@ -15,7 +15,8 @@ import (
 func (c *Context) Joined(i int) (it Item, next int, err error) {
 	it, err = c.Item(i)
 	mayHaveBlock := i+1 < c.Len() && c.entries[i+1].GetRole() == string(message.System)
-	if err != nil || !mayHaveBlock || it.Role != message.User || it.NodeID == "" {
+	isUserMessage := it.Role == message.User && it.NodeID != ""
+	if err != nil || !mayHaveBlock || !isUserMessage {
 		return it, i + 1, err
 	}
 	block, err := c.Item(i + 1)

@@ -139,7 +139,8 @@ func (c *Context) addChatRequest(reply *pb.GetContextResponse, without []string)
 		for _, call := range it.ToolCalls {
 			called[call.ID] = true
 		}
-		joinsPrevious := it.appended && i > 0 && items[i-1].Role == message.User && items[i-1].NodeID != ""
+		followsUser := i > 0 && items[i-1].Role == message.User && items[i-1].NodeID != ""
+		joinsPrevious := it.appended && followsUser
 		if joinsPrevious {
 			last := len(r.Messages) - 1
 			r.Messages[last] = withBlock(r.Messages[last], messages[i].Text())

@@ -75,7 +75,8 @@ func (x *Exchange) lastFollowUp() stored.Node {
 func (x *Exchange) isFollowUp(call int, reply *pb.Node, firstOfReply map[string]int) bool {
 	replied := strings.TrimSpace(reply.GetResponse().GetContent())
 	earlier, isOfTrace := firstOfReply[replied]
-	if replied == "" || !isOfTrace || earlier >= call || asksForTools(x.Calls[earlier]) {
+	isEarlierReply := replied != "" && isOfTrace && earlier < call
+	if !isEarlierReply || asksForTools(x.Calls[earlier]) {
 		return false
 	}
 	prompt := strings.TrimSpace(x.promptOf(x.Calls[call]))

@@ -47,5 +47,5 @@ func (r *run) loadInstructions(ctx context.Context) error {
 		"the instructions prompt %.256q %s; the messages stay unread until that is corrected", r.promptName, problem)}
 }
 
-// systemPrompt returns all that the model is told.
+// systemPrompt returns the built-in instructions, followed by the tenant's.
 func (r *run) systemPrompt() string { return instructions + r.ownInstructions }

@@ -262,7 +262,9 @@ func compareReports(a, b side, linked bool) reportMatch {
 	otherQuestion := question.different && plainQuestions && a.messages == b.messages
 	otherAnswer := answer.different && a.PlainAnswer && b.PlainAnswer
 	otherOutput := !answer.same && (!tokens.same || a.completionTokens == 0)
-	endedAlike := a.failed && b.failed || a.abandoned && b.abandoned
+	bothFailed := a.failed && b.failed
+	bothAbandoned := a.abandoned && b.abandoned
+	endedAlike := bothFailed || bothAbandoned
 	isRetry := a.failed != b.failed && otherOutput && !endedAlike
 	otherExchange := otherQuestion && !answer.same
 	if id.different || isRetry || otherExchange {
