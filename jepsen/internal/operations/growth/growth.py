@@ -168,15 +168,18 @@ def wait_until_idle(server: Server) -> None:
             return
 
 
+def send_batch(server: Server, batch: Batch) -> None:
+    if reply := server.send("/v1/traces", export_request(batch.spans), "application/x-protobuf"):
+        sys.exit(f"spans were not stored whole: {reply[:500]!r}")
+    for result in server.json("/v1/scores/batch", {"scores": batch.scores})["results"]:
+        if result.get("error"):
+            sys.exit(f"a score was refused: {result['error']}")
+
+
 def measure_ingestion(server: Server, traffic: Iterator[Batch], calls: int) -> Figures:
     recorded, cpu, written = server.recorded_calls(), server.cpu(), written_bytes(server)
     for batch in traffic:
-        body = export_request(batch.spans)
-        if reply := server.send("/v1/traces", body, "application/x-protobuf"):
-            sys.exit(f"spans were not stored whole: {reply[:500]!r}")
-        for result in server.json("/v1/scores/batch", {"scores": batch.scores})["results"]:
-            if result.get("error"):
-                sys.exit(f"a score was refused: {result['error']}")
+        send_batch(server, batch)
     if (recorded := server.recorded_calls() - recorded) != calls:
         sys.exit(f"{calls} calls were sent, but usage counts {recorded}")
     wait_until_idle(server)

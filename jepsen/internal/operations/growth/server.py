@@ -1,4 +1,4 @@
-"""Runs a server on one core, on loopback."""
+"""Runs a server on loopback, by default on one core."""
 
 import http.client
 import json
@@ -25,7 +25,7 @@ def request(port: int, path: str, body: bytes | None = None, content_type: str =
 
 
 class Server:
-    def __init__(self, binary: str, port: int, directory: str, flags: list[str]) -> None:
+    def __init__(self, binary: str, port: int, directory: str, flags: list[str], cores: int = 1) -> None:
         for needed in port, port + 1:
             socket.create_server((HOST, needed)).close()  # fails if another program listens there
         self.port = port
@@ -36,7 +36,7 @@ class Server:
         ]  # fmt: skip
         log = Path(directory, "server.log")
         with log.open("w") as out:
-            self.process = subprocess.Popen(command, env={"GOMAXPROCS": "1"}, stdout=out, stderr=out)
+            self.process = subprocess.Popen(command, env={"GOMAXPROCS": str(cores)}, stdout=out, stderr=out)
         deadline = time.monotonic() + 120
         while self.process.poll() is None and time.monotonic() < deadline:
             with suppress(OSError, RuntimeError):
@@ -53,6 +53,11 @@ class Server:
     def cpu(self) -> float:
         """Return the user and system time of the server in ms, from the clock that clock_getcpuclockid names."""
         return time.clock_gettime(~self.process.pid << 3 | 2) * 1000
+
+    def peak_memory(self) -> int:
+        """Return the largest resident size so far, in MiB."""
+        status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
+        return int(status["VmHWM"].split()[0]) // 1024
 
     def send(self, path: str, body: bytes | None = None, content_type: str = "application/json") -> bytes:
         return request(self.port, path, body, content_type)

@@ -1,0 +1,133 @@
+#!/usr/bin/env python3
+"""Fill a server with a year of the traffic of growth.py, and print what a call, a page and a read cost at its end.
+
+    year.py --binary bin/memory-graph --port 26000 --data DIR --dir bin/bench/year [--calls N]
+
+The first 95 % of the calls only fill the store, so other work may share the machine: --fill-only stops after them.
+The last 5 % and the reads are measured, and need an idle machine. The store stays in --dir. A later run continues an
+interrupted fill, or repeats the reads. The year ends when the fill begins, so read the store on the same day.
+
+The server uses all cores, and listens on 127.0.0.1, on PORT and PORT + 1. Linux only.
+"""
+
+import argparse
+import json
+import os
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+
+from growth import (
+    CALLS_PER_SESSION,
+    SECOND,
+    SESSIONS_PER_BATCH,
+    TURNS,
+    Batch,
+    Corpus,
+    Session,
+    send_batch,
+    wait_until_idle,
+    written_bytes,
+)
+from reads import print_reads
+from server import Server
+
+YEAR = 365 * 86400 * SECOND
+EXPORTERS = 3
+PARTS = 100
+UNMEASURED_PARTS = 95
+
+
+@dataclass
+class Year:
+    """The plan and the progress of a fill, in sessions. It is saved beside the store."""
+
+    sessions: int
+    end: int
+    recorded: int = 0
+
+
+def chunks(numbers: range, size: int) -> Iterator[range]:
+    return (numbers[i : i + size] for i in range(0, len(numbers), size))
+
+
+def export(server: Server, corpus: Corpus, year: Year, numbers: range) -> None:
+    batch = Batch()
+    for n in numbers:
+        start = year.end - YEAR * (year.sessions - n) // year.sessions
+        session = Session(corpus, n, None, start)
+        for turn in range(TURNS):
+            session.add_turn(batch, turn)
+    send_batch(server, batch)
+
+
+def fill(server: Server, corpus: Corpus, year: Year, sessions: int, progress: Path) -> None:
+    """Record the year up to a number of sessions, and wait for the indexes and compactions."""
+    for part in chunks(range(year.recorded, sessions), year.sessions // PARTS):
+        with ThreadPoolExecutor(EXPORTERS) as exporters:
+            list(exporters.map(partial(export, server, corpus, year), chunks(part, SESSIONS_PER_BATCH)))
+        year.recorded = part.stop
+        progress.write_text(json.dumps(asdict(year)))
+        print(f"{year.recorded * CALLS_PER_SESSION:,} calls, {server.peak_memory()} MiB at the peak", flush=True)
+    wait_until_idle(server)
+
+
+def print_recording(server: Server, corpus: Corpus, year: Year, progress: Path) -> None:
+    """Record the rest of the year, and print what a call costs."""
+    calls = (year.sessions - year.recorded) * CALLS_PER_SESSION
+    began = time.monotonic()
+    cpu = server.cpu()
+    written = written_bytes(server)
+    fill(server, corpus, year, year.sessions, progress)
+    total = server.recorded_calls()
+    if total != year.sessions * CALLS_PER_SESSION:
+        sys.exit(f"{year.sessions * CALLS_PER_SESSION} calls were sent, but usage counts {total}")
+    stored = sum(file.stat().st_size for file in (progress.parent / "data" / "store").rglob("*.sst"))
+    print(f"calls a second     {calls / (time.monotonic() - began):.0f}")
+    print(f"CPU per call       {(server.cpu() - cpu) / calls:.2f} ms")
+    print(f"written per call   {(written_bytes(server) - written) / calls / 1000:.1f} kB")
+    print(f"stored per call    {stored / total / 1000:.2f} kB", flush=True)
+
+
+def parser() -> argparse.ArgumentParser:
+    p = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    p.add_argument("--binary", required=True)
+    p.add_argument("--port", required=True, type=int)
+    p.add_argument("--data", type=Path, required=True, metavar="DIR")
+    p.add_argument("--dir", type=Path, required=True, help="where the store is kept")
+    p.add_argument("--calls", type=int, default=1_000_000, metavar="N", help="default: 1000000; at least 10000")
+    p.add_argument("--fill-only", action="store_true")
+    p.add_argument("--reads", default="", metavar="REGEXP", help="the names of the reads to measure; default: all")
+    return p
+
+
+def main() -> None:
+    a = parser().parse_args()
+    if a.calls < 10_000:
+        parser().error("--calls must be at least 10000")
+    corpus = Corpus(a.data)
+    a.dir.mkdir(parents=True, exist_ok=True)
+    progress = a.dir / "year.json"
+    if not progress.exists():
+        plan = Year(a.calls // CALLS_PER_SESSION, (int(time.time()) - 60) * SECOND)
+        progress.write_text(json.dumps(asdict(plan)))
+    year = Year(**json.loads(progress.read_text()))
+    server = Server(a.binary, a.port, str(a.dir), flags=[], cores=os.cpu_count() or 1)
+    try:
+        fill(server, corpus, year, year.sessions * UNMEASURED_PARTS // PARTS, progress)
+        if a.fill_only:
+            return
+        if year.recorded < year.sessions:
+            print_recording(server, corpus, year, progress)
+        print_reads(server, a.reads)
+        print(f"memory at the peak {server.peak_memory()} MiB")
+    finally:
+        server.stop()
+
+
+if __name__ == "__main__":
+    main()
