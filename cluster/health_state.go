@@ -103,7 +103,7 @@ func (n *Node) checkStoreIntact() error {
 	switch {
 	case !n.Integrity().Corrupt:
 		return nil
-	case n.hasReplicas():
+	case n.repair.hasReplicas():
 		return errors.New("its store is corrupt and awaits a copy from a peer: if that lasts, see its log or memory-graph cluster jobs")
 	}
 	return errors.New("its store is corrupt and no other member has a copy: restore a backup, " +

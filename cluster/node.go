@@ -30,10 +30,10 @@ type Node struct {
 	consistency *consistencyChecker
 	duplicates  *duplicateDetector
 	maintenance *maintenance
+	repair      *storeRepair
 
 	encryption encryptionState
 	requests   requestServer
-	repair     repairState
 
 	// joinMu serializes changes of the identity: Found, Adopt and the end of a re-encryption.
 	joinMu sync.Mutex
@@ -44,7 +44,6 @@ func newNode(config Config) *Node {
 	base, life, queue := newRaftNode(config), newLifecycle(), newQueue()
 	health := newHealth(base, life, queue)
 	n := &Node{raftNode: base, life: life, health: health}
-	n.repair.wake = make(chan struct{}, 1)
 	n.writes = &writePath{
 		raftNode: base, life: life, health: health, fatal: n.fatal,
 		queue: queue, inflight: newInflightCommands(), appended: make(chan struct{}, 1),
@@ -62,6 +61,10 @@ func newNode(config Config) *Node {
 	n.maintenance = &maintenance{
 		raftNode: base, life: life, health: health, writes: n.writes, reads: n.reads,
 		compactRequests: make(chan chan<- error),
+	}
+	n.repair = &storeRepair{
+		raftNode: base, life: life, health: health, writes: n.writes, leadership: n.leadership, maintenance: n.maintenance,
+		fatal: n.fatal, wake: make(chan struct{}, 1),
 	}
 	return n
 }
@@ -123,9 +126,9 @@ func (n *Node) open() error {
 	n.life.background.Go(func() { n.maintenance.runCompaction(ctx) })
 	n.life.background.Go(func() { n.maintenance.runReclaim(ctx) })
 	n.life.background.Go(func() { n.runReencryption(ctx) })
-	n.life.background.Go(func() { n.runScrub(ctx) })
+	n.life.background.Go(func() { n.repair.runScrub(ctx) })
 	if n.raftFSM.positions != nil {
-		n.life.background.Go(func() { n.runRefill(ctx) })
+		n.life.background.Go(func() { n.repair.runRefill(ctx) })
 	}
 	if n.health.space != nil {
 		n.life.background.Go(func() { n.health.space.Run(ctx) })
@@ -166,7 +169,7 @@ func (n *Node) startRaft(ctx context.Context, f storage) error {
 	}
 	n.life.running.Store(true)
 	if damage := n.life.corruption.Load(); damage != nil {
-		n.onStoreError(*damage)
+		n.repair.onStoreError(*damage)
 	}
 	if err := n.replayCommitted(); err != nil {
 		return err
@@ -257,7 +260,7 @@ func (n *Node) fatal(err error) {
 		return
 	}
 	n.logger.Error("fatal error: this node is stopping", "error", err)
-	n.recordCorruption(err)
+	n.repair.recordCorruption(err)
 	n.writes.queue.close()
 	n.writes.stopProposing()
 	n.leaderReady.set(0)

@@ -54,8 +54,8 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 		n.machine.SetName(meta.NodeID)
 	}
 	n.snapshots = newSnapshotStore(f.store)
-	n.snapshots.checkSendable = n.checkSendable
-	n.snapshots.onVerifyError = n.onVerifyError
+	n.snapshots.checkSendable = n.repair.checkSendable
+	n.snapshots.onVerifyError = n.repair.onVerifyError
 	n.consistency.checkpoints = &checkpoints{applied: n.machine.Applied()}
 	n.raftFSM = &raftFSM{
 		machine:     n.machine,
@@ -68,7 +68,7 @@ func (n *Node) attachStorage(meta identity.Meta, f storage) {
 		checkpoints: n.consistency.checkpoints,
 		onReplaced:  n.maintenance.purgeState.invalidate,
 		suspended:   n.health.serving.suspended,
-		onRepaired:  n.resumeStore,
+		onRepaired:  n.repair.resumeStore,
 	}
 	n.life.closers.add(f.stable.Close)
 	n.life.closers.add(f.logs.Close)

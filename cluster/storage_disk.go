@@ -47,7 +47,8 @@ func (n *Node) openDisk() (storage, error) {
 	if err != nil {
 		return storage{}, err
 	}
-	if f.store, err = n.openOrRebuildStore(dir, f, meta.Lineage, fresh); err != nil {
+	n.repair.storeOptions = n.storeOptions
+	if f.store, err = n.repair.openOrRebuildStore(dir, f, meta.Lineage, fresh); err != nil {
 		return storage{}, errors.Join(err, f.logs.Close(), f.stable.Close())
 	}
 	if fresh {
@@ -203,7 +204,7 @@ func (n *Node) storeOptions() store.Options {
 		if errors.Is(err, store.ErrDamaged) { // a compaction may hit it during Open, and never again
 			n.life.corruption.CompareAndSwap(nil, &err)
 		}
-		n.onStoreError(err)
+		n.repair.onStoreError(err)
 	}
 	o.OnFull = n.onStoreFull
 	o.Pause = func() { time.Sleep(storePause) }

@@ -6,7 +6,7 @@ import (
 )
 
 // recordCorruption does nothing: there is no data directory.
-func (*Node) recordCorruption(error) {}
+func (*storeRepair) recordCorruption(error) {}
 
 // compactStore does nothing: data deleted in memory is gone.
 func (*maintenance) compactStore(context.Context, uint64) error { return nil }
@@ -15,7 +15,7 @@ func (*maintenance) checkNoOldCopies() error { return nil }
 
 func (*maintenance) checkSpaceForSecondStore() error { return nil }
 
-func (*Node) runScrub(context.Context) {}
+func (*storeRepair) runScrub(context.Context) {}
 
 func (*Node) runReencryption(context.Context) {}
 

@@ -86,16 +86,16 @@ func (s *peerServer) CopyStore(request *peerpb.CopyStoreRequest, stream grpc.Ser
 }
 
 // checkSendable returns an error if the store is known to be diverged or corrupt.
-func (n *Node) checkSendable() error {
-	if latent := n.repair.latent.Load(); latent != nil {
+func (r *storeRepair) checkSendable() error {
+	if latent := r.latent.Load(); latent != nil {
 		return *latent
 	}
-	return n.health.quarantined()
+	return r.health.quarantined()
 }
 
 // fetchStore stages and verifies a copy of a peer's store that includes the entry at minIndex.
-func (n *Node) fetchStore(ctx context.Context, peer raft.Server, minIndex uint64) (*store.Staged, error) {
-	conn, err := n.connect(string(peer.ID), string(peer.Address))
+func (r *storeRepair) fetchStore(ctx context.Context, peer raft.Server, minIndex uint64) (*store.Staged, error) {
+	conn, err := r.connect(string(peer.ID), string(peer.Address))
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (n *Node) fetchStore(ctx context.Context, peer raft.Server, minIndex uint64
 	if err != nil {
 		return nil, err
 	}
-	staged, err := n.machine.Store().Stage(&copyReader{stream: stream, stalled: stalled, space: n.health.space})
+	staged, err := r.machine.Store().Stage(&copyReader{stream: stream, stalled: stalled, space: r.health.space})
 	if err != nil {
 		return nil, err
 	}

@@ -18,16 +18,16 @@ import (
 // leaves the data directory unchanged for a salvage (salvage.go). The log and the vote are never rebuilt.
 
 // openOrRebuildStore opens the store. In place of a corrupt one it returns an empty store or a placeholder.
-func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32, fresh bool) (*store.Store, error) {
+func (r *storeRepair) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32, fresh bool) (*store.Store, error) {
 	first, err := f.logs.FirstIndex()
 	if err != nil {
 		return nil, err
 	}
 	saved := dir.SnapshotPosition(lineage)
 	at := store.System{Applied: saved.Index, Term: saved.Term, ConfigIndex: saved.ConfigIndex, Config: saved.Config}
-	open := n.openOrRepairStore
-	if fresh || n.hadReplicas(at) {
-		open = n.openStore
+	open := r.openOrRepairStore
+	if fresh || r.hadReplicas(at) {
+		open = r.openStore
 	}
 	st, err := open(dir)
 	if err == nil {
@@ -36,10 +36,10 @@ func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32
 			at = sys
 		}
 		logHasTheRest := first != 0 && first <= sys.Applied+1
-		if sys.Applied < at.Applied && !logHasTheRest && n.canRefillAt(f, first, at) {
+		if sys.Applied < at.Applied && !logHasTheRest && r.canRefillAt(f, first, at) {
 			err = fmt.Errorf("%s ends at entry %d, but had entry %d: %w", dir.Store(), sys.Applied, at.Applied, store.ErrDamaged)
 		} else {
-			err = n.verifyIfMarked(dir, st)
+			err = r.verifyIfMarked(dir, st)
 		}
 		if err == nil {
 			return st, nil
@@ -49,38 +49,38 @@ func (n *Node) openOrRebuildStore(dir identity.Folder, f storage, lineage uint32
 	switch {
 	case fresh || !errors.Is(err, store.ErrDamaged):
 		return nil, err
-	case first != 1 && n.canRefillAt(f, first, at):
-		n.life.corruption.Store(&err) // suspends the placeholder before Raft starts
-		return store.OpenPlaceholder(dir.Store(), n.storeOptions(), at)
+	case first != 1 && r.canRefillAt(f, first, at):
+		r.life.corruption.Store(&err) // suspends the placeholder before Raft starts
+		return store.OpenPlaceholder(dir.Store(), r.storeOptions(), at)
 	}
-	return n.rebuildStore(dir, f, err)
+	return r.rebuildStore(dir, f, err)
 }
 
 // openOrRepairStore opens a single node's store. If only derived rows are corrupt, it drops them so that they are rebuilt.
-func (n *Node) openOrRepairStore(dir identity.Folder) (*store.Store, error) {
+func (r *storeRepair) openOrRepairStore(dir identity.Folder) (*store.Store, error) {
 	noted, err := dir.Damage()
 	if err != nil {
 		return nil, err
 	}
 	if noted == "" {
-		st, err := n.openStore(dir)
+		st, err := r.openStore(dir)
 		if !errors.Is(err, store.ErrDamaged) {
 			return st, err
 		}
 	}
-	dropped, err := store.DropCorruptDerived(dir.Store(), n.config.Store)
+	dropped, err := store.DropCorruptDerived(dir.Store(), r.config.Store)
 	if err != nil {
 		return nil, err
 	}
 	if dropped {
-		n.logger.Warn("derived indexes were corrupt: rebuilding them from the records, which are intact")
-		n.life.corruption.Store(nil)
+		r.logger.Warn("derived indexes were corrupt: rebuilding them from the records, which are intact")
+		r.life.corruption.Store(nil)
 	}
-	return n.openStore(dir)
+	return r.openStore(dir)
 }
 
 // verifyIfMarked verifies a store that was reported corrupt before the restart.
-func (n *Node) verifyIfMarked(dir identity.Folder, st *store.Store) error {
+func (r *storeRepair) verifyIfMarked(dir identity.Folder, st *store.Store) error {
 	noted, err := dir.Damage()
 	if err != nil || noted == "" {
 		return err
@@ -88,13 +88,13 @@ func (n *Node) verifyIfMarked(dir identity.Folder, st *store.Store) error {
 	if err := verifyStore(st); err != nil {
 		return fmt.Errorf("store was reported corrupt (%s) and fails verification: %w", noted, err)
 	}
-	n.logger.Warn("store was reported corrupt, but is fully readable and matches its digest", "found", noted)
+	r.logger.Warn("store was reported corrupt, but is fully readable and matches its digest", "found", noted)
 	return dir.ClearDamage()
 }
 
 // canRefillAt reports whether Raft may start with a placeholder at this position. Together with the log, the position
 // must cover every entry that this node has acknowledged, or the node could vote for a candidate that lacks one.
-func (n *Node) canRefillAt(f storage, first uint64, at store.System) bool {
+func (r *storeRepair) canRefillAt(f storage, first uint64, at store.System) bool {
 	last, err := f.logs.LastIndex()
 	if err != nil {
 		return false
@@ -107,14 +107,14 @@ func (n *Node) canRefillAt(f storage, first uint64, at store.System) bool {
 	if err != nil {
 		return false
 	}
-	return n.hadReplicas(at) && first <= at.Applied+1 && installed <= at.Applied && durable <= max(last, at.Applied)
+	return r.hadReplicas(at) && first <= at.Applied+1 && installed <= at.Applied && durable <= max(last, at.Applied)
 }
 
-func (n *Node) openStore(dir identity.Folder) (*store.Store, error) {
-	if n.config.openStore != nil {
-		return n.config.openStore(dir.Store(), n.storeOptions())
+func (r *storeRepair) openStore(dir identity.Folder) (*store.Store, error) {
+	if r.config.openStore != nil {
+		return r.config.openStore(dir.Store(), r.storeOptions())
 	}
-	return store.OpenPebble(dir.Store(), n.storeOptions())
+	return store.OpenPebble(dir.Store(), r.storeOptions())
 }
 
 // verifyStore reads every row and compares the digest.
@@ -132,7 +132,7 @@ func verifyStore(st *store.Store) error {
 }
 
 // rebuildStore moves a corrupt store aside and creates an empty one, which Raft fills from the log.
-func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*store.Store, error) {
+func (r *storeRepair) rebuildStore(dir identity.Folder, f storage, corruption error) (*store.Store, error) {
 	first, err := f.logs.FirstIndex()
 	if err != nil {
 		return nil, errors.Join(corruption, err)
@@ -147,7 +147,7 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 	if err := checkLogComplete(f); err != nil {
 		return nil, fmt.Errorf("store is corrupt and cannot be rebuilt from the log: %w", errors.Join(err, corruption))
 	}
-	aside, err := dir.MoveStoreAside(n.config.Clock())
+	aside, err := dir.MoveStoreAside(r.config.Clock())
 	if err != nil {
 		return nil, errors.Join(corruption, err)
 	}
@@ -155,10 +155,10 @@ func (n *Node) rebuildStore(dir identity.Folder, f storage, corruption error) (*
 	if err := f.stable.SetUint64([]byte(raftlog.KeyDurable), 0); err != nil {
 		return nil, errors.Join(corruption, err)
 	}
-	n.logger.Error("store is corrupt: moved it aside, rebuilding it from the log", "error", corruption, "moved_to", aside)
-	n.config.Events.rebuilt(aside, corruption)
-	n.life.corruption.Store(nil) // it concerned the old store
-	return n.openStore(dir)
+	r.logger.Error("store is corrupt: moved it aside, rebuilding it from the log", "error", corruption, "moved_to", aside)
+	r.config.Events.rebuilt(aside, corruption)
+	r.life.corruption.Store(nil) // it concerned the old store
+	return r.openStore(dir)
 }
 
 // checkLogComplete verifies that the log covers everything the store is known to have had. Nothing else would notice
@@ -185,16 +185,16 @@ func checkLogComplete(f storage) error {
 
 // recordCorruption leaves a marker for the next start when the running node finds the store corrupt. Merely opening the
 // store may not reveal the corruption.
-func (n *Node) recordCorruption(err error) {
-	if n.config.InMemory || !errors.Is(err, store.ErrDamaged) {
+func (r *storeRepair) recordCorruption(err error) {
+	if r.config.InMemory || !errors.Is(err, store.ErrDamaged) {
 		return
 	}
 	cause := err.Error()
-	if n.config.Store.Keys.Encrypts() { // the marker is plaintext, and the error may quote a row's key
+	if r.config.Store.Keys.Encrypts() { // the marker is plaintext, and the error may quote a row's key
 		cause = "see the server's log"
 	}
-	text := n.config.Clock().UTC().Format(time.RFC3339) + " " + cause
-	if err := identity.Folder(n.config.Folder).NoteDamage(text); err != nil {
-		n.logger.Error("saving the store corruption marker failed", "error", err)
+	text := r.config.Clock().UTC().Format(time.RFC3339) + " " + cause
+	if err := identity.Folder(r.config.Folder).NoteDamage(text); err != nil {
+		r.logger.Error("saving the store corruption marker failed", "error", err)
 	}
 }

@@ -31,8 +31,19 @@ const (
 	replayRounds = 4
 )
 
-// repairState is what a node knows about corruption in its store.
-type repairState struct {
+// storeRepair is the part of a Node that finds and repairs corruption of the store: by scrubbing (store_scrub.go), from
+// the log at startup (store_rebuild.go), or with a peer's copy (this file and store_copy.go).
+type storeRepair struct {
+	*raftNode
+	life        *lifecycle
+	health      *health
+	writes      *writePath
+	leadership  *leadership
+	maintenance *maintenance
+	fatal       func(error)
+	// storeOptions is set when the data directory is opened.
+	storeOptions func() store.Options
+
 	// mu serializes suspendStore and resumeStore.
 	mu sync.Mutex
 	// latent is corruption that verification has found. Reads verify what they use, so the node may keep serving.
@@ -47,7 +58,7 @@ type repairState struct {
 	scrubbedAt atomic.Int64
 }
 
-func (r *repairState) signal() {
+func (r *storeRepair) signal() {
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -65,116 +76,118 @@ type Integrity struct {
 }
 
 // Integrity returns the state of the store's verification and repair.
-func (n *Node) Integrity() Integrity {
-	refilling := n.health.serving.suspended() != nil
+func (n *Node) Integrity() Integrity { return n.repair.integrity() }
+
+func (r *storeRepair) integrity() Integrity {
+	refilling := r.health.serving.suspended() != nil
 	return Integrity{
-		Corrupt: refilling || n.repair.latent.Load() != nil, Refilling: refilling,
-		Refills: n.repair.refills.Load(), ScrubbedBytes: n.repair.scrubbedBytes.Load(), ScrubbedAt: n.repair.scrubbedAt.Load(),
+		Corrupt: refilling || r.latent.Load() != nil, Refilling: refilling,
+		Refills: r.refills.Load(), ScrubbedBytes: r.scrubbedBytes.Load(), ScrubbedAt: r.scrubbedAt.Load(),
 	}
 }
 
 // onVerifyError records corruption that a scrub or an outgoing copy has found in the store of the given epoch.
-func (n *Node) onVerifyError(epoch uint64, err error) {
-	if !errors.Is(err, store.ErrDamaged) || epoch != n.machine.Store().Epoch() {
+func (r *storeRepair) onVerifyError(epoch uint64, err error) {
+	if !errors.Is(err, store.ErrDamaged) || epoch != r.machine.Store().Epoch() {
 		return
 	}
-	if n.repair.latent.Swap(&err) == nil {
-		n.logger.Error("store failed verification", "error", err)
+	if r.latent.Swap(&err) == nil {
+		r.logger.Error("store failed verification", "error", err)
 	}
-	n.repair.signal()
+	r.signal()
 }
 
 // onStoreError handles a failure that the store reports. It is fatal unless a peer can repair it.
-func (n *Node) onStoreError(err error) {
-	if n.life.running.Load() && errors.Is(err, store.ErrDamaged) && n.hasReplicas() {
-		n.suspendStore(err)
+func (r *storeRepair) onStoreError(err error) {
+	if r.life.running.Load() && errors.Is(err, store.ErrDamaged) && r.hasReplicas() {
+		r.suspendStore(err)
 		return
 	}
-	n.fatal(err)
+	r.fatal(err)
 }
 
 // hasReplicas reports whether the cluster has other members.
-func (n *Node) hasReplicas() bool {
-	if members := n.members().Servers; len(members) > 0 {
-		return n.peers != nil && len(members) > 1
+func (r *storeRepair) hasReplicas() bool {
+	if members := r.members().Servers; len(members) > 0 {
+		return r.peers != nil && len(members) > 1
 	}
-	return n.hadReplicas(n.machine.Store().System()) // Raft has not started
+	return r.hadReplicas(r.machine.Store().System()) // Raft has not started
 }
 
 // hadReplicas reports whether the cluster had other members at a state of the store.
-func (n *Node) hadReplicas(sys store.System) bool {
+func (r *storeRepair) hadReplicas(sys store.System) bool {
 	meta, err := metaOf(sys)
-	return n.config.Peers != nil && err == nil && len(meta.Configuration.Servers) > 1
+	return r.config.Peers != nil && err == nil && len(meta.Configuration.Servers) > 1
 }
 
 // suspendStore takes the store out of service. It may be called from inside apply, or by the store's engine.
-func (n *Node) suspendStore(corruption error) {
-	n.repair.mu.Lock()
-	defer n.repair.mu.Unlock()
-	if n.health.serving.suspended() != nil {
+func (r *storeRepair) suspendStore(corruption error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.health.serving.suspended() != nil {
 		return
 	}
 	// Clients see this cause, so it names no file or key.
 	cause := errors.New("its store is corrupt and is being refilled from a peer: use another node")
-	n.health.serving.setSuspended(definite(Quarantined, cause))
-	n.logger.Error("store is corrupt: serving no requests until it is refilled from a peer", "error", corruption)
-	n.leaderReady.set(0)
-	n.writes.rejectForwarded()
-	n.writes.failAllQuarantined(cause)
-	n.recordCorruption(corruption)
-	if n.raftState() == raft.Leader {
+	r.health.serving.setSuspended(definite(Quarantined, cause))
+	r.logger.Error("store is corrupt: serving no requests until it is refilled from a peer", "error", corruption)
+	r.leaderReady.set(0)
+	r.writes.rejectForwarded()
+	r.writes.failAllQuarantined(cause)
+	r.recordCorruption(corruption)
+	if r.raftState() == raft.Leader {
 		select {
-		case n.leadership.leaderCh <- true: // repeats the takeover, which steps down
+		case r.leadership.leaderCh <- true: // repeats the takeover, which steps down
 		default:
 		}
 	}
-	n.repair.signal()
+	r.signal()
 }
 
 // resumeStore is called once a verified copy has replaced the store and has every entry that Raft has delivered.
-func (n *Node) resumeStore() {
-	n.repair.mu.Lock()
-	defer n.repair.mu.Unlock()
-	if !n.Integrity().Corrupt {
+func (r *storeRepair) resumeStore() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.integrity().Corrupt {
 		return
 	}
-	if err := identity.Folder(n.config.Folder).ClearDamage(); err != nil {
-		n.logger.Warn("removing the store corruption marker failed", "error", err)
+	if err := identity.Folder(r.config.Folder).ClearDamage(); err != nil {
+		r.logger.Warn("removing the store corruption marker failed", "error", err)
 	}
-	n.repair.latent.Store(nil)
-	n.health.serving.setSuspended(nil)
-	n.repair.refills.Add(1)
-	n.logger.Warn("corrupt store was refilled from a peer: check this node's disk", "applied", n.machine.Applied())
+	r.latent.Store(nil)
+	r.health.serving.setSuspended(nil)
+	r.refills.Add(1)
+	r.logger.Warn("corrupt store was refilled from a peer: check this node's disk", "applied", r.machine.Applied())
 }
 
 // runRefill replaces the store whenever it is corrupt.
-func (n *Node) runRefill(ctx context.Context) {
+func (r *storeRepair) runRefill(ctx context.Context) {
 	jobs.Loop{
-		Step: func(ctx context.Context) (bool, error) { return false, n.refill(ctx) },
-		Wake: n.repair.wake, Backoff: refillBackoff, MaxBackoff: maxRefillBackoff,
-		OnResult: func(err error) { n.config.Events.maintained("refill", err) },
-		Logger:   n.logger, Message: "refilling the corrupt store failed",
+		Step: func(ctx context.Context) (bool, error) { return false, r.refill(ctx) },
+		Wake: r.wake, Backoff: refillBackoff, MaxBackoff: maxRefillBackoff,
+		OnResult: func(err error) { r.config.Events.maintained("refill", err) },
+		Logger:   r.logger, Message: "refilling the corrupt store failed",
 	}.Run(ctx)
 }
 
 var errNoSource = errors.New("no reachable member can send an intact store: start or upgrade one, or restore a backup")
 
 // refill makes one attempt with each member that can send a copy. It keeps the store of a diverged node, as evidence.
-func (n *Node) refill(ctx context.Context) error {
-	if !n.Integrity().Corrupt || n.Quarantine() != nil {
+func (r *storeRepair) refill(ctx context.Context) error {
+	if !r.integrity().Corrupt || r.health.quarantine.ctx.Err() != nil {
 		return nil
 	}
-	peers := n.pollPeers(ctx)
-	if !n.Integrity().Refilling {
-		n.transferToIntactVoter(ctx, peers)
+	peers := r.pollPeers(ctx)
+	if !r.integrity().Refilling {
+		r.transferToIntactVoter(ctx, peers)
 	}
 	var failures []error
 	for _, peer := range peers {
 		if !peer.canSend() {
 			continue
 		}
-		err := n.refillFrom(ctx, peer.Server)
-		if err == nil || !n.Integrity().Corrupt { // a snapshot from the leader repairs the store too
+		err := r.refillFrom(ctx, peer.Server)
+		if err == nil || !r.integrity().Corrupt { // a snapshot from the leader repairs the store too
 			return nil
 		}
 		failures = append(failures, fmt.Errorf("copy the store of %s: %w", peer.ID, err))
@@ -182,81 +195,81 @@ func (n *Node) refill(ctx context.Context) error {
 	if len(failures) > 0 {
 		return errors.Join(failures...)
 	}
-	if !n.Integrity().Refilling {
+	if !r.integrity().Refilling {
 		return errNoSource
 	}
-	if first, err := n.logs.FirstIndex(); err == nil && first == 1 && len(peers) == len(n.members().Servers)-1 {
-		n.fatal(fmt.Errorf("%w, and no member can send a copy: the next start rebuilds it from the log", store.ErrDamaged))
+	if first, err := r.logs.FirstIndex(); err == nil && first == 1 && len(peers) == len(r.members().Servers)-1 {
+		r.fatal(fmt.Errorf("%w, and no member can send a copy: the next start rebuilds it from the log", store.ErrDamaged))
 	}
 	return errNoSource
 }
 
 // transferToIntactVoter gives up leadership if possible, because a leader with a corrupt store cannot send snapshots.
-func (n *Node) transferToIntactVoter(ctx context.Context, peers []peerState) {
+func (r *storeRepair) transferToIntactVoter(ctx context.Context, peers []peerState) {
 	for _, p := range peers {
 		canLead := p.Suffrage == raft.Voter && p.status.Ready && p.status.HasRoom
-		if canLead && p.isIntact() && n.leadership.transferWithRetries(ctx, string(p.ID)) == nil {
+		if canLead && p.isIntact() && r.leadership.transferWithRetries(ctx, string(p.ID)) == nil {
 			return
 		}
 	}
 }
 
 // refillFrom replaces the store with a peer's copy.
-func (n *Node) refillFrom(ctx context.Context, peer raft.Server) (err error) {
-	if !n.Integrity().Refilling { // a copy that does not fit would fill the disk of a serving node with each attempt
-		if err := n.maintenance.checkSpaceForSecondStore(); err != nil {
+func (r *storeRepair) refillFrom(ctx context.Context, peer raft.Server) (err error) {
+	if !r.integrity().Refilling { // a copy that does not fit would fill the disk of a serving node with each attempt
+		if err := r.maintenance.checkSpaceForSecondStore(); err != nil {
 			return err
 		}
 	}
-	n.raftFSM.copying.Store(true)
-	defer n.raftFSM.copying.Store(false)
-	staged, err := n.fetchStore(ctx, peer, n.oldestUsableCopy())
+	r.raftFSM.copying.Store(true)
+	defer r.raftFSM.copying.Store(false)
+	staged, err := r.fetchStore(ctx, peer, r.oldestUsableCopy())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, staged.Close()) }()
 	// The store must not get ahead of what Raft knows to be committed in the local log.
-	for n.raft.AppliedIndex() < staged.System().Applied {
+	for r.raft.AppliedIndex() < staged.System().Applied {
 		select {
 		case <-time.After(refillPoll):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	return n.swapStore(ctx, staged)
+	return r.swapStore(ctx, staged)
 }
 
 // oldestUsableCopy returns the entry that a copy must include. A serving node accepts any copy that its log continues,
 // because under load its peers may always be a little behind it.
-func (n *Node) oldestUsableCopy() uint64 {
-	first, err := n.logs.FirstIndex()
+func (r *storeRepair) oldestUsableCopy() uint64 {
+	first, err := r.logs.FirstIndex()
 	hasLog := err == nil && first > 0
-	if hasLog && !n.Integrity().Refilling {
-		return max(first-1, n.raftFSM.baseIndex.Load())
+	if hasLog && !r.integrity().Refilling {
+		return max(first-1, r.raftFSM.baseIndex.Load())
 	}
-	return max(n.machine.Applied(), n.raftFSM.positions.committed.Load())
+	return max(r.machine.Applied(), r.raftFSM.positions.committed.Load())
 }
 
 // swapStore brings a verified copy up to date, suspends the store, replaces it and resumes.
-func (n *Node) swapStore(ctx context.Context, staged *store.Staged) error {
+func (r *storeRepair) swapStore(ctx context.Context, staged *store.Staged) error {
 	for range replayRounds {
-		if err := n.raftFSM.replayOnto(ctx, staged); err != nil {
+		if err := r.raftFSM.replayOnto(ctx, staged); err != nil {
 			return err
 		}
 	}
-	n.raftFSM.mu.Lock() // no batch is being applied, and no snapshot is repairing the store
-	if latent := n.repair.latent.Load(); latent != nil {
-		n.suspendStore(*latent)
+	r.raftFSM.mu.Lock() // no batch is being applied, and no snapshot is repairing the store
+	if latent := r.latent.Load(); latent != nil {
+		r.suspendStore(*latent)
 	}
-	n.raftFSM.mu.Unlock()
-	if err := n.raftFSM.replayOnto(ctx, staged); err != nil {
+	r.raftFSM.mu.Unlock()
+	if err := r.raftFSM.replayOnto(ctx, staged); err != nil {
 		return err
 	}
-	if err := n.raftFSM.installCopy(staged); err != nil {
+	if err := r.raftFSM.installCopy(staged); err != nil {
 		return err
 	}
 	for ctx.Err() == nil {
-		if done, err := n.raftFSM.catchUp(); done || err != nil {
+		if done, err := r.raftFSM.catchUp(); done || err != nil {
 			return err
 		}
 	}

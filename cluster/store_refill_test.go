@@ -84,7 +84,7 @@ func (c *trio) wantRefilled(i, sessions int) {
 		return err == nil && len(names) == 1
 	})
 	marker, err := dir.Damage()
-	if err := errors.Join(err, verifyStore(n.machine.Store()), n.scrub(timeout(c.t))); err != nil || marker != "" {
+	if err := errors.Join(err, verifyStore(n.machine.Store()), n.repair.scrub(timeout(c.t))); err != nil || marker != "" {
 		c.t.Errorf("after the refill: %v, marker %q", err, marker)
 	}
 	if got := n.Integrity(); got.Corrupt || got.Refills != 1 || got.ScrubbedBytes == 0 || got.ScrubbedAt == 0 {
@@ -95,7 +95,7 @@ func (c *trio) wantRefilled(i, sessions int) {
 func TestCorruptLeaderIsRefilled(t *testing.T) {
 	for name, find := range map[string]func(*Node) error{
 		"read":       func(n *Node) error { return verifyStore(n.machine.Store()) },
-		"scrub":      func(n *Node) error { return n.scrub(timeout(t)) },
+		"scrub":      func(n *Node) error { return n.repair.scrub(timeout(t)) },
 		"compaction": func(n *Node) error { return n.machine.Store().CompactAll(timeout(t)) },
 		"backup": func(n *Node) error {
 			snap := n.machine.Store().Snapshot()
@@ -167,7 +167,7 @@ func TestSnapshotDoesNotSpreadCorruption(t *testing.T) {
 	if err := verifyStore(n.machine.Store()); err != nil || n.Integrity().Refills > 0 {
 		t.Errorf("the follower got a corrupt copy: %v, %+v", err, n.Integrity())
 	}
-	_ = c.nodes[at].scrub(timeout(t)) // on a busy machine, another node may have become the sender
+	_ = c.nodes[at].repair.scrub(timeout(t)) // on a busy machine, another node may have become the sender
 	c.wantRefilled(at, 30)
 }
 
@@ -224,7 +224,7 @@ func TestMemberServesUntilItHasACopy(t *testing.T) {
 	}
 	serving := n.Fit()
 	markCorrupt(n)
-	if err := n.refill(timeout(t)); err == nil || n.Health().Store == nil {
+	if err := n.repair.refill(timeout(t)); err == nil || n.Health().Store == nil {
 		t.Errorf("without a copy: got %v and %+v, want a failed refill and a failed check", err, n.Health())
 	}
 
@@ -247,7 +247,7 @@ func TestMemberServesUntilItHasACopy(t *testing.T) {
 	if serving.Err() != nil {
 		t.Error("the node stopped serving before the swap")
 	}
-	if err := n.swapStore(timeout(t), staged); err != nil {
+	if err := n.repair.swapStore(timeout(t), staged); err != nil {
 		t.Fatal(err)
 	}
 	n.raftFSM.copying.Store(false)
@@ -263,7 +263,7 @@ func TestLeadershipAvoidsSuspendedVoters(t *testing.T) {
 		leader, at := c.leader()
 		c.agree()
 		first, second := c.nodes[c.followers(at)[0]], c.nodes[c.followers(at)[1]]
-		first.suspendStore(store.ErrDamaged)
+		first.repair.suspendStore(store.ErrDamaged)
 		term := leader.raft.CurrentTerm()
 		if err := leader.TransferLeadership(timeout(t), ""); err != nil {
 			t.Fatal(err)
@@ -275,7 +275,7 @@ func TestLeadershipAvoidsSuspendedVoters(t *testing.T) {
 			t.Errorf("transfer to the suspended voter: got %v, want a refusal", err)
 		}
 		c.crash(at)
-		second.suspendStore(store.ErrDamaged)
+		second.repair.suspendStore(store.ErrDamaged)
 		time.Sleep(10 * time.Second)
 		if got := second.raft.CurrentTerm() - term; got != 1 {
 			t.Errorf("got %d elections, want 1", got)
@@ -289,7 +289,7 @@ func TestSuspendedVoterHelpsAnotherToTakeOver(t *testing.T) {
 			c := newTrio(t, 3, small)
 			leader, at := c.leader()
 			c.agree()
-			c.nodes[c.followers(at)[i]].suspendStore(store.ErrDamaged)
+			c.nodes[c.followers(at)[i]].repair.suspendStore(store.ErrDamaged)
 			term := leader.raft.CurrentTerm()
 			c.crash(at)
 			if next, _ := c.leader(at); next.raft.CurrentTerm() != term+1 {
@@ -342,7 +342,7 @@ func TestOnlyCopyIsKept(t *testing.T) {
 	flip(t, current, 40)
 	n := c.open(0)
 	wantError(t, "serving", n.Unfit(), Quarantined, true)
-	if err := n.refill(timeout(t)); !errors.Is(err, errNoSource) {
+	if err := n.repair.refill(timeout(t)); !errors.Is(err, errNoSource) {
 		t.Errorf("refill: got %v, want %v", err, errNoSource)
 	}
 	c.stop()
@@ -370,7 +370,7 @@ func TestScrubDoesNotStopTheLastNodes(t *testing.T) {
 		markCorrupt(n)
 	}
 	for _, n := range c.nodes {
-		if err := n.refill(timeout(t)); !errors.Is(err, errNoSource) {
+		if err := n.repair.refill(timeout(t)); !errors.Is(err, errNoSource) {
 			t.Errorf("refill: got %v, want %v", err, errNoSource)
 		}
 	}

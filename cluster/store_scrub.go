@@ -14,36 +14,36 @@ import (
 const scrubDelay = time.Minute
 
 // runScrub verifies the store's files periodically, to find corruption while other copies are still intact.
-func (n *Node) runScrub(ctx context.Context) {
-	interval := n.config.ScrubInterval
-	if n.config.InMemory || interval < 0 {
+func (r *storeRepair) runScrub(ctx context.Context) {
+	interval := r.config.ScrubInterval
+	if r.config.InMemory || interval < 0 {
 		return
 	}
 	jobs.Loop{
-		Step:  func(ctx context.Context) (bool, error) { return false, n.scrub(ctx) },
+		Step:  func(ctx context.Context) (bool, error) { return false, r.scrub(ctx) },
 		Delay: min(scrubDelay, interval), Interval: interval, Backoff: min(scrubDelay, interval), MaxBackoff: interval,
-		OnResult: func(err error) { n.config.Events.maintained("scrub", err) },
-		Logger:   n.logger, Message: "store scrub failed",
+		OnResult: func(err error) { r.config.Events.maintained("scrub", err) },
+		Logger:   r.logger, Message: "store scrub failed",
 	}.Run(ctx)
 }
 
 // scrub makes one pass over the store.
-func (n *Node) scrub(ctx context.Context) error {
-	if err := n.health.serving.suspended(); err != nil {
+func (r *storeRepair) scrub(ctx context.Context) error {
+	if err := r.health.serving.suspended(); err != nil {
 		return err
 	}
-	epoch := n.machine.Store().Epoch()
-	known := n.repair.latent.Load()
-	limit := rateLimit{bytesPerSecond: n.config.ScrubRate}
-	err := n.machine.Store().Scrub(func(bytes int) error {
-		n.repair.scrubbedBytes.Add(uint64(bytes))
+	epoch := r.machine.Store().Epoch()
+	known := r.latent.Load()
+	limit := rateLimit{bytesPerSecond: r.config.ScrubRate}
+	err := r.machine.Store().Scrub(func(bytes int) error {
+		r.scrubbedBytes.Add(uint64(bytes))
 		return limit.wait(ctx, bytes)
 	})
 	if err != nil {
-		n.onVerifyError(epoch, err)
+		r.onVerifyError(epoch, err)
 		return err
 	}
-	n.repair.latent.CompareAndSwap(known, nil) // the file has been deleted or restored
-	n.repair.scrubbedAt.Store(n.config.Clock().Unix())
+	r.latent.CompareAndSwap(known, nil) // the file has been deleted or restored
+	r.scrubbedAt.Store(r.config.Clock().Unix())
 	return nil
 }
