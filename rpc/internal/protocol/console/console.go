@@ -64,13 +64,26 @@ type Config struct {
 	Logger hclog.Logger
 }
 
+// isHTTPS reports whether the browser uses TLS, to this node or to a proxy in front of it.
+func (c *Config) isHTTPS(r *http.Request) bool {
+	return c.TLS || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https")
+}
+
+// origin returns the scheme, host and base path under which the browser reaches the server.
+func (c *Config) origin(r *http.Request) string {
+	if c.isHTTPS(r) {
+		return "https://" + r.Host + c.BasePath
+	}
+	return "http://" + r.Host + c.BasePath
+}
+
 type console struct {
 	cfg Config
 	*site
 	rendering  chan struct{}
 	largeForms chan struct{}
 	transfers  chan struct{}
-	issuer     issuer
+	signIn     *signIn
 	work       workList
 
 	graph      graphgrpc.MemoryGraphServiceClient
@@ -89,7 +102,7 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 	c := &console{
-		cfg: cfg, site: site, rendering: make(chan struct{}, maxRendering), issuer: issuer{OIDCConfig: cfg.OIDC},
+		cfg: cfg, site: site, rendering: make(chan struct{}, maxRendering), signIn: newSignIn(cfg),
 		graph: graphgrpc.NewMemoryGraphServiceClient(cfg.Conn), usage: graphgrpc.NewUsageServiceClient(cfg.Conn),
 		calls: graphgrpc.NewCallServiceClient(cfg.Conn), keys: graphgrpc.NewKeyServiceClient(cfg.Conn),
 		provenance: graphgrpc.NewProvenanceServiceClient(cfg.Conn), traces: graphgrpc.NewTraceServiceClient(cfg.Conn),
@@ -245,17 +258,17 @@ func (c *console) routes() *http.ServeMux {
 	maps.Copy(pages, c.managementRoutes())
 	for pattern, page := range pages {
 		method, rest, _ := strings.Cut(pattern, " ")
-		mux.Handle(method+" "+Path+rest, c.serve(c.signedIn(page)))
-		mux.Handle(method+" "+Path+"t/{tenant}/"+rest, c.serve(c.signedIn(page)))
+		mux.Handle(method+" "+Path+rest, c.serve(c.signIn.require(page)))
+		mux.Handle(method+" "+Path+"t/{tenant}/"+rest, c.serve(c.signIn.require(page)))
 	}
-	mux.Handle("GET "+Path, c.serve(c.signedIn(func(*visit) error {
+	mux.Handle("GET "+Path, c.serve(c.signIn.require(func(*visit) error {
 		return &pageError{http.StatusNotFound, "There is no page at this address."}
 	})))
-	mux.Handle("GET "+signInPath, c.serve(c.signInPage))
-	mux.Handle("POST "+signInPath, c.serve(c.signInWithKey))
-	mux.Handle("POST "+Path+"signout", c.serve(c.signOut))
-	mux.Handle("GET "+Path+"oidc/start", c.serve(c.startOIDC))
-	mux.Handle("GET "+callbackPath, c.serve(c.finishOIDC))
+	mux.Handle("GET "+signInPath, c.serve(c.signIn.page))
+	mux.Handle("POST "+signInPath, c.serve(c.signIn.submitKey))
+	mux.Handle("POST "+Path+"signout", c.serve(c.signIn.signOut))
+	mux.Handle("GET "+Path+"oidc/start", c.serve(c.signIn.startOIDC))
+	mux.Handle("GET "+callbackPath, c.serve(c.signIn.finishOIDC))
 	mux.HandleFunc("GET "+Path+"static/{name}", func(w http.ResponseWriter, r *http.Request) {
 		// A node of another release must not have its file cached under this version.
 		if r.URL.RawQuery == c.assetVersion {

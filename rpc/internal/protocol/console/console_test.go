@@ -78,14 +78,14 @@ func TestChartStacksModelsByWeek(t *testing.T) {
 }
 
 func TestCookiesExpireAndKeepTheirPurpose(t *testing.T) {
-	c := &console{cfg: Config{CookieKey: func() []byte { return make([]byte, 32) }}}
+	s := &signIn{cfg: Config{CookieKey: func() []byte { return make([]byte, 32) }}}
 	roundTrip := func(name string, lifetime time.Duration) string {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, Path, nil)
-		if err := c.seal(&visit{w: w, r: r}, name, "value", lifetime); err != nil {
+		if err := s.seal(&visit{w: w, r: r}, name, "value", lifetime); err != nil {
 			t.Fatal(err)
 		}
 		r.Header.Set("Cookie", credentialCookie+"0="+w.Result().Cookies()[0].Value)
-		return c.unseal(r, credentialCookie)
+		return s.unseal(r, credentialCookie)
 	}
 	got := []string{roundTrip(credentialCookie, time.Hour), roundTrip(credentialCookie, -time.Hour), roundTrip(flowCookie, time.Hour)}
 	if diff := cmp.Diff([]string{"value", "", ""}, got); diff != "" {

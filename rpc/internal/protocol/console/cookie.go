@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -35,30 +34,17 @@ func cookieValue(r *http.Request, name string) string {
 	return ""
 }
 
-func (c *console) cookieCipher() (cipher.AEAD, error) {
-	block, err := aes.NewCipher(c.cfg.CookieKey())
+func (s *signIn) cookieCipher() (cipher.AEAD, error) {
+	block, err := aes.NewCipher(s.cfg.CookieKey())
 	if err != nil {
 		return nil, &pageError{http.StatusServiceUnavailable, "This node has not joined a cluster yet, so it cannot sign users in."}
 	}
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// isHTTPS reports whether the browser uses TLS, to this node or to a proxy in front of it.
-func (c *console) isHTTPS(r *http.Request) bool {
-	return c.cfg.TLS || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https")
-}
-
-// origin returns the scheme, host and base path under which the browser reaches the server.
-func (c *console) origin(r *http.Request) string {
-	if c.isHTTPS(r) {
-		return "https://" + r.Host + c.cfg.BasePath
-	}
-	return "http://" + r.Host + c.cfg.BasePath
-}
-
 // seal stores a value in the browser, encrypted together with its name and its expiry.
-func (c *console) seal(v *visit, name, value string, lifetime time.Duration) error {
-	aead, err := c.cookieCipher()
+func (s *signIn) seal(v *visit, name, value string, lifetime time.Duration) error {
+	aead, err := s.cookieCipher()
 	if err != nil {
 		return err
 	}
@@ -70,18 +56,18 @@ func (c *console) seal(v *visit, name, value string, lifetime time.Duration) err
 	if len(sealed) > cookiePartBytes*maxCookieParts {
 		return badRequest("The credential is %d bytes long; the console can store about 8,500.", len(value))
 	}
-	c.setCookie(v, name, sealed, lifetime)
+	s.setCookie(v, name, sealed, lifetime)
 	return nil
 }
 
 // setCookie stores a value in as many parts as it needs, and removes the others. "" removes all.
-func (c *console) setCookie(v *visit, name, value string, lifetime time.Duration) {
+func (s *signIn) setCookie(v *visit, name, value string, lifetime time.Duration) {
 	for i := range maxCookieParts {
 		part := value[:min(len(value), cookiePartBytes)]
 		value = value[len(part):]
 		cookie := &http.Cookie{ // #nosec G124 -- a Secure cookie would not work on a plaintext port
 			Name: name + strconv.Itoa(i), Value: part, Path: v.Root(), MaxAge: int(lifetime.Seconds()),
-			HttpOnly: true, Secure: c.isHTTPS(v.r), SameSite: http.SameSiteLaxMode,
+			HttpOnly: true, Secure: s.cfg.isHTTPS(v.r), SameSite: http.SameSiteLaxMode,
 		}
 		if part == "" {
 			cookie.MaxAge = -1
@@ -93,13 +79,13 @@ func (c *console) setCookie(v *visit, name, value string, lifetime time.Duration
 }
 
 // unseal returns what seal stored, or "" if it is absent, altered, expired or from another cluster.
-func (c *console) unseal(r *http.Request, name string) string {
+func (s *signIn) unseal(r *http.Request, name string) string {
 	var text string
 	for i := range maxCookieParts {
 		text += cookieValue(r, name+strconv.Itoa(i))
 	}
 	sealed, err := base64.RawURLEncoding.DecodeString(text)
-	aead, keyErr := c.cookieCipher()
+	aead, keyErr := s.cookieCipher()
 	if err != nil || keyErr != nil {
 		return ""
 	}

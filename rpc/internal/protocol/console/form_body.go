@@ -49,7 +49,7 @@ func (c *console) withForm(next func(http.ResponseWriter, *http.Request, error))
 }
 
 func (c *console) isFromWriter(ctx context.Context, r *http.Request) bool {
-	if credential := c.unseal(r, credentialCookie); credential != "" {
+	if credential := c.signIn.unseal(r, credentialCookie); credential != "" {
 		ctx = withCredential(ctx, credential)
 	}
 	who, err := c.keys.WhoAmI(ctx, &pb.WhoAmIRequest{})

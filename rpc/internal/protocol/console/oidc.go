@@ -48,8 +48,8 @@ type issuer struct {
 }
 
 // oauthClient returns the OAuth client for the host that the browser uses, and the context for its requests.
-func (c *console) oauthClient(v *visit) (context.Context, *oauth2.Config, error) {
-	i := &c.issuer
+func (s *signIn) oauthClient(v *visit) (context.Context, *oauth2.Config, error) {
+	i := &s.issuer
 	if i.ClientID == "" {
 		return nil, nil, &pageError{http.StatusNotFound, "it is not configured on this server"}
 	}
@@ -57,18 +57,18 @@ func (c *console) oauthClient(v *visit) (context.Context, *oauth2.Config, error)
 	if i.provider.Load() == nil {
 		provider, err := oidc.NewProvider(ctx, i.Issuer)
 		if err != nil {
-			return nil, nil, c.issuerFailed("discover the issuer", err)
+			return nil, nil, s.issuerFailed("discover the issuer", err)
 		}
 		i.provider.Store(provider)
 	}
 	return ctx, &oauth2.Config{
-		ClientID: i.ClientID, Endpoint: i.provider.Load().Endpoint(), RedirectURL: c.origin(v.r) + callbackPath,
+		ClientID: i.ClientID, Endpoint: i.provider.Load().Endpoint(), RedirectURL: s.cfg.origin(v.r) + callbackPath,
 		Scopes: append([]string{oidc.ScopeOpenID}, i.Scopes...),
 	}, nil
 }
 
 // issuerFailed logs an error, which may name internal hosts, and returns one that any visitor may see.
-func (c *console) issuerFailed(step string, err error) error {
+func (s *signIn) issuerFailed(step string, err error) error {
 	cause := "the log of this node has the details"
 	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its description can quote the client secret
 		err = fmt.Errorf("the issuer answered %d %.40q", refused.Response.StatusCode, refused.ErrorCode)
@@ -80,19 +80,19 @@ func (c *console) issuerFailed(step string, err error) error {
 	} else if _, ok := errors.AsType[*url.Error](err); ok {
 		cause = "this node cannot reach the provider; " + cause
 	}
-	c.cfg.Logger.Warn("console sign-in failed", "step", step, "error", err)
+	s.cfg.Logger.Warn("console sign-in failed", "step", step, "error", err)
 	return &pageError{http.StatusBadGateway, "cannot " + step + ": " + cause}
 }
 
 // refuseOIDC shows the sign-in page with the cause of a failed single sign-on.
-func (c *console) refuseOIDC(v *visit, next string, err error) error {
+func (s *signIn) refuseOIDC(v *visit, next string, err error) error {
 	v.code, _ = explain(err)
 	cause := cmp.Or(credentialCause(err), problem(err))
 	// These follow a reply of the issuer, so a visitor without an account cannot fill the log with them.
 	if v.code == http.StatusUnauthorized || v.code == http.StatusForbidden {
-		c.cfg.Logger.Warn("console sign-in failed", "step", "check the token", "error", cause)
+		s.cfg.Logger.Warn("console sign-in failed", "step", "check the token", "error", cause)
 	}
-	return c.showSignIn(v, next, "Single sign-on failed: "+strings.TrimRight(cause, ". ")+".")
+	return s.showPage(v, next, "Single sign-on failed: "+strings.TrimRight(cause, ". ")+".")
 }
 
 // nonceOf derives the nonce of a flow from its secret PKCE verifier.
@@ -102,69 +102,69 @@ func nonceOf(verifier string) string {
 }
 
 // startOIDC sends the browser to the issuer. The state of the flow is in a cookie, so any node can finish it.
-func (c *console) startOIDC(v *visit) error {
+func (s *signIn) startOIDC(v *visit) error {
 	next, state, verifier := localTarget(v.Param("next")), rand.Text(), oauth2.GenerateVerifier()
-	_, client, err := c.oauthClient(v)
+	_, client, err := s.oauthClient(v)
 	if err == nil {
-		err = c.seal(v, flowCookie, state+" "+verifier+" "+next, flowLifetime)
+		err = s.seal(v, flowCookie, state+" "+verifier+" "+next, flowLifetime)
 	}
 	if err != nil {
-		return c.refuseOIDC(v, next, err)
+		return s.refuseOIDC(v, next, err)
 	}
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier), oidc.Nonce(nonceOf(verifier))}
-	if c.issuer.Audience != c.issuer.ClientID {
-		options = append(options, oauth2.SetAuthURLParam("audience", c.issuer.Audience))
+	if s.issuer.Audience != s.issuer.ClientID {
+		options = append(options, oauth2.SetAuthURLParam("audience", s.issuer.Audience))
 	}
 	return v.redirect(client.AuthCodeURL(state, options...))
 }
 
-func (c *console) finishOIDC(v *visit) error {
-	flow := strings.SplitN(c.unseal(v.r, flowCookie), " ", 3)
+func (s *signIn) finishOIDC(v *visit) error {
+	flow := strings.SplitN(s.unseal(v.r, flowCookie), " ", 3)
 	if len(flow) != 3 || subtle.ConstantTimeCompare([]byte(flow[0]), []byte(v.Param("state"))) != 1 {
-		return c.refuseOIDC(v, "", badRequest("this sign-in has expired, or was started in another browser or under "+
+		return s.refuseOIDC(v, "", badRequest("this sign-in has expired, or was started in another browser or under "+
 			"another host name. Try again"))
 	}
-	c.setCookie(v, flowCookie, "", 0)
-	credential, err := c.redeem(v, flow[1])
+	s.setCookie(v, flowCookie, "", 0)
+	credential, err := s.redeem(v, flow[1])
 	if err == nil {
-		err = c.signIn(v, credential)
+		err = s.storeCredential(v, credential)
 	}
 	if err != nil {
-		return c.refuseOIDC(v, flow[2], err)
+		return s.refuseOIDC(v, flow[2], err)
 	}
 	return v.redirect(localTarget(flow[2]))
 }
 
 // redeem exchanges the authorization code for a token. The API verifies that token, like any other.
-func (c *console) redeem(v *visit, verifier string) (string, error) {
+func (s *signIn) redeem(v *visit, verifier string) (string, error) {
 	if v.Param("error") != "" {
 		return "", badRequest("the identity provider refused the sign-in: %.80s. %.300s", v.Param("error"), v.Param("error_description"))
 	}
-	ctx, client, err := c.oauthClient(v)
+	ctx, client, err := s.oauthClient(v)
 	if err != nil {
 		return "", err
 	}
-	if c.issuer.ClientSecret == nil {
+	if s.issuer.ClientSecret == nil {
 		client.Endpoint.AuthStyle = oauth2.AuthStyleInParams
-	} else if client.ClientSecret, err = c.issuer.ClientSecret(); err != nil {
-		return "", c.issuerFailed("read the client secret", err)
+	} else if client.ClientSecret, err = s.issuer.ClientSecret(); err != nil {
+		return "", s.issuerFailed("read the client secret", err)
 	}
 	token, err := client.Exchange(ctx, v.Param("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
-		return "", c.issuerFailed("redeem the authorization code", err)
+		return "", s.issuerFailed("redeem the authorization code", err)
 	}
 	if id, _ := token.Extra("id_token").(string); id != "" {
-		if err := c.issuer.checkNonce(id, nonceOf(verifier)); err != nil {
+		if err := s.issuer.checkNonce(id, nonceOf(verifier)); err != nil {
 			return "", err
 		}
-		if c.issuer.Audience == c.issuer.ClientID {
+		if s.issuer.Audience == s.issuer.ClientID {
 			return id, nil
 		}
 	}
 	if strings.Count(token.AccessToken, ".") == 2 {
 		return token.AccessToken, nil
 	}
-	if c.issuer.Audience == c.issuer.ClientID {
+	if s.issuer.Audience == s.issuer.ClientID {
 		return "", &pageError{http.StatusUnauthorized, "the provider returned no ID token; allow the scope openid"}
 	}
 	return "", &pageError{http.StatusUnauthorized,

@@ -15,7 +15,7 @@ type sendersView struct {
 
 func (c *console) senders(v *visit) (sendersView, error) {
 	reply, err := graphgrpc.NewSenderServiceClient(c.cfg.Conn).ListSenders(v.ctx, &pb.ListSendersRequest{})
-	return sendersView{reply, c.origin(v.r)}, err
+	return sendersView{reply, c.cfg.origin(v.r)}, err
 }
 
 func (c *console) sendersPage(v *visit) error {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
 
 const (
@@ -20,21 +21,33 @@ const (
 	signInLifetime = 12 * time.Hour
 )
 
+// signIn authenticates the console's users: by key (this file) or by single sign-on (oidc.go). It keeps the credential in
+// an encrypted cookie (cookie.go), and leaves its verification to the API.
+type signIn struct {
+	cfg    Config
+	keys   graphgrpc.KeyServiceClient
+	issuer issuer
+}
+
+func newSignIn(cfg Config) *signIn {
+	return &signIn{cfg: cfg, keys: graphgrpc.NewKeyServiceClient(cfg.Conn), issuer: issuer{OIDCConfig: cfg.OIDC}}
+}
+
 func withCredential(ctx context.Context, credential string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+credential)
 }
 
-// signedIn runs a page with the user's credential and the tenant of the URL. If the API wants a credential, or refuses
+// require runs a page with the user's credential and the tenant of the URL. If the API wants a credential, or refuses
 // the stored one, it sends the user to the sign-in page.
-func (c *console) signedIn(page func(*visit) error) func(*visit) error {
+func (s *signIn) require(page func(*visit) error) func(*visit) error {
 	return func(v *visit) (err error) {
-		if credential := c.unseal(v.r, credentialCookie); credential != "" {
+		if credential := s.unseal(v.r, credentialCookie); credential != "" {
 			v.ctx, v.HasCookie = withCredential(v.ctx, credential), true
 		}
 		if tenant := v.r.PathValue("tenant"); tenant != "" {
 			v.ctx = metadata.AppendToOutgoingContext(v.ctx, "memory-graph-tenant", tenant)
 		}
-		if v.Who, err = c.keys.WhoAmI(v.ctx, &pb.WhoAmIRequest{}); err == nil {
+		if v.Who, err = s.keys.WhoAmI(v.ctx, &pb.WhoAmIRequest{}); err == nil {
 			if v.r.PathValue("tenant") != "" {
 				v.Base = Path + "t/" + url.PathEscape(v.Who.GetTenant()) + "/"
 			}
@@ -49,7 +62,7 @@ func (c *console) signedIn(page func(*visit) error) func(*visit) error {
 		}
 		if v.HasCookie {
 			query.Set("expired", "1")
-			c.setCookie(v, credentialCookie, "", 0)
+			s.setCookie(v, credentialCookie, "", 0)
 		}
 		return v.redirect((&url.URL{Path: signInPath, RawQuery: query.Encode()}).String())
 	}
@@ -70,46 +83,46 @@ func localTarget(next string) string {
 	return next
 }
 
-func (c *console) signInPage(v *visit) error {
+func (s *signIn) page(v *visit) error {
 	if v.Param("expired") != "" {
-		return c.showSignIn(v, v.Param("next"), "Your credential has expired or was revoked. Sign in again.")
+		return s.showPage(v, v.Param("next"), "Your credential has expired or was revoked. Sign in again.")
 	}
-	return c.showSignIn(v, v.Param("next"), "")
+	return s.showPage(v, v.Param("next"), "")
 }
 
-func (c *console) showSignIn(v *visit, next, problem string) error {
+func (s *signIn) showPage(v *visit, next, problem string) error {
 	return v.show("signin", "Sign in", struct {
 		Next, Problem string
 		OIDC          bool
-	}{localTarget(next), problem, c.cfg.OIDC.ClientID != ""})
+	}{localTarget(next), problem, s.cfg.OIDC.ClientID != ""})
 }
 
-func (c *console) signInWithKey(v *visit) error {
+func (s *signIn) submitKey(v *visit) error {
 	next := v.r.PostFormValue("next")
-	err := c.signIn(v, strings.TrimSpace(v.r.PostFormValue("key")))
+	err := s.storeCredential(v, strings.TrimSpace(v.r.PostFormValue("key")))
 	if err == nil {
 		return v.redirect(localTarget(next))
 	}
 	v.code, _ = explain(err)
 	if cause := credentialCause(err); cause != "" {
-		return c.showSignIn(v, next, fmt.Sprintf("%s: %s.", problem(err), cause))
+		return s.showPage(v, next, fmt.Sprintf("%s: %s.", problem(err), cause))
 	}
-	return c.showSignIn(v, next, problem(err))
+	return s.showPage(v, next, problem(err))
 }
 
-// signIn stores a credential if the API accepts it. A token that is too large for the cookie is replaced by a ticket.
-func (c *console) signIn(v *visit, credential string) error {
-	_, err := c.keys.WhoAmI(withCredential(v.ctx, credential), &pb.WhoAmIRequest{})
+// storeCredential stores a credential if the API accepts it. A token that is too large for the cookie is replaced by a ticket.
+func (s *signIn) storeCredential(v *visit, credential string) error {
+	_, err := s.keys.WhoAmI(withCredential(v.ctx, credential), &pb.WhoAmIRequest{})
 	if err != nil {
 		return err
 	}
-	if len(credential) > maxCookieValueBytes && c.issuer.Ticket != nil {
-		credential, err = c.issuer.Ticket(v.ctx, credential)
+	if len(credential) > maxCookieValueBytes && s.issuer.Ticket != nil {
+		credential, err = s.issuer.Ticket(v.ctx, credential)
 		if err != nil {
 			return badRequest("Cannot store a credential of more than %d bytes: %v.", maxCookieValueBytes, err)
 		}
 	}
-	return c.seal(v, credentialCookie, credential, signInLifetime)
+	return s.seal(v, credentialCookie, credential, signInLifetime)
 }
 
 // credentialCause returns the detail of the API's "Invalid API key", or "".
@@ -122,7 +135,7 @@ func credentialCause(err error) string {
 	return ""
 }
 
-func (c *console) signOut(v *visit) error {
-	c.setCookie(v, credentialCookie, "", 0)
+func (s *signIn) signOut(v *visit) error {
+	s.setCookie(v, credentialCookie, "", 0)
 	return v.redirect(Path) // not the sign-in page: a server without credentials needs none
 }

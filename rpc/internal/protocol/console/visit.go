@@ -108,7 +108,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 		v := &visit{
 			w: w, r: r, query: r.URL.Query(), zone: zoneOf(r), Base: Path, Assets: c.assetVersion, Theme: cookieValue(r, themeCookie),
 			ctx: metadata.AppendToOutgoingContext(ctx, "user-agent", "memory-graph-console"), BasePath: c.cfg.BasePath,
-			origin: c.origin(r), OffersFiles: c.cfg.Commands.hasFiles(),
+			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(),
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
 		body, err := c.render(v, func(v *visit) error {
