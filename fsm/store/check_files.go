@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // FaultFile marks a corrupt file.
@@ -125,7 +127,7 @@ func (f *fileCheck) one(path string, check func(vfs.File) error) error {
 	}
 	info, err := file.Stat()
 	if err == nil {
-		f.done.Bytes += info.Size() + fileHeader
+		f.done.Bytes += info.Size() + storefs.HeaderBytes
 		err = check(file)
 	} else {
 		err = errors.Join(err, file.Close())
@@ -162,10 +164,10 @@ func verifyManifestChunks(file vfs.File) error {
 			return errors.Join(err, file.Close())
 		}
 		if at, ok := chunks(block[:n], last); !ok {
-			if zeroFilledFrom(file, offset+int64(at)) {
+			if storefs.ZeroFilledFrom(file, offset+int64(at)) {
 				return file.Close()
 			}
-			err := fmt.Errorf("chunk at offset %d: wrong checksum: %w", offset+int64(at)+fileHeader, ErrDamaged)
+			err := fmt.Errorf("chunk at offset %d: wrong checksum: %w", offset+int64(at)+storefs.HeaderBytes, ErrDamaged)
 			return errors.Join(err, file.Close())
 		}
 		if last {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // checkedFolder returns an in-memory file system that holds a closed store.
@@ -71,8 +73,8 @@ func TestEveryChangedByteOfAFileIsFound(t *testing.T) {
 			step = 17
 		}
 		for i := 0; i < len(text); i += step {
-			nonce := i >= int(fileHeader)-nonceBytes && i < int(fileHeader)
-			without := (strings.Contains(path, "OPTIONS") || strings.HasSuffix(path, ".log")) && i >= int(fileHeader)
+			nonce := i >= int(storefs.HeaderBytes)-storefs.NonceBytes && i < int(storefs.HeaderBytes)
+			without := (strings.Contains(path, "OPTIONS") || strings.HasSuffix(path, ".log")) && i >= int(storefs.HeaderBytes)
 			if nonce || without {
 				continue
 			}
@@ -181,7 +183,7 @@ func TestWhatACrashLeavesIsNoFinding(t *testing.T) {
 		}
 	}
 	writeWhole(t, fs, fs.PathJoin(dir, "900000.sst"), []byte("half a table"))
-	if err := fs.MkdirAll(fs.PathJoin("store", generationName(7)), folderMode); err != nil {
+	if err := fs.MkdirAll(fs.PathJoin("store", generationName(7)), storefs.DirMode); err != nil {
 		t.Fatal(err)
 	}
 	s, err := openReadOnly(fs, "store", testOptions(t))
@@ -235,7 +237,7 @@ func TestFoldersWithoutAStoreAreNoStore(t *testing.T) {
 		t.Errorf("an empty folder: %v", err)
 	}
 	fs := checkedFolder(t)
-	writeWhole(t, fs, fs.PathJoin("store", currentName), slices.Concat(readWhole(t, fs, fs.PathJoin("store", currentName))[:fileHeader],
+	writeWhole(t, fs, fs.PathJoin("store", currentName), slices.Concat(readWhole(t, fs, fs.PathJoin("store", currentName))[:storefs.HeaderBytes],
 		[]byte(currentText(generationName(1), stateCreating))))
 	if _, err := openReadOnly(fs, "store", Options{}); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a store that was not finished: %v", err)

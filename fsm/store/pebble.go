@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 )
 
@@ -66,7 +67,8 @@ type pebbleHome struct {
 
 func newPebbleHome(base vfs.FS, dir string, o Options) *pebbleHome {
 	o = o.withDefaults()
-	return &pebbleHome{fs: newStoreFS(newFaultFS(base, o), o.Keys), dir: dir, o: pebbleOptions{Options: o}}
+	base = storefs.WithFaultHooks(base, storefs.Hooks{OnError: o.OnError, OnFull: o.OnFull, Pause: o.Pause})
+	return &pebbleHome{fs: storefs.New(base, o.Keys), dir: dir, o: pebbleOptions{Options: o}}
 }
 
 func (h *pebbleHome) kind() byte { return kindPebbleEngine }
@@ -104,7 +106,7 @@ func (h *pebbleHome) openCurrent() (*generation, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := syncDir(h.fs, h.dir); err != nil { // CURRENT must be durable before an older generation is removed
+	if err := storefs.SyncDir(h.fs, h.dir); err != nil { // CURRENT must be durable before an older generation is removed
 		return nil, err
 	}
 	if err := h.removeLeftovers(names, name, state); err != nil {
@@ -175,7 +177,7 @@ func (h *pebbleHome) writeCurrent(name, state string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", currentName, err)
 	}
-	if err := syncDir(h.fs, h.dir); err != nil {
+	if err := storefs.SyncDir(h.fs, h.dir); err != nil {
 		return fmt.Errorf("%s: %w: %w", currentName, errInstallIndeterminate, err)
 	}
 	return nil
@@ -183,7 +185,7 @@ func (h *pebbleHome) writeCurrent(name, state string) error {
 
 // writeFile writes a file and syncs it.
 func writeFile(fs vfs.FS, path string, r io.Reader) error {
-	f, err := fs.Create(path, headerCategory)
+	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
@@ -212,23 +214,15 @@ func makeDir(fs vfs.FS, dir string) error {
 		}
 		above = append(above, parent)
 	}
-	if err := fs.MkdirAll(dir, folderMode); err != nil {
+	if err := fs.MkdirAll(dir, storefs.DirMode); err != nil {
 		return err
 	}
 	for _, path := range above {
-		if err := syncDir(fs, path); err != nil {
+		if err := storefs.SyncDir(fs, path); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func syncDir(fs vfs.FS, dir string) error {
-	d, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // removeLeftovers removes unused generations and checkpoints, including an unfinished first generation. It ignores
@@ -283,7 +277,7 @@ func (h *pebbleHome) close() error {
 
 func (h *pebbleHome) land() (landing, error) {
 	l := &pebbleLanding{home: h, folder: generationName(h.next())}
-	if err := h.fs.MkdirAll(h.path(l.folder), folderMode); err != nil {
+	if err := h.fs.MkdirAll(h.path(l.folder), storefs.DirMode); err != nil {
 		return nil, err
 	}
 	return l, nil
@@ -315,7 +309,7 @@ func (l *pebbleLanding) accept(name string, _ int64, r io.Reader) error {
 
 func (l *pebbleLanding) open() (engine, error) {
 	dir := l.home.path(l.folder)
-	if err := errors.Join(syncDir(l.home.fs, dir), syncDir(l.home.fs, l.home.dir)); err != nil {
+	if err := errors.Join(storefs.SyncDir(l.home.fs, dir), storefs.SyncDir(l.home.fs, l.home.dir)); err != nil {
 		return nil, err
 	}
 	e, err := openEngine(l.home.fs, dir, l.home.o, false)

@@ -18,6 +18,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // pebbleFormat is the newest on-disk format of the Pebble version in go.mod. It is pinned, so that a library upgrade
@@ -129,7 +131,7 @@ type pebbleOptions struct {
 
 func (o pebbleOptions) pebble(fs vfs.FS) *pebble.Options {
 	p := &pebble.Options{
-		FS:                          markerFS{fs},
+		FS:                          storefs.WithMarkerSync(fs),
 		Cache:                       o.cache,
 		DisableWAL:                  true,
 		MemTableSize:                o.MemTableBytes,

@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // OpenReadOnly opens the store in a directory for inspection. It writes only lock files and does not remove leftovers.
@@ -20,7 +22,7 @@ func OpenReadOnly(dir string, o Options) (*Store, error) {
 
 func openReadOnly(base vfs.FS, dir string, o Options) (*Store, error) {
 	o = o.withDefaults()
-	h := &pebbleHome{fs: newStoreFS(base, o.Keys), dir: dir, o: pebbleOptions{Options: o, readOnly: true}}
+	h := &pebbleHome{fs: storefs.New(base, o.Keys), dir: dir, o: pebbleOptions{Options: o, readOnly: true}}
 	s, err := h.look()
 	if err != nil {
 		return nil, fmt.Errorf("store in %s: %w", dir, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
@@ -109,7 +110,7 @@ func TestFilesAreOursAlone(t *testing.T) {
 		}
 		switch {
 		case e.IsDir():
-			if info.Mode().Perm() != folderMode {
+			if info.Mode().Perm() != storefs.DirMode {
 				t.Errorf("folder %s has mode %v", path, info.Mode())
 			}
 		case e.Name() == lockName:
@@ -119,7 +120,7 @@ func TestFilesAreOursAlone(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if info.Mode().Perm() != storeFileMode || !bytes.HasPrefix(text, []byte(fileMagic)) {
+			if info.Mode().Perm() != storefs.FileMode || !bytes.HasPrefix(text, []byte(storefs.Magic)) {
 				t.Errorf("file %s has mode %v and begins with %q", path, info.Mode(), text[:min(len(text), 8)])
 			}
 		}
@@ -184,13 +185,13 @@ func TestDamagedFoldersAreRefused(t *testing.T) {
 		}, ErrDamaged, "not a store file"},
 		"CURRENT was changed": {func(fs vfs.FS) error {
 			text := strings.Replace(currentText(generationName(1), stateReady), "1", "2", 1)
-			return writeFile(headerFS{fs}, current, strings.NewReader(text))
+			return writeFile(storefs.New(fs, nil), current, strings.NewReader(text))
 		}, ErrDamaged, "CURRENT"},
 		"CURRENT names no generation": {func(fs vfs.FS) error {
-			return writeFile(headerFS{fs}, current, strings.NewReader(currentText("../x", stateReady)))
+			return writeFile(storefs.New(fs, nil), current, strings.NewReader(currentText("../x", stateReady)))
 		}, ErrDamaged, "CURRENT"},
 		"CURRENT is empty": {func(fs vfs.FS) error {
-			return writeFile(headerFS{fs}, current, strings.NewReader(""))
+			return writeFile(storefs.New(fs, nil), current, strings.NewReader(""))
 		}, ErrDamaged, "CURRENT"},
 		"the generation is missing": {func(fs vfs.FS) error { return fs.RemoveAll(generation) }, ErrDamaged, generation},
 		"a table is missing": {func(fs vfs.FS) error {
@@ -202,13 +203,13 @@ func TestDamagedFoldersAreRefused(t *testing.T) {
 			})
 		}, ErrDamaged, "MANIFEST"},
 		"a file of a later version": {func(fs vfs.FS) error {
-			return patchHeaders(fs, generation, len(fileMagic)+3, fileVersion+1)
+			return patchHeaders(fs, generation, len(storefs.Magic)+3, storefs.Version+1)
 		}, ErrVersion, "version 2, this release supports up to 1"},
 		"a file of an earlier version": {func(fs vfs.FS) error {
-			return patchHeaders(fs, generation, len(fileMagic)+3, 0)
+			return patchHeaders(fs, generation, len(storefs.Magic)+3, 0)
 		}, ErrDamaged, "version 0"},
 		"a sealed file": {func(fs vfs.FS) error {
-			return patchHeaders(fs, generation, len(fileMagic)+7, 5)
+			return patchHeaders(fs, generation, len(storefs.Magic)+7, 5)
 		}, ErrVersion, "unknown key 5"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -252,7 +253,7 @@ func eachFile(fs vfs.FS, dir, part string, do func(path string) error) error {
 // patchHeaders changes one byte of the headers of manifests.
 func patchHeaders(fs vfs.FS, dir string, at int, to byte) error {
 	return eachFile(fs, dir, "MANIFEST", func(path string) error {
-		f, err := fs.OpenReadWrite(path, headerCategory)
+		f, err := fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
@@ -24,12 +25,12 @@ func (h *pebbleHome) fileKey(path string) (id keyring.ID, ok bool, err error) {
 	if err != nil {
 		return 0, false, err
 	}
-	header := make([]byte, fileHeader)
+	header := make([]byte, storefs.HeaderBytes)
 	n, err := io.ReadFull(file, header)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = nil
 	}
-	return keyOf(header[:n]), checkHeader(header[:n]) == nil, errors.Join(err, file.Close())
+	return storefs.KeyOf(header[:n]), storefs.CheckHeader(header[:n]) == nil, errors.Join(err, file.Close())
 }
 
 // reencryptMetadata moves CURRENT, and all files of a generation except its tables, to the active key. The generation
@@ -78,7 +79,7 @@ func (h *pebbleHome) reencryptFile(dir, name, temporary string) error {
 	if err != nil {
 		return fmt.Errorf("re-encrypt %s: %w", path, err)
 	}
-	return syncDir(h.fs, dir)
+	return storefs.SyncDir(h.fs, dir)
 }
 
 // KeyUsage is the size of a store's files by encryption key.
@@ -135,7 +136,7 @@ func (h *pebbleHome) walkKeys(path string, visit func(path string, id keyring.ID
 	if !info.IsDir() {
 		id, ok, err := h.fileKey(path)
 		if ok {
-			visit(path, id, info.Size()+fileHeader)
+			visit(path, id, info.Size()+storefs.HeaderBytes)
 		}
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // rotBatches is small to keep blocks small: on a checksum mismatch Pebble searches for a flipped bit, which takes time
@@ -279,7 +281,7 @@ func TestDamageThatOnlyACompactionMeetsIsTold(t *testing.T) {
 		t.Fatal("there is no table of ids and counters alone")
 	}
 	path := disk.PathJoin(crashDir, generationName(1), name)
-	disk = rotten(t, disk, path, contentOf(t, disk, path), int(fileHeader)+10)
+	disk = rotten(t, disk, path, contentOf(t, disk, path), int(storefs.HeaderBytes)+10)
 	heard := make(chan error, 1)
 	s, err = openPebble(disk, crashDir, rotOptions(func(err error) {
 		select {

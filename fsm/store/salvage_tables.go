@@ -21,6 +21,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/sstable/colblk"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // A gap is the key range of consecutive unreadable blocks of a table.
@@ -104,7 +106,7 @@ type tableSet struct {
 
 // listTables reads CURRENT and the MANIFEST of a closed store. It writes nothing.
 func listTables(dir string, o Options) (*tableSet, error) {
-	h := &pebbleHome{fs: newStoreFS(vfs.Default, o.Keys), dir: dir}
+	h := &pebbleHome{fs: storefs.New(vfs.Default, o.Keys), dir: dir}
 	if _, err := h.fs.Stat(h.path(currentName)); err != nil { // readCurrent would create it
 		return nil, err
 	}

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 )
 
 // ErrDamaged is wrapped by every error about corrupt stored data.
-var ErrDamaged = errors.New("store is corrupt")
+var ErrDamaged = storefs.ErrDamaged
 
 // ErrVersion is wrapped by errors about bytes that a newer version wrote.
-var ErrVersion = errors.New("written by a newer version")
+var ErrVersion = storefs.ErrVersion
 
 // ErrClosed is wrapped by errors from operations on a closed store.
 var ErrClosed = errors.New("store is closed")

@@ -18,6 +18,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // Scrub verifies the checksums of the MANIFEST and of the tables that are in use when it starts. It bypasses the block
@@ -106,7 +108,7 @@ func verifyFile(fs vfs.FS, path string, onBlock func(int) error) error {
 }
 
 // asCorruption classifies the failure to read a file that was once valid. It is corruption unless a system call failed
-// on an existing file, for example for lack of descriptors. faultFS has already classified an unreadable file.
+// on an existing file, for example for lack of descriptors. Package storefs has already classified an unreadable file.
 func asCorruption(err error) error {
 	var errno syscall.Errno
 	if errors.Is(err, ErrDamaged) || errors.As(err, &errno) && !errors.Is(err, os.ErrNotExist) {
@@ -148,7 +150,7 @@ func verifyTable(file vfs.File, onBlock func(int) error) (err error) {
 		// The trailer is the compression type and a checksum, which covers the block and that type.
 		covered := size - checksumBytes
 		if binary.LittleEndian.Uint32(buf[covered:]) != rotated(crc32.Checksum(buf[:covered], castagnoli())) {
-			return fmt.Errorf("block at offset %d: wrong checksum: %w", int64(h.Offset)+fileHeader, ErrDamaged)
+			return fmt.Errorf("block at offset %d: wrong checksum: %w", int64(h.Offset)+storefs.HeaderBytes, ErrDamaged)
 		}
 		if onBlock == nil {
 			continue

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
@@ -24,7 +25,7 @@ func unlimited(int) error { return nil }
 func flipBit(t *testing.T, disk vfs.FS, path string, at int) {
 	t.Helper()
 	flipped := contentOf(t, disk, path)[at] ^ 1
-	f, err := disk.OpenReadWrite(path, headerCategory)
+	f, err := disk.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	noError(t, err)
 	_, err = f.WriteAt([]byte{flipped}, int64(at))
 	noError(t, errors.Join(err, f.Close()))
@@ -69,7 +70,7 @@ func wantCorrupt(t *testing.T, err error, file string) {
 func TestScrubFindsEveryFlippedByteOfATable(t *testing.T) {
 	withOneTable(t, func(t *testing.T, s *Store, disk vfs.FS, table string) {
 		for at := range len(contentOf(t, disk, table)) {
-			if at >= int(fileHeader)-nonceBytes && at < int(fileHeader) && !s.o.Keys.Encrypts() {
+			if at >= int(storefs.HeaderBytes)-storefs.NonceBytes && at < int(storefs.HeaderBytes) && !s.o.Keys.Encrypts() {
 				continue // a plaintext file does not use its nonce
 			}
 			flipBit(t, disk, table, at)
@@ -92,11 +93,11 @@ func TestCorruptFilesAreNotSent(t *testing.T) {
 		db, err := pebble.Peek(disk.PathDir(table), disk)
 		noError(t, err)
 		for _, path := range []string{table, db.ManifestFilename} {
-			flipBit(t, disk, path, int(fileHeader)+10)
+			flipBit(t, disk, path, int(storefs.HeaderBytes)+10)
 			_, err := s.WriteCheckpoint(io.Discard)
 			wantCorrupt(t, err, disk.PathBase(path))
 			wantCorrupt(t, s.Scrub(unlimited), disk.PathBase(path))
-			flipBit(t, disk, path, int(fileHeader)+10)
+			flipBit(t, disk, path, int(storefs.HeaderBytes)+10)
 		}
 	})
 }
@@ -112,7 +113,7 @@ func TestCorruptTableIsNotStaged(t *testing.T) {
 			_, err := io.CopyN(&stream, c, 1)
 			noError(t, err)
 		}
-		flipBit(t, disk, table, int(fileHeader)+10)
+		flipBit(t, disk, table, int(storefs.HeaderBytes)+10)
 		_, err = c.WriteTo(&stream)
 		noError(t, err)
 		receiver := openEncrypted(t, vfs.NewMem(), s.o.Keys)
@@ -143,7 +144,7 @@ func TestReplacingACorruptStoreEndsItsPurge(t *testing.T) {
 		names, err := disk.List(e.dir)
 		noError(t, err)
 		names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".sst") })
-		flipBit(t, disk, disk.PathJoin(e.dir, slices.Max(names)), int(fileHeader)+1)
+		flipBit(t, disk, disk.PathJoin(e.dir, slices.Max(names)), int(storefs.HeaderBytes)+1)
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -1,6 +1,6 @@
 //go:build !wasip1
 
-package store
+package storefs
 
 import (
 	"errors"
@@ -15,45 +15,55 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// Hooks receive the write faults of a file system. They are the fields of store.Options with the same names, and may be nil.
+type Hooks struct {
+	OnError func(error)
+	OnFull  func(path string) bool
+	Pause   func()
+}
+
 // faultFS reports failed writes and syncs (docs/internals/decisions.md, D11). A write that finds the disk full is retried if
-// Options.OnFull has freed space. A read that keeps failing returns ErrDamaged, which its caller may report.
+// Hooks.OnFull has freed space. A read that keeps failing returns ErrDamaged, which its caller may report.
 type faultFS struct {
 	vfs.FS
-	o      Options
+	hooks  Hooks
 	failed *atomic.Bool
 }
 
-func newFaultFS(base vfs.FS, o Options) faultFS { return faultFS{base, o, new(atomic.Bool)} }
+// WithFaultHooks returns base, with retries and reports of its faults.
+func WithFaultHooks(base vfs.FS, hooks Hooks) vfs.FS { return faultFS{base, hooks, new(atomic.Bool)} }
 
 func (f faultFS) Unwrap() vfs.FS { return f.FS }
 
 // isFull reports whether err means a full disk or an exceeded quota.
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// try runs an operation, and retries it on a full disk as long as Options.OnFull frees space. It reports the final
+// try runs an operation, and retries it on a full disk as long as Hooks.OnFull frees space. It reports the final
 // error, except ErrExist and ErrNotExist.
 func (f faultFS) try(path string, what func() error) error {
 	err := what()
-	for isFull(err) && f.o.OnFull != nil && f.o.OnFull(path) {
+	for isFull(err) && f.hooks.OnFull != nil && f.hooks.OnFull(path) {
 		err = what()
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) && !errors.Is(err, fs.ErrNotExist) {
-		f.tell(path, err)
+		f.report(path, err)
 	}
 	return err
 }
 
-// tell reports a failed write. From the second failure on it calls Options.Pause first, because Pebble retries a failed
+// report reports a failed write. From the second failure on it calls Hooks.Pause first, because Pebble retries a failed
 // flush immediately and forever.
-func (f faultFS) tell(path string, err error) {
-	if f.failed.Swap(true) && f.o.Pause != nil {
-		f.o.Pause()
+func (f faultFS) report(path string, err error) {
+	if f.failed.Swap(true) && f.hooks.Pause != nil {
+		f.hooks.Pause()
 	}
-	f.o.report(fmt.Errorf("write of file %s: %w", path, err))
+	if f.hooks.OnError != nil {
+		f.hooks.OnError(fmt.Errorf("write of file %s: %w", path, err))
+	}
 }
 
-// readAttempts is how often a read must fail in a row before the file counts as corrupt.
-const readAttempts = 4
+// ReadAttempts is how often a read must fail in a row before the file counts as corrupt.
+const ReadAttempts = 4
 
 // isUnreadable reports whether the device or the file system could not deliver a file's data. ext4 and XFS return
 // EBADMSG for a wrong checksum of their own.
@@ -63,7 +73,7 @@ func isUnreadable(err error) bool {
 
 // retryRead runs a read, and repeats it while the file is unreadable.
 func retryRead(path string, read func() error) (err error) {
-	for range readAttempts {
+	for range ReadAttempts {
 		err = read()
 		if !isUnreadable(err) {
 			return err
@@ -142,7 +152,7 @@ func (f *faultFile) ReadAt(p []byte, off int64) (n int, err error) {
 		return err
 	})
 	// Pebble reads only blocks that it wrote, and would return a bare io.EOF.
-	if n < len(p) && errors.Is(err, io.EOF) && off >= fileHeader && strings.HasSuffix(f.name, ".sst") {
+	if n < len(p) && errors.Is(err, io.EOF) && off >= HeaderBytes && strings.HasSuffix(f.name, ".sst") {
 		return n, fmt.Errorf("file %s is truncated: %w", f.name, ErrDamaged)
 	}
 	return n, err
@@ -179,7 +189,7 @@ func (f *faultFile) SyncTo(n int64) (bool, error) {
 
 func (f *faultFile) synced(err error) error {
 	if err != nil {
-		f.fs.tell(f.name, fmt.Errorf("sync: %w", err))
+		f.fs.report(f.name, fmt.Errorf("sync: %w", err))
 	}
 	return err
 }

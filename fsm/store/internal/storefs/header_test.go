@@ -1,4 +1,4 @@
-package store
+package storefs
 
 import (
 	"errors"
@@ -48,7 +48,7 @@ func TestHeaderIsHidden(t *testing.T) {
 			if info, err := fs.Stat(path); err != nil || info.Size() != 10 {
 				t.Errorf("stat: %v, %v", info, err)
 			}
-			if info, err := base.Stat(path); err != nil || info.Size() != 10+fileHeader {
+			if info, err := base.Stat(path); err != nil || info.Size() != 10+HeaderBytes {
 				t.Errorf("stat below: %v, %v", info, err)
 			}
 			if _, err := fs.Stat(path + "?"); !errors.Is(err, os.ErrNotExist) {
@@ -62,7 +62,7 @@ func TestHeaderIsHidden(t *testing.T) {
 
 // readAndWrite tests a file that is open for both reading and writing.
 func readAndWrite(t *testing.T, fs headerFS, path string) {
-	f, err := fs.OpenReadWrite(path, headerCategory)
+	f, err := fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func readAndWrite(t *testing.T, fs headerFS, path string) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	f, err = fs.OpenReadWrite(path+"2", headerCategory)
+	f, err = fs.OpenReadWrite(path+"2", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func reuse(t *testing.T, fs headerFS, dir, path string) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		h := make([]byte, fileHeader)
+		h := make([]byte, HeaderBytes)
 		if _, err := io.ReadFull(f, h); err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func reuse(t *testing.T, fs headerFS, dir, path string) {
 	}
 	before := head(path)
 	next := fs.PathJoin(dir, "next")
-	f, err := fs.ReuseForWrite(path, next, headerCategory)
+	f, err := fs.ReuseForWrite(path, next, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func reuse(t *testing.T, fs headerFS, dir, path string) {
 	if _, err := fs.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the old file is there: %v", err)
 	}
-	if _, err := fs.ReuseForWrite(path, next, headerCategory); err == nil {
+	if _, err := fs.ReuseForWrite(path, next, vfs.WriteCategoryUnspecified); err == nil {
 		t.Error("a file that is gone was used again")
 	}
 }

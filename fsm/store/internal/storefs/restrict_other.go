@@ -1,6 +1,6 @@
 //go:build !unix && !wasip1
 
-package store
+package storefs
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 

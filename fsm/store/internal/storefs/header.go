@@ -1,6 +1,6 @@
 //go:build !wasip1
 
-package store
+package storefs
 
 import (
 	"bytes"
@@ -18,13 +18,16 @@ import (
 
 // Every file begins with a header: magic, version u32, key id u32, nonce. Key id 0 is plaintext; for others see encryptedFS.
 const (
-	fileMagic      = "MGSTORE\x00"
-	fileVersion    = 1
-	nonceBytes     = keyring.SaltBytes
-	fileHeader     = int64(len(fileMagic) + 4 + 4 + nonceBytes)
-	folderMode     = os.FileMode(0o700)
-	storeFileMode  = os.FileMode(0o600)
-	headerCategory = vfs.WriteCategoryUnspecified
+	Magic       = "MGSTORE\x00"
+	Version     = 1
+	NonceBytes  = keyring.SaltBytes
+	HeaderBytes = int64(len(Magic) + 4 + 4 + NonceBytes)
+)
+
+// The permissions of a store's directories and files.
+const (
+	DirMode  = os.FileMode(0o700)
+	FileMode = os.FileMode(0o600)
 )
 
 // headerFS prepends the header to every file that Pebble creates, and hides it on reads. Directories and lock files
@@ -65,30 +68,31 @@ func (f headerFS) begin(name string, empty *headerFile, keys *keyring.Keyring) (
 }
 
 func newHeader(key keyring.ID) []byte {
-	h := append(make([]byte, 0, fileHeader), fileMagic...)
-	h = binary.BigEndian.AppendUint32(h, fileVersion)
+	h := append(make([]byte, 0, HeaderBytes), Magic...)
+	h = binary.BigEndian.AppendUint32(h, Version)
 	h = binary.BigEndian.AppendUint32(h, uint32(key))
 	return append(h, keyring.NewSalt()...)
 }
 
-// keyOf returns the key that a header names. A file that ends within its header has none.
-func keyOf(h []byte) keyring.ID {
-	if int64(len(h)) < fileHeader {
+// KeyOf returns the key that a header names. A file that ends within its header has none.
+func KeyOf(h []byte) keyring.ID {
+	if int64(len(h)) < HeaderBytes {
 		return keyring.Plaintext
 	}
-	return keyring.ID(binary.BigEndian.Uint32(h[len(fileMagic)+4:]))
+	return keyring.ID(binary.BigEndian.Uint32(h[len(Magic)+4:]))
 }
 
 func allZero(b []byte) bool { return len(bytes.Trim(b, "\x00")) == 0 }
 
-func checkHeader(h []byte) error {
-	n := len(fileMagic)
-	if int64(len(h)) < fileHeader || !bytes.Equal(h[:n], []byte(fileMagic)) {
+// CheckHeader returns an error unless h is a complete header of the current version.
+func CheckHeader(h []byte) error {
+	n := len(Magic)
+	if int64(len(h)) < HeaderBytes || !bytes.Equal(h[:n], []byte(Magic)) {
 		return fmt.Errorf("not a store file: %w", ErrDamaged)
 	}
-	if v := binary.BigEndian.Uint32(h[n:]); v > fileVersion {
-		return fmt.Errorf("version %d, this release supports up to %d: %w", v, fileVersion, ErrVersion)
-	} else if v != fileVersion {
+	if v := binary.BigEndian.Uint32(h[n:]); v > Version {
+		return fmt.Errorf("version %d, this release supports up to %d: %w", v, Version, ErrVersion)
+	} else if v != Version {
 		return fmt.Errorf("version %d: %w", v, ErrDamaged)
 	}
 	return nil
@@ -104,7 +108,7 @@ func (f headerFS) open(name string, keys *keyring.Keyring, o ...vfs.OpenOption) 
 	if err != nil {
 		return nil, err
 	}
-	h := make([]byte, fileHeader)
+	h := make([]byte, HeaderBytes)
 	n, err := io.ReadFull(base, h)
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = f.check(base, h[:n])
@@ -126,11 +130,11 @@ func (f headerFS) check(base vfs.File, h []byte) error {
 	if err != nil {
 		return err
 	}
-	short := int64(len(h)) < fileHeader && strings.HasPrefix(fileMagic, string(h[:min(len(h), len(fileMagic))]))
-	if info.Size() <= fileHeader && (short || allZero(h)) {
+	short := int64(len(h)) < HeaderBytes && strings.HasPrefix(Magic, string(h[:min(len(h), len(Magic))]))
+	if info.Size() <= HeaderBytes && (short || allZero(h)) {
 		return nil
 	}
-	return checkHeader(h)
+	return CheckHeader(h)
 }
 
 func (f headerFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
@@ -138,7 +142,7 @@ func (f headerFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.O
 	if err != nil {
 		return nil, err
 	}
-	h := make([]byte, fileHeader)
+	h := make([]byte, HeaderBytes)
 	n, err := base.ReadAt(h, 0)
 	if n == 0 && errors.Is(err, io.EOF) {
 		return f.begin(name, &headerFile{File: base, positional: true}, nil)
@@ -146,7 +150,7 @@ func (f headerFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.O
 	if err == nil || errors.Is(err, io.EOF) {
 		err = f.check(base, h[:n])
 	}
-	if err == nil && keyOf(h[:n]) != keyring.Plaintext {
+	if err == nil && KeyOf(h[:n]) != keyring.Plaintext {
 		err = errOverwrite
 	}
 	if err != nil {
@@ -164,7 +168,7 @@ func (f headerFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.
 }
 
 func (f headerFS) MkdirAll(dir string, _ os.FileMode) error {
-	return f.FS.MkdirAll(dir, folderMode)
+	return f.FS.MkdirAll(dir, DirMode)
 }
 
 func (f headerFS) Stat(name string) (vfs.FileInfo, error) {
@@ -178,7 +182,7 @@ func (f headerFS) Stat(name string) (vfs.FileInfo, error) {
 // contentInfo is the size without the header.
 type contentInfo struct{ vfs.FileInfo }
 
-func (i contentInfo) Size() int64 { return max(0, i.FileInfo.Size()-fileHeader) }
+func (i contentInfo) Size() int64 { return max(0, i.FileInfo.Size()-HeaderBytes) }
 
 // headerFile shifts offsets by the header size. A file opened for both reading and writing tracks its own offsets for
 // sequential I/O.
@@ -210,22 +214,22 @@ func (f *headerFile) Write(p []byte) (int, error) {
 }
 
 func (f *headerFile) ReadAt(p []byte, off int64) (int, error) {
-	return f.File.ReadAt(p, off+fileHeader)
+	return f.File.ReadAt(p, off+HeaderBytes)
 }
 
 func (f *headerFile) WriteAt(p []byte, off int64) (int, error) {
-	return f.File.WriteAt(p, off+fileHeader)
+	return f.File.WriteAt(p, off+HeaderBytes)
 }
 
 func (f *headerFile) Preallocate(off, n int64) error {
-	return f.File.Preallocate(off+fileHeader, n)
+	return f.File.Preallocate(off+HeaderBytes, n)
 }
 
 func (f *headerFile) Prefetch(off, n int64) error {
-	return f.File.Prefetch(off+fileHeader, n)
+	return f.File.Prefetch(off+HeaderBytes, n)
 }
 
-func (f *headerFile) SyncTo(n int64) (bool, error) { return f.File.SyncTo(n + fileHeader) }
+func (f *headerFile) SyncTo(n int64) (bool, error) { return f.File.SyncTo(n + HeaderBytes) }
 
 func (f *headerFile) Stat() (vfs.FileInfo, error) {
 	info, err := f.File.Stat()

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
@@ -55,52 +56,6 @@ func openEncrypted(t testing.TB, fs vfs.FS, keys *keyring.Keyring) *Store {
 	return s
 }
 
-func TestAnEncryptedFileIsReadAtAnyOffset(t *testing.T) {
-	source := rand.NewChaCha8([32]byte{1})
-	rng, want := rand.New(source), make([]byte, 2*copyBytes+5)
-	_, _ = source.Read(want)
-	base := vfs.NewMem()
-	fs := newStoreFS(base, testKeys(t, 1))
-	f, err := fs.Create("f", headerCategory)
-	noError(t, err)
-	for _, part := range [][]byte{want[:1], want[1:18], want[18:18], want[18:]} {
-		_, err := f.Write(part)
-		noError(t, err)
-	}
-	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, errOverwrite) {
-		t.Errorf("overwriting: got %v", err)
-	}
-	noError(t, f.Close())
-	if _, err := fs.OpenReadWrite("f", headerCategory); !errors.Is(err, errOverwrite) {
-		t.Errorf("reopening for writing: got %v", err)
-	}
-	if !bytes.Equal(bytesOf(t, fs, "f"), want) || bytes.Contains(bytesOf(t, base, "f"), want[18:34]) {
-		t.Fatal("the file is not read back, or is in plaintext on disk")
-	}
-	f, err = fs.Open("f")
-	noError(t, err)
-	for range 200 {
-		got := make([]byte, rng.IntN(100))
-		at := rng.IntN(len(want) - len(got))
-		if _, err := f.ReadAt(got, int64(at)); err != nil || !bytes.Equal(got, want[at:at+len(got)]) {
-			t.Fatalf("%d bytes at %d differ: %v", len(got), at, err)
-		}
-	}
-	noError(t, f.Close())
-}
-
-// The file was encrypted by OpenSSL, following docs/privacy/encryption.md.
-func TestAnEncryptedFileIsReadForEver(t *testing.T) {
-	stored, err := hex.DecodeString("4d4753544f524500000000018444102c02020202020202020202020202020202" +
-		"639867d0962131fbf76f4bc65ae1612f659a3929f9490809632acd")
-	noError(t, err)
-	base := vfs.NewMem()
-	noError(t, writeFile(base, "f", bytes.NewReader(stored)))
-	if got := bytesOf(t, newStoreFS(base, testKeys(t, 2, 1)), "f"); string(got) != "more than one block of text" {
-		t.Errorf("got %q", got)
-	}
-}
-
 // Two copies of a disk that do the same work, as after a crash or a restored volume, share no keystream.
 func TestCopiesOfAStoreShareNoNonce(t *testing.T) {
 	disk := vfs.NewCrashableMem()
@@ -113,16 +68,16 @@ func TestCopiesOfAStoreShareNoNonce(t *testing.T) {
 		s := openEncrypted(t, copied, testKeys(t, 1))
 		work(t, s, 2)
 		noError(t, s.Close())
-		h := &pebbleHome{fs: headerFS{copied}}
+		h := &pebbleHome{fs: storefs.New(copied, nil)}
 		noError(t, h.walkKeys(crashDir, func(path string, _ keyring.ID, _ int64) {
 			content := bytesOf(t, copied, path)
-			if earlier, ok := byHeader[string(content[:fileHeader])]; ok {
+			if earlier, ok := byHeader[string(content[:storefs.HeaderBytes])]; ok {
 				original, err := disk.Stat(path)
 				if err != nil || original.Size() != int64(len(content)) || !bytes.Equal(earlier, content) {
 					t.Errorf("%s was written after the copy, with a nonce that is already in use", path)
 				}
 			}
-			byHeader[string(content[:fileHeader])] = content
+			byHeader[string(content[:storefs.HeaderBytes])] = content
 		}))
 	}
 	if len(byHeader) < 10 {
@@ -181,7 +136,7 @@ func TestAMissingKeyIsNotCorruption(t *testing.T) {
 func TestCheckAcceptsAZeroFilledTailOfAnEncryptedManifest(t *testing.T) {
 	for tail, wantFinding := range map[byte]bool{0: false, 1: true} {
 		base := vfs.NewMem()
-		fs := newStoreFS(base, testKeys(t, 1))
+		fs := storefs.New(base, testKeys(t, 1))
 		noError(t, writeFile(fs, "MANIFEST", strings.NewReader("")))
 		stored := append(bytesOf(t, base, "MANIFEST"), bytes.Repeat([]byte{tail}, 2*manifestBlock)...)
 		noError(t, writeFile(base, "MANIFEST", bytes.NewReader(stored)))

@@ -1,6 +1,6 @@
 //go:build !wasip1
 
-package store
+package storefs
 
 import (
 	"crypto/aes"
@@ -15,8 +15,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 )
 
-// newStoreFS returns the file system that Pebble sees: base with file headers, and with encryption if there are keys.
-func newStoreFS(base vfs.FS, keys *keyring.Keyring) vfs.FS {
+const (
+	// writeBufferBytes is the most that one Write encrypts at a time.
+	writeBufferBytes = 1 << 20
+	// scanBytes is the size of the reads of ZeroFilledFrom.
+	scanBytes = 32 << 10
+)
+
+// New returns the file system that Pebble sees: base with file headers, and with encryption if there are keys.
+func New(base vfs.FS, keys *keyring.Keyring) vfs.FS {
 	if keys == nil {
 		return headerFS{base}
 	}
@@ -57,11 +64,11 @@ func (f encryptedFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (v
 
 // withCipher returns file as it is if its header names no key, and otherwise encrypts and decrypts it.
 func withCipher(file vfs.File, header []byte, keys *keyring.Keyring) (vfs.File, error) {
-	id := keyOf(header)
+	id := KeyOf(header)
 	if id == keyring.Plaintext {
 		return file, nil
 	}
-	block, err := keys.Block(id, keyring.StoreFile, header[fileHeader-nonceBytes:])
+	block, err := keys.Block(id, keyring.StoreFile, header[HeaderBytes-NonceBytes:])
 	if err != nil {
 		return nil, fmt.Errorf("encrypted with unknown key %x: %w: %w", uint32(id), err, ErrVersion)
 	}
@@ -104,7 +111,7 @@ func (f *encryptedFile) ReadAt(p []byte, offset int64) (int, error) {
 // Write leaves p unchanged.
 func (f *encryptedFile) Write(p []byte) (written int, err error) {
 	for written < len(p) && err == nil {
-		part := p[written:min(len(p), written+copyBytes)]
+		part := p[written:min(len(p), written+writeBufferBytes)]
 		if len(f.buffer) < len(part) {
 			f.buffer = make([]byte, len(part))
 		}
@@ -118,14 +125,14 @@ func (f *encryptedFile) Write(p []byte) (written int, err error) {
 
 func (*encryptedFile) WriteAt([]byte, int64) (int, error) { return 0, errOverwrite }
 
-// zeroFilledFrom reports whether file is encrypted and holds only zero bytes on disk from an offset on. A power loss
+// ZeroFilledFrom reports whether file is encrypted and holds only zero bytes on disk from an offset on. A power loss
 // can leave such a tail, which decrypts to noise.
-func zeroFilledFrom(file vfs.File, offset int64) bool {
+func ZeroFilledFrom(file vfs.File, offset int64) bool {
 	f, ok := file.(*encryptedFile)
 	if !ok {
 		return false
 	}
-	for part := make([]byte, manifestBlock); ; offset += int64(len(part)) {
+	for part := make([]byte, scanBytes); ; offset += int64(len(part)) {
 		n, err := f.File.ReadAt(part, offset)
 		if !allZero(part[:n]) || err != nil {
 			return allZero(part[:n]) && errors.Is(err, io.EOF)

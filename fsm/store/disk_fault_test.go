@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // fullDisk injects a given number of write errors for matching paths.
@@ -142,7 +144,7 @@ func TestOnlyALastingReadErrorIsCorruption(t *testing.T) {
 		failures int64
 		want     error
 	}{
-		{".sst", syscall.EIO, readAttempts - 1, nil},
+		{".sst", syscall.EIO, storefs.ReadAttempts - 1, nil},
 		{".sst", syscall.EIO, 1000, ErrDamaged},
 		{".sst", syscall.EBADMSG, 1000, ErrDamaged},
 		{".sst", syscall.ENOMEM, 1000, syscall.ENOMEM},

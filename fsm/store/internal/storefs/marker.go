@@ -1,8 +1,9 @@
 //go:build !wasip1
 
-package store
+package storefs
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -15,8 +16,11 @@ import (
 // syncs the directory before a marker is created or removed.
 type markerFS struct{ vfs.FS }
 
-// markerPrefix begins the name of every marker file (package vfs/atomicfs of Pebble).
-const markerPrefix = "marker."
+// MarkerPrefix begins the name of every marker file (package vfs/atomicfs of Pebble).
+const MarkerPrefix = "marker."
+
+// WithMarkerSync returns base, with a directory sync before every change to a marker file.
+func WithMarkerSync(base vfs.FS) vfs.FS { return markerFS{base} }
 
 func (f markerFS) Unwrap() vfs.FS { return f.FS }
 
@@ -35,11 +39,20 @@ func (f markerFS) Remove(name string) error {
 }
 
 func (f markerFS) syncBeforeMarker(name string) error {
-	if !strings.HasPrefix(f.PathBase(name), markerPrefix) {
+	if !strings.HasPrefix(f.PathBase(name), MarkerPrefix) {
 		return nil
 	}
-	if err := syncDir(f.FS, f.PathDir(name)); err != nil {
+	if err := SyncDir(f.FS, f.PathDir(name)); err != nil {
 		return fmt.Errorf("sync the directory of %s: %w", name, err)
 	}
 	return nil
+}
+
+// SyncDir makes the changes to the entries of a directory durable.
+func SyncDir(fs vfs.FS, dir string) error {
+	d, err := fs.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
 }

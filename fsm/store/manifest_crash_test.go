@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/internal/storefs"
 )
 
 // markerCrashes collects, for every creation or removal of a marker, the disk of a power loss that persists that change
@@ -26,7 +28,7 @@ func (c *markerCrashes) String() string { return "marker crashes" }
 
 func (c *markerCrashes) MaybeError(op errorfs.Op) error {
 	name, created := c.fs.PathBase(op.Path), op.Kind == errorfs.OpCreate
-	if !strings.HasPrefix(name, markerPrefix) || !created && op.Kind != errorfs.OpRemove {
+	if !strings.HasPrefix(name, storefs.MarkerPrefix) || !created && op.Kind != errorfs.OpRemove {
 		return nil
 	}
 	c.mu.Lock()

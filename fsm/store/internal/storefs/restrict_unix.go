@@ -1,6 +1,6 @@
 //go:build unix
 
-package store
+package storefs
 
 import (
 	"syscall"
@@ -14,5 +14,5 @@ func restrict(f vfs.File) error {
 	if fd == vfs.InvalidFd {
 		return nil
 	}
-	return syscall.Fchmod(int(fd), uint32(storeFileMode.Perm()))
+	return syscall.Fchmod(int(fd), uint32(FileMode.Perm()))
 }
