@@ -126,7 +126,8 @@ var layers = []layer{
 	{dir: "rpc/internal/feature/search", dirs: feature(), modules: []string{protobuf, xtext, "github.com/blevesearch/snowballstem"}},
 	{dir: "rpc/internal/feature/promptcache", dirs: feature("rpc/internal/infra/message", "rpc/internal/datapath/record", "rpc/internal/infra/textdiff")},
 	{dir: "rpc/internal/feature/usage/changes", dirs: []string{"rpc/internal/infra/stats", "proto"}},
-	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/usage/changes", "rpc/internal/datapath/record/folded", "rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache"), modules: []string{protobuf, prometheus}},
+	{dir: "rpc/internal/feature/usage/prices", dirs: []string{"rpc/internal/infra/message", "graph", "proto"}},
+	{dir: "rpc/internal/feature/usage", dirs: feature("rpc/internal/feature/usage/changes", "rpc/internal/feature/usage/prices", "rpc/internal/datapath/record/folded", "rpc/internal/feature/provenance", "rpc/internal/infra/message", "rpc/internal/feature/promptcache"), modules: []string{protobuf, prometheus}},
 	{
 		dir:     "rpc/internal/feature/transfer",
 		dirs:    feature("rpc/internal/datapath/ownership", "rpc/internal/datapath/record", "rpc/internal/feature/checkpoint", "rpc/internal/infra/admission", "rpc/internal/infra/auth"),

@@ -7,15 +7,18 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
+
+// A Pricer prices the calls of one request. It is not safe for concurrent use.
+type Pricer struct {
+	currency string
+	rates    *prices.Resolver
+}
 
 // NewPricer returns the pricer for a tenant's price table, which may be nil.
 func NewPricer(row *logpb.Prices) *Pricer {
-	p := &Pricer{currency: currencyOf(row), own: newPriceTable(row.GetPrices()), rates: map[hostedModel]hostedRates{}}
-	if defaultsApply(row) {
-		p.listed = listPrices().table
-	}
-	return p
+	return &Pricer{currency: prices.Currency(row), rates: prices.NewResolver(row)}
 }
 
 // Currency returns the currency of the costs.
@@ -52,11 +55,28 @@ func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, e
 
 // LostCost estimates what a response cost in addition because some of its input tokens missed the prompt cache. It
 // returns nil if the model has no price.
-func (*Service) LostCost(prices *logpb.Prices, n *pb.Node, tokens int64) (cost *float64, currency string) {
-	p, f := NewPricer(prices), billedFact(n)
+func (*Service) LostCost(row *logpb.Prices, n *pb.Node, tokens int64) (cost *float64, currency string) {
+	p, f := NewPricer(row), billedFact(n)
 	f.setLostTokens(tokens)
 	l := p.lineOf(f)
 	return rounded(l.lostCost(&f.totals), l.rate != nil), p.currency
+}
+
+// line decides how the calls of a cell on a UTC day are priced: by the tenant's price, else by the cost that they
+// state, else by the list price.
+func (p *Pricer) line(c cell, dayBucket int64) line {
+	if c.kind == otherFailure {
+		return line{isOtherFailure: true}
+	}
+	if c.class() != callClass {
+		return line{isTool: c.tool != "", score: c.score, label: c.label}
+	}
+	rate, name := p.rates.Rate(prices.Call{Host: c.host, Model: c.model, ServiceTier: c.serviceTier, TierSize: c.size, Day: dayBucket})
+	stated := c.statesCost && p.currency == prices.USD
+	if rate == nil {
+		return line{model: name, kind: c.kind, stated: stated}
+	}
+	return line{model: c.model, host: c.host, kind: c.kind, rate: rate, stated: rate.Listed && stated}
 }
 
 func (p *Pricer) lineOf(f *fact) line { return p.line(f.cell, bucketOf(f.time, day)) }

@@ -13,6 +13,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/promptcache"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -180,10 +181,10 @@ func (f *fact) setChatCall(n *pb.Node) {
 // response has no call, and states them in its metadata.
 func (f *fact) setBilling(call *pb.ModelCall, custom map[string]string) {
 	f.host = message.Host(call.GetHost(), custom["provider"])
-	f.serviceTier = normalServiceTier(call.GetServiceTier())
+	f.serviceTier = prices.NormalServiceTier(call.GetServiceTier())
 	hourWrites, written := call.GetHourCacheTokens(), f.counters[cacheCreationTokens]
 	if call == nil {
-		f.serviceTier = normalServiceTier(cmp.Or(custom["service_tier"], custom["usage.service_tier"]))
+		f.serviceTier = prices.NormalServiceTier(cmp.Or(custom["service_tier"], custom["usage.service_tier"]))
 		hourWrites, _ = strconv.ParseInt(custom[message.HourWritesMetadata], 10, 64) // 0 if it is absent
 	}
 	// Many instrumentations drop the counts by lifetime, but have the request.
@@ -233,11 +234,7 @@ func (f *fact) setTokens(u *pb.TokenUsage) {
 	c[cachedTokens], c[cacheCreationTokens] = amount(u.GetCachedTokens()), amount(u.GetCacheCreationTokens())
 	c[reasoningTokens] = amount(u.GetReasoningTokens())
 	c[uncachedTokens] = max(0, c[promptTokens]-c[cachedTokens]-c[cacheCreationTokens])
-	for _, size := range tierSizes {
-		if c[promptTokens] > size {
-			f.size = size
-		}
-	}
+	f.size = prices.TierSize(c[promptTokens])
 }
 
 func (f *fact) setLostTokens(n int64) {

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -109,7 +110,7 @@ func sumOf(calls []*testCall) *pb.UsageRow {
 			*part = new(0.0)
 		}
 		**part += cost
-		row.Cost, row.Currency = new(row.GetCost()+cost), usd
+		row.Cost, row.Currency = new(row.GetCost()+cost), prices.USD
 	}
 	return row
 }
@@ -247,7 +248,7 @@ func (h *callHistory) compareSessions(r *Reader, req *pb.UsageRequest) {
 }
 
 func TestLabelsKindsAndTiersAgreeWithSumsOverTheCalls(t *testing.T) {
-	update, err := PriceUpdate(&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{tieredPrice}})
+	update, err := prices.Update(&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{tieredPrice}})
 	succeed(t, err)
 	s := store.OpenMemory()
 	defer func() { succeed(t, s.Close()) }()
@@ -273,7 +274,7 @@ func TestLabelsKindsAndTiersAgreeWithSumsOverTheCalls(t *testing.T) {
 		}
 		rows, err := indexer.Read(t.Context(), Name, graph.DefaultTenant)
 		succeed(t, err)
-		r := &Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx, Prices: &logpb.Prices{Prices: update.Prices, Defaults: defaultsOn}}
+		r := &Reader{View: rows.Snapshot.View(rows.Tenant), Rows: rows.Tx, Prices: &logpb.Prices{Prices: update.Prices, Defaults: prices.DefaultsOn}}
 		h.compareUsage(r, req)
 		h.compareSessions(r, req)
 		rows.Close()

@@ -11,41 +11,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
-func TestHostedNamesFindTheirListPrice(t *testing.T) {
-	for model, want := range map[string]string{
-		"us.anthropic.claude-sonnet-4-5-20250929-v1:0":                                            "claude-sonnet-4-5",
-		"bedrock/converse/global.anthropic.claude-opus-4-6-v1":                                    "claude-opus-4-6",
-		"us-gov.anthropic.claude-3-haiku-20240307-v1:0:200k":                                      "claude-3-haiku",
-		"arn:aws:bedrock:eu-west-1:123456789012:inference-profile/eu.anthropic.claude-sonnet-4-6": "claude-sonnet-4-6",
-		"eu.amazon.nova-pro-v1:0":                                                                 "amazon.nova-pro-v1:0",
-		"amazon.titan-embed-text-v2:0":                                                            "amazon.titan-embed-text-v2:0",
-		"openai.gpt-5.4":                                                                          "gpt-5.4",
-		"vertex_ai/claude-sonnet-4-6@default":                                                     "claude-sonnet-4-6",
-		"claude-3-5-sonnet-v2@20241022":                                                           "claude-3-5-sonnet",
-		"projects/p/locations/global/publishers/google/models/gemini-2.5-pro":                     "gemini-2.5-pro",
-		"azure/gpt-35-turbo-1106":                                                                 "gpt-3.5-turbo-1106",
-		"openai/gpt-4o:responses":                                                                 "gpt-4o",
-		"openai/gpt-4o:free":                                                                      "",
-		"azure/gpt-4o-2024-05-13":                                                                 "gpt-4o-2024-05-13",
-		"openrouter/anthropic/claude-sonnet-4.5":                                                  "claude-sonnet-4-5",
-		"claude-opus-4-6[1m]":                                                                     "claude-opus-4-6",
-		"claude-sonnet-4-20250514":                                                                "claude-sonnet-4",
-
-		"claude-sonnet-4-99": "", "amazon.titan-embed-text-v9:0": "", "deepseek-v99": "", "my.gpt-4o": "", "gpt-4o-audio-preview": "",
-	} {
-		if got := listPrices().table.find(model).GetModel(); got != want {
-			t.Errorf("%q is priced as %q, want %q", model, got, want)
-		}
-	}
-}
-
 func TestTheListPricesAreDatedAndHaveTiers(t *testing.T) {
-	if _, err := time.Parse(time.DateOnly, listPrices().date); err != nil {
+	if _, err := time.Parse(time.DateOnly, prices.BuiltIn().Date); err != nil {
 		t.Error(err)
 	}
-	prices := NewPricer(nil)
+	pricer := NewPricer(nil)
 	for _, c := range []struct {
 		model, date, serviceTier string
 		input                    int64
@@ -62,8 +35,8 @@ func TestTheListPricesAreDatedAndHaveTiers(t *testing.T) {
 		})
 		at, err := time.Parse(time.DateOnly, c.date)
 		succeed(t, err)
-		sum.of(prices.line(f.cell, bucketOf(at.UnixNano(), day))).add(&f.totals, 1)
-		if got := sum.row(usd).GetCost(); got != c.want {
+		sum.of(pricer.line(f.cell, bucketOf(at.UnixNano(), day))).add(&f.totals, 1)
+		if got := sum.row(prices.USD).GetCost(); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
@@ -78,14 +51,14 @@ func TestOwnPricesWinOverStatedCostsAndThoseOverListPrices(t *testing.T) {
 		row  *logpb.Prices
 		want [3]string // the currency, and what prices a call without and with a stated cost
 	}{
-		{nil, [3]string{usd, "list", "stated"}},
-		{&logpb.Prices{Defaults: defaultsOff}, [3]string{usd, "", "stated"}},
+		{nil, [3]string{prices.USD, "list", "stated"}},
+		{&logpb.Prices{Defaults: prices.DefaultsOff}, [3]string{prices.USD, "", "stated"}},
 		{&logpb.Prices{Currency: "EUR"}, [3]string{"EUR", "", ""}},
-		{&logpb.Prices{Prices: own("other"), Currency: usd}, [3]string{usd, "", "stated"}},
+		{&logpb.Prices{Prices: own("other"), Currency: prices.USD}, [3]string{prices.USD, "", "stated"}},
 		{&logpb.Prices{Prices: own("other")}, [3]string{"", "", ""}},
-		{&logpb.Prices{Prices: own("other"), Defaults: defaultsOn}, [3]string{usd, "list", "stated"}},
-		{&logpb.Prices{Prices: own("gpt-4o"), Defaults: defaultsOn}, [3]string{usd, "own", "own"}},
-		{&logpb.Prices{Prices: later, Defaults: defaultsOn}, [3]string{usd, "list", "stated"}},
+		{&logpb.Prices{Prices: own("other"), Defaults: prices.DefaultsOn}, [3]string{prices.USD, "list", "stated"}},
+		{&logpb.Prices{Prices: own("gpt-4o"), Defaults: prices.DefaultsOn}, [3]string{prices.USD, "own", "own"}},
+		{&logpb.Prices{Prices: later, Defaults: prices.DefaultsOn}, [3]string{prices.USD, "list", "stated"}},
 	} {
 		p := NewPricer(c.row)
 		source := func(statesCost bool) string {
@@ -94,7 +67,7 @@ func TestOwnPricesWinOverStatedCostsAndThoseOverListPrices(t *testing.T) {
 				return "stated"
 			case l.rate == nil:
 				return ""
-			case l.rate.listed:
+			case l.rate.Listed:
 				return "list"
 			}
 			return "own"
@@ -124,7 +97,7 @@ func TestLevel2ProposesNoNewPriceField(t *testing.T) {
 		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Input: one, Output: one, PerCall: one}}},
 		&pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{{Model: "m", Tiers: []*pb.PriceTier{{ServiceTier: "flex", Input: one, Output: one}}}}},
 	) {
-		update, err := PriceUpdate(req)
+		update, err := prices.Update(req)
 		succeed(t, err)
 		err = (&Service{Graph: atLevel2{}}).requireLevel(t.Context(), update)
 		if (err == nil) != slices.Contains(accepted, req) || err == nil && !proto.Equal(update, &logpb.UpdatePrices{Prices: plain}) {

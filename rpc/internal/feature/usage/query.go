@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -406,8 +407,8 @@ func (a *aggregation) reply() *pb.UsageResponse {
 	reply.Truncated = len(reply.Rows) < len(results)
 	var unpriced []string
 	for l, t := range a.total {
-		if l.rate != nil && l.rate.listed && !l.stated {
-			reply.DefaultPricesDate = listPrices().date
+		if l.rate != nil && l.rate.Listed && !l.stated {
+			reply.DefaultPricesDate = prices.BuiltIn().Date
 		}
 		if l.needsPrice(t) {
 			unpriced = append(unpriced, l.model)

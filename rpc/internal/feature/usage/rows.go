@@ -108,7 +108,7 @@ type outcome struct{ finishReason, failure, cacheCause string }
 // billing is what the price of a call depends on, apart from its model and day. It is zero for a tool invocation.
 type billing struct {
 	kind callKind
-	// size is the highest of tierSizes that the input exceeds, or 0.
+	// size is the prices.TierSize of the input.
 	size        int64
 	serviceTier string
 	host        string

@@ -15,6 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -131,8 +132,8 @@ func (u *Service) ListPrices(ctx context.Context, req *pb.ListPricesRequest) (*p
 		return nil, err
 	}
 	table := &pb.PriceTable{
-		Prices: row.Prices, Currency: currencyOf(row), Defaults: cmp.Or(row.Defaults, defaultsAuto),
-		DefaultsApply: defaultsApply(row), DefaultPricesDate: listPrices().date,
+		Prices: row.Prices, Currency: prices.Currency(row), Defaults: cmp.Or(row.Defaults, prices.DefaultsAuto),
+		DefaultsApply: prices.DefaultsApply(row), DefaultPricesDate: prices.BuiltIn().Date,
 	}
 	if req.GetCallModel() != "" {
 		table.Prices = nil
@@ -140,14 +141,14 @@ func (u *Service) ListPrices(ctx context.Context, req *pb.ListPricesRequest) (*p
 		return table, err
 	}
 	if req.GetIncludeDefaults() {
-		table.DefaultPrices = proto.CloneOf(&pb.PriceTable{Prices: listPrices().prices}).Prices
+		table.DefaultPrices = proto.CloneOf(&pb.PriceTable{Prices: prices.BuiltIn().Prices}).Prices
 	}
 	return table, nil
 }
 
 // UpdatePrices changes the price table of the call's tenant.
 func (u *Service) UpdatePrices(ctx context.Context, req *pb.UpdatePricesRequest) (*pb.PriceTable, error) {
-	update, err := PriceUpdate(req)
+	update, err := prices.Update(req)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +176,7 @@ func (u *Service) requireLevel(ctx context.Context, update *logpb.UpdatePrices) 
 		return nil
 	}
 	err := u.Graph.RequireLevel(ctx, txn.TraceLevel, "setting price tiers, a price per call, the currency or the use of list prices")
-	isListed := len(update.Prices) > 0 && update.GetDefaults() == "" && cmp.Or(update.GetCurrency(), usd) == usd
+	isListed := len(update.Prices) > 0 && update.GetDefaults() == "" && cmp.Or(update.GetCurrency(), prices.USD) == prices.USD
 	if !isNew && isListed && txn.HasReason(err, "FEATURE_LEVEL") {
 		update.Defaults, update.Currency = nil, nil
 		return nil

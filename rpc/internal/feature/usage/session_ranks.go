@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -37,7 +38,7 @@ func ranksOf(row *pb.UsageRow) sessionRanks {
 	return sessionRanks{costRank(row.GetCost(), row.Cost != nil), row.TotalTokens, row.Calls}
 }
 
-var listPricesDigest = sync.OnceValue(func() [sha256.Size]byte { return sha256.Sum256([]byte(listPricesText)) })
+var listPricesDigest = sync.OnceValue(func() [sha256.Size]byte { return sha256.Sum256([]byte(prices.BuiltInText())) })
 
 // pricesDigest identifies a tenant's prices and the list prices. A change to the rules of pricing needs a new format.
 func pricesDigest(row *logpb.Prices) (string, error) {
@@ -101,7 +102,7 @@ func (t *sessionTotal) add(p *Pricer, hourKey []byte, change *totals) error {
 	}
 	firstDay := int64(math.MinInt64)
 	if r := p.line(c, dayBucket).rate; r != nil {
-		firstDay = r.firstDay
+		firstDay = r.FirstDay
 	}
 	key := cell{model: c.model, billing: c.billing}.append(appendOrdered(nil, firstDay))
 	t.parts.at(key).add(&totals{counters: change.counters}, 1)

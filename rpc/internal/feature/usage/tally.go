@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
 // A line is the calls of a group that are priced alike, its tool invocations, or its scores of one name and label.
@@ -20,7 +21,7 @@ type line struct {
 	isOtherFailure bool
 	// The calls are priced by a rate, by the cost that they state, or not at all. Calls that state their cost have
 	// the list price as their rate, for estimates.
-	rate   *rate
+	rate   *prices.Rate
 	stated bool
 }
 
@@ -28,9 +29,9 @@ func (l line) compare(other line) int {
 	rank := func(l line) int {
 		switch {
 		case l.rate != nil && l.stated:
-			return -3 - l.rate.rank
+			return -3 - l.rate.Rank
 		case l.rate != nil:
-			return l.rate.rank
+			return l.rate.Rank
 		case l.stated:
 			return -1
 		}
@@ -44,7 +45,11 @@ func (l line) compare(other line) int {
 func (l line) cost(t *totals) (sum float64, priced int64) {
 	switch c := &t.counters; {
 	case l.rate != nil && !l.stated:
-		return l.rate.cost(t)
+		return l.rate.Cost(prices.Counts{
+			WithTokens: c[count] - c[withoutTokens], Succeeded: c[count] - c[failures],
+			Uncached: c[uncachedTokens], Cached: c[cachedTokens], CacheCreation: c[cacheCreationTokens],
+			HourCache: c[hourCacheTokens], Output: c[completionTokens],
+		})
 	case l.stated:
 		return t.stated(), c[count]
 	}
@@ -56,10 +61,8 @@ func (l line) lostCost(t *totals) float64 {
 	if l.rate == nil {
 		return 0
 	}
-	c, input := &t.counters, l.rate.Input
-	cached, written := *cmp.Or(l.rate.CachedInput, input), *cmp.Or(l.rate.CacheCreation, input)
-	return (float64(c[lostTokens]-c[rewrittenTokens])*max(0, *input-cached) +
-		float64(c[rewrittenTokens])*max(0, written-cached) + float64(c[hourRewrittenTokens])*l.rate.hourSurcharge()) / 1e6
+	c := &t.counters
+	return l.rate.LostCost(c[lostTokens], c[rewrittenTokens], c[hourRewrittenTokens])
 }
 
 // needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.

@@ -1,4 +1,4 @@
-package usage
+package prices
 
 // This file decides which prices apply at the host that served a call.
 
@@ -59,11 +59,11 @@ type hostedModel struct{ host, model string }
 type hostedRates struct {
 	// name is the name to set a price for. It has the host if the model has a list price only elsewhere.
 	name  string
-	rates []*rate
+	rates []*Rate
 }
 
-func (p *Pricer) ratesOf(m hostedModel) hostedRates {
-	name, listed := m.model, p.listed.find(m.model)
+func (r *Resolver) ratesOf(m hostedModel) hostedRates {
+	name, listed := m.model, r.listed.find(m.model)
 	switch {
 	case !chargesListPrice(hostInName(m.model), listed):
 		listed = nil
@@ -71,7 +71,7 @@ func (p *Pricer) ratesOf(m hostedModel) hostedRates {
 		listed = nil
 		name = message.Provider(m.host) + "/" + m.model
 	}
-	return hostedRates{name, appendRates(appendRates(nil, p.own.findAt(m), false), listed, true)}
+	return hostedRates{name, appendRates(appendRates(nil, r.own.findAt(m), false), listed, true)}
 }
 
 // findAt returns the price of HOST/MODEL, else that of the model at any host, or nil.

@@ -1,4 +1,4 @@
-package usage
+package prices
 
 import (
 	"cmp"
@@ -22,8 +22,8 @@ const (
 
 var currencyCode = regexp.MustCompile(`^[A-Z]{3}$`)
 
-// PriceUpdate validates a request and returns its command.
-func PriceUpdate(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
+// Update validates a request and returns its command.
+func Update(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 	u, err := priceSettings(req)
 	if err != nil {
 		return nil, err
@@ -77,9 +77,9 @@ func priceSettings(req *pb.UpdatePricesRequest) (*logpb.UpdatePrices, error) {
 	u := &logpb.UpdatePrices{}
 	switch setting := strings.ToLower(req.GetDefaults()); setting {
 	case "":
-	case defaultsAuto:
+	case DefaultsAuto:
 		u.Defaults = new("")
-	case defaultsOn, defaultsOff:
+	case DefaultsOn, DefaultsOff:
 		u.Defaults = &setting
 	default:
 		return nil, graph.Invalidf("defaults", "%.64q is unknown; use on, off or auto", req.GetDefaults())
@@ -100,7 +100,7 @@ func normalTiers(prefix string, given []*pb.PriceTier) (tiers []*pb.PriceTier, e
 	for i, g := range given {
 		field := fmt.Sprintf("%stiers[%d]", prefix, i)
 		t := &pb.PriceTier{
-			FromDate: g.FromDate, AboveInputTokens: g.AboveInputTokens, ServiceTier: normalServiceTier(g.ServiceTier),
+			FromDate: g.FromDate, AboveInputTokens: g.AboveInputTokens, ServiceTier: NormalServiceTier(g.ServiceTier),
 			Input: g.Input, Output: g.Output, CachedInput: g.CachedInput, CacheCreation: g.CacheCreation, PerCall: g.PerCall,
 			CacheCreationHour: g.CacheCreationHour,
 		}

@@ -1,4 +1,4 @@
-package usage
+package prices
 
 import (
 	"testing"
@@ -25,7 +25,7 @@ func TestListPricesApplyOnlyAtHostsThatChargeThem(t *testing.T) {
 		},
 	} {
 		for _, m := range all {
-			if got := NewPricer(nil).ratesOf(hostedModel{message.Host(m.host), m.model}).rates != nil; got != want {
+			if got := NewResolver(nil).ratesOf(hostedModel{message.Host(m.host), m.model}).rates != nil; got != want {
 				t.Errorf("%+v has a list price: got %v, want %v", m, got, want)
 			}
 		}
@@ -38,7 +38,7 @@ func TestAnOwnPriceAtAHostWinsOverThatOfTheModel(t *testing.T) {
 		row.Prices = append(row.Prices, &pb.ModelPrice{Model: name, Input: new(float64(i))})
 	}
 	for want, host := range []string{"groq", "us.openai.azure.com", "eu.openai.azure.com"} {
-		if got := NewPricer(row).ratesOf(hostedModel{host, "m-2026-01-01"}).rates[0].GetInput(); got != float64(want) {
+		if got := NewResolver(row).ratesOf(hostedModel{host, "m-2026-01-01"}).rates[0].GetInput(); got != float64(want) {
 			t.Errorf("at %s: got the price %v, want %d", host, got, want)
 		}
 	}

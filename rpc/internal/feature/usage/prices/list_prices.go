@@ -1,4 +1,4 @@
-package usage
+package prices
 
 import (
 	_ "embed"
@@ -14,14 +14,21 @@ import (
 //go:embed list_prices.txt
 var listPricesText string
 
-// A priceList is the built-in list prices. It is shared and must not be modified.
-type priceList struct {
-	date   string
-	prices []*pb.ModelPrice
+// A List is the built-in list prices. It is shared and must not be modified.
+type List struct {
+	// Date is when the prices were fetched, as 2006-01-02.
+	Date   string
+	Prices []*pb.ModelPrice
 	table  priceTable
 }
 
-var listPrices = sync.OnceValue(func() *priceList {
+// BuiltIn returns the list prices.
+func BuiltIn() *List { return builtIn() }
+
+// BuiltInText returns the file that [BuiltIn] parses.
+func BuiltInText() string { return listPricesText }
+
+var builtIn = sync.OnceValue(func() *List {
 	list, err := parsePriceList(listPricesText)
 	if err != nil {
 		panic(fmt.Sprintf("list_prices.txt: %v", err))
@@ -30,12 +37,12 @@ var listPrices = sync.OnceValue(func() *priceList {
 })
 
 // parsePriceList reads the format that the head of list_prices.txt describes, and validates it like a tenant's prices.
-func parsePriceList(text string) (*priceList, error) {
-	list := &priceList{}
+func parsePriceList(text string) (*List, error) {
+	list := &List{}
 	var prices []*pb.ModelPrice
 	for row := range strings.Lines(text) {
 		if date, ok := strings.CutPrefix(row, "date "); ok {
-			list.date = strings.TrimSpace(date)
+			list.Date = strings.TrimSpace(date)
 			continue
 		}
 		head, amounts, ok := strings.Cut(row, "=")
@@ -61,10 +68,10 @@ func parsePriceList(text string) (*priceList, error) {
 	for _, p := range prices {
 		addHourPrices(p)
 	}
-	update, err := PriceUpdate(&pb.UpdatePricesRequest{Prices: prices})
-	list.prices = update.GetPrices()
-	slices.SortFunc(list.prices, func(a, b *pb.ModelPrice) int { return strings.Compare(a.Model, b.Model) })
-	list.table = newPriceTable(list.prices)
+	update, err := Update(&pb.UpdatePricesRequest{Prices: prices})
+	list.Prices = update.GetPrices()
+	slices.SortFunc(list.Prices, func(a, b *pb.ModelPrice) int { return strings.Compare(a.Model, b.Model) })
+	list.table = newPriceTable(list.Prices)
 	return list, err
 }
 
