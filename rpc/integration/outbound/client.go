@@ -24,21 +24,22 @@ const (
 	DefaultMaxReplyBytes = 1 << 20
 )
 
-// How a host that fails is treated.
+// Retry and circuit breaker settings.
 const (
-	// The first repetition comes after a random part of firstPause; each further one may take twice as long, up to maxPause.
-	firstPause = 500 * time.Millisecond
-	maxPause   = 30 * time.Second
-	// After maxFailures attempts in a row that have failed nothing is sent for openFor; then one call tries.
-	maxFailures = 5
-	openFor     = 30 * time.Second
+	// The backoff before a retry is random, up to a limit that starts at initialBackoff and doubles up to maxBackoff.
+	initialBackoff = 500 * time.Millisecond
+	maxBackoff     = 30 * time.Second
+	// After maxFailures consecutive failed attempts the circuit breaker opens for breakerOpenTime. Then one call probes the
+	// host.
+	maxFailures     = 5
+	breakerOpenTime = 30 * time.Second
 )
 
-// Config says whom to call and how. Only URL must be set.
+// Config configures a client. Only URL is required.
 type Config struct {
-	// Name is what errors call the host: registry.
+	// Name identifies the host in errors, such as "registry".
 	Name string
-	// URL is what paths are put behind, as https://registry.example.org/v2.
+	// URL is the base to which request paths are appended, such as https://registry.example.org/v2.
 	URL string
 	Key Key
 	// KeyHeader names the header that carries the key as it is. By default the key is a bearer token.
@@ -46,54 +47,54 @@ type Config struct {
 	// PrivateNetworks allows loopback and private addresses, including over plain HTTP. Set it only for hosts that the
 	// operator configures; otherwise it permits server-side request forgery.
 	PrivateNetworks bool
-	// Timeout bounds an attempt until its reply is read.
+	// Timeout limits one attempt, including reading the response.
 	Timeout time.Duration
-	// Retries is how often a call is repeated at most, below 0 never.
+	// Retries is the maximum number of retries of a call. A negative value disables them.
 	Retries int
 	// Retryable, if set, narrows the HTTP statuses that a [Client] retries. The others do not count as failures for
 	// the circuit breaker.
 	Retryable func(status int) bool
-	// MaxCalls is how many are under way at once; more wait.
+	// MaxCalls limits concurrent requests. Further calls wait.
 	MaxCalls int
-	// MaxReplyBytes bounds a reply, unpacked.
+	// MaxReplyBytes limits a response body after decompression.
 	MaxReplyBytes int64
-	// RootCAs are whom to trust, nil for whom the machine trusts.
+	// RootCAs are the trusted certificate authorities. Nil means those of the system.
 	RootCAs *x509.CertPool
 	// OnAttempt is called for each attempt. It must not block.
 	OnAttempt func(Attempt)
-	// Transport takes the place of the network in tests, and with it of all rules about addresses.
+	// Transport replaces the network in tests. The address rules then do not apply.
 	Transport http.RoundTripper
 }
 
-// Attempt is one request that was sent, or would have been if the host were not left in peace.
+// Attempt is one request that was sent, or that the circuit breaker rejected.
 type Attempt struct {
 	Operation string
-	// Status is that of the reply, 0 when there was none.
+	// Status is the HTTP status, or 0 if there was no response.
 	Status int
 	Took   time.Duration
 	Err    error
 }
 
-// Request is a call to be made.
+// Request describes a call.
 type Request struct {
-	// Operation names it in errors and metrics: register_session.
+	// Operation names the call in errors and metrics, such as register_session.
 	Operation string
 	Method    string
-	// Path begins with a slash; what comes from others in it has passed url.PathEscape.
+	// Path begins with a slash. The caller must escape untrusted segments with url.PathEscape.
 	Path   string
 	Header http.Header
-	// IdempotencyKey is sent as Idempotency-Key. A POST is only repeated when it has one.
+	// IdempotencyKey is sent as Idempotency-Key. A POST or PATCH is retried only if it has one.
 	IdempotencyKey string
-	// Body opens the body anew for each attempt; nil for none. Size is its length, 0 when that is not known.
+	// Body opens the request body, once per attempt; nil for none. Size is its length, or 0 if that is unknown.
 	Body func() (io.Reader, error)
 	Size int64
-	// Read is given the body of a success, anew for each attempt that comes so far; nil drops it.
+	// Read receives the body of each 2xx response, so it may be called again after a retry. Nil discards the body.
 	Read func(io.Reader) error
-	// Large gives more time for what is moved: Timeout is then for what stands still.
+	// Large extends the deadline of an attempt, which starts at Timeout, for each byte that is transferred.
 	Large bool
-	// Try is for a call that has another way when it fails: it is made once, and its failure is not held against the host.
+	// Try is for a call that has a fallback: a failed request is not retried, and does not count for the circuit breaker.
 	Try bool
-	// OnRefusal, if set, gets up to 16 KiB of a reply that is no success, without the key. A [StatusError] has less of it.
+	// OnRefusal, if set, receives up to 16 KiB of a non-2xx response, with the key redacted. A [StatusError] keeps less.
 	OnRefusal func(body string)
 }
 
@@ -112,7 +113,7 @@ type Client struct {
 func New(c Config) (*Client, error) {
 	base, err := url.Parse(c.URL)
 	switch {
-	case err != nil: // the error has the text, in which a key may be
+	case err != nil: // the error quotes the URL, which may contain a key
 		return nil, fmt.Errorf("%s: invalid URL", c.Name)
 	case base.Scheme != "http" && base.Scheme != "https", base.Host == "":
 		return nil, fmt.Errorf("%s: the URL must have the form https://host or http://host:port/path", c.Name)
@@ -131,18 +132,19 @@ func New(c Config) (*Client, error) {
 	}
 	return &Client{
 		config: c, base: strings.TrimRight(base.String(), "/"), calls: make(chan struct{}, c.MaxCalls),
-		// A redirect would take key and body elsewhere, and makes a GET of a POST, whose success would then mean nothing.
+		// A redirect would send the key and the body elsewhere, and can turn a POST into a GET, whose success would mean
+		// nothing.
 		http: &http.Client{Transport: c.Transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 		breaker: gobreaker.NewCircuitBreaker[int](gobreaker.Settings{
-			Timeout: openFor, ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= maxFailures },
-			IsSuccessful: func(err error) bool { return alive(err) || c.final(err) }, IsExcluded: isOurs,
+			Timeout: breakerOpenTime, ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= maxFailures },
+			IsSuccessful: func(err error) bool { return hostIsUp(err) || c.final(err) }, IsExcluded: isLocal,
 		}),
 	}, nil
 }
 
-func orDefault[T int | int64 | time.Duration](value, normal T) T {
+func orDefault[T int | int64 | time.Duration](value, fallback T) T {
 	if value == 0 {
-		return normal
+		return fallback
 	}
 	return value
 }
@@ -152,42 +154,42 @@ func (c *Client) Open() bool {
 	return c.breaker.State() == gobreaker.StateOpen || errors.Is(c.throttle.current(), ErrOpen)
 }
 
-// Close closes the connections that no call uses.
+// Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Do makes a call and retries transient failures. [Refused] identifies permanent errors.
 func (c *Client) Do(ctx context.Context, r Request) error {
-	for repeated := 0; ; repeated++ {
+	for retries := 0; ; retries++ {
 		err := c.attempt(ctx, r)
 		if err == nil {
 			return nil
 		}
-		pause, again := pause(repeated, err)
-		again = again && r.repeatable() && !c.config.final(err)
-		if !again || repeated >= c.config.Retries || !inTime(ctx, pause) || wait(ctx, pause) != nil {
+		delay, retry := backoff(retries, err)
+		retry = retry && r.idempotent() && !c.config.final(err)
+		if !retry || retries >= c.config.Retries || !endsBeforeDeadline(ctx, delay) || wait(ctx, delay) != nil {
 			return fmt.Errorf("%s: %s: %w", c.config.Name, r.Operation, err)
 		}
 	}
 }
 
-// repeatable says whether doing it twice is the same as doing it once.
-func (r *Request) repeatable() bool {
+// idempotent reports whether sending the request twice has the same effect as sending it once.
+func (r *Request) idempotent() bool {
 	return r.IdempotencyKey != "" || r.Method != http.MethodPost && r.Method != http.MethodPatch
 }
 
-// pause is how long to wait before the next attempt, if that makes sense. It is random, so that many who have failed together do not
-// come back together; a host that asks for longer gets it, or is left alone.
-func pause(repeated int, err error) (time.Duration, bool) {
-	length := rand.N(min(maxPause, firstPause<<min(repeated, 16)))
+// backoff returns the delay before the next attempt, and whether to retry. The delay is random, so that clients that failed
+// together do not retry together. A longer Retry-After takes precedence; one above maxBackoff ends the retries.
+func backoff(retries int, err error) (time.Duration, bool) {
+	delay := rand.N(min(maxBackoff, initialBackoff<<min(retries, 16)))
 	if s, ok := errors.AsType[*StatusError](err); ok {
-		length = max(length, s.RetryAfter)
+		delay = max(delay, s.RetryAfter)
 	}
-	return length, passing(err) && length <= maxPause
+	return delay, isTransient(err) && delay <= maxBackoff
 }
 
-func inTime(ctx context.Context, pause time.Duration) bool {
+func endsBeforeDeadline(ctx context.Context, delay time.Duration) bool {
 	end, bounded := ctx.Deadline()
-	return !bounded || time.Until(end) > pause
+	return !bounded || time.Until(end) > delay
 }
 
 // attempt sends the request once, unless the circuit breaker or a Retry-After delay prevents it.
@@ -196,15 +198,15 @@ func (c *Client) attempt(ctx context.Context, r Request) error {
 	case c.calls <- struct{}{}:
 		defer func() { <-c.calls }()
 	case <-ctx.Done():
-		return ours{context.Cause(ctx)}
+		return localError{context.Cause(ctx)}
 	}
 	if err := c.throttle.await(ctx); err != nil { // after the queue, where a call may have waited for long
-		return ours{c.last.explain(err)}
+		return localError{c.last.explain(err)}
 	}
 	began, status := time.Now(), 0
 	_, err := c.breaker.Execute(func() (_ int, err error) {
 		if status, err = c.send(ctx, r); err != nil && r.Try {
-			err = ours{err}
+			err = localError{err}
 		}
 		c.last.observe(err)
 		return status, err
@@ -217,44 +219,44 @@ func (c *Client) attempt(ctx context.Context, r Request) error {
 }
 
 func (c *Client) send(caller context.Context, r Request) (status int, err error) {
-	ctx, pace, cancel := c.bound(caller, r)
+	ctx, deadline, cancel := c.attemptContext(caller, r)
 	defer cancel()
-	req, err := c.request(ctx, r, pace)
+	req, err := c.request(ctx, r, deadline)
 	if err != nil {
-		return 0, ours{err}
+		return 0, localError{err}
 	}
 	res, err := c.http.Do(req)
 	if err != nil {
-		return 0, c.unanswered(caller, err)
+		return 0, c.noResponseError(caller, err)
 	}
 	c.throttle.observe(res)
 	body := &reply{body: res.Body, left: c.config.MaxReplyBytes}
 	defer body.finish()
 	if res.StatusCode/100 != 2 {
-		return res.StatusCode, c.refusal(r, res, body)
+		return res.StatusCode, c.statusError(r, res, body)
 	}
 	if r.Read == nil {
 		return res.StatusCode, nil
 	}
-	err = r.Read(pace.of(body))
+	err = r.Read(deadline.track(body))
 	switch {
-	case body.err != nil: // whatever the reader made of it
-		return res.StatusCode, c.unanswered(caller, fmt.Errorf("reading the reply: %w", body.err))
+	case body.err != nil: // takes precedence over the error of r.Read
+		return res.StatusCode, c.noResponseError(caller, fmt.Errorf("reading the reply: %w", body.err))
 	case err != nil:
-		return res.StatusCode, ours{fmt.Errorf("reading the reply: %w", err)}
+		return res.StatusCode, localError{fmt.Errorf("reading the reply: %w", err)}
 	}
 	return res.StatusCode, nil
 }
 
-// request makes what is sent.
-func (c *Client) request(ctx context.Context, r Request, pace *pace) (*http.Request, error) {
+// request builds the HTTP request of one attempt.
+func (c *Client) request(ctx context.Context, r Request, deadline *transferDeadline) (*http.Request, error) {
 	var body io.Reader
 	if r.Body != nil {
 		var err error
 		if body, err = r.Body(); err != nil {
 			return nil, fmt.Errorf("opening the body: %w", err)
 		}
-		body = pace.of(body)
+		body = deadline.track(body)
 	}
 	req, err := http.NewRequestWithContext(ctx, r.Method, c.base+r.Path, body)
 	if err != nil {
@@ -278,10 +280,10 @@ func (c *Client) request(ctx context.Context, r Request, pace *pace) (*http.Requ
 	return req, nil
 }
 
-// unanswered distinguishes the caller's cancellation from an unresponsive host.
-func (c *Client) unanswered(caller context.Context, err error) error {
+// noResponseError distinguishes the caller's cancellation from an unresponsive host.
+func (c *Client) noResponseError(caller context.Context, err error) error {
 	if caller.Err() != nil {
-		return ours{context.Cause(caller)}
+		return localError{context.Cause(caller)}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%w within %s", ErrTimeout, c.config.Timeout)
@@ -289,10 +291,10 @@ func (c *Client) unanswered(caller context.Context, err error) error {
 	return withoutURL(err)
 }
 
-// withoutURL drops the URL from an error of net/http: it has ids of people's sessions in it.
+// withoutURL removes the URL from an error of net/http, because it may contain session ids.
 func withoutURL(err error) error {
-	if with, ok := errors.AsType[*url.Error](err); ok {
-		return with.Err
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		return urlErr.Err
 	}
 	return err
 }

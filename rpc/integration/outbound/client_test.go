@@ -20,19 +20,19 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const canary = "canary-key-7f3a"
 
-// answering is a host that answers with one status after the other, the last one for ever; 0 is a connection that breaks.
-type answering struct {
+// scriptedHost is a fake host that returns the statuses in order, and then repeats the last. 0 is a broken connection.
+type scriptedHost struct {
 	statuses []int
 	header   http.Header
-	asked    int
+	requests int
 }
 
-func (a *answering) RoundTrip(r *http.Request) (*http.Response, error) {
+func (a *scriptedHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}
-	status := a.statuses[min(a.asked, len(a.statuses)-1)]
-	a.asked++
+	status := a.statuses[min(a.requests, len(a.statuses)-1)]
+	a.requests++
 	if status == 0 {
 		return nil, errors.New("connection reset")
 	}
@@ -49,67 +49,67 @@ func client(t *testing.T, c Config) *Client {
 	if c.URL == "" {
 		c.URL = "http://registry.internal/base/"
 	}
-	made, err := New(c)
+	created, err := New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(made.Close)
-	return made
+	t.Cleanup(created.Close)
+	return created
 }
 
-func TestACallIsRepeatedWhereThatIsSafeAndMayHelp(t *testing.T) {
+func TestOnlyIdempotentCallsAreRetriedAfterTransientFailures(t *testing.T) {
 	get, post := Request{Method: http.MethodGet}, Request{Method: http.MethodPost}
 	keyed := Request{Method: http.MethodPost, IdempotencyKey: "event-1"}
 	for _, c := range []struct {
 		name     string
 		request  Request
 		statuses []int
-		asked    int
+		requests int
 		ok       bool
 	}{
 		{"broken connection", get, []int{0, 200}, 2, true},
-		{"fault of the host", get, []int{500, 502, 503, 201}, 4, true},
-		{"never better", get, []int{500}, 4, false},
-		{"a POST might count twice", post, []int{0, 200}, 1, false},
-		{"a POST with a key does not", keyed, []int{0, 429, 200}, 3, true},
+		{"server error", get, []int{500, 502, 503, 201}, 4, true},
+		{"retries exhausted", get, []int{500}, 4, false},
+		{"a POST is not retried", post, []int{0, 200}, 1, false},
+		{"a POST with an idempotency key is retried", keyed, []int{0, 429, 200}, 3, true},
 		{"refused", keyed, []int{422, 200}, 1, false},
 		{"wrong key", keyed, []int{401, 200}, 1, false},
-		{"not there", get, []int{501, 200}, 1, false},
+		{"not implemented", get, []int{501, 200}, 1, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				host := &answering{statuses: c.statuses}
+				host := &scriptedHost{statuses: c.statuses}
 				err := client(t, Config{Transport: host}).Do(t.Context(), c.request)
-				if (err == nil) != c.ok || host.asked != c.asked {
-					t.Errorf("%v after %d attempts, want %d", err, host.asked, c.asked)
+				if (err == nil) != c.ok || host.requests != c.requests {
+					t.Errorf("%v after %d attempts, want %d", err, host.requests, c.requests)
 				}
 			})
 		})
 	}
 }
 
-func TestAHostSaysWhenToComeBack(t *testing.T) {
+func TestARetryWaitsForRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := &answering{statuses: []int{503, 200}, header: http.Header{"Retry-After": {"7"}}}
+		host := &scriptedHost{statuses: []int{503, 200}, header: http.Header{"Retry-After": {"7"}}}
 		began := time.Now()
 		if err := client(t, Config{Transport: host}).Do(t.Context(), Request{Method: http.MethodGet}); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took != 7*time.Second {
-			t.Errorf("came back after %s, want 7s", took)
+			t.Errorf("retried after %s, want 7s", took)
 		}
-		host = &answering{statuses: []int{503}, header: http.Header{"Retry-After": {time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)}}}
+		host = &scriptedHost{statuses: []int{503}, header: http.Header{"Retry-After": {time.Now().Add(time.Hour).UTC().Format(http.TimeFormat)}}}
 		err := client(t, Config{Transport: host}).Do(t.Context(), Request{Method: http.MethodGet})
 		var s *StatusError
-		if !errors.As(err, &s) || s.RetryAfter != time.Hour || host.asked != 1 {
-			t.Errorf("%v after %d attempts: want it to be left to the caller at once", err, host.asked)
+		if !errors.As(err, &s) || s.RetryAfter != time.Hour || host.requests != 1 {
+			t.Errorf("%v after %d attempts: want an immediate error with the delay", err, host.requests)
 		}
 	})
 }
 
-func TestAHostThatIsDownIsLeftInPeace(t *testing.T) {
+func TestConsecutiveFailuresOpenTheBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host := &answering{statuses: []int{0, 0, 0, 0, 0, 0, 200}}
+		host := &scriptedHost{statuses: []int{0, 0, 0, 0, 0, 0, 200}}
 		c := client(t, Config{Transport: host, Retries: -1})
 		get := Request{Method: http.MethodGet}
 		for range maxFailures {
@@ -117,21 +117,21 @@ func TestAHostThatIsDownIsLeftInPeace(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := c.Do(t.Context(), get); !errors.Is(err, ErrOpen) || host.asked != maxFailures || !c.Open() {
-			t.Fatalf("%v after %d attempts", err, host.asked)
+		if err := c.Do(t.Context(), get); !errors.Is(err, ErrOpen) || host.requests != maxFailures || !c.Open() {
+			t.Fatalf("%v after %d attempts", err, host.requests)
 		}
-		time.Sleep(openFor + 1)
+		time.Sleep(breakerOpenTime + 1)
 		if err := c.Do(t.Context(), get); errors.Is(err, ErrOpen) {
-			t.Fatal("nobody looks whether the host is back")
+			t.Fatal("no call probes the host")
 		}
 		if err := c.Do(t.Context(), get); !errors.Is(err, ErrOpen) {
-			t.Fatalf("%v: one try that fails is enough", err)
+			t.Fatalf("%v: one failed probe must reopen the circuit breaker", err)
 		}
-		time.Sleep(openFor + 1)
-		// Who gives up says nothing of the host, and leaves the place to the next one.
-		gone, cancel := context.WithCancel(t.Context())
+		time.Sleep(breakerOpenTime + 1)
+		// A cancelled call implies nothing about the host, so the next call is the probe.
+		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := c.Do(gone, get); !errors.Is(err, context.Canceled) {
+		if err := c.Do(cancelled, get); !errors.Is(err, context.Canceled) {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -142,8 +142,8 @@ func TestAHostThatIsDownIsLeftInPeace(t *testing.T) {
 	})
 }
 
-func TestRefusalsOfTheCallerDoNotOpenTheBreaker(t *testing.T) {
-	c := client(t, Config{Transport: &answering{statuses: []int{404}}})
+func TestClientErrorsDoNotOpenTheBreaker(t *testing.T) {
+	c := client(t, Config{Transport: &scriptedHost{statuses: []int{404}}})
 	for range 2 * maxFailures {
 		if err := c.Do(t.Context(), Request{Method: http.MethodGet}); !Refused(err) {
 			t.Fatal(err)
@@ -151,8 +151,8 @@ func TestRefusalsOfTheCallerDoNotOpenTheBreaker(t *testing.T) {
 	}
 }
 
-func TestNobodyHearsTheKey(t *testing.T) {
-	c := client(t, Config{Transport: &answering{statuses: []int{400}}})
+func TestTheKeyIsRedactedEverywhere(t *testing.T) {
+	c := client(t, Config{Transport: &scriptedHost{statuses: []int{400}}})
 	err := c.Do(t.Context(), Request{Operation: "register_session", Method: http.MethodGet, Path: "/private-id"})
 	text := fmt.Sprintf("%v %+v %#v %s %+v %v", err, c.config, c.config, c.config.Key, c, []any{c.config.Key})
 	if strings.Contains(text, canary) {
@@ -172,8 +172,8 @@ func TestNobodyHearsTheKey(t *testing.T) {
 	}
 }
 
-// TestASignatureIsThatOfEverybody: of `printf text | openssl dgst -sha256 -hmac canary-key-7f3a`.
-func TestASignatureIsThatOfEverybody(t *testing.T) {
+// The expected value is from `printf text | openssl dgst -sha256 -hmac canary-key-7f3a`.
+func TestSignMatchesOpenSSL(t *testing.T) {
 	key, err := NewKey(canary)
 	if err != nil {
 		t.Fatal(err)
@@ -183,8 +183,8 @@ func TestASignatureIsThatOfEverybody(t *testing.T) {
 	}
 }
 
-// real starts a server on loopback and a client of it.
-func real(t *testing.T, c Config, h http.HandlerFunc) *Client {
+// loopbackClient starts a server on loopback and returns a client of it.
+func loopbackClient(t *testing.T, c Config, h http.HandlerFunc) *Client {
 	t.Helper()
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
@@ -192,9 +192,9 @@ func real(t *testing.T, c Config, h http.HandlerFunc) *Client {
 	return client(t, c)
 }
 
-func TestWhatIsSentAndRead(t *testing.T) {
-	var heard []Attempt
-	c := real(t, Config{OnAttempt: func(a Attempt) { heard = append(heard, a) }}, func(w http.ResponseWriter, r *http.Request) {
+func TestJSONSendsHeadersAndDecodesTheResponse(t *testing.T) {
+	var attempts []Attempt
+	c := loopbackClient(t, Config{OnAttempt: func(a Attempt) { attempts = append(attempts, a) }}, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if r.Header.Get("Authorization") != "Bearer "+canary || r.Header.Get("Idempotency-Key") != "e1" || r.URL.Path != "/base/api/a b/c" {
 			t.Errorf("%s %v", r.URL, r.Header)
@@ -207,17 +207,17 @@ func TestWhatIsSentAndRead(t *testing.T) {
 	if err := c.JSON(t.Context(), r, map[string]int{"n": 1}, &reply); err != nil {
 		t.Fatal(err)
 	}
-	if reply.Got != `{"n":1}` || len(heard) != 1 || heard[0].Status != http.StatusCreated || heard[0].Operation != "x" {
-		t.Errorf("%+v, %+v", reply, heard)
+	if reply.Got != `{"n":1}` || len(attempts) != 1 || attempts[0].Status != http.StatusCreated || attempts[0].Operation != "x" {
+		t.Errorf("%+v, %+v", reply, attempts)
 	}
 }
 
-func TestRepliesAreBoundedAndWhole(t *testing.T) {
-	var asked atomic.Int32
-	c := real(t, Config{MaxReplyBytes: 1000}, func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
+func TestOversizedResponsesFailAndTruncatedOnesAreRetried(t *testing.T) {
+	var requests atomic.Int32
+	c := loopbackClient(t, Config{MaxReplyBytes: 1000}, func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
 		switch {
-		case r.URL.Path == "/base/torn" && asked.Load() < 2:
+		case r.URL.Path == "/base/truncated" && requests.Load() < 2:
 			w.Header().Set("Content-Length", "900")
 			_, _ = io.WriteString(w, `"half`)
 		case r.URL.Path == "/base/long":
@@ -227,12 +227,12 @@ func TestRepliesAreBoundedAndWhole(t *testing.T) {
 		}
 	})
 	var text string
-	if err := c.JSON(t.Context(), Request{Method: http.MethodGet, Path: "/long"}, nil, &text); !errors.Is(err, ErrTooLarge) || asked.Load() != 1 {
-		t.Errorf("%v after %d", err, asked.Load())
+	if err := c.JSON(t.Context(), Request{Method: http.MethodGet, Path: "/long"}, nil, &text); !errors.Is(err, ErrTooLarge) || requests.Load() != 1 {
+		t.Errorf("%v after %d", err, requests.Load())
 	}
-	asked.Store(0)
-	if err := c.JSON(t.Context(), Request{Method: http.MethodGet, Path: "/torn"}, nil, &text); err != nil || len(text) != 998 || asked.Load() != 2 {
-		t.Errorf("%v, %d bytes after %d attempts", err, len(text), asked.Load())
+	requests.Store(0)
+	if err := c.JSON(t.Context(), Request{Method: http.MethodGet, Path: "/truncated"}, nil, &text); err != nil || len(text) != 998 || requests.Load() != 2 {
+		t.Errorf("%v, %d bytes after %d attempts", err, len(text), requests.Load())
 	}
 }
 
@@ -240,7 +240,7 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the other host was called") }))
 	t.Cleanup(other.Close)
 	for _, status := range []int{http.StatusFound, http.StatusTemporaryRedirect} {
-		c := real(t, Config{}, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, status) })
+		c := loopbackClient(t, Config{}, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, other.URL, status) })
 		err := c.Do(t.Context(), Request{Method: http.MethodPost})
 		if err == nil || Refused(err) || !strings.Contains(err.Error(), "redirects are not followed") {
 			t.Error(err)
@@ -248,8 +248,8 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 	}
 }
 
-func TestAnAttemptEnds(t *testing.T) {
-	c := real(t, Config{Timeout: 20 * time.Millisecond, Retries: -1}, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+func TestAnAttemptTimesOut(t *testing.T) {
+	c := loopbackClient(t, Config{Timeout: 20 * time.Millisecond, Retries: -1}, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	if err := c.Do(t.Context(), Request{Method: http.MethodGet}); err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Error(err)
 	}

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-func TestWhoMayBeCalled(t *testing.T) {
+func TestAddressRules(t *testing.T) {
 	for _, c := range []struct {
 		address string
-		// Allowed for hosts that callers name, for those that the operator names, and for these by plain http.
+		// Whether it is allowed for a caller's host, for an operator's host, and for an operator's host over plain HTTP.
 		public, operators, plain bool
 	}{
 		{"93.184.216.34", true, true, false},
@@ -52,9 +52,9 @@ func TestWhoMayBeCalled(t *testing.T) {
 	}
 }
 
-// TestANameThatLeadsInsideIsNotCalled: the address counts, however it is written.
-func TestANameThatLeadsInsideIsNotCalled(t *testing.T) {
-	inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was called") }))
+// The check applies to the resolved address, however the host is written.
+func TestANameThatResolvesToAPrivateAddressIsForbidden(t *testing.T) {
+	inside := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the private host was called") }))
 	t.Cleanup(inside.Close)
 	port := inside.URL[strings.LastIndex(inside.URL, ":"):]
 	for _, host := range []string{"127.0.0.1", "localhost", "[::ffff:127.0.0.1]"} {
@@ -63,7 +63,7 @@ func TestANameThatLeadsInsideIsNotCalled(t *testing.T) {
 			t.Errorf("%s: %v", host, err)
 		}
 		if c.Open() {
-			t.Error("the host is not to blame")
+			t.Error("a forbidden address opened the circuit breaker")
 		}
 	}
 }
@@ -77,6 +77,6 @@ func TestOnlyTrustedCertificates(t *testing.T) {
 		t.Error(err)
 	}
 	if err := client(t, Config{URL: s.URL, PrivateNetworks: true, Retries: -1}).Do(t.Context(), Request{Method: http.MethodGet}); err == nil {
-		t.Error("a stranger's certificate is taken")
+		t.Error("an untrusted certificate was accepted")
 	}
 }

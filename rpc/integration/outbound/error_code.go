@@ -20,7 +20,7 @@ func ErrorCode(candidates ...any) string {
 	return ""
 }
 
-// errorCodeIn returns the error code in the body of a refusal, or "".
+// errorCodeIn returns the error code in the body of an error response, or "".
 func errorCodeIn(body string) string {
 	var reply struct {
 		Code  any
@@ -34,7 +34,7 @@ func errorCodeIn(body string) string {
 type lastFailure struct{ err atomic.Pointer[error] }
 
 func (l *lastFailure) observe(err error) {
-	if err != nil && !isOurs(err) {
+	if err != nil && !isLocal(err) {
 		l.err.Store(&err)
 	}
 }

@@ -10,28 +10,28 @@ import (
 	"time"
 )
 
-// Errors that callers ask for.
+// Errors that callers can test for.
 var (
 	// ErrOpen: nothing was sent, because the circuit breaker is open or a Retry-After delay has over 30 s left.
 	ErrOpen = errors.New("circuit breaker is open after repeated failures")
-	// ErrForbidden: the address is one that this client must not call.
+	// ErrForbidden: the address rules do not allow the destination.
 	ErrForbidden = errors.New("address not allowed")
-	// ErrTooLarge: the reply is longer than MaxReplyBytes.
+	// ErrTooLarge: the response body is longer than MaxReplyBytes.
 	ErrTooLarge = errors.New("reply too large")
 	// ErrTimeout: the host did not answer within Config.Timeout.
 	ErrTimeout = errors.New("no complete response")
 )
 
-// maxStatusText is how much of a refusal is kept for its error.
+// maxStatusText is how many bytes of an error response a StatusError keeps.
 const maxStatusText = 200
 
-// maxRefusalBytes is how much of a refusal is read. The error code may follow a long message.
-const maxRefusalBytes = 16 << 10
+// maxErrorBodyBytes is how much of an error response is read. The error code may follow a long message.
+const maxErrorBodyBytes = 16 << 10
 
-// StatusError is a reply that is no success.
+// StatusError is a response with a status other than 2xx.
 type StatusError struct {
 	Status int
-	// Text is the beginning of what the host said, without the key.
+	// Text is the beginning of the response body, with the key redacted.
 	Text string
 	// RetryAfter is the delay that the host asked for, capped at one hour; 0 for none.
 	RetryAfter time.Duration
@@ -50,8 +50,8 @@ func (e *StatusError) Error() string {
 	return text
 }
 
-// Refused says whether the host has refused for good: the same request will not do better later. A missing right or a wrong key is
-// none of it: the operator sets it right.
+// Refused reports whether the host has rejected a request permanently, so that a retry cannot succeed. 401 and 403 do not
+// count, because the operator can correct the key or its permissions.
 func Refused(err error) bool {
 	s, ok := errors.AsType[*StatusError](err)
 	return ok && s.Status/100 == 4 && !retryableStatus(s.Status) &&
@@ -60,47 +60,48 @@ func Refused(err error) bool {
 
 // ErrorInReply returns the error of a call that failed with a status, for a host that reports this within a successful reply.
 func (c *Client) ErrorInReply(r Request, status int, body string) error {
-	err := c.refusal(r, &http.Response{StatusCode: status}, strings.NewReader(body))
+	err := c.statusError(r, &http.Response{StatusCode: status}, strings.NewReader(body))
 	return fmt.Errorf("%s: %s: %w", c.config.Name, r.Operation, err)
 }
 
-// refusal reads a reply that is no success.
-func (c *Client) refusal(r Request, res *http.Response, body io.Reader) error {
-	text, _ := io.ReadAll(io.LimitReader(body, maxRefusalBytes)) // what a torn refusal lacks does not matter
-	said := strings.ToValidUTF8(c.config.Key.hide(strings.TrimSpace(string(text))), "")
+// statusError reads a non-2xx response.
+func (c *Client) statusError(r Request, res *http.Response, body io.Reader) error {
+	text, _ := io.ReadAll(io.LimitReader(body, maxErrorBodyBytes)) // a truncated body is good enough
+	message := strings.ToValidUTF8(c.config.Key.redact(strings.TrimSpace(string(text))), "")
 	if r.OnRefusal != nil {
-		r.OnRefusal(said)
+		r.OnRefusal(message)
 	}
-	code := errorCodeIn(said)
+	code := errorCodeIn(message)
 	if to := res.Header.Get("Location"); res.StatusCode/100 == 3 && to != "" {
-		said = "it redirects to " + c.config.Key.hide(to) + ", and redirects are not followed: set the URL to the target"
+		message = "it redirects to " + c.config.Key.redact(to) + ", and redirects are not followed: set the URL to the target"
 	}
-	if len(said) > maxStatusText {
-		said = strings.ToValidUTF8(said[:maxStatusText], "")
+	if len(message) > maxStatusText {
+		message = strings.ToValidUTF8(message[:maxStatusText], "")
 	}
-	return &StatusError{res.StatusCode, said, retryAfter(res.Header), code}
+	return &StatusError{res.StatusCode, message, retryAfter(res.Header), code}
 }
 
-// ours is an error that says nothing about whether the host works: the caller has given up, could not give a body or make use of the reply.
-type ours struct{ error }
+// localError is an error that implies nothing about the host's health: the caller cancelled, could not supply the request
+// body, or could not use the response.
+type localError struct{ error }
 
-func (e ours) Unwrap() error { return e.error }
+func (e localError) Unwrap() error { return e.error }
 
-func isOurs(err error) bool {
-	return errors.As(err, new(ours)) || errors.Is(err, ErrForbidden) || errors.Is(err, ErrTooLarge)
+func isLocal(err error) bool {
+	return errors.As(err, new(localError)) || errors.Is(err, ErrForbidden) || errors.Is(err, ErrTooLarge)
 }
 
-// alive says whether the host has shown that it works.
-func alive(err error) bool {
+// hostIsUp reports whether the result of an attempt shows that the host works: success, or a status other than 5xx.
+func hostIsUp(err error) bool {
 	var s *StatusError
 	return err == nil || errors.As(err, &s) && s.Status/100 != 5
 }
 
-// passing says whether the same request may do better in a moment.
-func passing(err error) bool {
+// isTransient reports whether a retry of the request may succeed.
+func isTransient(err error) bool {
 	var s *StatusError
 	switch {
-	case isOurs(err), errors.Is(err, ErrOpen):
+	case isLocal(err), errors.Is(err, ErrOpen):
 		return false
 	case errors.As(err, &s):
 		return retryableStatus(s.Status)
@@ -120,10 +121,10 @@ func (c Config) final(err error) bool {
 	return c.Retryable != nil && errors.As(err, &s) && !c.Retryable(s.Status)
 }
 
-// wait ends after the pause or with the context.
-func wait(ctx context.Context, pause time.Duration) error {
+// wait returns after the delay, or when ctx is done.
+func wait(ctx context.Context, delay time.Duration) error {
 	select {
-	case <-time.After(pause):
+	case <-time.After(delay):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -12,8 +12,8 @@ import (
 // redacted is what a key prints as.
 const redacted = "[redacted]"
 
-// Key is what a host knows us by. It prints as [redacted], also inside of other values; the zero Key is none.
-type Key struct{ text *string } // a pointer, for fmt prints unexported fields without asking their methods
+// Key is the credential for a host. It prints as [redacted], also inside other values. The zero Key means no key.
+type Key struct{ text *string } // a pointer, because fmt prints unexported fields without calling their methods
 
 // NewKey parses a key and trims surrounding white space. Errors never contain the key.
 func NewKey(text string) (Key, error) {
@@ -29,7 +29,7 @@ func NewKey(text string) (Key, error) {
 	return Key{&text}, nil
 }
 
-// IsZero says whether there is no key.
+// IsZero reports whether there is no key.
 func (k Key) IsZero() bool { return k.text == nil }
 
 // String redacts the key.
@@ -46,15 +46,15 @@ func (k Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, k.String()) 
 // MarshalText redacts the key.
 func (k Key) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 
-// Sign is the HMAC-SHA256 of a text, for hosts that are to know who has written it without being sent the key.
+// Sign returns the HMAC-SHA256 of text, which authenticates the sender without sending the key.
 func (k Key) Sign(text []byte) []byte {
 	mac := hmac.New(sha256.New, []byte(*k.text))
 	mac.Write(text)
 	return mac.Sum(nil)
 }
 
-// hide takes the key out of what a host has said.
-func (k Key) hide(text string) string {
+// redact replaces the key in text that a host has returned.
+func (k Key) redact(text string) string {
 	if k.IsZero() {
 		return text
 	}

@@ -10,18 +10,18 @@ import (
 	"net/http"
 )
 
-// reply is the body of a reply, up to its bound. It remembers what went wrong with it, whatever its reader made of that.
+// reply is a response body with a size limit. It records a read error, because its consumer may hide that.
 type reply struct {
 	body io.ReadCloser
 	left int64
 	err  error
 }
 
-func (r *reply) Read(into []byte) (int, error) {
+func (r *reply) Read(p []byte) (int, error) {
 	if r.err != nil {
 		return 0, r.err
 	}
-	n, err := r.body.Read(into[:min(int64(len(into)), r.left+1)])
+	n, err := r.body.Read(p[:min(int64(len(p)), r.left+1)])
 	r.left -= int64(n)
 	if r.left < 0 {
 		n, err = n-1, ErrTooLarge
@@ -32,14 +32,14 @@ func (r *reply) Read(into []byte) (int, error) {
 	return n, err
 }
 
-// finish reads a little on, so that the connection can be used again.
+// finish drains a short remainder of the body, so that the connection can be reused, and closes it.
 func (r *reply) finish() {
-	_, _ = io.CopyN(io.Discard, r.body, maxDrainedOfBody)
+	_, _ = io.CopyN(io.Discard, r.body, maxDrainBytes)
 	_ = r.body.Close()
 }
 
-// JSON makes a call with a value as its body and reads the reply into another; either may be nil. Fields of the reply that are not known
-// are passed over.
+// JSON makes a call with send as its JSON body, and decodes the response into receive. Either may be nil. Unknown fields of
+// the response are ignored.
 func (c *Client) JSON(ctx context.Context, r Request, send, receive any) error {
 	r.Header = r.Header.Clone()
 	if r.Header == nil {

@@ -41,15 +41,15 @@ func (t *throttle) current() *throttledError {
 	return &throttledError{status: t.status, remaining: time.Until(t.until)}
 }
 
-// await blocks until the host accepts requests again. It fails at once if that would take more than maxPause or pass
+// await blocks until the host accepts requests again. It fails at once if that would take more than maxBackoff or pass
 // the deadline of ctx.
 func (t *throttle) await(ctx context.Context) error {
-	for budget := maxPause; ; {
+	for budget := maxBackoff; ; {
 		delay := t.current()
 		if delay.remaining <= 0 {
 			return nil
 		}
-		if delay.remaining > budget || !inTime(ctx, delay.remaining) {
+		if delay.remaining > budget || !endsBeforeDeadline(ctx, delay.remaining) {
 			return delay
 		}
 		if err := wait(ctx, delay.remaining); err != nil {
@@ -71,7 +71,7 @@ func (e *throttledError) Error() string {
 }
 
 // Is makes a long delay match [ErrOpen]: callers stop a sweep or fail over, as they do for an open circuit breaker.
-func (e *throttledError) Is(target error) bool { return target == ErrOpen && e.remaining > maxPause }
+func (e *throttledError) Is(target error) bool { return target == ErrOpen && e.remaining > maxBackoff }
 
 // retryAfter parses the Retry-After header, seconds or a date (RFC 9110, section 10.2.3), and caps it at
 // maxRetryAfter. It returns 0 if the header is absent or malformed.

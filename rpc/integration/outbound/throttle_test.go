@@ -11,15 +11,15 @@ import (
 )
 
 // bothClients runs test with a function that sends one call to host, through a Client and through a Transport.
-func bothClients(t *testing.T, test func(t *testing.T, host *answering, call func(context.Context) error)) {
+func bothClients(t *testing.T, test func(t *testing.T, host *scriptedHost, call func(context.Context) error)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		host := &answering{}
+		host := &scriptedHost{}
 		c := client(t, Config{Transport: host, Retries: -1})
 		test(t, host, func(ctx context.Context) error { return c.Do(ctx, Request{Method: http.MethodGet}) })
 	})
 	synctest.Test(t, func(t *testing.T) {
-		host := &answering{}
+		host := &scriptedHost{}
 		transport, err := NewTransport(Config{Name: "vault", URL: "https://vault.example.org", Transport: host})
 		if err != nil {
 			t.Fatal(err)
@@ -57,7 +57,7 @@ func TestRetryAfterDelaysLaterCalls(t *testing.T) {
 		"permanent error": {404, "120", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bothClients(t, func(t *testing.T, host *answering, call func(context.Context) error) {
+			bothClients(t, func(t *testing.T, host *scriptedHost, call func(context.Context) error) {
 				host.statuses = []int{c.status, 200}
 				host.header = http.Header{"Retry-After": {c.retryAfter}, "Date": {c.date}}
 				began := time.Now()
@@ -65,8 +65,8 @@ func TestRetryAfterDelaysLaterCalls(t *testing.T) {
 				for call(t.Context()) != nil {
 					time.Sleep(time.Second)
 				}
-				if got := time.Since(began); got != c.want || host.asked != 2 {
-					t.Errorf("request %d succeeded after %s, want request 2 after %s", host.asked, got, c.want)
+				if got := time.Since(began); got != c.want || host.requests != 2 {
+					t.Errorf("request %d succeeded after %s, want request 2 after %s", host.requests, got, c.want)
 				}
 			})
 		})
@@ -74,7 +74,7 @@ func TestRetryAfterDelaysLaterCalls(t *testing.T) {
 }
 
 func TestThrottledCallFailsFast(t *testing.T) {
-	bothClients(t, func(t *testing.T, host *answering, call func(context.Context) error) {
+	bothClients(t, func(t *testing.T, host *scriptedHost, call func(context.Context) error) {
 		host.statuses, host.header = []int{429}, http.Header{"Retry-After": {"90"}}
 		_ = call(t.Context())
 		err := call(t.Context())
@@ -84,8 +84,8 @@ func TestThrottledCallFailsFast(t *testing.T) {
 		time.Sleep(80 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if err := call(ctx); err == nil || errors.Is(err, ErrOpen) || ctx.Err() != nil || host.asked != 1 {
-			t.Errorf("with a deadline before the end of a short delay: %v after %d requests", err, host.asked)
+		if err := call(ctx); err == nil || errors.Is(err, ErrOpen) || ctx.Err() != nil || host.requests != 1 {
+			t.Errorf("with a deadline before the end of a short delay: %v after %d requests", err, host.requests)
 		}
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/sony/gobreaker/v2"
 )
 
-// Transport is for clients with a protocol of their own, as that of S3, which make and repeat their requests themselves. It has the rules
-// about addresses, the bounds and the breaker of a [Client], and its errors.
+// Transport is for clients that build and retry their own requests, such as the S3 client. It has the address rules, the
+// connection limits, the circuit breaker and the errors of a [Client].
 type Transport struct {
 	last     lastFailure
 	config   Config
@@ -21,10 +21,10 @@ type Transport struct {
 	throttle throttle
 }
 
-// NewTransport makes one for the host of c.URL. Timeout is how long a connection may stand still.
+// NewTransport creates a transport for the host of c.URL. Timeout is how long a connection may stall.
 func NewTransport(c Config) (*Transport, error) {
 	base, err := url.Parse(c.URL)
-	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" { // the error has the text, in which a key may be
+	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" { // err quotes the URL, which may contain a key
 		return nil, fmt.Errorf("%s: the URL must have the form https://host or http://host:port", c.Name)
 	}
 	c.Timeout, c.MaxCalls = orDefault(c.Timeout, DefaultTimeout), orDefault(c.MaxCalls, DefaultMaxCalls)
@@ -32,8 +32,8 @@ func NewTransport(c Config) (*Transport, error) {
 		c.OnAttempt = func(Attempt) {}
 	}
 	t := &Transport{config: c, next: c.Transport, breaker: gobreaker.NewTwoStepCircuitBreaker[any](gobreaker.Settings{
-		Timeout: openFor, ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= maxFailures },
-		IsSuccessful: alive, IsExcluded: isOurs,
+		Timeout: breakerOpenTime, ReadyToTrip: func(n gobreaker.Counts) bool { return n.ConsecutiveFailures >= maxFailures },
+		IsSuccessful: hostIsUp, IsExcluded: isLocal,
 	})}
 	if t.next == nil {
 		pool := c.transport(base.Scheme == "http")
@@ -44,7 +44,7 @@ func NewTransport(c Config) (*Transport, error) {
 			if err != nil {
 				return nil, err
 			}
-			return &moving{conn, c.Timeout}, nil
+			return &stallTimeoutConn{conn, c.Timeout}, nil
 		}
 		t.next = pool
 	}
@@ -63,20 +63,20 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	began, status := time.Now(), 0
 	res, err := t.next.RoundTrip(r)
-	judged := err
+	outcome := err
 	switch {
 	case err == nil:
 		status = res.StatusCode
 		t.throttle.observe(res)
 		if status/100 == 5 && status != http.StatusNotImplemented { // a healthy service answers 501 to an optional feature
-			judged = &StatusError{Status: status}
+			outcome = &StatusError{Status: status}
 		}
 	case r.Context().Err() != nil:
-		judged = ours{err}
+		outcome = localError{err}
 	}
-	t.last.observe(judged)
-	done(judged)
-	t.config.OnAttempt(Attempt{r.Method, status, time.Since(began), judged})
+	t.last.observe(outcome)
+	done(outcome)
+	t.config.OnAttempt(Attempt{r.Method, status, time.Since(began), outcome})
 	return res, err
 }
 
@@ -95,21 +95,21 @@ func (t *Transport) CloseIdleConnections() {
 	}
 }
 
-// moving is a connection that ends when nothing moves on it.
-type moving struct {
+// stallTimeoutConn is a connection whose reads and writes fail when they make no progress for the timeout.
+type stallTimeoutConn struct {
 	net.Conn
 	timeout time.Duration
 }
 
-func (m *moving) Read(p []byte) (int, error) {
+func (m *stallTimeoutConn) Read(p []byte) (int, error) {
 	if err := m.SetReadDeadline(time.Now().Add(m.timeout)); err != nil {
 		return 0, err
 	}
 	return m.Conn.Read(p)
 }
 
-func (m *moving) Write(p []byte) (int, error) {
-	// Of both: the answer to what is being written is waited for already.
+func (m *stallTimeoutConn) Write(p []byte) (int, error) {
+	// This also extends the read deadline, because a read is already waiting for the response to this request.
 	if err := m.SetDeadline(time.Now().Add(m.timeout)); err != nil {
 		return 0, err
 	}

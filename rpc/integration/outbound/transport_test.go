@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// TestATransportLeavesAHostInPeace as a client does.
-func TestATransportLeavesAHostInPeace(t *testing.T) {
+// The circuit breaker of a Transport behaves like that of a Client.
+func TestATransportOpensItsBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		host, heard := &answering{statuses: []int{0, 500, 0, 503, 0, 200}}, 0
-		transport, err := NewTransport(Config{Name: "vault", URL: "https://vault.example.org", Transport: host, OnAttempt: func(Attempt) { heard++ }})
+		host, attempts := &scriptedHost{statuses: []int{0, 500, 0, 503, 0, 200}}, 0
+		transport, err := NewTransport(Config{Name: "vault", URL: "https://vault.example.org", Transport: host, OnAttempt: func(Attempt) { attempts++ }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ask := func() error {
+		send := func() error {
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "https://vault.example.org/x", strings.NewReader("body"))
 			if err != nil {
 				t.Fatal(err)
@@ -30,37 +30,37 @@ func TestATransportLeavesAHostInPeace(t *testing.T) {
 			return err
 		}
 		for range maxFailures {
-			if err := ask(); errors.Is(err, ErrOpen) {
-				t.Errorf("left in peace after %d attempts", host.asked)
+			if err := send(); errors.Is(err, ErrOpen) {
+				t.Errorf("the circuit breaker opened after %d attempts", host.requests)
 			}
 		}
-		if err := ask(); !errors.Is(err, ErrOpen) || host.asked != maxFailures {
-			t.Errorf("%v after %d attempts", err, host.asked)
+		if err := send(); !errors.Is(err, ErrOpen) || host.requests != maxFailures {
+			t.Errorf("%v after %d attempts", err, host.requests)
 		}
-		time.Sleep(openFor + time.Second)
-		if err := ask(); err != nil {
-			t.Errorf("after a while: %v", err)
+		time.Sleep(breakerOpenTime + time.Second)
+		if err := send(); err != nil {
+			t.Errorf("after the open period: %v", err)
 		}
-		if heard != maxFailures+2 {
-			t.Errorf("%d attempts were told", heard)
+		if attempts != maxFailures+2 {
+			t.Errorf("%d attempts were reported", attempts)
 		}
 	})
 }
 
-// TestATransportObeysTheRulesAboutAddresses, and gives up a host that stands still.
-func TestATransportObeysTheRulesAboutAddresses(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0") // nobody answers
+// It also times out on a host that stalls.
+func TestATransportEnforcesTheAddressRules(t *testing.T) {
+	lis, err := net.Listen("tcp", "127.0.0.1:0") // it never responds
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer lis.Close()
 	for _, private := range []bool{false, true} {
-		where := "http://" + lis.Addr().String()
-		transport, err := NewTransport(Config{Name: "vault", URL: where, PrivateNetworks: private, Timeout: 50 * time.Millisecond})
+		target := "http://" + lis.Addr().String()
+		transport, err := NewTransport(Config{Name: "vault", URL: target, PrivateNetworks: private, Timeout: 50 * time.Millisecond})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, where, nil)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, target, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,19 +73,19 @@ func TestATransportObeysTheRulesAboutAddresses(t *testing.T) {
 		}
 		transport.CloseIdleConnections()
 	}
-	for _, where := range []string{"", "host", "ftp://host", "http://%zz"} {
-		if _, err := NewTransport(Config{Name: "vault", URL: where}); err == nil {
-			t.Errorf("%q is taken", where)
+	for _, target := range []string{"", "host", "ftp://host", "http://%zz"} {
+		if _, err := NewTransport(Config{Name: "vault", URL: target}); err == nil {
+			t.Errorf("%q was accepted", target)
 		}
 	}
 }
 
-// TestAnAnswerIsWaitedForWhileABodyGoes: reading begins with the request, which may take longer than a connection may stand still.
-func TestAnAnswerIsWaitedForWhileABodyGoes(t *testing.T) {
+// The read of the response starts with the request, whose upload may take longer than the stall timeout.
+func TestWritesExtendTheReadDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		defer there.Close()
-		conn := &moving{here, 10 * time.Second}
+		local, remote := net.Pipe()
+		defer remote.Close()
+		conn := &stallTimeoutConn{local, 10 * time.Second}
 		defer conn.Close()
 		answer := make(chan error, 1)
 		go func() {
@@ -94,12 +94,12 @@ func TestAnAnswerIsWaitedForWhileABodyGoes(t *testing.T) {
 		}()
 		for range 5 {
 			time.Sleep(8 * time.Second)
-			go func() { _, _ = there.Read(make([]byte, 1)) }()
+			go func() { _, _ = remote.Read(make([]byte, 1)) }()
 			if _, err := conn.Write([]byte{1}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := there.Write([]byte{1}); err != nil {
+		if _, err := remote.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-answer; err != nil {
@@ -107,7 +107,7 @@ func TestAnAnswerIsWaitedForWhileABodyGoes(t *testing.T) {
 		}
 		began := time.Now()
 		if _, err := conn.Read(make([]byte, 1)); err == nil || time.Since(began) != 10*time.Second {
-			t.Errorf("a connection that stands still ended with %v after %s", err, time.Since(began))
+			t.Errorf("a stalled connection failed with %v after %s", err, time.Since(began))
 		}
 	})
 }

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// slow is a host that takes and gives a megabyte every ten seconds, up to left of them, and then stands still.
-type slow struct{ left int }
+// slowHost is a fake host that sends left-1 parts, one every ten seconds. If left is 0, it stalls.
+type slowHost struct{ left int }
 
-func (s *slow) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s *slowHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(&slowBody{r.Context(), s.left})}, nil
 }
 
@@ -27,15 +27,15 @@ func (b *slowBody) Read(p []byte) (int, error) {
 		<-b.ctx.Done()
 		return 0, context.Cause(b.ctx)
 	}
-	if b.left == 1 { // the end, however often it is read
+	if b.left == 1 { // every further read returns EOF too
 		return 0, io.EOF
 	}
 	b.left--
 	return len(p), wait(b.ctx, 10*time.Second)
 }
 
-// TestALargeTransferHasTheTimeThatItNeeds, and a host that stands still is noticed.
-func TestALargeTransferHasTheTimeThatItNeeds(t *testing.T) {
+// A stalled transfer still times out.
+func TestALargeTransferExtendsItsDeadline(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		large bool
@@ -46,11 +46,11 @@ func TestALargeTransferHasTheTimeThatItNeeds(t *testing.T) {
 	}{
 		{"large", true, 100, true, 990 * time.Second, 990 * time.Second},
 		{"small", false, 100, false, 30 * time.Second, 30 * time.Second},
-		{"stands still", true, 0, false, 30 * time.Second, 30 * time.Second},
+		{"stalled", true, 0, false, 30 * time.Second, 30 * time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				host := client(t, Config{Transport: &slow{c.parts}, Retries: -1, MaxReplyBytes: 1 << 40})
+				host := client(t, Config{Transport: &slowHost{c.parts}, Retries: -1, MaxReplyBytes: 1 << 40})
 				began := time.Now()
 				err := host.Do(t.Context(), Request{Operation: "read", Method: http.MethodGet, Large: c.large, Read: func(r io.Reader) error {
 					part := make([]byte, 1<<20)
