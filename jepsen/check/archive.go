@@ -8,20 +8,20 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Operations on sessions that go to the vault and come back.
+// Operations on sessions that are archived to the vault and restored.
 const (
 	// ArchiveAdd adds the ArchiveRecord that is its value.
 	ArchiveAdd = "archive-add"
-	// ArchiveLast does the same in the end, when the load does not work any more: it says nothing of how available a cluster is.
+	// ArchiveLast is an ArchiveAdd after the workload has stopped. It does not count for availability.
 	ArchiveLast = "archive-last"
-	// ArchiveAway has the session that its value names, a string, leave the graph for the vault; ArchiveBack has it come back.
+	// ArchiveAway archives the session whose id is its value, and evicts it from the graph. ArchiveBack restores it.
 	ArchiveAway = "archive-away"
 	ArchiveBack = "archive-back"
-	// ArchiveErase begins to erase the session that its value names.
+	// ArchiveErase starts the erasure of the session whose id is its value.
 	ArchiveErase = "archive-erase"
-	// ArchiveRead answers with an ArchiveAnswer.
+	// ArchiveRead returns an ArchiveAnswer.
 	ArchiveRead = "archive-read"
-	// ArchiveSearch answers with ArchiveTraces, when no erasure is under way.
+	// ArchiveSearch searches the disks while no erasure is in progress, and returns ArchiveTraces.
 	ArchiveSearch = "archive-search"
 )
 
@@ -32,33 +32,33 @@ type ArchiveRecord struct {
 	Text    string `json:"text"`
 }
 
-// ArchiveAnswer is what the graph has of a session: nothing while it is away.
+// ArchiveAnswer has the records of a session in the graph: none while it is archived.
 type ArchiveAnswer struct {
 	Session string          `json:"session"`
 	Records []ArchiveRecord `json:"records"`
-	// Final says that the read was made when everything had been told to come back.
+	// Final marks a read after a restore was requested for every session.
 	Final bool `json:"final,omitempty"`
 }
 
-// ArchiveTraces are what is left of sessions on the disks of all nodes and of the vault.
+// ArchiveTraces is the result of searching the disks of all nodes and of the vault for data of sessions.
 type ArchiveTraces struct {
-	// Erased are the sessions whose erasure is done.
+	// Erased are the sessions whose erasure has completed.
 	Erased []string `json:"erased"`
-	// There is a session that the search must find on each of the Disks, or it does not see what is there; empty when nobody has looked.
+	// There is a control: a session that a working search finds on each of the Disks. It is empty if no disk was searched.
 	There string   `json:"there,omitempty"`
 	Disks []string `json:"disks,omitempty"`
-	// Files are those that have something of a session, by the session. Their names begin with that of the disk.
+	// Files are the files that contain data of a session, by session. Each path begins with the name of its disk.
 	Files map[string][]string `json:"files,omitempty"`
 }
 
-// Archive says whether sessions come back from the vault as they were, and whether nothing is left of those that were erased.
+// Archive checks that sessions are restored from the vault unchanged, and that erased sessions leave no data.
 func Archive(ops []history.Op) Verdict { return archives().check(ops) }
 
 func archives() checker[*archiveState] {
 	return checker[*archiveState]{
-		name: "archive",
-		fs:   []string{ArchiveAdd, ArchiveLast, ArchiveAway, ArchiveBack, ArchiveErase, ArchiveRead, ArchiveSearch},
-		read: readArchives,
+		name:    "archive",
+		opNames: []string{ArchiveAdd, ArchiveLast, ArchiveAway, ArchiveBack, ArchiveErase, ArchiveRead, ArchiveSearch},
+		read:    readArchives,
 		rules: []rule[*archiveState]{
 			{"lost", (*archiveState).lost},
 			{"stayed", (*archiveState).stayed},
@@ -73,14 +73,14 @@ func archives() checker[*archiveState] {
 
 type archiveState struct {
 	adds map[string]archiveAdd
-	// added are the ids of adds, in order.
+	// added has the keys of adds, sorted.
 	added []string
-	// erasures are the first call that was to erase a session, by its id.
+	// erasures has the first erasure request of each session.
 	erasures map[string]history.Call
-	// away are the calls that were to have a session leave, by its id, back those that were to have it come back.
-	away, back map[string][]history.Call
-	reads      []read[ArchiveAnswer]
-	searches   []read[ArchiveTraces]
+	// archivals and restores have the requests to archive and to restore each session.
+	archivals, restores map[string][]history.Call
+	reads               []read[ArchiveAnswer]
+	searches            []read[ArchiveTraces]
 }
 
 type archiveAdd struct {
@@ -89,13 +89,13 @@ type archiveAdd struct {
 }
 
 var (
-	errNoneLeft = errors.New("no session has left the graph")
-	errBlind    = errors.New("the search of the disks does not find what is there")
+	errNoneArchived  = errors.New("no session was archived")
+	errMissedControl = errors.New("the disk search did not find its control session")
 )
 
 func readArchives(ops []history.Op) (*archiveState, map[string]int, error) {
-	s := &archiveState{adds: map[string]archiveAdd{}, erasures: map[string]history.Call{}, away: map[string][]history.Call{}, back: map[string][]history.Call{}}
-	calls := named(ops, archives().fs...)
+	s := &archiveState{adds: map[string]archiveAdd{}, erasures: map[string]history.Call{}, archivals: map[string][]history.Call{}, restores: map[string][]history.Call{}}
+	calls := named(ops, archives().opNames...)
 	counts := map[string]int{}
 	for _, c := range calls {
 		if c.Type() == history.OK {
@@ -109,7 +109,7 @@ func readArchives(ops []history.Op) (*archiveState, map[string]int, error) {
 			}
 			s.adds[add.record.ID] = add
 		case ArchiveErase, ArchiveAway, ArchiveBack:
-			if err := s.moved(c); err != nil {
+			if err := s.addRequest(c); err != nil {
 				return nil, counts, err
 			}
 		}
@@ -122,36 +122,36 @@ func readArchives(ops []history.Op) (*archiveState, map[string]int, error) {
 	case errors.Join(err, other) != nil:
 		return nil, counts, errors.Join(err, other)
 	case len(s.reads) == 0:
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	case counts[ArchiveAway] == 0:
-		return nil, counts, errNoneLeft
-	case slices.ContainsFunc(s.searches, func(r read[ArchiveTraces]) bool { return r.answer.blind() }):
-		return nil, counts, errBlind
+		return nil, counts, errNoneArchived
+	case slices.ContainsFunc(s.searches, func(r read[ArchiveTraces]) bool { return r.answer.missedControl() }):
+		return nil, counts, errMissedControl
 	}
 	return s, counts, nil
 }
 
-// moved notes a call that was to move a session.
-func (s *archiveState) moved(c history.Call) error {
+// addRequest records a request to archive, restore or erase a session.
+func (s *archiveState) addRequest(c history.Call) error {
 	var session string
 	if err := c.Invoke.Decode(&session); err != nil {
 		return err
 	}
 	switch c.Invoke.F {
 	case ArchiveAway:
-		s.away[session] = append(s.away[session], c)
+		s.archivals[session] = append(s.archivals[session], c)
 	case ArchiveBack:
-		s.back[session] = append(s.back[session], c)
+		s.restores[session] = append(s.restores[session], c)
 	case ArchiveErase:
-		if _, again := s.erasures[session]; !again {
+		if _, seen := s.erasures[session]; !seen {
 			s.erasures[session] = c
 		}
 	}
 	return nil
 }
 
-// blind says that there is a disk on which the search has not found what is there.
-func (t ArchiveTraces) blind() bool {
+// missedControl reports whether the search has a control session, and either names no disk or missed it on one.
+func (t ArchiveTraces) missedControl() bool {
 	seen := func(disk string) bool {
 		return slices.ContainsFunc(t.Files[t.There], func(file string) bool { return strings.HasPrefix(file, disk+"/") })
 	}
@@ -162,51 +162,54 @@ func all[E any](list []E, holds func(E) bool) bool {
 	return !slices.ContainsFunc(list, func(e E) bool { return !holds(e) })
 }
 
-// mayBeAway says that a session may have been in the vault during a read: it was told to go, and had not surely come back since.
-func (s *archiveState) mayBeAway(session string, r history.Call) bool {
-	return slices.ContainsFunc(s.away[session], func(away history.Call) bool {
-		return away.Begin() < r.End() && !slices.ContainsFunc(s.back[session], func(back history.Call) bool {
-			return back.Type() == history.OK && away.Before(back) && back.Before(r)
+// mayBeArchived reports whether a session may have been archived during a read: an archival began before the read ended, and
+// no successful restore lies entirely between the two.
+func (s *archiveState) mayBeArchived(session string, r history.Call) bool {
+	return slices.ContainsFunc(s.archivals[session], func(archival history.Call) bool {
+		return archival.Begin() < r.End() && !slices.ContainsFunc(s.restores[session], func(restore history.Call) bool {
+			return restore.Type() == history.OK && archival.Before(restore) && restore.Before(r)
 		})
 	})
 }
 
-// lost: what was acknowledged before a read began is in it, unless all of the session is away, and in the end it is back.
+// lost: a read has every record that was acknowledged before it began. The exceptions are a session whose erasure began
+// before the read ended, and an empty read, other than a final one, of a session that may be archived.
 func (s *archiveState) lost(f *findings) {
 	for _, r := range s.reads {
 		erasure, erased := s.erasures[r.answer.Session]
-		if erased && erasure.Begin() < r.End() || len(r.answer.Records) == 0 && !r.answer.Final && s.mayBeAway(r.answer.Session, r.Call) {
+		if erased && erasure.Begin() < r.End() || len(r.answer.Records) == 0 && !r.answer.Final && s.mayBeArchived(r.answer.Session, r.Call) {
 			continue
 		}
 		for _, id := range s.added {
 			add := s.adds[id]
-			there := slices.ContainsFunc(r.answer.Records, func(rec ArchiveRecord) bool { return rec.ID == id })
-			if add.record.Session == r.answer.Session && add.Type() == history.OK && add.Before(r.Call) && !there {
-				f.add("lost", proof(add.Call, r.Call), "%s of session %s was acknowledged and is not there at %s", id, r.answer.Session, r.Return.Node)
+			found := slices.ContainsFunc(r.answer.Records, func(rec ArchiveRecord) bool { return rec.ID == id })
+			if add.record.Session == r.answer.Session && add.Type() == history.OK && add.Before(r.Call) && !found {
+				f.add("lost", proof(add.Call, r.Call), "%s of session %s was acknowledged but is missing at %s", id, r.answer.Session, r.Return.Node)
 			}
 		}
 	}
 }
 
-// stayed: what was there when a session went away is not there until somebody has it come back.
+// stayed: after an acknowledged archival, reads have no record that was added before it, unless a restore may have followed
+// it.
 func (s *archiveState) stayed(f *findings) {
 	for _, r := range s.reads {
-		for _, away := range s.away[r.answer.Session] {
-			if away.Type() != history.OK || !away.Before(r.Call) || slices.ContainsFunc(s.back[r.answer.Session], func(back history.Call) bool {
-				return back.Begin() < r.End() && !back.Before(away)
+		for _, archival := range s.archivals[r.answer.Session] {
+			if archival.Type() != history.OK || !archival.Before(r.Call) || slices.ContainsFunc(s.restores[r.answer.Session], func(restore history.Call) bool {
+				return restore.Begin() < r.End() && !restore.Before(archival)
 			}) {
 				continue
 			}
 			for _, rec := range r.answer.Records {
-				if add, known := s.adds[rec.ID]; known && add.Before(away) {
-					f.add("stayed", proof(add.Call, away, r.Call), "%s is there at %s, although session %s has left the graph", rec.ID, r.Return.Node, r.answer.Session)
+				if add, known := s.adds[rec.ID]; known && add.Before(archival) {
+					f.add("stayed", proof(add.Call, archival, r.Call), "%s is visible at %s, although session %s was archived", rec.ID, r.Return.Node, r.answer.Session)
 				}
 			}
 		}
 	}
 }
 
-// changed: what comes back is what was added.
+// changed: every record that is read was added, with the same content.
 func (s *archiveState) changed(f *findings) {
 	for _, r := range s.reads {
 		for _, rec := range r.answer.Records {
@@ -224,41 +227,41 @@ func (s *archiveState) twice(f *findings) {
 		seen := map[string]bool{}
 		for _, rec := range r.answer.Records {
 			if seen[rec.ID] {
-				f.add("twice", r.Proof(), "%s is there twice", rec.ID)
+				f.add("twice", r.Proof(), "%s appears twice", rec.ID)
 			}
 			seen[rec.ID] = true
 		}
 	}
 }
 
-// aborted: what was refused because the session was away does not come with it.
+// aborted: a record whose add failed, for example because its session was archived, is never read.
 func (s *archiveState) aborted(f *findings) {
 	for _, r := range s.reads {
 		for _, rec := range r.answer.Records {
 			if add, known := s.adds[rec.ID]; known && add.Type() == history.Fail {
-				f.add("aborted", proof(add.Call, r.Call), "%s is there, but adding it failed", rec.ID)
+				f.add("aborted", proof(add.Call, r.Call), "%s is visible, but its add failed", rec.ID)
 			}
 		}
 	}
 }
 
-// resurrected: a session whose erasure is done is not there any more.
+// resurrected: a read has no record of a session that an earlier search lists as erased.
 func (s *archiveState) resurrected(f *findings) {
 	for _, search := range s.searches {
 		for _, r := range s.reads {
 			if search.Before(r.Call) && len(r.answer.Records) > 0 && slices.Contains(search.answer.Erased, r.answer.Session) {
-				f.add("resurrected", proof(search.Call, r.Call), "session %s was erased and is there at %s", r.answer.Session, r.Return.Node)
+				f.add("resurrected", proof(search.Call, r.Call), "session %s was erased but is visible at %s", r.answer.Session, r.Return.Node)
 			}
 		}
 	}
 }
 
-// remains: no disk of a node has a text of a session whose erasure is done, and the vault does not name it.
+// remains: after an erasure has completed, no node's disk has text of the session, and the vault does not name it.
 func (s *archiveState) remains(f *findings) {
 	for _, search := range s.searches {
 		for _, session := range search.answer.Erased {
 			if files := search.answer.Files[session]; len(files) > 0 {
-				f.add("remains", append(search.Proof(), s.erasures[session].Proof()...), "session %s was erased, and something of it is in %q", session, files)
+				f.add("remains", append(search.Proof(), s.erasures[session].Proof()...), "session %s was erased, but its data remains in %q", session, files)
 			}
 		}
 	}

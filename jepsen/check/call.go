@@ -9,13 +9,13 @@ import (
 
 // Operations on recorded model calls.
 const (
-	// CallRecord is one attempt of RecordCall. It is invoked with a CallValue, and answers with its Session and Response.
+	// CallRecord is one attempt of RecordCall. It is invoked with a CallValue, and returns its Session and Response.
 	CallRecord = "call-record"
-	// CallContext is a linearizable GetContext. It answers with a CallValue, which has only Call if there is no such call.
+	// CallContext is a linearizable GetContext. It returns a CallValue, which has only Call if there is no such call.
 	CallContext = "call-context"
-	// CallScan answers with a CallStore.
+	// CallScan returns a CallStore.
 	CallScan = "call-scan"
-	// CallUsage is a linearizable Usage of one session key. It answers with CallTotals.
+	// CallUsage is a linearizable Usage of one session key. It returns CallTotals.
 	CallUsage = "call-usage"
 )
 
@@ -55,9 +55,9 @@ func Calls(ops []history.Op) Verdict { return modelCalls().check(ops) }
 
 func modelCalls() checker[*callState] {
 	return checker[*callState]{
-		name: "call",
-		fs:   []string{CallRecord, CallContext, CallScan, CallUsage},
-		read: readModelCalls,
+		name:    "call",
+		opNames: []string{CallRecord, CallContext, CallScan, CallUsage},
+		read:    readModelCalls,
 		rules: []rule[*callState]{
 			{"lost", (*callState).lost},
 			{"aborted", (*callState).aborted},
@@ -121,22 +121,22 @@ func readModelCalls(ops []history.Op) (*callState, map[string]int, error) {
 	}
 	counts["calls"], counts["scans"], counts["totals"] = len(s.sent), len(s.scans), len(s.totals)
 	if counts["attempts"] == 0 || counts["contexts"] == 0 || len(s.scans) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// add takes an attempt or the read of a context.
+// add records an attempt, or a read of a context.
 func (s *callState) add(c history.Call) error {
-	var asked CallValue
-	if err := c.Invoke.Decode(&asked); err != nil {
+	var request CallValue
+	if err := c.Invoke.Decode(&request); err != nil {
 		return err
 	}
-	if s.sent[asked.Call] == nil {
-		s.sent[asked.Call] = &sentCall{}
+	if s.sent[request.Call] == nil {
+		s.sent[request.Call] = &sentCall{}
 	}
-	if sent := s.sent[asked.Call]; c.Invoke.F == CallRecord {
-		sent.CallValue, sent.attempts = asked, append(sent.attempts, c)
+	if sent := s.sent[request.Call]; c.Invoke.F == CallRecord {
+		sent.CallValue, sent.attempts = request, append(sent.attempts, c)
 		if c.Type() == history.OK && (sent.acknowledged == nil || c.End() < sent.acknowledged.End()) {
 			sent.acknowledged = &c
 		}
@@ -148,7 +148,7 @@ func (s *callState) add(c history.Call) error {
 	if err := c.Return.Decode(&r.answer); err != nil {
 		return err
 	}
-	r.answer.Call = asked.Call
+	r.answer.Call = request.Call
 	if c.Invoke.F == CallContext && r.answer.Response == "" {
 		s.missing = append(s.missing, r)
 	} else {

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestEveryPromiseIsWatched: DESIGN.md has a table for each section of docs/reference/consistency.md. Each row names rules and tests
-// that exist, and every checker is named.
-func TestEveryPromiseIsWatched(t *testing.T) {
+// DESIGN.md has a table for each section of docs/reference/consistency.md. Each row names rules and tests that exist, and
+// every checker is named.
+func TestEveryGuaranteeHasACheck(t *testing.T) {
 	const root = "../.."
 	manual, err := os.ReadFile(filepath.Join(root, "docs", "reference", "consistency.md"))
 	if err != nil {
@@ -28,25 +28,25 @@ func TestEveryPromiseIsWatched(t *testing.T) {
 	}
 	rules := map[string]bool{}
 	unnamed := map[string]bool{}
-	for _, j := range judges(DefaultLimits()) {
-		unnamed[j.title()] = true
-		for _, rule := range j.names() {
-			rules[j.title()+"/"+rule] = true
+	for _, c := range allCheckers(DefaultLimits()) {
+		unnamed[c.title()] = true
+		for _, rule := range c.names() {
+			rules[c.title()+"/"+rule] = true
 		}
 	}
 	named := regexp.MustCompile("`([^`]+)`")
-	promises := 0
+	guarantees := 0
 	for n, line := range strings.Split(string(text), "\n") {
-		if !strings.HasPrefix(line, "|") || strings.HasPrefix(line, "|--") || strings.Contains(line, "| noticed by |") {
+		if !strings.HasPrefix(line, "|") || strings.HasPrefix(line, "|--") || strings.Contains(line, "| checked by |") {
 			continue
 		}
-		promises++
+		guarantees++
 		cells := strings.Split(strings.Trim(line, "| "), "|")
-		watchers := named.FindAllStringSubmatch(cells[len(cells)-1], -1)
-		if len(watchers) == 0 {
-			t.Errorf("line %d names nothing that would notice", n+1)
+		checks := named.FindAllStringSubmatch(cells[len(cells)-1], -1)
+		if len(checks) == 0 {
+			t.Errorf("line %d names no rule or test", n+1)
 		}
-		for _, w := range watchers {
+		for _, w := range checks {
 			checker, _, _ := strings.Cut(w[1], "/")
 			delete(unnamed, checker)
 			if !rules[w[1]] && !testExists(t, root, w[1]) {
@@ -54,15 +54,15 @@ func TestEveryPromiseIsWatched(t *testing.T) {
 			}
 		}
 	}
-	if promises < 20 {
-		t.Errorf("only %d promises were found", promises)
+	if guarantees < 20 {
+		t.Errorf("only %d guarantees were found", guarantees)
 	}
 	if len(unnamed) > 0 {
-		t.Errorf("no promise names the checkers %v", sorted(unnamed))
+		t.Errorf("no guarantee names the checkers %v", sorted(unnamed))
 	}
 }
 
-// testExists looks for a test that is written folder.TestName, with /case behind it for one of the conformance table.
+// testExists looks for a test named as directory.TestName, followed by /case for a case of the conformance table.
 func testExists(t *testing.T, root, name string) bool {
 	t.Helper()
 	dir, test, found := strings.Cut(name, ".")

@@ -6,32 +6,32 @@ import (
 
 // Operations on counters that only grow.
 const (
-	// CountAdd adds one to the counter that its value names, a string. Those with one request id are one addition, however often it was sent.
+	// CountAdd increments the counter whose name is its value. Attempts with the same request id are one addition.
 	CountAdd = "count-add"
-	// CountRead answers with a CountAnswer.
+	// CountRead returns a CountAnswer.
 	CountRead = "count-read"
 )
 
-// CountAnswer is what a node says of a counter.
+// CountAnswer is a counter as a node returns it.
 type CountAnswer struct {
 	Key   string `json:"key"`
 	Value int    `json:"value"`
-	// Records counts the records that the additions left behind, in the same answer; absent where nobody looked.
+	// Records is the number of records that the additions created, from the same response, or nil if they were not counted.
 	Records *int `json:"records,omitempty"`
 }
 
-// Counter says whether each addition counts once.
+// Counter checks that each addition counts exactly once.
 func Counter(ops []history.Op) Verdict { return counters().check(ops) }
 
 func counters() checker[*counterState] {
 	return checker[*counterState]{
-		name: "counter",
-		fs:   []string{CountAdd, CountRead},
-		read: readCounters,
+		name:    "counter",
+		opNames: []string{CountAdd, CountRead},
+		read:    readCounters,
 		rules: []rule[*counterState]{
 			{"below", (*counterState).below},
 			{"above", (*counterState).above},
-			{"back", (*counterState).back},
+			{"back", (*counterState).monotonic},
 			{"records", (*counterState).records},
 		},
 	}
@@ -45,7 +45,7 @@ type counterState struct {
 // addition is all attempts of one request.
 type addition struct{ calls []history.Call }
 
-// acknowledged is the first attempt that was, if any was.
+// acknowledged returns the attempt that was acknowledged first, if any.
 func (a addition) acknowledged() (history.Call, bool) {
 	var first history.Call
 	found := false
@@ -57,7 +57,7 @@ func (a addition) acknowledged() (history.Call, bool) {
 	return first, found
 }
 
-// possible is the first attempt that may have taken effect, if one may.
+// possible returns the first attempt that may have taken effect, if any.
 func (a addition) possible() (history.Call, bool) {
 	for _, c := range a.calls {
 		if c.Type() != history.Fail {
@@ -71,7 +71,7 @@ func readCounters(ops []history.Op) (*counterState, map[string]int, error) {
 	s := &counterState{additions: map[string][]addition{}}
 	calls := named(ops, CountAdd, CountRead)
 	type request struct{ key, id string }
-	place := map[request]int{}
+	position := map[request]int{}
 	counts := map[string]int{}
 	for _, c := range calls {
 		if c.Invoke.F != CountAdd {
@@ -83,11 +83,11 @@ func readCounters(ops []history.Op) (*counterState, map[string]int, error) {
 			return nil, counts, err
 		}
 		id := request{key, c.Invoke.Request}
-		if at, known := place[id]; known && id.id != "" {
+		if at, known := position[id]; known && id.id != "" {
 			s.additions[key][at].calls = append(s.additions[key][at].calls, c)
 			continue
 		}
-		place[id] = len(s.additions[key])
+		position[id] = len(s.additions[key])
 		s.additions[key] = append(s.additions[key], addition{[]history.Call{c}})
 	}
 	var err error
@@ -96,38 +96,38 @@ func readCounters(ops []history.Op) (*counterState, map[string]int, error) {
 	}
 	counts["reads"] = len(s.reads)
 	if len(s.reads) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// below: a counter has everything that was acknowledged before it was read.
+// below: a read counts at least the additions that were acknowledged before it began.
 func (s *counterState) below(f *findings) {
 	for _, r := range s.reads {
-		had := func(a addition) bool {
+		required := func(a addition) bool {
 			c, ok := a.acknowledged()
 			return ok && c.Before(r.Call)
 		}
-		if least := s.count(r, had); r.answer.Value < least {
-			f.add("below", s.lines(r, had), "%q is %d, but %d additions were acknowledged before", r.answer.Key, r.answer.Value, least)
+		if least := s.count(r, required); r.answer.Value < least {
+			f.add("below", s.proofOf(r, required), "%q is %d, but %d additions were acknowledged before", r.answer.Key, r.answer.Value, least)
 		}
 	}
 }
 
-// above: it has nothing beyond what may have been added by then.
+// above: a read counts at most the additions that may have taken effect before it ended.
 func (s *counterState) above(f *findings) {
 	for _, r := range s.reads {
-		can := func(a addition) bool {
+		possible := func(a addition) bool {
 			c, ok := a.possible()
 			return ok && !r.Before(c)
 		}
-		if most := s.count(r, can); r.answer.Value > most {
-			f.add("above", s.lines(r, can), "%q is %d, but only %d additions can have been made", r.answer.Key, r.answer.Value, most)
+		if most := s.count(r, possible); r.answer.Value > most {
+			f.add("above", s.proofOf(r, possible), "%q is %d, but only %d additions may have taken effect", r.answer.Key, r.answer.Value, most)
 		}
 	}
 }
 
-// count is of the additions to what was read for which something holds; lines are those that say so, beside the read.
+// count returns how many additions to the counter of a read satisfy holds. proofOf returns their operations and the read's.
 func (s *counterState) count(r read[CountAnswer], holds func(addition) bool) int {
 	n := 0
 	for _, a := range s.additions[r.answer.Key] {
@@ -138,31 +138,31 @@ func (s *counterState) count(r read[CountAnswer], holds func(addition) bool) int
 	return n
 }
 
-func (s *counterState) lines(r read[CountAnswer], holds func(addition) bool) []int {
-	lines := r.Proof()
+func (s *counterState) proofOf(r read[CountAnswer], holds func(addition) bool) []int {
+	indexes := r.Proof()
 	for _, a := range s.additions[r.answer.Key] {
 		if holds(a) {
-			lines = append(lines, proof(a.calls...)...)
+			indexes = append(indexes, proof(a.calls...)...)
 		}
 	}
-	return lines
+	return indexes
 }
 
-// back: it is never less than it was.
-func (s *counterState) back(f *findings) {
+// back: a read returns no less than any read that completed before it began.
+func (s *counterState) monotonic(f *findings) {
 	highest := map[string]read[CountAnswer]{}
 	sweep(s.reads, func(before read[CountAnswer]) {
-		if was, known := highest[before.answer.Key]; !known || before.answer.Value > was.answer.Value {
+		if previous, known := highest[before.answer.Key]; !known || before.answer.Value > previous.answer.Value {
 			highest[before.answer.Key] = before
 		}
 	}, func(r read[CountAnswer]) {
-		if was, known := highest[r.answer.Key]; known && r.answer.Value < was.answer.Value {
-			f.add("back", proof(was.Call, r.Call), "%q is %d after it was %d", r.answer.Key, r.answer.Value, was.answer.Value)
+		if previous, known := highest[r.answer.Key]; known && r.answer.Value < previous.answer.Value {
+			f.add("back", proof(previous.Call, r.Call), "%q is %d after it was %d", r.answer.Key, r.answer.Value, previous.answer.Value)
 		}
 	})
 }
 
-// records: the counter says how many records there are.
+// records: a counter equals the number of its records.
 func (s *counterState) records(f *findings) {
 	for _, r := range s.reads {
 		if n := r.answer.Records; n != nil && *n != r.answer.Value {

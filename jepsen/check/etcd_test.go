@@ -18,12 +18,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// linearizable are the numbers of the histories of etcd that are, as porcupine's own tests have it. The cluster of number 95 did not start.
+// linearizable returns the numbers of the etcd histories that Porcupine's own tests list as linearizable. The cluster of
+// number 95 did not start.
 func linearizable() []int {
 	return []int{2, 5, 7, 18, 25, 31, 38, 45, 48, 49, 51, 53, 56, 67, 75, 76, 80, 87, 92, 98, 100, 101, 102}
 }
 
-// TestHistoriesOfEtcd: Jepsen's histories of etcd 0.4, which porcupine carries along, are judged as porcupine's tests judge them.
+// Jepsen's histories of etcd 0.4, which Porcupine's module includes, get the same results as in Porcupine's tests.
 func TestHistoriesOfEtcd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: make test-long runs it")
@@ -33,7 +34,7 @@ func TestHistoriesOfEtcd(t *testing.T) {
 	if err != nil || dir == "" {
 		t.Skipf("the module cache does not have porcupine's sources: %v", err)
 	}
-	judged := 0
+	checked := 0
 	for n := range 103 {
 		if n == 95 || n%everyNth != 0 {
 			continue
@@ -51,10 +52,10 @@ func TestHistoriesOfEtcd(t *testing.T) {
 		if want := slices.Contains(linearizable(), n); v.Valid != want || v.Unknown != "" {
 			t.Errorf("history %d: %v, want %v", n, v, want)
 		}
-		judged++
+		checked++
 	}
-	if judged != 102 && everyNth == 1 {
-		t.Errorf("%d histories were judged, want 102", judged)
+	if checked != 102 && everyNth == 1 {
+		t.Errorf("%d histories were checked, want 102", checked)
 	}
 }
 
@@ -63,7 +64,7 @@ func etcdHistory(t *testing.T, file *os.File) []history.Op {
 	t.Helper()
 	line := regexp.MustCompile(`^INFO\s+jepsen\.util\s+-\s+(\d+)\s+:(invoke|ok|fail|info)\s+:(read|write|cas)\s+(.+)$`)
 	numbers := regexp.MustCompile(`\d+`)
-	asked := map[history.Process]json.RawMessage{}
+	requests := map[history.Process]json.RawMessage{}
 	var ops []history.Op
 	lines := bufio.NewScanner(file)
 	for lines.Scan() {
@@ -89,9 +90,9 @@ func etcdHistory(t *testing.T, file *os.File) []history.Op {
 		}
 		switch {
 		case o.Type == history.Invoke:
-			asked[o.Process] = o.Value
+			requests[o.Process] = o.Value
 		case strings.Contains(m[4], ":timed-out"):
-			o.Value, o.Error = asked[o.Process], "DEADLINE_EXCEEDED"
+			o.Value, o.Error = requests[o.Process], "DEADLINE_EXCEEDED"
 		case o.Type == history.Fail:
 			o.Error = "ABORTED"
 		}

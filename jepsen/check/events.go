@@ -12,15 +12,16 @@ import (
 
 // Operations on the feed.
 const (
-	// FeedWrite is a change; its value is the list of FeedEvent that it must make, of which Type and About count: the answer's, with ids that the
-	// server made and the revision, or that of the call when there was no answer.
+	// FeedWrite is a write. Its value lists the FeedEvents that it must emit, which are matched by Type and About. The list
+	// is that of the response, which has the server's ids and the revision, or else that of the request.
 	FeedWrite = "feed-write"
-	// FeedStream is one connection, from its beginning to its end, however that came: its value is a FeedRequest, its answer a FeedAnswer. A stream
-	// that is broken off and resumed is several of them.
+	// FeedStream is one connection, from its start to its end for any reason. It is invoked with a FeedRequest and returns a
+	// FeedAnswer. A stream that is interrupted and resumed is several such operations.
 	FeedStream = "feed-stream"
 )
 
-// FeedRequest says what a stream asks for. Without After it starts at the beginning or, unless FromBeginning, with what comes next.
+// FeedRequest is a stream's request. Without After, it starts at the first event if FromBeginning is set, and otherwise at
+// the next new one.
 type FeedRequest struct {
 	After         string   `json:"after,omitempty"`
 	FromBeginning bool     `json:"from_beginning,omitempty"`
@@ -28,15 +29,15 @@ type FeedRequest struct {
 	Types         []string `json:"types,omitempty"`
 }
 
-// FeedAnswer is what a stream was told.
+// FeedAnswer is what a stream received.
 type FeedAnswer struct {
-	// Opened is the revision of the answer's header: a stream of what comes next has everything after it.
+	// Opened is the revision in the response header. A stream of new events receives every event after it.
 	Opened uint64      `json:"opened,omitempty"`
 	Events []FeedEvent `json:"events"`
 	Marks  []FeedMark  `json:"marks,omitempty"`
 }
 
-// FeedEvent is an event as it was told. Ids are `<lineage>-<revision>-<ordinal>`, in hex, and sort as text.
+// FeedEvent is an event as it was received. Ids are `<lineage>-<revision>-<ordinal>`, in hex, and sort as text.
 type FeedEvent struct {
 	ID      string `json:"id,omitempty"`
 	Type    string `json:"type"`
@@ -44,24 +45,27 @@ type FeedEvent struct {
 	// About is the id of the record.
 	About string `json:"about"`
 	Chain string `json:"chain,omitempty"`
-	// Made is, in the answer to a FeedWrite, the revision of a record that it made and nobody can have changed since; else 0.
+	// Made is set in the response to a FeedWrite: the revision of a record that the write created and that no other write
+	// can have changed since. Otherwise it is 0.
 	Made uint64 `json:"made,omitempty"`
 }
 
-// FeedMark says that a stream had been told everything up to a revision, and nothing beyond it, when it had been told so many events.
+// FeedMark is a bookmark: after its first Events events, the stream had received everything up to Revision, and nothing
+// later.
 type FeedMark struct {
 	Events   int    `json:"events"`
 	Revision uint64 `json:"revision"`
 }
 
-// Events says whether every stream tells the same events in the same order, without gap and twice, and all that must be told.
+// Events checks that all streams deliver the same events in the same order, without gaps or duplicates, and that every write
+// emits exactly its events.
 func Events(ops []history.Op) Verdict { return events().check(ops) }
 
 func events() checker[*feedState] {
 	return checker[*feedState]{
-		name: "events",
-		fs:   []string{FeedWrite, FeedStream},
-		read: readFeed,
+		name:    "events",
+		opNames: []string{FeedWrite, FeedStream},
+		read:    readFeed,
 		rules: []rule[*feedState]{
 			{"ordered", (*feedState).ordered},
 			{"unique", (*feedState).unique},
@@ -76,37 +80,37 @@ func events() checker[*feedState] {
 			{"aborted", (*feedState).aborted},
 			{"twice", (*feedState).twice},
 		},
-		last: (*feedState).beyond,
+		finish: (*feedState).checkCoverage,
 	}
 }
 
-// feedState is all streams, and all events that any of them was told, in the order of their ids.
+// feedState has all streams and writes, and every event that any stream received, sorted by id.
 type feedState struct {
 	streams []feedStream
 	writes  []feedWrite
 	all     []FeedEvent
-	// told is the stream that was told an event first, by the event's id.
-	told map[string]feedStream
-	// erasures are the first calls that were to erase a session, by its id: its events may have no ids any more from then on.
+	// firstReceiver is the first stream in the history that received each event, by event id.
+	firstReceiver map[string]feedStream
+	// erasures has the first erasure request of each session. From then on, the session's events may be redacted.
 	erasures map[string]history.Call
-	// searches say which erasures were done, and of are the sessions of records that may have been erased.
-	searches []read[ArchiveTraces]
-	of       map[string]string
+	// searches list the completed erasures. sessionOf has the session of each record that may have been erased.
+	searches  []read[ArchiveTraces]
+	sessionOf map[string]string
 }
 
 type feedStream struct {
 	read[FeedAnswer]
-	asked FeedRequest
-	has   map[string]bool
+	request FeedRequest
+	has     map[string]bool
 }
 
 type feedWrite struct {
 	history.Call
-	makes []FeedEvent
+	emits []FeedEvent
 }
 
 func readFeed(ops []history.Op) (*feedState, map[string]int, error) {
-	s := &feedState{told: map[string]feedStream{}, erasures: map[string]history.Call{}, of: map[string]string{}}
+	s := &feedState{firstReceiver: map[string]feedStream{}, erasures: map[string]history.Call{}, sessionOf: map[string]string{}}
 	if err := s.readErasures(ops); err != nil {
 		return nil, nil, err
 	}
@@ -118,7 +122,7 @@ func readFeed(ops []history.Op) (*feedState, map[string]int, error) {
 			if c.Type() == history.OK {
 				value = c.Return
 			}
-			if err := value.Decode(&w.makes); err != nil {
+			if err := value.Decode(&w.emits); err != nil {
 				return nil, nil, err
 			}
 			s.writes = append(s.writes, w)
@@ -131,7 +135,7 @@ func readFeed(ops []history.Op) (*feedState, map[string]int, error) {
 	counts := map[string]int{"writes": len(s.writes), "streams": len(answers)}
 	for _, a := range answers {
 		st := feedStream{read: a, has: map[string]bool{}}
-		if err := a.Invoke.Decode(&st.asked); err != nil {
+		if err := a.Invoke.Decode(&st.request); err != nil {
 			return nil, counts, err
 		}
 		for _, e := range a.answer.Events {
@@ -140,8 +144,8 @@ func readFeed(ops []history.Op) (*feedState, map[string]int, error) {
 			}
 			counts["told"]++
 			st.has[e.ID] = true
-			if _, known := s.told[e.ID]; !known {
-				s.told[e.ID] = st
+			if _, known := s.firstReceiver[e.ID]; !known {
+				s.firstReceiver[e.ID] = st
 				s.all = append(s.all, e)
 			}
 		}
@@ -150,12 +154,12 @@ func readFeed(ops []history.Op) (*feedState, map[string]int, error) {
 	slices.SortFunc(s.all, func(a, b FeedEvent) int { return cmp.Compare(a.ID, b.ID) })
 	counts["events"] = len(s.all)
 	if len(s.streams) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// readErasures reads what events must not tell any more.
+// readErasures reads the operations that determine which events must be redacted.
 func (s *feedState) readErasures(ops []history.Op) (err error) {
 	calls := named(ops, ArchiveAdd, ArchiveErase, ArchiveSearch)
 	for _, c := range calls {
@@ -164,10 +168,10 @@ func (s *feedState) readErasures(ops []history.Op) (err error) {
 		switch c.Invoke.F {
 		case ArchiveAdd:
 			err = c.Invoke.Decode(&record)
-			s.of[record.ID] = record.Session
+			s.sessionOf[record.ID] = record.Session
 		case ArchiveErase:
 			err = c.Invoke.Decode(&session)
-			if _, again := s.erasures[session]; !again {
+			if _, seen := s.erasures[session]; !seen {
 				s.erasures[session] = c
 			}
 		}
@@ -192,7 +196,7 @@ func revisionOf(id string) (uint64, error) {
 	return revision, nil
 }
 
-// revision is that of an event whose id was read before.
+// revision returns the revision of an event whose id has been validated.
 func (e FeedEvent) revision() uint64 {
 	revision, err := revisionOf(e.ID)
 	if err != nil {
@@ -201,23 +205,23 @@ func (e FeedEvent) revision() uint64 {
 	return revision
 }
 
-// wants says whether an event is of those that the stream asked for.
+// wants reports whether an event matches the stream's filters.
 func (st feedStream) wants(e FeedEvent) bool {
-	return (st.asked.Session == "" || st.asked.Session == e.Session) && (len(st.asked.Types) == 0 || slices.Contains(st.asked.Types, e.Type))
+	return (st.request.Session == "" || st.request.Session == e.Session) && (len(st.request.Types) == 0 || slices.Contains(st.request.Types, e.Type))
 }
 
-// behind says whether an event lies behind the point at which the stream starts.
-func (st feedStream) behind(e FeedEvent) bool {
+// afterStart reports whether an event lies after the stream's starting point.
+func (st feedStream) afterStart(e FeedEvent) bool {
 	switch {
-	case st.asked.After != "":
-		return e.ID > st.asked.After
-	case st.asked.FromBeginning:
+	case st.request.After != "":
+		return e.ID > st.request.After
+	case st.request.FromBeginning:
 		return true
 	}
 	return e.revision() > st.answer.Opened
 }
 
-// span is the first and the last id that the stream was told, by their order.
+// span returns the lowest and the highest id that the stream received.
 func (st feedStream) span() (first, last string) {
 	for _, e := range st.answer.Events {
 		if first == "" || e.ID < first {
@@ -228,10 +232,10 @@ func (st feedStream) span() (first, last string) {
 	return first, last
 }
 
-// missing visits the events that a stream was not told and should have been, if they lie in a range of ids.
+// missing visits the events that match a stream's request and satisfy in, but that only other streams received.
 func (s *feedState) missing(st feedStream, in func(FeedEvent) bool, visit func(e FeedEvent)) {
 	for _, e := range s.all {
-		if !st.has[e.ID] && st.wants(e) && st.behind(e) && in(e) {
+		if !st.has[e.ID] && st.wants(e) && st.afterStart(e) && in(e) {
 			visit(e)
 		}
 	}
@@ -259,18 +263,18 @@ func (s *feedState) unique(f *findings) {
 	}
 }
 
-// reliable: between the first and the last event that a stream was told, it was told all that any stream was told.
+// reliable: between its first and its last event, a stream skips no commit that has events for it.
 func (s *feedState) reliable(f *findings) {
 	for _, st := range s.streams {
 		first, last := st.span()
-		whole := st.revisions()
-		s.missing(st, func(e FeedEvent) bool { return e.ID > first && e.ID < last && !whole[e.revision()] }, func(e FeedEvent) {
-			f.add("reliable", proof(st.Call, s.told[e.ID].Call), "%s is not told at %s, which goes on to %s", e.ID, st.Return.Node, last)
+		received := st.revisions()
+		s.missing(st, func(e FeedEvent) bool { return e.ID > first && e.ID < last && !received[e.revision()] }, func(e FeedEvent) {
+			f.add("reliable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream continues to %s", e.ID, st.Return.Node, last)
 		})
 	}
 }
 
-// revisions are those of which a stream was told something.
+// revisions returns the revisions of which a stream received at least one event.
 func (st feedStream) revisions() map[uint64]bool {
 	all := map[uint64]bool{}
 	for _, e := range st.answer.Events {
@@ -279,55 +283,55 @@ func (st feedStream) revisions() map[uint64]bool {
 	return all
 }
 
-// atomic: of a commit, a stream is told all or nothing, unless it ends or was resumed in the middle.
+// atomic: a stream receives all or none of its events of a commit, unless it ends or was resumed within that commit.
 func (s *feedState) atomic(f *findings) {
 	for _, st := range s.streams {
 		_, last := st.span()
-		whole := st.revisions()
-		s.missing(st, func(e FeedEvent) bool { return e.ID < last && whole[e.revision()] }, func(e FeedEvent) {
-			f.add("atomic", proof(st.Call, s.told[e.ID].Call), "%s is not told at %s, though others of its commit are, and it goes on to %s", e.ID, st.Return.Node, last)
+		received := st.revisions()
+		s.missing(st, func(e FeedEvent) bool { return e.ID < last && received[e.revision()] }, func(e FeedEvent) {
+			f.add("atomic", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream has other events of that commit and continues to %s", e.ID, st.Return.Node, last)
 		})
 	}
 }
 
-// resumable: a stream begins with what follows the point at which it starts.
+// resumable: a stream receives nothing from before its starting point, and skips no commit between that and its first event.
 func (s *feedState) resumable(f *findings) {
 	for _, st := range s.streams {
 		for _, e := range st.answer.Events {
-			if !st.behind(e) {
-				f.add("resumable", st.Proof(), "%s was told before the point at which the stream starts", e.ID)
+			if !st.afterStart(e) {
+				f.add("resumable", st.Proof(), "%s was delivered, but is not after the stream's starting point", e.ID)
 			}
 		}
 		first, _ := st.span()
-		whole := st.revisions()
-		s.missing(st, func(e FeedEvent) bool { return e.ID < first && !whole[e.revision()] }, func(e FeedEvent) {
-			f.add("resumable", proof(st.Call, s.told[e.ID].Call), "%s is not told at %s, which starts with %s", e.ID, st.Return.Node, first)
+		received := st.revisions()
+		s.missing(st, func(e FeedEvent) bool { return e.ID < first && !received[e.revision()] }, func(e FeedEvent) {
+			f.add("resumable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream starts with %s", e.ID, st.Return.Node, first)
 		})
 	}
 }
 
-// bookmarkable: a mark says truly how far the stream has come.
+// bookmarkable: before a bookmark, a stream has received all its events up to the bookmark's revision, and no later one.
 func (s *feedState) bookmarkable(f *findings) {
 	for _, st := range s.streams {
 		_, last := st.span()
 		for _, m := range st.answer.Marks {
 			events := st.answer.Events
 			if m.Events < 0 || m.Events > len(events) {
-				f.add("bookmarkable", st.Proof(), "a mark after %d events of %d", m.Events, len(events))
+				f.add("bookmarkable", st.Proof(), "a bookmark after %d events of %d", m.Events, len(events))
 				continue
 			}
 			for _, e := range events[m.Events:] {
 				if e.revision() <= m.Revision {
-					f.add("bookmarkable", st.Proof(), "%s comes after the mark of revision %d", e.ID, m.Revision)
+					f.add("bookmarkable", st.Proof(), "%s comes after the bookmark of revision %d", e.ID, m.Revision)
 				}
 			}
 			for _, e := range events[:m.Events] {
 				if e.revision() > m.Revision {
-					f.add("bookmarkable", st.Proof(), "%s comes before the mark of revision %d", e.ID, m.Revision)
+					f.add("bookmarkable", st.Proof(), "%s comes before the bookmark of revision %d", e.ID, m.Revision)
 				}
 			}
 			s.missing(st, func(e FeedEvent) bool { return e.ID > last && e.revision() <= m.Revision }, func(e FeedEvent) {
-				f.add("bookmarkable", proof(st.Call, s.told[e.ID].Call), "%s is not told at %s, which says that all up to revision %d was", e.ID, st.Return.Node, m.Revision)
+				f.add("bookmarkable", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is missing at %s, whose stream has a bookmark of revision %d", e.ID, st.Return.Node, m.Revision)
 			})
 		}
 	}
@@ -337,13 +341,14 @@ func (s *feedState) filtered(f *findings) {
 	for _, st := range s.streams {
 		for _, e := range st.answer.Events {
 			if !st.wants(e) {
-				f.add("filtered", st.Proof(), "%s is a %s of session %q, which the stream did not ask for", e.ID, e.Type, e.Session)
+				f.add("filtered", st.Proof(), "%s is a %s of session %q, which does not match the stream's filters", e.ID, e.Type, e.Session)
 			}
 		}
 	}
 }
 
-// equal: an event is the same wherever it is told, and so is everything before it, which its chain sums up.
+// equal: an event is the same in every stream, except for redaction. That includes its chain, a digest of all earlier
+// events.
 func (s *feedState) equal(f *findings) {
 	first := map[string]FeedEvent{}
 	for _, e := range s.all {
@@ -351,32 +356,34 @@ func (s *feedState) equal(f *findings) {
 	}
 	for _, st := range s.streams {
 		for _, e := range st.answer.Events {
-			if was := first[e.ID]; e != was && !s.emptied(st, e, was) && !s.emptied(s.told[e.ID], was, e) {
-				f.add("equal", proof(st.Call, s.told[e.ID].Call), "%s is %+v at %s and %+v at %s", e.ID, e, st.Return.Node, was, s.told[e.ID].Return.Node)
+			if original := first[e.ID]; e != original && !s.isRedacted(st, e, original) && !s.isRedacted(s.firstReceiver[e.ID], original, e) {
+				f.add("equal", proof(st.Call, s.firstReceiver[e.ID].Call), "%s is %+v at %s and %+v at %s", e.ID, e, st.Return.Node, original, s.firstReceiver[e.ID].Return.Node)
 			}
 		}
 	}
 }
 
-// emptied says whether an event, as a stream was told it, is what an erasure leaves of another one: its kind, and what holds the chain together.
-func (s *feedState) emptied(st feedStream, e, was FeedEvent) bool {
-	erasure, wanted := s.erasures[was.Session]
-	return wanted && erasure.Begin() < st.End() && e == FeedEvent{ID: was.ID, Type: was.Type, Chain: was.Chain}
+// isRedacted reports whether e, as st received it, is the original after an erasure that began before st ended. Only the id,
+// the type and the chain remain.
+func (s *feedState) isRedacted(st feedStream, e, original FeedEvent) bool {
+	erasure, requested := s.erasures[original.Session]
+	return requested && erasure.Begin() < st.End() && e == FeedEvent{ID: original.ID, Type: original.Type, Chain: original.Chain}
 }
 
-// erased: when an erasure is done, no event names the session any more, nor one of its records.
+// erased: a stream that begins after an erasure has completed receives no event that names the session or one of its
+// records.
 func (s *feedState) erased(f *findings) {
 	for _, search := range s.searches {
-		gone := map[string]bool{}
+		erased := map[string]bool{}
 		for _, session := range search.answer.Erased {
-			gone[session] = true
+			erased[session] = true
 		}
 		for _, st := range s.streams {
 			if !search.Before(st.Call) {
 				continue
 			}
 			for _, e := range st.answer.Events {
-				if gone[e.Session] || gone[e.About] || gone[s.of[e.About]] {
+				if erased[e.Session] || erased[e.About] || erased[s.sessionOf[e.About]] {
 					f.add("erased", proof(search.Call, st.Call), "%s names %s of session %q at %s, which was erased", e.ID, e.About, e.Session, st.Return.Node)
 				}
 			}

@@ -7,63 +7,65 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// subject is what an event tells of: that something happened to a record.
+// subject identifies what an event reports: its type and its record.
 type subject struct{ kind, about string }
 
-// complete: every acknowledged change has events of its own, all of one revision: the one that its answer shows for a record that it made. Without that, it lies after all
-// that was acknowledged before the change began, and at the revision of its reply at the latest, which is a later one when a node has had to ask again what became of
-// the change. It is judged by the streams that ask for everything and have come so far.
+// complete: every acknowledged write has its own events, all at one revision. If the response shows the revision of a record
+// that the write created, it is that one. In any case it is higher than that of every write acknowledged before this one
+// began, and at most that of the response, which is later if the node had to ask for the outcome again. A missing event
+// counts only if an unfiltered stream covers the response's revision.
 func (s *feedState) complete(f *findings) {
 	unclaimed := s.revisionsBySubject()
 	acknowledged := slices.DeleteFunc(slices.Clone(s.writes), func(w feedWrite) bool { return w.Type() != history.OK })
 	covered, before := s.covered(), newestBefore(acknowledged, func(w feedWrite) history.Call { return w.Call })
-	// Each takes the oldest event that can be its own, and those that have the least choice go first.
+	// Each write claims the oldest event that can be its own. Those with the lowest revisions have the fewest candidates,
+	// and go first.
 	slices.SortStableFunc(acknowledged, func(a, b feedWrite) int { return cmp.Compare(a.Return.Revision, b.Return.Revision) })
 	for _, w := range acknowledged {
 		from, to := before(w.Begin())+1, w.Return.Revision
-		for _, e := range w.makes {
+		for _, e := range w.emits {
 			if e.Made != 0 {
 				from, to = max(from, e.Made), min(to, e.Made)
 			}
-			what := subject{e.Type, e.About}
-			at, _ := slices.BinarySearch(unclaimed[what], from)
-			if at < len(unclaimed[what]) && unclaimed[what][at] <= to {
-				from, to = unclaimed[what][at], unclaimed[what][at]
-				unclaimed[what] = slices.Delete(unclaimed[what], at, at+1)
+			key := subject{e.Type, e.About}
+			at, _ := slices.BinarySearch(unclaimed[key], from)
+			if at < len(unclaimed[key]) && unclaimed[key][at] <= to {
+				from, to = unclaimed[key][at], unclaimed[key][at]
+				unclaimed[key] = slices.Delete(unclaimed[key], at, at+1)
 			} else if covered(w.Return.Revision) {
-				f.add("complete", w.Proof(), "nobody was told %s of %s at a revision from %d to %d, acknowledged at %d", e.Type, e.About, from, to, w.Return.Revision)
+				f.add("complete", w.Proof(), "no stream received %s of %s at a revision from %d to %d, acknowledged at %d", e.Type, e.About, from, to, w.Return.Revision)
 			}
 		}
 	}
 }
 
-// revisionsBySubject are those of all events, rising.
+// revisionsBySubject returns the revisions of each subject's events, in ascending order.
 func (s *feedState) revisionsBySubject() map[subject][]uint64 {
 	revisions := map[subject][]uint64{}
 	for _, e := range s.all {
-		what := subject{e.Type, e.About}
-		revisions[what] = append(revisions[what], e.revision())
+		key := subject{e.Type, e.About}
+		revisions[key] = append(revisions[key], e.revision())
 	}
 	return revisions
 }
 
-// covered says of a revision whether a stream without filter has come past it.
+// covered returns a function that reports whether a revision lies in the range that an unfiltered stream has passed.
 func (s *feedState) covered() func(revision uint64) bool {
-	type span struct{ from, to uint64 } // after from, up to and with to
+	type span struct{ from, to uint64 } // from is exclusive, to is inclusive
 	var spans []span
 	for _, st := range s.streams {
-		if st.asked.Session != "" || len(st.asked.Types) != 0 {
+		if st.request.Session != "" || len(st.request.Types) != 0 {
 			continue
 		}
 		from := st.answer.Opened
 		switch {
-		case st.asked.After != "":
-			after, err := revisionOf(st.asked.After)
+		case st.request.After != "":
+			after, err := revisionOf(st.request.After)
 			if err != nil || after == 0 {
 				continue
 			}
-			from = after - 1 // whoever knows an event was told what came before it in its commit
-		case st.asked.FromBeginning:
+			from = after - 1 // a client that has an event also received the earlier ones of its commit
+		case st.request.FromBeginning:
 			from = 0
 		}
 		var to uint64
@@ -80,8 +82,9 @@ func (s *feedState) covered() func(revision uint64) bool {
 	}
 }
 
-// beyond: a change that no stream has come to cannot be judged. The last thing a run does is to wait for marks.
-func (s *feedState) beyond(on func(string) bool, f *findings) {
+// checkCoverage makes the result unknown if no unfiltered stream covers an acknowledged write. A run therefore ends by
+// waiting for bookmarks.
+func (s *feedState) checkCoverage(on func(string) bool, f *findings) {
 	if !on("complete") {
 		return
 	}
@@ -93,12 +96,12 @@ func (s *feedState) beyond(on func(string) bool, f *findings) {
 		}
 	}
 	if n > 0 {
-		f.unknown("%d acknowledged changes lie beyond what any stream of all events was told", n)
+		f.unknown("%d acknowledged writes are not covered by any unfiltered stream", n)
 	}
 }
 
-// surplus visits the events that are more than the changes which may have made them, with those changes and with the ones that failed. What
-// no change names is somebody else's.
+// surplus visits the events of a subject that exceed the number of writes that may have emitted them, with those writes and
+// with the failed ones. If both are empty, the event belongs to another workload.
 func (s *feedState) surplus(visit func(e FeedEvent, possible, failed []history.Call)) {
 	possible, failed := map[subject][]history.Call{}, map[subject][]history.Call{}
 	for _, w := range s.writes {
@@ -106,35 +109,35 @@ func (s *feedState) surplus(visit func(e FeedEvent, possible, failed []history.C
 		if w.Type() == history.Fail {
 			into = failed
 		}
-		for _, e := range w.makes {
-			what := subject{e.Type, e.About}
-			into[what] = append(into[what], w.Call)
+		for _, e := range w.emits {
+			key := subject{e.Type, e.About}
+			into[key] = append(into[key], w.Call)
 		}
 	}
-	told := map[subject]int{}
+	emitted := map[subject]int{}
 	for _, e := range s.all {
-		what := subject{e.Type, e.About}
-		told[what]++
-		if told[what] > len(possible[what]) {
-			visit(e, possible[what], failed[what])
+		key := subject{e.Type, e.About}
+		emitted[key]++
+		if emitted[key] > len(possible[key]) {
+			visit(e, possible[key], failed[key])
 		}
 	}
 }
 
-// aborted: what failed is not told.
+// aborted: a failed write emits no event.
 func (s *feedState) aborted(f *findings) {
 	s.surplus(func(e FeedEvent, possible, failed []history.Call) {
 		if len(possible) == 0 && len(failed) > 0 {
-			f.add("aborted", append(proof(failed...), s.told[e.ID].Proof()...), "%s tells %s of %s, which failed", e.ID, e.Type, e.About)
+			f.add("aborted", append(proof(failed...), s.firstReceiver[e.ID].Proof()...), "%s reports %s of %s, whose write failed", e.ID, e.Type, e.About)
 		}
 	})
 }
 
-// twice: a change has its events once, however often it is sent.
+// twice: a write emits its events once, however often it is sent.
 func (s *feedState) twice(f *findings) {
 	s.surplus(func(e FeedEvent, possible, _ []history.Call) {
 		if len(possible) > 0 {
-			f.add("twice", append(proof(possible...), s.told[e.ID].Proof()...), "%s tells %s of %s once more, which was done %d times at most", e.ID, e.Type, e.About, len(possible))
+			f.add("twice", append(proof(possible...), s.firstReceiver[e.ID].Proof()...), "%s reports %s of %s again, although it happened at most %d times", e.ID, e.Type, e.About, len(possible))
 		}
 	})
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// store keeps lists as a database would, and every state that they were in. With faults it does what a bad one does.
+// store is a fake database of lists that keeps its past states. With faults, it returns stale reads, and misplaces or loses
+// appends.
 type store struct {
 	random *rand.Rand
 	states []map[string][]int
@@ -38,7 +39,7 @@ func (s listStep) MarshalJSON() ([]byte, error) {
 func (d *store) apply(steps []listStep) {
 	last := d.states[len(d.states)-1]
 	now := last
-	if d.fault > 0 { // or else nobody looks at what was
+	if d.fault > 0 { // only faults read past states
 		now = maps.Clone(last)
 		d.states = append(d.states, now)
 	}
@@ -63,7 +64,7 @@ func (d *store) apply(steps []listStep) {
 	}
 }
 
-// generated is how a history is made up.
+// generated has the parameters of a generated history.
 type generated struct {
 	seed                uint64
 	transactions, steps int
@@ -74,7 +75,7 @@ type generated struct {
 	fail, info, fault float64
 }
 
-// history runs clients against a store, in turns that chance decides, and reads every key at the end.
+// history runs clients against a store in a random interleaving, and reads every key at the end.
 func (g generated) history(t *testing.T) []history.Op {
 	t.Helper()
 	random := rand.New(rand.NewPCG(g.seed, 7))
@@ -126,7 +127,7 @@ func (g generated) history(t *testing.T) []history.Op {
 		begun++
 		add(history.Invoke, c)
 	}
-	// turn lets a client go on; false when it has nothing to do any more.
+	// turn advances a client by one step. It returns false if the client has finished.
 	turn := func(c *client) bool {
 		switch {
 		case !c.open && begun == g.transactions:
@@ -153,7 +154,7 @@ func (g generated) history(t *testing.T) []history.Op {
 		for range clients {
 			busy = turn(&clients[random.IntN(len(clients))]) || busy
 		}
-		if !busy { // chance may have passed over somebody
+		if !busy { // the random choice may have skipped a client
 			for i := range clients {
 				busy = turn(&clients[i]) || busy
 			}
@@ -170,8 +171,8 @@ func (g generated) history(t *testing.T) []history.Op {
 	return ops
 }
 
-// TestManyTransactionsAreJudged: a large history that is good passes, and one stale read in it is found.
-func TestManyTransactionsAreJudged(t *testing.T) {
+// A large valid history passes, and one stale read in it is detected.
+func TestALargeListAppendHistory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: make test-long runs it")
 	}
@@ -187,7 +188,8 @@ func TestManyTransactionsAreJudged(t *testing.T) {
 	}
 }
 
-// stale takes the last element out of the first read in the second half that has one whose append was acknowledged long before.
+// stale removes the last element of the first suitable read in the second half: one whose append was acknowledged before the
+// read began.
 func stale(t *testing.T, ops []history.Op) []history.Op {
 	t.Helper()
 	acknowledged := map[string]bool{}
@@ -224,7 +226,7 @@ func stale(t *testing.T, ops []history.Op) []history.Op {
 	return nil
 }
 
-// TestListAppendAgainstEveryOrder: on small histories whose lists were all read at the end, the verdict is that of trying every order.
+// On small histories whose lists are all read at the end, the verdict equals that of trying every serial order.
 func TestListAppendAgainstEveryOrder(t *testing.T) {
 	count := map[bool]int{}
 	for seed := range uint64(4000 / everyNth) {
@@ -237,7 +239,7 @@ func TestListAppendAgainstEveryOrder(t *testing.T) {
 		v := ListAppend(ops)
 		count[want]++
 		if v.Valid != want || v.Unknown != "" {
-			t.Errorf("seed %d: %v, but that an order fits is %v: %+v", seed, v, want, v.Anomalies)
+			t.Errorf("seed %d: %v, but the exhaustive search gives %v: %+v", seed, v, want, v.Anomalies)
 			for _, o := range ops {
 				t.Logf("%d %s %d %s", o.Index, o.Type, o.Process, o.Value)
 			}
@@ -302,7 +304,7 @@ func fits(all []attempt, placed []bool, state map[string][]string) bool {
 	return false
 }
 
-// mustWait says whether something that is not placed yet had ended when a transaction began.
+// mustWait reports whether a transaction that is not yet placed ended before a began.
 func mustWait(all []attempt, placed []bool, a attempt) bool {
 	for i, b := range all {
 		if !placed[i] && b.Before(a.Call) {
@@ -339,8 +341,8 @@ func execute(a attempt, state map[string][]string) (map[string][]string, bool) {
 	return next, true
 }
 
-// TestManyReadsAndWritesAreJudged: many operations on many records, some of them without a known outcome, are judged, and one stale read is found.
-func TestManyReadsAndWritesAreJudged(t *testing.T) {
+// A large valid history of many registers, with some unknown outcomes, passes. One read of an unwritten value is detected.
+func TestALargeRegisterHistory(t *testing.T) {
 	const n, keys = 2_000 / everyNth * 10, 100
 	random := rand.New(rand.NewPCG(3, 7))
 	values := map[string]*string{}
@@ -411,6 +413,6 @@ func TestManyReadsAndWritesAreJudged(t *testing.T) {
 		}
 	}
 	if v := Registers(ops, 5*time.Minute); v.Found["linearizable"] != 1 {
-		t.Errorf("%v, though a read answers with what nobody wrote", v)
+		t.Errorf("%v, though a read returns a value that was never written", v)
 	}
 }

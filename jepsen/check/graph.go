@@ -9,27 +9,28 @@ import (
 
 // Operations on a graph of sessions.
 const (
-	// GraphAdd makes the record of its GraphNode: the answer's, with the id that the server made, or that of the call.
+	// GraphAdd creates a record. Its GraphNode is that of the response, which has the server's id, or else that of the
+	// request.
 	GraphAdd = "graph-add"
-	// GraphDelete deletes the record that its value names, a string; of a session everything in it.
+	// GraphDelete deletes the record whose id is its value. Deleting a session deletes all its records.
 	GraphDelete = "graph-delete"
-	// GraphRead answers with a GraphAnswer, the whole graph at one revision.
+	// GraphRead returns a GraphAnswer: the complete graph at one revision.
 	GraphRead = "graph-read"
 )
 
 // GraphNode is a record.
 type GraphNode struct {
 	ID string `json:"id"`
-	// Type is a word: session, prompt, response, tool.
+	// Type is session, prompt, response or tool.
 	Type string `json:"type"`
-	// Session and Prompt are the ids of those that it belongs to and answers; empty for none.
+	// Session and Prompt are the ids of the record's session and of the prompt that it answers, or empty.
 	Session string `json:"session,omitempty"`
 	Prompt  string `json:"prompt,omitempty"`
-	// Updated is when a session says that it was changed last.
+	// Updated is a session's time of last modification.
 	Updated time.Time `json:"updated,omitzero"`
 }
 
-// GraphEdge is an edge, by the name of its type as the contract writes it.
+// GraphEdge is an edge. Type is the name of its type in the API.
 type GraphEdge struct {
 	ID   string `json:"id"`
 	Type string `json:"type"`
@@ -43,7 +44,7 @@ type GraphAnswer struct {
 	Edges []GraphEdge `json:"edges"`
 }
 
-// Graph says whether every graph that anybody saw is whole.
+// Graph checks the integrity of every graph that was read, and that it agrees with the adds and deletions.
 func Graph(ops []history.Op) Verdict { return graphs().check(ops) }
 
 const (
@@ -55,9 +56,9 @@ const (
 
 func graphs() checker[*graphState] {
 	return checker[*graphState]{
-		name: "graph",
-		fs:   []string{GraphAdd, GraphDelete, GraphRead},
-		read: readGraphs,
+		name:    "graph",
+		opNames: []string{GraphAdd, GraphDelete, GraphRead},
+		read:    readGraphs,
 		rules: []rule[*graphState]{
 			{"dangling", (*graphState).dangling},
 			{"responds-to", (*graphState).respondsTo},
@@ -73,7 +74,7 @@ func graphs() checker[*graphState] {
 
 type graphState struct {
 	adds map[string]graphAdd
-	// added are the ids of adds, in order.
+	// added has the keys of adds, sorted.
 	added   []string
 	deletes map[string][]history.Call
 	reads   []graphRead
@@ -84,7 +85,7 @@ type graphAdd struct {
 	node GraphNode
 }
 
-// graphRead is a graph that somebody saw. There are many of them, and each is large.
+// graphRead is a graph that was read, with indexes: a history has many of them, and each is large.
 type graphRead struct {
 	read[GraphAnswer]
 	nodes map[string]GraphNode
@@ -126,15 +127,15 @@ func readGraphs(ops []history.Op) (*graphState, map[string]int, error) {
 	for _, a := range answers {
 		counts["nodes"] += len(a.answer.Nodes)
 		counts["edges"] += len(a.answer.Edges)
-		s.reads = append(s.reads, seen(a))
+		s.reads = append(s.reads, indexGraph(a))
 	}
 	if len(s.reads) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-func seen(a read[GraphAnswer]) graphRead {
+func indexGraph(a read[GraphAnswer]) graphRead {
 	r := graphRead{read: a, nodes: map[string]GraphNode{}, links: map[GraphEdge]int{}, outgoing: map[GraphEdge]int{}}
 	for _, n := range a.answer.Nodes {
 		r.nodes[n.ID] = n
@@ -146,20 +147,20 @@ func seen(a read[GraphAnswer]) graphRead {
 	return r
 }
 
-// dangling: both ends of an edge are there.
+// dangling: both ends of every edge exist.
 func (s *graphState) dangling(f *findings) {
 	for _, r := range s.reads {
 		for _, e := range r.answer.Edges {
 			for _, id := range []string{e.From, e.To} {
-				if _, there := r.nodes[id]; !there {
-					f.add("dangling", r.Proof(), "edge %s, %s from %s to %s: there is no %s", e.ID, e.Type, e.From, e.To, id)
+				if _, exists := r.nodes[id]; !exists {
+					f.add("dangling", r.Proof(), "edge %s, %s from %s to %s: %s does not exist", e.ID, e.Type, e.From, e.To, id)
 				}
 			}
 		}
 	}
 }
 
-// respondsTo: a response has one RESPONDS_TO, to its prompt, as long as that is there, and no other.
+// respondsTo: a response has exactly one RESPONDS_TO edge, to its prompt, or none if the prompt does not exist.
 func (s *graphState) respondsTo(f *findings) {
 	for _, r := range s.reads {
 		for _, n := range r.answer.Nodes {
@@ -167,7 +168,7 @@ func (s *graphState) respondsTo(f *findings) {
 				continue
 			}
 			want := 0
-			if _, there := r.nodes[n.Prompt]; there {
+			if _, exists := r.nodes[n.Prompt]; exists {
 				want = 1
 			}
 			to, all := r.links[GraphEdge{Type: respondsTo, From: n.ID, To: n.Prompt}], r.outgoing[GraphEdge{Type: respondsTo, From: n.ID}]
@@ -178,15 +179,15 @@ func (s *graphState) respondsTo(f *findings) {
 	}
 }
 
-// belongsTo: what is in a session has one BELONGS_TO, to it.
+// belongsTo: a record of an existing session has exactly one BELONGS_TO edge, to that session.
 func (s *graphState) belongsTo(f *findings) {
 	for _, r := range s.reads {
 		for _, n := range r.answer.Nodes {
 			if n.Session == "" || n.Type == sessionType {
 				continue
 			}
-			if _, there := r.nodes[n.Session]; !there {
-				continue // which is cascade's business
+			if _, exists := r.nodes[n.Session]; !exists {
+				continue // the rule cascade reports this
 			}
 			to, all := r.links[GraphEdge{Type: belongsTo, From: n.ID, To: n.Session}], r.outgoing[GraphEdge{Type: belongsTo, From: n.ID}]
 			if to != 1 || all != 1 {
@@ -196,68 +197,68 @@ func (s *graphState) belongsTo(f *findings) {
 	}
 }
 
-// cascade: a session that is not there has left nothing behind.
+// cascade: the session of every record exists.
 func (s *graphState) cascade(f *findings) {
 	for _, r := range s.reads {
 		for _, n := range r.answer.Nodes {
 			if n.Session == "" || n.Type == sessionType {
 				continue
 			}
-			if _, there := r.nodes[n.Session]; !there {
-				f.add("cascade", append(r.Proof(), proof(s.deletes[n.Session]...)...), "%s %s is there, its session %s is not", n.Type, n.ID, n.Session)
+			if _, exists := r.nodes[n.Session]; !exists {
+				f.add("cascade", append(r.Proof(), proof(s.deletes[n.Session]...)...), "%s %s exists, but its session %s does not", n.Type, n.ID, n.Session)
 			}
 		}
 	}
 }
 
-// lost: what was acknowledged is there, unless somebody began to delete it, or its session, and the session is gone: half of a session is never
-// gone.
+// lost: a read has every record that was acknowledged before it began, unless the record may have been deleted, or its
+// session may have been deleted and is absent too. A session is never partly deleted.
 func (s *graphState) lost(f *findings) {
 	for _, r := range s.reads {
 		for _, id := range s.added {
 			add := s.adds[id]
-			if _, there := r.nodes[id]; there || add.Type() != history.OK || !add.Before(r.Call) || s.deleting(id, r) {
+			if _, exists := r.nodes[id]; exists || add.Type() != history.OK || !add.Before(r.Call) || s.deleting(id, r) {
 				continue
 			}
-			_, sessionThere := r.nodes[add.node.Session]
-			if add.node.Session != "" && !sessionThere && s.deleting(add.node.Session, r) {
+			_, sessionExists := r.nodes[add.node.Session]
+			if add.node.Session != "" && !sessionExists && s.deleting(add.node.Session, r) {
 				continue
 			}
-			f.add("lost", append(proof(add.Call, r.Call), proof(s.deletes[add.node.Session]...)...), "%s %s was acknowledged and is not there, nor was it deleted", add.node.Type, id)
+			f.add("lost", append(proof(add.Call, r.Call), proof(s.deletes[add.node.Session]...)...), "%s %s was acknowledged and not deleted, but is missing", add.node.Type, id)
 		}
 	}
 }
 
-// deleting says whether a deletion that may have taken effect began before a read ended.
+// deleting reports whether a deletion that may have taken effect began before a read ended.
 func (s *graphState) deleting(id string, r graphRead) bool {
 	return slices.ContainsFunc(s.deletes[id], func(d history.Call) bool { return d.Type() != history.Fail && !r.Before(d) })
 }
 
-// resurrected: what was deleted stays away.
+// resurrected: a read has no record whose deletion was acknowledged before it began.
 func (s *graphState) resurrected(f *findings) {
 	for _, r := range s.reads {
 		for _, id := range sorted(s.deletes) {
 			for _, d := range s.deletes[id] {
-				if _, there := r.nodes[id]; there && d.Type() == history.OK && d.Before(r.Call) {
-					f.add("resurrected", proof(d, r.Call), "%s was deleted and is there", id)
+				if _, exists := r.nodes[id]; exists && d.Type() == history.OK && d.Before(r.Call) {
+					f.add("resurrected", proof(d, r.Call), "%s was deleted but is visible", id)
 				}
 			}
 		}
 	}
 }
 
-// aborted: what failed is not there.
+// aborted: a record whose add failed is never read.
 func (s *graphState) aborted(f *findings) {
 	for _, r := range s.reads {
 		for _, n := range r.answer.Nodes {
 			if add, known := s.adds[n.ID]; known && add.Type() == history.Fail {
-				f.add("aborted", proof(add.Call, r.Call), "%s %s is there, but making it failed", n.Type, n.ID)
+				f.add("aborted", proof(add.Call, r.Call), "%s %s is visible, but its add failed", n.Type, n.ID)
 			}
 		}
 	}
 }
 
-// updatedBack: the time at which a session was changed last never goes back.
+// updatedBack: a session's time of last modification never decreases from one read to a later one.
 func (s *graphState) updatedBack(f *findings) {
 	newest := map[string]graphRead{}
 	sweep(s.reads, func(before graphRead) {
@@ -269,8 +270,8 @@ func (s *graphState) updatedBack(f *findings) {
 	}, func(r graphRead) {
 		for _, n := range r.answer.Nodes {
 			before := newest[n.ID]
-			if was := before.nodes[n.ID].Updated; n.Updated.Before(was) {
-				f.add("updated-back", proof(before.Call, r.Call), "session %s was changed last at %v, and before that at %v", n.ID, n.Updated, was)
+			if previous := before.nodes[n.ID].Updated; n.Updated.Before(previous) {
+				f.add("updated-back", proof(before.Call, r.Call), "session %s was last modified at %v, but an earlier read returned %v", n.ID, n.Updated, previous)
 			}
 		}
 	})

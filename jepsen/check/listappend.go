@@ -9,14 +9,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// ListAppend says whether transactions that append to lists and read them are strictly serializable. It reads operations named
-// history.Transaction, whose value is a list of `["append", key, element]` and `["r", key, elements]`; keys and elements are any JSON, and no
-// element is appended twice to a key. The order in which a list grew is that of its longest read; after the last element that anybody read
-// come those whose append was acknowledged and that nobody read. From it follows what came before what, and nothing may come before itself.
-// The method is Elle's (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", 2020).
+// ListAppend checks that transactions that append to lists and read them are strictly serializable. It reads operations
+// named history.Transaction, whose value is a list of `["append", key, element]` and `["r", key, elements]`. Keys and
+// elements are any JSON, and no element is appended to a key twice. The longest read of a list gives the order of its
+// appends; acknowledged appends that no read contains come after those. That order yields the dependencies between
+// transactions, which must have no cycle. The method is Elle's (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies
+// from Experimental Observations", 2020).
 func ListAppend(ops []history.Op) Verdict { return listAppend().check(ops) }
 
-// Why one transaction came before another.
+// The kinds of dependency between two transactions.
 const (
 	writeWrite = "ww"
 	writeRead  = "wr"
@@ -26,9 +27,9 @@ const (
 
 func listAppend() checker[*lists] {
 	return checker[*lists]{
-		name: "list-append",
-		fs:   []string{history.Transaction},
-		read: readLists,
+		name:    "list-append",
+		opNames: []string{history.Transaction},
+		read:    readLists,
 		rules: []rule[*lists]{
 			{"unwritten", (*lists).unwritten},
 			{"aborted-read", (*lists).abortedReads},
@@ -43,19 +44,19 @@ func listAppend() checker[*lists] {
 			{"lost-append", (*lists).lostAppends},
 			{realTime, (*lists).realTime},
 		},
-		last: (*lists).cycles,
+		finish: (*lists).cycles,
 	}
 }
 
-// cell is an element of a list, by numbers that stand for the JSON of key and element.
-type cell struct{ key, element int }
+// listElement is an element of a list. The numbers stand for the JSON of the key and of the element.
+type listElement struct{ key, element int }
 
 // microOp is one step of a transaction.
 type microOp struct {
 	read    bool
 	key     int
 	element int
-	// elements are what was read, if the transaction was answered.
+	// elements is the result of a read, if the transaction was acknowledged.
 	elements []int
 }
 
@@ -64,18 +65,18 @@ type transaction struct {
 	steps []microOp
 }
 
-// lists is a history of transactions, by number.
+// lists is a parsed history. Transactions are identified by their index.
 type lists struct {
 	names        []string
 	transactions []transaction
-	writer       map[cell]int
+	writer       map[listElement]int
 	// longest is the longest read of each key.
 	longest    map[int][]int
 	precedence *precedence
 }
 
 func readLists(ops []history.Op) (*lists, map[string]int, error) {
-	l := &lists{writer: map[cell]int{}, longest: map[int][]int{}}
+	l := &lists{writer: map[listElement]int{}, longest: map[int][]int{}}
 	numbers := map[string]int{}
 	number := func(raw json.RawMessage) int {
 		name := string(raw)
@@ -100,7 +101,7 @@ func readLists(ops []history.Op) (*lists, map[string]int, error) {
 	}
 	counts := map[string]int{"transactions": len(l.transactions), "answered": answered}
 	if answered == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	for n, t := range l.transactions {
 		for _, s := range t.steps {
@@ -110,7 +111,7 @@ func readLists(ops []history.Op) (*lists, map[string]int, error) {
 					l.longest[s.key] = s.elements
 				}
 			default:
-				at := cell{s.key, s.element}
+				at := listElement{s.key, s.element}
 				if _, twice := l.writer[at]; twice {
 					return nil, counts, fmt.Errorf("operation %d appends %s to %s, which was appended before: elements must be unique", t.Begin(), l.names[s.element], l.names[s.key])
 				}
@@ -153,7 +154,7 @@ func parseSteps(o history.Op, number func(json.RawMessage) int) ([]microOp, erro
 	return steps, nil
 }
 
-// everyRead visits each answered read with the number of its transaction and its place there.
+// everyRead visits each read of an acknowledged transaction, with the index of the transaction and of the step.
 func (l *lists) everyRead(visit func(n, at int, t transaction, s microOp)) {
 	for n, t := range l.transactions {
 		if t.Type() != history.OK {
@@ -170,25 +171,25 @@ func (l *lists) everyRead(visit func(n, at int, t transaction, s microOp)) {
 func (l *lists) unwritten(f *findings) {
 	l.everyRead(func(_, _ int, t transaction, s microOp) {
 		for _, e := range s.elements {
-			if _, known := l.writer[cell{s.key, e}]; !known {
-				f.add("unwritten", t.Proof(), "list %s has %s, which nobody appended", l.names[s.key], l.names[e])
+			if _, known := l.writer[listElement{s.key, e}]; !known {
+				f.add("unwritten", t.Proof(), "list %s has %s, which was never appended", l.names[s.key], l.names[e])
 			}
 		}
 	})
 }
 
-// abortedReads is G1a: what failed was read.
+// abortedReads is G1a: a read has an element of a failed transaction.
 func (l *lists) abortedReads(f *findings) {
 	l.everyRead(func(_, _ int, t transaction, s microOp) {
 		for _, e := range s.elements {
-			if w, known := l.writer[cell{s.key, e}]; known && l.transactions[w].Type() == history.Fail {
+			if w, known := l.writer[listElement{s.key, e}]; known && l.transactions[w].Type() == history.Fail {
 				f.add("aborted-read", proof(t.Call, l.transactions[w].Call), "list %s has %s, whose append failed", l.names[s.key], l.names[e])
 			}
 		}
 	})
 }
 
-// last is what the transaction appended last to a list.
+// last returns the last element that the transaction appended to a list.
 func (t transaction) last(key int) int {
 	last := 0
 	for _, s := range t.steps {
@@ -199,14 +200,14 @@ func (t transaction) last(key int) int {
 	return last
 }
 
-// intermediateReads is G1b: a transaction was seen half done.
+// intermediateReads is G1b: a read ends with an element that is not another transaction's last append to that list.
 func (l *lists) intermediateReads(f *findings) {
 	l.everyRead(func(n, _ int, t transaction, s microOp) {
 		if len(s.elements) == 0 {
 			return
 		}
 		e := s.elements[len(s.elements)-1]
-		w, known := l.writer[cell{s.key, e}]
+		w, known := l.writer[listElement{s.key, e}]
 		if !known || w == n {
 			return
 		}
@@ -230,7 +231,7 @@ func (l *lists) duplicates(f *findings) {
 	})
 }
 
-// incompatibleOrders: every read is the beginning of the longest.
+// incompatibleOrders: every read of a list is a prefix of its longest read.
 func (l *lists) incompatibleOrders(f *findings) {
 	l.everyRead(func(_, _ int, t transaction, s microOp) {
 		longest := l.longest[s.key]
@@ -240,19 +241,19 @@ func (l *lists) incompatibleOrders(f *findings) {
 	})
 }
 
-// appendOrders: what one transaction appended stands in the list in the order in which it did.
+// appendOrders: the elements of one transaction appear in the order in which it appended them.
 func (l *lists) appendOrders(f *findings) {
-	place := map[cell]int{}
+	position := map[listElement]int{}
 	for key, list := range l.longest {
 		for at, e := range list {
-			place[cell{key, e}] = at
+			position[listElement{key, e}] = at
 		}
 	}
 	for _, t := range l.transactions {
 		before := map[int]int{}
 		for _, s := range t.steps {
-			at, there := place[cell{s.key, s.element}]
-			if s.read || !there {
+			at, found := position[listElement{s.key, s.element}]
+			if s.read || !found {
 				continue
 			}
 			if at < before[s.key] {
@@ -264,14 +265,14 @@ func (l *lists) appendOrders(f *findings) {
 	}
 }
 
-// internal: a transaction sees what it read and appended before.
+// internal: a read agrees with the earlier reads and appends of its own transaction.
 func (l *lists) internal(f *findings) {
 	for _, t := range l.transactions {
 		if t.Type() != history.OK {
 			continue
 		}
 		read := map[int]bool{}
-		expect := map[int][]int{} // the whole list once it was read, and its end before that
+		expect := map[int][]int{} // the complete list once it has been read; before that, its suffix
 		for _, s := range t.steps {
 			want := expect[s.key]
 			switch {
@@ -291,33 +292,33 @@ func endsWith(list, end []int) bool {
 	return len(list) >= len(end) && slices.Equal(list[len(list)-len(end):], end)
 }
 
-// writeWrite: appends came in the order of the list.
+// writeWrite adds the ww dependencies: the appends to a list happened in the order of its elements.
 func (l *lists) writeWrite(*findings) {
 	for _, key := range sorted(l.longest) {
 		list := l.longest[key]
 		for i := 1; i < len(list); i++ {
-			l.before(cell{key, list[i-1]}, cell{key, list[i]}, writeWrite)
+			l.before(listElement{key, list[i-1]}, listElement{key, list[i]}, writeWrite)
 		}
 	}
 }
 
-// before adds that the append of one element came before that of another.
-func (l *lists) before(a, b cell, why string) {
+// before adds a dependency from the transaction that appended a to the one that appended b.
+func (l *lists) before(a, b listElement, kind string) {
 	from, known := l.writer[a]
-	to, too := l.writer[b]
-	if known && too {
-		l.add(from, to, why)
+	to, alsoKnown := l.writer[b]
+	if known && alsoKnown {
+		l.add(from, to, kind)
 	}
 }
 
-// add leaves out what failed: it is nowhere in the order.
-func (l *lists) add(from, to int, why string) {
+// add adds a dependency, unless either transaction failed.
+func (l *lists) add(from, to int, kind string) {
 	if l.transactions[from].Type() != history.Fail && l.transactions[to].Type() != history.Fail {
-		l.precedence.add(from, to, why)
+		l.precedence.add(from, to, kind)
 	}
 }
 
-// firstReads visits the reads that show a list as it was before the transaction: its first step on that key.
+// firstReads visits the reads that are a transaction's first step on their key, and so show the list before the transaction.
 func (l *lists) firstReads(visit func(n int, s microOp)) {
 	l.everyRead(func(n, at int, t transaction, s microOp) {
 		if !slices.ContainsFunc(t.steps[:at], func(before microOp) bool { return before.key == s.key }) {
@@ -326,32 +327,33 @@ func (l *lists) firstReads(visit func(n int, s microOp)) {
 	})
 }
 
-// writeRead: what was read had been appended.
+// writeRead adds the wr dependencies: a read follows the append of its last element.
 func (l *lists) writeRead(*findings) {
 	l.firstReads(func(n int, s microOp) {
 		if len(s.elements) == 0 {
 			return
 		}
-		if w, known := l.writer[cell{s.key, s.elements[len(s.elements)-1]}]; known {
+		if w, known := l.writer[listElement{s.key, s.elements[len(s.elements)-1]}]; known {
 			l.add(w, n, writeRead)
 		}
 	})
 }
 
-// readWrite: what was not read had not been appended.
+// readWrite adds the rw dependencies: a read precedes the append of the next element.
 func (l *lists) readWrite(*findings) {
 	l.firstReads(func(n int, s microOp) {
 		longest := l.longest[s.key]
 		if len(s.elements) >= len(longest) {
 			return
 		}
-		if w, known := l.writer[cell{s.key, longest[len(s.elements)]}]; known {
+		if w, known := l.writer[listElement{s.key, longest[len(s.elements)]}]; known {
 			l.add(n, w, readWrite)
 		}
 	})
 }
 
-// lostAppends: what was acknowledged and never read came after everything that was read.
+// lostAppends adds the dependencies of committed appends that no read contains: they follow the last element that was read,
+// and the reads that ended with it.
 func (l *lists) lostAppends(*findings) {
 	unread := l.unread()
 	for _, key := range sorted(unread) {
@@ -359,7 +361,7 @@ func (l *lists) lostAppends(*findings) {
 		if len(list) == 0 {
 			continue
 		}
-		if w, known := l.writer[cell{key, list[len(list)-1]}]; known {
+		if w, known := l.writer[listElement{key, list[len(list)-1]}]; known {
 			for _, n := range unread[key] {
 				l.add(w, n, writeWrite)
 			}
@@ -374,36 +376,36 @@ func (l *lists) lostAppends(*findings) {
 	})
 }
 
-// unread are the transactions of which it is known that they appended something to a key that nobody read, by key. It is known of those that
-// were acknowledged, and of those whose other appends were read.
+// unread returns, by key, the committed transactions with an append that no read contains. A transaction is known to be
+// committed if it was acknowledged, or if another of its appends was read.
 func (l *lists) unread() map[int][]int {
-	wasRead := map[cell]bool{}
-	happened := map[int]bool{}
-	halfway := map[cell]bool{} // by key and transaction: what was read ends in the middle of it
+	wasRead := map[listElement]bool{}
+	committed := map[int]bool{}
+	partlyRead := map[listElement]bool{} // by key and transaction: the longest read has only some of its appends
 	for _, key := range sorted(l.longest) {
 		list := l.longest[key]
 		for _, e := range list {
-			wasRead[cell{key, e}] = true
-			if w, known := l.writer[cell{key, e}]; known {
-				happened[w] = true
+			wasRead[listElement{key, e}] = true
+			if w, known := l.writer[listElement{key, e}]; known {
+				committed[w] = true
 			}
 		}
 		if len(list) == 0 {
 			continue
 		}
 		last := list[len(list)-1]
-		if w, known := l.writer[cell{key, last}]; known {
-			halfway[cell{key, w}] = l.transactions[w].last(key) != last
+		if w, known := l.writer[listElement{key, last}]; known {
+			partlyRead[listElement{key, w}] = l.transactions[w].last(key) != last
 		}
 	}
 	unread := map[int][]int{}
 	for n, t := range l.transactions {
 		for _, s := range t.steps {
-			if s.read || wasRead[cell{s.key, s.element}] {
+			if s.read || wasRead[listElement{s.key, s.element}] {
 				continue
 			}
-			// What was read up to the middle of a transaction is intermediateReads' business.
-			if t.Type() == history.OK || happened[n] && !halfway[cell{s.key, n}] {
+			// intermediateReads reports a read that ends in the middle of a transaction.
+			if t.Type() == history.OK || committed[n] && !partlyRead[listElement{s.key, n}] {
 				unread[s.key] = append(unread[s.key], n)
 			}
 		}
@@ -411,8 +413,8 @@ func (l *lists) unread() map[int][]int {
 	return unread
 }
 
-// realTime: a transaction that had ended came before those that began after it. Only the newest of those that had ended are linked: what
-// ended before one of them began is linked through it.
+// realTime adds the real-time dependencies: an acknowledged transaction precedes those that began after it ended. It omits
+// the edges that follow by transitivity.
 func (l *lists) realTime(*findings) {
 	type end struct {
 		at    int
@@ -441,25 +443,25 @@ func (l *lists) realTime(*findings) {
 	}
 }
 
-// cycles looks for transactions that come before themselves.
+// cycles reports one dependency cycle for each strongly connected component.
 func (l *lists) cycles(_ func(string) bool, f *findings) {
 	for _, component := range l.precedence.components() {
-		way := l.precedence.cycle(component)
+		cycle := l.precedence.shortCycle(component)
 		var calls []history.Call
-		var said strings.Builder
-		for _, s := range way {
+		var description strings.Builder
+		for _, s := range cycle {
 			calls = append(calls, l.transactions[s.from].Call)
-			fmt.Fprintf(&said, "%d %s ", l.transactions[s.from].Begin(), s.why)
+			fmt.Fprintf(&description, "%d %s ", l.transactions[s.from].Begin(), s.kind)
 		}
-		f.add(class(way), proof(calls...), "operations before each other: %s%d (among %d that are)", said.String(), calls[0].Begin(), len(component))
+		f.add(class(cycle), proof(calls...), "dependency cycle: %s%d (in a component of %d transactions)", description.String(), calls[0].Begin(), len(component))
 	}
 }
 
-// class is the name of a cycle in Adya's "Weak Consistency", 1999, as Elle extends it.
-func class(way []step) string {
+// class returns the name of a cycle's anomaly in Adya's "Weak Consistency", 1999, as Elle extends it.
+func class(cycle []step) string {
 	count := map[string]int{}
-	for _, s := range way {
-		count[s.why]++
+	for _, s := range cycle {
+		count[s.kind]++
 	}
 	name := "G2"
 	switch {

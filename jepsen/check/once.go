@@ -11,20 +11,21 @@ import (
 
 // Operations that are sent more than once.
 const (
-	// OnceSend is one attempt of the request whose id it bears. The value of its answer is what must be equal: ids, not what may have been changed since.
+	// OnceSend is one attempt of the request whose id it carries. The value of its response must be the same for every
+	// attempt, so it has ids and no mutable fields.
 	OnceSend = "once-send"
-	// OnceCount answers with how many effects each request has, by its id; those that it leaves out have none.
+	// OnceCount returns the number of effects of each request, by id. An omitted request has none.
 	OnceCount = "once-count"
 )
 
-// Once says whether a request that is sent again takes effect once and is answered alike.
+// Once checks that a retried request takes effect once, and that its attempts get the same response.
 func Once(ops []history.Op) Verdict { return once().check(ops) }
 
 func once() checker[*onceState] {
 	return checker[*onceState]{
-		name: "once",
-		fs:   []string{OnceSend, OnceCount},
-		read: readOnce,
+		name:    "once",
+		opNames: []string{OnceSend, OnceCount},
+		read:    readOnce,
 		rules: []rule[*onceState]{
 			{"twice", (*onceState).twice},
 			{"lost", (*onceState).lost},
@@ -59,7 +60,7 @@ func readOnce(ops []history.Op) (*onceState, map[string]int, error) {
 	}
 	counts["requests"], counts["counts"] = len(s.attempts), len(s.counts)
 	if len(s.attempts) == 0 || len(s.counts) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
@@ -74,7 +75,7 @@ func (s *onceState) twice(f *findings) {
 	}
 }
 
-// lost: what was acknowledged before its effects were counted has one.
+// lost: a request that was acknowledged before a count began has an effect in it.
 func (s *onceState) lost(f *findings) {
 	for _, r := range s.counts {
 		for _, id := range sorted(s.attempts) {
@@ -88,7 +89,7 @@ func (s *onceState) lost(f *findings) {
 	}
 }
 
-// aborted: what failed each time it was sent has no effect.
+// aborted: a request whose attempts all failed has no effect.
 func (s *onceState) aborted(f *findings) {
 	for _, r := range s.counts {
 		for _, id := range sorted(r.answer) {
@@ -100,7 +101,7 @@ func (s *onceState) aborted(f *findings) {
 	}
 }
 
-// replies: two acknowledgements say the same.
+// replies: all acknowledgements of a request have the same value.
 func (s *onceState) replies(f *findings) {
 	for _, id := range sorted(s.attempts) {
 		var first *history.Call
@@ -111,13 +112,13 @@ func (s *onceState) replies(f *findings) {
 			if first == nil {
 				first = &c
 			} else if !sameJSON(first.Return.Value, c.Return.Value) {
-				f.add("reply", proof(*first, c), "request %s is answered %.200s and %.200s", id, first.Return.Value, c.Return.Value)
+				f.add("reply", proof(*first, c), "request %s has the responses %.200s and %.200s", id, first.Return.Value, c.Return.Value)
 			}
 		}
 	}
 }
 
-// sameJSON compares without regard to spaces and the order of names.
+// sameJSON compares two values, ignoring white space and the order of object members.
 func sameJSON(a, b json.RawMessage) bool {
 	if bytes.Equal(a, b) {
 		return true
@@ -129,7 +130,7 @@ func sameJSON(a, b json.RawMessage) bool {
 	return reflect.DeepEqual(x, y)
 }
 
-// outcomes: what was acknowledged once is not refused another time, and refusals are alike.
+// outcomes: the decided attempts of a request are either all acknowledged, or all refused with the same code.
 func (s *onceState) outcomes(f *findings) {
 	for _, id := range sorted(s.attempts) {
 		var first *history.Call

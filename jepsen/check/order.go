@@ -6,29 +6,29 @@ import (
 	"slices"
 )
 
-// sorted are the keys of a map in their order: what is found must not hang on how a map is walked.
+// sorted returns the keys of a map in order, so that results do not depend on map iteration.
 func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
-// An edge says that one transaction came before another, and why.
+// An edge is a dependency: its source precedes the transaction to.
 type edge struct {
-	to  int
-	why string
+	to   int
+	kind string
 }
 
-// precedence is a graph of transactions, by number.
+// precedence is the dependency graph of transactions, by index.
 type precedence struct{ edges [][]edge }
 
 func newPrecedence(n int) *precedence { return &precedence{edges: make([][]edge, n)} }
 
-// add says that from came before to.
-func (p *precedence) add(from, to int, why string) {
+// add records that from precedes to.
+func (p *precedence) add(from, to int, kind string) {
 	if from != to {
-		p.edges[from] = append(p.edges[from], edge{to, why})
+		p.edges[from] = append(p.edges[from], edge{to, kind})
 	}
 }
 
-// components are the sets of transactions that come before each other, of two or more, after Tarjan ("Depth-first search and linear graph
-// algorithms", 1972), without recursion: a history may be one long path.
+// components returns the strongly connected components of two or more transactions, by Tarjan's algorithm ("Depth-first
+// search and linear graph algorithms", 1972). It does not recurse, because a history may be one long path.
 func (p *precedence) components() [][]int {
 	n := len(p.edges)
 	number, low, onStack, next := make([]int, n), make([]int, n), make([]bool, n), make([]int, n)
@@ -78,44 +78,44 @@ func (p *precedence) components() [][]int {
 	return found
 }
 
-// step is a transaction of a cycle and why it came before the next one.
+// step is a transaction of a cycle, with the kind of its dependency to the next one.
 type step struct {
 	from int
-	why  string
+	kind string
 }
 
-// maxStarts is from how many transactions of a component a short cycle is sought.
+// maxStarts is from how many transactions of a component the search for a short cycle starts.
 const maxStarts = 64
 
-// cycle is a short way round in a component: the shortest through any of its first transactions.
-func (p *precedence) cycle(component []int) []step {
+// shortCycle returns the shortest cycle through any of the first maxStarts transactions of a component.
+func (p *precedence) shortCycle(component []int) []step {
 	inside := make(map[int]bool, len(component))
 	for _, v := range component {
 		inside[v] = true
 	}
 	var best []step
 	for _, start := range component[:min(len(component), maxStarts)] {
-		if way := p.round(start, inside); way != nil && (best == nil || len(way) < len(best)) {
-			best = way
+		if cycle := p.cycleThrough(start, inside); cycle != nil && (best == nil || len(cycle) < len(best)) {
+			best = cycle
 		}
 	}
 	return best
 }
 
-// round is the shortest way from a transaction back to itself.
-func (p *precedence) round(start int, inside map[int]bool) []step {
-	came := map[int]step{}
+// cycleThrough returns the shortest cycle through a transaction, by breadth-first search.
+func (p *precedence) cycleThrough(start int, inside map[int]bool) []step {
+	parent := map[int]step{}
 	queue := []int{start}
 	for len(queue) > 0 {
 		v := queue[0]
 		queue = queue[1:]
 		for _, e := range p.edges[v] {
-			if _, seen := came[e.to]; seen || !inside[e.to] {
+			if _, seen := parent[e.to]; seen || !inside[e.to] {
 				continue
 			}
-			came[e.to] = step{v, e.why}
+			parent[e.to] = step{v, e.kind}
 			if e.to == start {
-				return trace(came, start)
+				return traceCycle(parent, start)
 			}
 			queue = append(queue, e.to)
 		}
@@ -123,33 +123,34 @@ func (p *precedence) round(start int, inside map[int]bool) []step {
 	return nil
 }
 
-func trace(came map[int]step, start int) []step {
-	var way []step
-	for at := came[start]; ; at = came[at.from] {
-		way = append(way, at)
+func traceCycle(parent map[int]step, start int) []step {
+	var cycle []step
+	for at := parent[start]; ; at = parent[at.from] {
+		cycle = append(cycle, at)
 		if at.from == start {
-			slices.Reverse(way)
-			return way
+			slices.Reverse(cycle)
+			return cycle
 		}
 	}
 }
 
-// sweep visits calls in the order in which they began. Before each it hands over to settled those that had ended by then.
+// sweep visits calls, which must be ordered by their start. Before each, it passes to completed the calls that have ended
+// since the previous one began.
 func sweep[C interface {
 	Begin() int
 	End() int
-}](calls []C, settled, visit func(C)) {
+}](calls []C, completed, visit func(C)) {
 	var open []C
 	for _, c := range calls {
-		var still []C
+		var stillOpen []C
 		for _, o := range open {
 			if o.End() < c.Begin() {
-				settled(o)
+				completed(o)
 			} else {
-				still = append(still, o)
+				stillOpen = append(stillOpen, o)
 			}
 		}
-		open = append(still, c)
+		open = append(stillOpen, c)
 		visit(c)
 	}
 }

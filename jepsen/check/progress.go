@@ -8,8 +8,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// What the nemesis does. An injection is invoke, before anything is done, and ok when the fault was proven to be in force, or fail; a healing
-// likewise. Between the invoke of the one and the ok of the other the fault is on.
+// Operations of the nemesis. An injection is invoked before it does anything, and completes with ok once the fault is proven
+// to be in force, or with fail. Healing is recorded likewise. A fault is active from the invocation of its injection until
+// its healing is ok.
 const (
 	NemesisInject = "inject"
 	NemesisHeal   = "heal"
@@ -17,45 +18,46 @@ const (
 
 // NemesisFault is the value of these operations.
 type NemesisFault struct {
-	// Fault is its name; one of a name is on at a time.
+	// Fault is its name. At most one fault of a name is active at a time.
 	Fault string `json:"fault"`
-	// Detail is for people.
+	// Detail is a human-readable description.
 	Detail string `json:"detail,omitempty"`
-	// NoMajority says that with it no majority of the voters is alive and connected, so that nothing can be written.
+	// NoMajority means that the fault leaves no majority of the voters alive and connected, so that no write can commit.
 	NoMajority bool `json:"no_majority,omitempty"`
-	// Over says that it lasted no longer than its injection, as when leadership is handed over.
+	// Over means that the fault ended with its injection, as a leadership transfer does.
 	Over bool `json:"over,omitempty"`
-	// Unseen says that another fault keeps it from showing, so that nothing proves it. It is not counted.
+	// Unseen means that another fault masks it, so that it cannot be proven. It is not counted.
 	Unseen bool `json:"unseen,omitempty"`
 }
 
-// Limits are what a run allows.
+// Limits are the time limits and the availability target of a run.
 type Limits struct {
-	// Search bounds the search for an order of one record's operations.
+	// Search limits the search for a linearization of one register's operations.
 	Search time.Duration
-	// Resume is how long after the last fault was healed a write is acknowledged again at the latest.
+	// Resume is the longest time from the healing of the last fault to the next acknowledged write.
 	Resume time.Duration
-	// Election is how long a change of the cluster, an injection or a healing, may stop the writes.
+	// Election is how long an injection or a healing may interrupt writes.
 	Election time.Duration
-	// Window is how long the windows are of which a share of Share, from 0 to 1, must have an acknowledged write.
+	// Window is the length of the windows in which availability is measured. Share, from 0 to 1, is the fraction of them
+	// that must have an acknowledged write.
 	Window time.Duration
 	Share  float64
 }
 
-// DefaultLimits are those for clusters with the timeouts of a local network.
+// DefaultLimits returns the limits for clusters with the timeouts of a local network.
 func DefaultLimits() Limits {
 	return Limits{Search: time.Minute, Resume: 10 * time.Second, Election: 3 * time.Second, Window: time.Second, Share: 0.999}
 }
 
-// Progress says whether the cluster is available when it can be, and comes back when it can. It reads the nemesis and every write of the
-// history, and takes it that clients want to write all the time, until the last of them does.
+// Progress checks that the cluster accepts writes while it has a majority, and recovers after faults. It reads the nemesis's
+// operations and every write, and assumes that clients try to write continuously until the last write of the history.
 func Progress(ops []history.Op, limits Limits) Verdict { return progress(limits).check(ops) }
 
 func progress(limits Limits) checker[*progressState] {
 	return checker[*progressState]{
-		name: "progress",
-		fs:   []string{NemesisInject, NemesisHeal},
-		read: func(ops []history.Op) (*progressState, map[string]int, error) { return readProgress(ops, limits) },
+		name:    "progress",
+		opNames: []string{NemesisInject, NemesisHeal},
+		read:    func(ops []history.Op) (*progressState, map[string]int, error) { return readProgress(ops, limits) },
 		rules: []rule[*progressState]{
 			{"resume", (*progressState).resume},
 			{"share", (*progressState).share},
@@ -65,7 +67,7 @@ func progress(limits Limits) checker[*progressState] {
 	}
 }
 
-// isWriteName says which operations change something when they are acknowledged.
+// isWriteName reports whether an operation changes state when it is acknowledged.
 func isWriteName(f string) bool {
 	return slices.Contains([]string{
 		RegisterWrite, RegisterCreate, RegisterUpdate, RegisterCAS, RegisterDelete, SetAdd, CountAdd, FeedWrite, SessionWrite, GraphAdd, GraphDelete, OnceSend, ArchiveAdd,
@@ -73,7 +75,7 @@ func isWriteName(f string) bool {
 	}, unprefixed(f))
 }
 
-// appends says whether a transaction appends something.
+// appends reports whether an operation is a transaction with an append.
 func appends(o history.Op) bool {
 	var steps [][]any
 	return o.F == history.Transaction && o.Decode(&steps) == nil &&
@@ -96,14 +98,14 @@ type nemesisOp struct {
 	fault NemesisFault
 }
 
-// span is a time of the run.
+// span is an interval of the run.
 type span struct{ from, to time.Duration }
 
 func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]int, error) {
 	s := &progressState{limits: limits}
 	inForce, began := map[string]bool{}, 0    // writes before the last injection
-	sentInForce := map[history.Process]bool{} // of the write that each has open: one from before may have been decided before
-	var proven, meanwhile, noMajority int
+	sentInForce := map[history.Process]bool{} // of each process's open write; one sent earlier may have committed before the fault
+	var proven, duringFault, noMajority int
 	for _, o := range ops {
 		switch {
 		case o.Process == history.Nemesis && (o.F == NemesisInject || o.F == NemesisHeal):
@@ -122,8 +124,8 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 				switch {
 				case !n.fault.Over:
 					inForce[n.fault.Fault] = true
-				case len(inForce) == 0: // else they have been counted
-					meanwhile += len(s.writes) - began
+				case len(inForce) == 0: // otherwise they are already counted
+					duringFault += len(s.writes) - began
 				}
 				if n.fault.NoMajority {
 					noMajority++
@@ -142,14 +144,14 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 			if o.Type == history.OK {
 				s.writes = append(s.writes, o)
 				if len(inForce) > 0 && sentInForce[o.Process] {
-					meanwhile++
+					duringFault++
 				}
 			}
 		}
 	}
-	counts := map[string]int{"writes": len(s.writes), "nemesis": len(s.faults), "in-force": proven, "no-majority": noMajority, "meanwhile": meanwhile}
+	counts := map[string]int{"writes": len(s.writes), "nemesis": len(s.faults), "in-force": proven, "no-majority": noMajority, "meanwhile": duringFault}
 	if len(s.writes) == 0 {
-		return nil, counts, fmt.Errorf("%w: no write was acknowledged", errNothing)
+		return nil, counts, fmt.Errorf("%w: no write was acknowledged", errNoData)
 	}
 	s.from = s.start()
 	counts["healed"] = len(s.quiet())
@@ -157,7 +159,7 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 	return s, counts, nil
 }
 
-// start returns the time from which availability is judged: the first acknowledgement. If no client wrote for a window
+// start returns the time from which availability is measured: the first acknowledgement. If no client wrote for a window
 // after it, and no fault began, that write was the set-up's, and the load starts with the next.
 func (s *progressState) start() time.Duration {
 	first := s.writes[0].Time
@@ -167,24 +169,24 @@ func (s *progressState) start() time.Duration {
 	return s.sent[1]
 }
 
-// quiet are the spans without any fault, each with the operation that began it.
+// quiet returns the fault-free intervals that follow a fault, each with the operation that began it.
 func (s *progressState) quiet() []quietSpan {
 	var all []quietSpan
-	on := map[string]bool{}
+	active := map[string]bool{}
 	var now *quietSpan
 	for _, n := range s.faults {
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
-			on[n.fault.Fault] = true
+			active[n.fault.Fault] = true
 			if now != nil {
 				now.to = n.Time
 				all = append(all, *now)
 				now = nil
 			}
 		case n.F == NemesisInject && n.Type == history.Fail, n.F == NemesisHeal && n.Type == history.OK:
-			was := len(on)
-			delete(on, n.fault.Fault)
-			if was > 0 && len(on) == 0 {
+			activeBefore := len(active)
+			delete(active, n.fault.Fault)
+			if activeBefore > 0 && len(active) == 0 {
 				now = &quietSpan{healed: n, span: span{n.Time, s.to}}
 			}
 		}
@@ -200,7 +202,8 @@ type quietSpan struct {
 	span
 }
 
-// resume: when all faults are healed, writes are acknowledged again soon. A span that is shorter than that says nothing.
+// resume: after all faults are healed, a write is acknowledged within Limits.Resume. Shorter fault-free intervals are not
+// checked.
 func (s *progressState) resume(f *findings) {
 	for _, q := range s.quiet() {
 		if q.to-q.from < s.limits.Resume {
@@ -208,18 +211,18 @@ func (s *progressState) resume(f *findings) {
 		}
 		next, found := s.next(q.from)
 		if !found || next.Time-q.from > s.limits.Resume {
-			lines := []int{q.healed.Index}
-			said := "none was to the end"
+			indexes := []int{q.healed.Index}
+			detail := "none followed"
 			if found {
-				lines = append(lines, next.Index)
-				said = fmt.Sprintf("the next was after %v", next.Time-q.from)
+				indexes = append(indexes, next.Index)
+				detail = fmt.Sprintf("the next was after %v", next.Time-q.from)
 			}
-			f.add("resume", lines, "no write was acknowledged for %v after %q was healed: %s", s.limits.Resume, q.healed.fault.Fault, said)
+			f.add("resume", indexes, "no write was acknowledged for %v after %q was healed: %s", s.limits.Resume, q.healed.fault.Fault, detail)
 		}
 	}
 }
 
-// next is the first acknowledgement not before a time.
+// next returns the first acknowledgement at or after a time.
 func (s *progressState) next(from time.Duration) (history.Op, bool) {
 	at, _ := slices.BinarySearchFunc(s.writes, from, func(o history.Op, t time.Duration) int { return int(o.Time - t) })
 	if at == len(s.writes) {
@@ -228,8 +231,8 @@ func (s *progressState) next(from time.Duration) (history.Op, bool) {
 	return s.writes[at], true
 }
 
-// excused are the spans in which nothing needs to be written: after every change of the cluster, and without a majority, until the first write after
-// that: resume bounds it.
+// excused returns the intervals in which no write is required: Limits.Election after each operation of the nemesis, and from
+// the loss of the majority until the first write after its return, for at most Limits.Resume.
 func (s *progressState) excused() []span {
 	var spans []span
 	down := map[string]time.Duration{}
@@ -238,11 +241,11 @@ func (s *progressState) excused() []span {
 		if !n.fault.NoMajority {
 			continue
 		}
-		began, on := down[n.fault.Fault]
+		began, active := down[n.fault.Fault]
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
 			down[n.fault.Fault] = n.Time
-		case on && (n.F == NemesisInject && n.Type == history.Fail || n.F == NemesisHeal && n.Type == history.OK):
+		case active && (n.F == NemesisInject && n.Type == history.Fail || n.F == NemesisHeal && n.Type == history.OK):
 			spans = append(spans, span{began, s.resumed(n.Time)})
 			delete(down, n.fault.Fault)
 		}
@@ -253,7 +256,7 @@ func (s *progressState) excused() []span {
 	return spans
 }
 
-// resumed is when the first write after a time was acknowledged, or should have been.
+// resumed returns the time of the first acknowledgement from a time on, or the time by which it was due if that is earlier.
 func (s *progressState) resumed(from time.Duration) time.Duration {
 	latest := from + s.limits.Resume
 	if next, found := s.next(from); found {
@@ -262,7 +265,8 @@ func (s *progressState) resumed(from time.Duration) time.Duration {
 	return latest
 }
 
-// windows counts those that are not excused, and of them those with an acknowledgement; empty are the first few others.
+// windows counts the windows that overlap no excused interval, and those of them with an acknowledgement. empty has the
+// first few without one.
 func (s *progressState) windows() (all, written int, empty []span) {
 	excused := s.excused()
 	for w := (span{s.from, s.from + s.limits.Window}); w.to <= s.to; w = (span{w.to, w.to + s.limits.Window}) {
@@ -279,22 +283,22 @@ func (s *progressState) windows() (all, written int, empty []span) {
 	return all, written, empty
 }
 
-// share: while a majority is connected and nothing was changed just now, writes are acknowledged all the time.
+// share: of the windows that are not excused, at least the fraction Limits.Share has an acknowledged write.
 func (s *progressState) share(f *findings) {
 	all, written, empty := s.windows()
 	if all == 0 || float64(written)/float64(all) >= s.limits.Share {
 		return
 	}
-	var lines []int
+	var indexes []int
 	for _, w := range empty {
 		if next, found := s.next(w.from); found {
-			lines = append(lines, next.Index)
+			indexes = append(indexes, next.Index)
 		}
 	}
-	f.add("share", lines, "only %d of %d windows of %v have an acknowledged write, among those without at %v", written, all, s.limits.Window, empty[0].from)
+	f.add("share", indexes, "only %d of %d windows of %v have an acknowledged write; the first without one begins at %v", written, all, s.limits.Window, empty[0].from)
 }
 
-// inForce: a fault that was not proven to be in force has tested nothing.
+// inForce: the result is unknown if a fault was not proven to be in force, because it has tested nothing.
 func (s *progressState) inForce(f *findings) {
 	for _, n := range s.faults {
 		if n.F == NemesisInject && n.Type != history.Invoke && n.Type != history.OK {
@@ -303,18 +307,18 @@ func (s *progressState) inForce(f *findings) {
 	}
 }
 
-// unhealed: a run that ends with a fault has ended before its time, and says nothing of what comes after.
+// unhealed: the result is unknown if the run ends with an active fault, because it does not show the recovery.
 func (s *progressState) unhealed(f *findings) {
-	on := map[string]int{}
+	active := map[string]int{}
 	for _, n := range s.faults {
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
-			on[n.fault.Fault] = n.Index
+			active[n.fault.Fault] = n.Index
 		case n.F == NemesisInject && n.Type == history.Fail, n.F == NemesisHeal && n.Type == history.OK:
-			delete(on, n.fault.Fault)
+			delete(active, n.fault.Fault)
 		}
 	}
-	for _, fault := range sorted(on) {
-		f.unknown("operation %d: %q was never healed", on[fault], fault)
+	for _, fault := range sorted(active) {
+		f.unknown("operation %d: %q was never healed", active[fault], fault)
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// TestWritesMeanwhile: those that were sent and acknowledged from the proof that a fault was in force until somebody began to heal it, or while it was made, when it was over with that.
-func TestWritesMeanwhile(t *testing.T) {
+// A write counts if it was sent and acknowledged between the proof of a fault and the start of its healing. For a fault that
+// ends with its injection, it counts if it was acknowledged during the injection.
+func TestWritesDuringAFaultAreCounted(t *testing.T) {
 	for _, c := range []struct {
 		fault          string
 		writes, proven int
@@ -17,9 +18,9 @@ func TestWritesMeanwhile(t *testing.T) {
 			`0 ok set-add "a" t=1s`,
 			`nemesis invoke inject ` + c.fault + ` t=2s`,
 			`0 ok set-add "b" t=3s`,
-			`1 invoke set-add "on its way" t=3s`,
+			`1 invoke set-add "in flight" t=3s`,
 			`nemesis ok inject ` + c.fault + ` t=4s`,
-			`1 ok set-add "on its way" t=5s`,
+			`1 ok set-add "in flight" t=5s`,
 			`0 ok set-add "c" t=5s`,
 			`0 ok set-add "d" t=6s`,
 			`nemesis invoke heal ` + c.fault + ` t=7s`,
@@ -31,7 +32,7 @@ func TestWritesMeanwhile(t *testing.T) {
 			}
 		}
 		if got := Progress(w.ops, DefaultLimits()).Counts; got["meanwhile"] != c.writes || got["in-force"] != c.proven {
-			t.Errorf("%s: %v, want %d writes meanwhile and %d proven", c.fault, got, c.writes, c.proven)
+			t.Errorf("%s: %v, want %d writes during the fault and %d proven", c.fault, got, c.writes, c.proven)
 		}
 	}
 }

@@ -2,5 +2,5 @@
 
 package check
 
-// everyNth is which part of the many histories is judged: all of them.
+// everyNth selects which of the many histories are checked: all of them.
 const everyNth = 1

@@ -2,6 +2,6 @@
 
 package check
 
-// everyNth is which part of the many histories is judged: the race detector makes that ten times as slow and finds nothing in pure functions. It
-// shares no factor with the sizes and kinds of the histories, which come in turns.
+// everyNth selects which of the many histories are checked. The race detector makes that ten times as slow, and finds
+// nothing in pure functions. The value is coprime with the periods in which the sizes and kinds of the histories repeat.
 const everyNth = 11

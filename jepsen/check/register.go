@@ -12,22 +12,24 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Operations on records that many clients write: a record is absent, before it is made and after it was deleted, or has one value.
+// Operations on registers: records that many clients write. A register has one value, or is absent before its creation and
+// after its deletion.
 const (
 	RegisterRead = "read"
-	// RegisterWrite sets the value whatever is there.
+	// RegisterWrite sets the value unconditionally.
 	RegisterWrite = "write"
-	// RegisterCreate makes what is not there; refused with ALREADY_EXISTS, or for a memory with ABORTED.
+	// RegisterCreate creates an absent register. Otherwise it is refused with ALREADY_EXISTS, or for a memory with ABORTED.
 	RegisterCreate = "create"
-	// RegisterUpdate sets what is there; refused with NOT_FOUND.
+	// RegisterUpdate sets an existing register. Otherwise it is refused with NOT_FOUND.
 	RegisterUpdate = "update"
-	// RegisterCAS sets what has the value From; refused with NOT_FOUND, and with ABORTED when it has another.
+	// RegisterCAS sets a register whose value is From. It is refused with NOT_FOUND if that is absent, and with ABORTED if
+	// it has another value.
 	RegisterCAS = "cas"
-	// RegisterDelete takes away what is there; refused with NOT_FOUND.
+	// RegisterDelete deletes an existing register. Otherwise it is refused with NOT_FOUND.
 	RegisterDelete = "delete"
 )
 
-// Register is the value of these operations. A read answers with the value, or null where nothing is.
+// Register is the value of these operations. A read returns the value, or null if the register is absent.
 type Register struct {
 	Key   string  `json:"key"`
 	Value *string `json:"value"`
@@ -37,40 +39,41 @@ type Register struct {
 	Count   int   `json:"count,omitempty"`
 }
 
-// Registers says whether each record behaves as one copy that is read and written at once: linearizability. The search for an order may
-// take search for each record, and is without a verdict then.
+// Registers checks that each register is linearizable. If the search for one register's linearization takes longer than
+// search, the result is unknown.
 func Registers(ops []history.Op, search time.Duration) Verdict { return registers(search).check(ops) }
 
-// The rules are the clauses of the model: what each answer says about the record at that moment.
+// The rules are the clauses of the model: what each response implies about the register at its linearization point.
 const (
-	answeredRead  = "read"
-	createdNew    = "create"
-	createRefused = "create-refused"
-	changedThere  = "change"
-	changeRefused = "change-refused"
-	swapped       = "cas"
-	swapRefused   = "cas-refused"
+	ruleRead          = "read"
+	ruleCreate        = "create"
+	ruleCreateRefused = "create-refused"
+	ruleChange        = "change"
+	ruleChangeRefused = "change-refused"
+	ruleCAS           = "cas"
+	ruleCASRefused    = "cas-refused"
 )
 
 func registers(search time.Duration) checker[*registerState] {
 	return checker[*registerState]{
-		name: "register",
-		fs:   []string{RegisterRead, RegisterWrite, RegisterCreate, RegisterUpdate, RegisterCAS, RegisterDelete},
-		read: readRegisters,
+		name:    "register",
+		opNames: []string{RegisterRead, RegisterWrite, RegisterCreate, RegisterUpdate, RegisterCAS, RegisterDelete},
+		read:    readRegisters,
 		rules: []rule[*registerState]{
-			{name: answeredRead}, {name: createdNew}, {name: createRefused}, {name: changedThere}, {name: changeRefused}, {name: swapped}, {name: swapRefused},
+			{name: ruleRead}, {name: ruleCreate}, {name: ruleCreateRefused}, {name: ruleChange}, {name: ruleChangeRefused}, {name: ruleCAS}, {name: ruleCASRefused},
 		},
-		last: func(s *registerState, on func(string) bool, f *findings) { s.search(search, on, f) },
+		finish: func(s *registerState, on func(string) bool, f *findings) { s.search(search, on, f) },
 	}
 }
 
-// registerState is the operations on each record.
+// registerState has the operations on each register.
 type registerState struct {
 	calls   map[string][]porcupine.Operation
 	replies []read[Register]
 }
 
-// registerInput is an operation, registerOutput its answer, registerValue what is there: comparable, as porcupine likes it.
+// registerInput is an operation, registerOutput its response, and registerValue the state. Porcupine needs them to be
+// comparable.
 type registerInput struct{ f, value, from string }
 
 type registerOutput struct {
@@ -81,23 +84,23 @@ type registerOutput struct {
 type registerAnswer int
 
 const (
-	done registerAnswer = iota
-	refusedThere
+	succeeded registerAnswer = iota
+	refusedExists
 	refusedAbsent
-	refusedOther
-	// unlearned is a call that takes effect later, if its condition holds then, or never.
-	unlearned
+	refusedMismatch
+	// indeterminate is a call that takes effect at some later time, if its condition holds then, or never.
+	indeterminate
 )
 
 type registerValue struct {
-	there bool
-	value string
+	exists bool
+	value  string
 }
 
 func readRegisters(ops []history.Op) (*registerState, map[string]int, error) {
 	s := &registerState{calls: map[string][]porcupine.Operation{}}
 	counts := map[string]int{}
-	for _, c := range named(ops, registers(0).fs...) {
+	for _, c := range named(ops, registers(0).opNames...) {
 		var sent, got Register
 		if err := c.Invoke.Decode(&sent); err != nil {
 			return nil, counts, err
@@ -105,8 +108,8 @@ func readRegisters(ops []history.Op) (*registerState, map[string]int, error) {
 		if err := c.Return.Decode(&got); err != nil {
 			return nil, counts, err
 		}
-		answer, tells := registerAnswerOf(c)
-		if !tells {
+		answer, informative := registerAnswerOf(c)
+		if !informative {
 			continue
 		}
 		o := porcupine.Operation{
@@ -115,14 +118,14 @@ func readRegisters(ops []history.Op) (*registerState, map[string]int, error) {
 			Output: registerOutput{answer: answer, value: registerValue{got.Value != nil, text(got.Value)}},
 		}
 		s.calls[sent.Key] = append(s.calls[sent.Key], o)
-		if answer == done {
+		if answer == succeeded {
 			s.replies = append(s.replies, read[Register]{Call: c, answer: got})
 		}
 		counts["operations"]++
 	}
 	counts["keys"] = len(s.calls)
 	if counts["operations"] == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
@@ -134,28 +137,29 @@ func text(s *string) string {
 	return *s
 }
 
-// registerAnswerOf says what an answer tells of the record; false when it tells nothing, because nothing happened.
+// registerAnswerOf classifies a response. It returns false for a call that had no effect and implies nothing about the
+// register.
 func registerAnswerOf(c history.Call) (registerAnswer, bool) {
 	switch t := c.Type(); {
 	case t == history.OK:
-		return done, true
+		return succeeded, true
 	case c.Invoke.F == RegisterRead:
 		return 0, false
 	case t == history.Info:
-		return unlearned, true
+		return indeterminate, true
 	}
 	switch code, f := c.Return.Code(), c.Invoke.F; {
 	case (code == "ALREADY_EXISTS" || code == "ABORTED") && f == RegisterCreate:
-		return refusedThere, true
+		return refusedExists, true
 	case code == "NOT_FOUND" && (f == RegisterUpdate || f == RegisterCAS || f == RegisterDelete):
 		return refusedAbsent, true
 	case code == "ABORTED" && f == RegisterCAS:
-		return refusedOther, true
+		return refusedMismatch, true
 	}
 	return 0, false
 }
 
-// search asks porcupine for an order of each record's operations.
+// search asks Porcupine for a linearization of each register's operations.
 func (s *registerState) search(limit time.Duration, on func(string) bool, f *findings) {
 	model := registerModel(on)
 	for _, key := range sorted(s.calls) {
@@ -164,17 +168,18 @@ func (s *registerState) search(limit time.Duration, on func(string) bool, f *fin
 		case porcupine.Ok:
 		case porcupine.Illegal:
 			_, info := porcupine.CheckOperationsVerbose(model, calls, limit)
-			stuck := leftOver(calls, info)
-			f.add("linearizable", stuck, "record %q: no order of its %d operations fits their answers; as far as one goes, these are left over", key, len(calls))
+			stuck := unlinearized(calls, info)
+			f.add("linearizable", stuck, "record %q: its %d operations are not linearizable; the longest partial linearization omits these", key, len(calls))
 			f.draw(fmt.Sprintf("%s-%d", f.verdict.Checker, len(f.verdict.Pictures)+1), model, info)
 		default:
-			f.unknown("record %q: no order of its %d operations was found or excluded in %v", key, len(calls), limit)
+			f.unknown("record %q: the search for a linearization of its %d operations timed out after %v", key, len(calls), limit)
 		}
 	}
 }
 
-// leftOver are the operations that the longest order leaves over, the first few of them. Of several such orders it is the first by number.
-func leftOver(calls []porcupine.Operation, info porcupine.LinearizationInfo) []int {
+// unlinearized returns the first few operations that the longest partial linearization omits. Of several longest ones, it
+// takes the lexicographically first.
+func unlinearized(calls []porcupine.Operation, info porcupine.LinearizationInfo) []int {
 	var longest []int
 	for _, partition := range info.PartialLinearizations() {
 		for _, order := range partition {
@@ -196,7 +201,7 @@ func leftOver(calls []porcupine.Operation, info porcupine.LinearizationInfo) []i
 	return proof(left...)
 }
 
-// draw adds porcupine's page to the verdict, for the first few records.
+// draw adds Porcupine's visualization to the verdict, for the first few registers.
 func (f *findings) draw(name string, model porcupine.Model, info porcupine.LinearizationInfo) {
 	if len(f.verdict.Pictures) >= maxAnomalies {
 		return
@@ -209,7 +214,7 @@ func (f *findings) draw(name string, model porcupine.Model, info porcupine.Linea
 	f.verdict.Pictures = append(f.verdict.Pictures, Picture{Name: name, HTML: page.Bytes()})
 }
 
-// registerModel is one record.
+// registerModel returns the sequential specification of one register.
 func registerModel(on func(string) bool) porcupine.Model {
 	clauses := map[string]bool{}
 	for _, name := range registers(0).names() {
@@ -228,47 +233,47 @@ func registerModel(on func(string) bool) porcupine.Model {
 	}
 }
 
-// registerStep says whether a record in a state gives an answer, and its state afterwards.
-func registerStep(on map[string]bool, was registerValue, in registerInput, out registerOutput) (bool, registerValue) {
+// registerStep reports whether a register in a state can give a response, and returns its next state.
+func registerStep(on map[string]bool, state registerValue, in registerInput, out registerOutput) (bool, registerValue) {
 	holds := func(rule string, condition bool) bool { return condition || !on[rule] }
-	is := registerValue{there: true, value: in.value}
-	expected := was.there && was.value == in.from
+	next := registerValue{exists: true, value: in.value}
+	expected := state.exists && state.value == in.from
 	switch out.answer {
-	case refusedThere:
-		return holds(createRefused, was.there), was
+	case refusedExists:
+		return holds(ruleCreateRefused, state.exists), state
 	case refusedAbsent:
-		return holds(changeRefused, !was.there), was
-	case refusedOther:
-		return holds(swapRefused, !expected), was
+		return holds(ruleChangeRefused, !state.exists), state
+	case refusedMismatch:
+		return holds(ruleCASRefused, !expected), state
 	}
-	sure := out.answer == done
+	acknowledged := out.answer == succeeded
 	var allowed, ok bool
 	switch in.f {
 	case RegisterRead:
-		return holds(answeredRead, was == out.value), was
+		return holds(ruleRead, state == out.value), state
 	case RegisterWrite:
-		return true, is
+		return true, next
 	case RegisterCreate:
-		allowed, ok = !was.there, holds(createdNew, !was.there)
+		allowed, ok = !state.exists, holds(ruleCreate, !state.exists)
 	case RegisterUpdate:
-		allowed, ok = was.there, holds(changedThere, was.there)
+		allowed, ok = state.exists, holds(ruleChange, state.exists)
 	case RegisterDelete:
-		allowed, ok, is = was.there, holds(changedThere, was.there), registerValue{}
+		allowed, ok, next = state.exists, holds(ruleChange, state.exists), registerValue{}
 	case RegisterCAS:
-		allowed, ok = expected, holds(swapped, expected)
+		allowed, ok = expected, holds(ruleCAS, expected)
 	}
 	switch {
-	case sure:
-		return ok, is
+	case acknowledged:
+		return ok, next
 	case allowed:
-		return true, is
+		return true, next
 	}
-	return true, was
+	return true, state
 }
 
 // String is for pictures, where it becomes HTML: JSON writes <, > and & as \u003c, \u003e and \u0026.
 func (v registerValue) String() string {
-	if !v.there {
+	if !v.exists {
 		return "absent"
 	}
 	return quoted(v.value)
@@ -287,7 +292,7 @@ func describe(in registerInput, out registerOutput) string {
 	case RegisterCAS:
 		call += " " + quoted(in.from) + " to " + quoted(in.value)
 	}
-	answers := map[registerAnswer]string{done: "done", refusedThere: "there already", refusedAbsent: "not there", refusedOther: "other value", unlearned: "unknown"}
+	answers := map[registerAnswer]string{succeeded: "done", refusedExists: "already exists", refusedAbsent: "not found", refusedMismatch: "other value", indeterminate: "unknown"}
 	if in.f == RegisterRead {
 		return call + ": " + out.value.String()
 	}

@@ -6,41 +6,42 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Operations that look at single nodes.
+// Operations that inspect single nodes.
 const (
-	// ReplicaState answers with a ReplicaAnswer about the node of the answer.
+	// ReplicaState returns the ReplicaAnswer of the responding node.
 	ReplicaState = "replica-state"
-	// ReplicaLog answers with a ReplicaEntries about the node of the answer.
+	// ReplicaLog returns ReplicaEntries of the responding node.
 	ReplicaLog = "replica-log"
 )
 
-// ReplicaAnswer is what a node says of itself. What is left zero was not asked.
+// ReplicaAnswer is a node's status. Fields that were not requested are zero.
 type ReplicaAnswer struct {
-	// Life counts the starts of its process.
+	// Life is the incarnation: it counts the starts of the node's process.
 	Life     int    `json:"life,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
-	// Digest is that of its state at the revision.
+	// Digest is the digest of its state at Revision.
 	Digest  string `json:"digest,omitempty"`
 	Applied uint64 `json:"applied,omitempty"`
 	Term    uint64 `json:"term,omitempty"`
-	// Leader says that it believes itself to be the leader in the term.
+	// Leader reports that the node considers itself the leader in Term.
 	Leader bool `json:"leader,omitempty"`
 }
 
-// ReplicaEntries is a piece of the committed log, as digests of its entries.
+// ReplicaEntries is a range of the committed log, as digests of its entries.
 type ReplicaEntries struct {
 	First   uint64   `json:"first"`
 	Entries []string `json:"entries"`
 }
 
-// Replicas says whether all nodes are one state machine: equal at equal revisions, never back, one leader a term.
+// Replicas checks that all nodes are one state machine: equal states at equal revisions, equal committed logs, applied
+// indexes and terms that never decrease, and at most one leader per term.
 func Replicas(ops []history.Op) Verdict { return replicas().check(ops) }
 
 func replicas() checker[*replicaState] {
 	return checker[*replicaState]{
-		name: "replica",
-		fs:   []string{ReplicaState, ReplicaLog},
-		read: readReplicas,
+		name:    "replica",
+		opNames: []string{ReplicaState, ReplicaLog},
+		read:    readReplicas,
 		rules: []rule[*replicaState]{
 			{"digest", (*replicaState).digests},
 			{"applied-back", (*replicaState).appliedBack},
@@ -52,8 +53,8 @@ func replicas() checker[*replicaState] {
 }
 
 type replicaState struct {
-	states []read[ReplicaAnswer]
-	entry  []read[ReplicaEntries]
+	states  []read[ReplicaAnswer]
+	entries []read[ReplicaEntries]
 }
 
 func readReplicas(ops []history.Op) (*replicaState, map[string]int, error) {
@@ -63,7 +64,7 @@ func readReplicas(ops []history.Op) (*replicaState, map[string]int, error) {
 	if s.states, err = reads[ReplicaAnswer](calls, ReplicaState); err != nil {
 		return nil, nil, err
 	}
-	if s.entry, err = reads[ReplicaEntries](calls, ReplicaLog); err != nil {
+	if s.entries, err = reads[ReplicaEntries](calls, ReplicaLog); err != nil {
 		return nil, nil, err
 	}
 	digests := 0
@@ -72,95 +73,95 @@ func readReplicas(ops []history.Op) (*replicaState, map[string]int, error) {
 			digests++
 		}
 	}
-	counts := map[string]int{"states": len(s.states), "digests": digests, "logs": len(s.entry)}
-	if len(s.states)+len(s.entry) == 0 {
-		return nil, counts, errNothing
+	counts := map[string]int{"states": len(s.states), "digests": digests, "logs": len(s.entries)}
+	if len(s.states)+len(s.entries) == 0 {
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// digests: one revision, one state.
+// digests: all states at one revision have the same digest.
 func (s *replicaState) digests(f *findings) {
 	first := map[uint64]read[ReplicaAnswer]{}
 	for _, r := range s.states {
 		if r.answer.Digest == "" {
 			continue
 		}
-		was, known := first[r.answer.Revision]
+		previous, known := first[r.answer.Revision]
 		if !known {
 			first[r.answer.Revision] = r
-		} else if was.answer.Digest != r.answer.Digest {
-			f.add("digest", proof(was.Call, r.Call), "at revision %d the state of %s is %s, that of %s is %s",
-				r.answer.Revision, was.Return.Node, was.answer.Digest, r.Return.Node, r.answer.Digest)
+		} else if previous.answer.Digest != r.answer.Digest {
+			f.add("digest", proof(previous.Call, r.Call), "at revision %d the state of %s is %s, that of %s is %s",
+				r.answer.Revision, previous.Return.Node, previous.answer.Digest, r.Return.Node, r.answer.Digest)
 		}
 	}
 }
 
-// appliedBack: what a node has applied only grows, as long as its process lives.
+// appliedBack: a node's applied index never decreases within one incarnation.
 func (s *replicaState) appliedBack(f *findings) {
-	s.backwards("applied-back", f, func(r read[ReplicaAnswer]) (string, uint64) {
-		return fmt.Sprintf("%s in life %d has applied", r.Return.Node, r.answer.Life), r.answer.Applied
+	s.checkMonotonic("applied-back", f, func(r read[ReplicaAnswer]) (string, uint64) {
+		return fmt.Sprintf("%s in incarnation %d has applied", r.Return.Node, r.answer.Life), r.answer.Applied
 	})
 }
 
-// termBack: the term of a node only grows, over all its lives: a vote is durable before it is given.
+// termBack: a node's term never decreases, even across restarts, because a vote is durable before it is sent.
 func (s *replicaState) termBack(f *findings) {
-	s.backwards("term-back", f, func(r read[ReplicaAnswer]) (string, uint64) { return r.Return.Node + " is in term", r.answer.Term })
+	s.checkMonotonic("term-back", f, func(r read[ReplicaAnswer]) (string, uint64) { return r.Return.Node + " is in term", r.answer.Term })
 }
 
-// backwards looks for a figure that is less than it was when somebody looked before. 0 is no figure.
-func (s *replicaState) backwards(rule string, f *findings, figure func(read[ReplicaAnswer]) (of string, is uint64)) {
+// checkMonotonic reports a value that is lower than in a read that completed earlier. 0 means that the value is absent.
+func (s *replicaState) checkMonotonic(rule string, f *findings, measure func(read[ReplicaAnswer]) (subject string, value uint64)) {
 	highest := map[string]read[ReplicaAnswer]{}
-	was := func(of string) uint64 {
-		before, known := highest[of]
+	previous := func(subject string) uint64 {
+		before, known := highest[subject]
 		if !known {
 			return 0
 		}
-		_, value := figure(before)
+		_, value := measure(before)
 		return value
 	}
 	sweep(s.states, func(before read[ReplicaAnswer]) {
-		if of, value := figure(before); value > was(of) {
-			highest[of] = before
+		if subject, value := measure(before); value > previous(subject) {
+			highest[subject] = before
 		}
 	}, func(r read[ReplicaAnswer]) {
-		if of, value := figure(r); value != 0 && value < was(of) {
-			f.add(rule, proof(highest[of].Call, r.Call), "%s %d after %d", of, value, was(of))
+		if subject, value := measure(r); value != 0 && value < previous(subject) {
+			f.add(rule, proof(highest[subject].Call, r.Call), "%s %d after %d", subject, value, previous(subject))
 		}
 	})
 }
 
-// oneLeader: nobody leads in the term of another.
+// oneLeader: a term has at most one leader.
 func (s *replicaState) oneLeader(f *findings) {
 	first := map[uint64]read[ReplicaAnswer]{}
 	for _, r := range s.states {
 		if !r.answer.Leader {
 			continue
 		}
-		was, known := first[r.answer.Term]
+		previous, known := first[r.answer.Term]
 		if !known {
 			first[r.answer.Term] = r
-		} else if was.Return.Node != r.Return.Node {
-			f.add("one-leader", proof(was.Call, r.Call), "%s and %s both lead in term %d", was.Return.Node, r.Return.Node, r.answer.Term)
+		} else if previous.Return.Node != r.Return.Node {
+			f.add("one-leader", proof(previous.Call, r.Call), "%s and %s both lead in term %d", previous.Return.Node, r.Return.Node, r.answer.Term)
 		}
 	}
 }
 
-// logs: one index, one committed entry.
+// logs: all committed entries at one index are equal.
 func (s *replicaState) logs(f *findings) {
-	type place struct {
+	type observation struct {
 		digest string
 		at     read[ReplicaEntries]
 	}
-	first := map[uint64]place{}
-	for _, r := range s.entry {
+	first := map[uint64]observation{}
+	for _, r := range s.entries {
 		for i, digest := range r.answer.Entries {
 			index := r.answer.First + uint64(i)
-			was, known := first[index]
+			previous, known := first[index]
 			if !known {
-				first[index] = place{digest, r}
-			} else if was.digest != digest {
-				f.add("log", proof(was.at.Call, r.Call), "committed entry %d is %s at %s and %s at %s", index, was.digest, was.at.Return.Node, digest, r.Return.Node)
+				first[index] = observation{digest, r}
+			} else if previous.digest != digest {
+				f.add("log", proof(previous.at.Call, r.Call), "committed entry %d is %s at %s and %s at %s", index, previous.digest, previous.at.Return.Node, digest, r.Return.Node)
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// testLimits are those that testdata/progress.txt speaks of.
+// testLimits returns the limits that testdata/progress.txt assumes.
 func testLimits() Limits {
 	return Limits{Search: time.Minute, Resume: 2 * time.Second, Election: 3 * time.Second, Window: time.Second, Share: 0.9}
 }
@@ -30,18 +30,18 @@ func histories(t *testing.T, checker string) []section {
 	return all
 }
 
-// TestEveryRuleIsNeeded: for each rule of each checker there is a history in which something is found with it, and nothing without it.
+// For each rule of each checker, there is a history that fails with the rule and passes without it.
 func TestEveryRuleIsNeeded(t *testing.T) {
-	for _, j := range judges(testLimits()) {
-		t.Run(j.title(), func(t *testing.T) {
+	for _, c := range allCheckers(testLimits()) {
+		t.Run(c.title(), func(t *testing.T) {
 			shown := map[string]bool{}
-			for _, s := range histories(t, j.title()) {
+			for _, s := range histories(t, c.title()) {
 				shown[s.rule] = true
-				v := j.check(s.ops)
-				sound(t, s, v)
+				v := c.check(s.ops)
+				checkVerdict(t, s, v)
 				switch s.rule {
 				case "valid":
-					if !v.Passed() || !j.about(s.ops) {
+					if !v.Passed() || !c.appliesTo(s.ops) {
 						t.Errorf("line %d: %s: %v %+v", s.line, s.title, v, v.Anomalies)
 					}
 					continue
@@ -51,27 +51,27 @@ func TestEveryRuleIsNeeded(t *testing.T) {
 					}
 					continue
 				}
-				if !slices.Contains(j.names(), s.rule) {
-					t.Fatalf("line %d: %s has no rule %s", s.line, j.title(), s.rule)
+				if !slices.Contains(c.names(), s.rule) {
+					t.Fatalf("line %d: %s has no rule %s", s.line, c.title(), s.rule)
 				}
 				if v.Passed() {
 					t.Errorf("line %d: %s: %s finds nothing", s.line, s.title, s.rule)
 				}
-				if v := j.check(s.ops, s.rule); !v.Passed() {
-					t.Errorf("line %d: %s: without %s something else finds it: %v %+v", s.line, s.title, s.rule, v, v.Anomalies)
+				if v := c.check(s.ops, s.rule); !v.Passed() {
+					t.Errorf("line %d: %s: without %s another rule still fails: %v %+v", s.line, s.title, s.rule, v, v.Anomalies)
 				}
 			}
-			for _, name := range append(j.names(), "valid", "unknown") {
+			for _, name := range append(c.names(), "valid", "unknown") {
 				if !shown[name] {
-					t.Errorf("no history shows what %s is there for", name)
+					t.Errorf("no history needs %s", name)
 				}
 			}
 		})
 	}
 }
 
-// sound holds what every verdict promises.
-func sound(t *testing.T, s section, v Verdict) {
+// checkVerdict checks the invariants of a verdict.
+func checkVerdict(t *testing.T, s section, v Verdict) {
 	t.Helper()
 	if v.Valid != (len(v.Anomalies) == 0) || v.Valid != (len(v.Found) == 0) {
 		t.Errorf("line %d: valid is %v with %d anomalies of %d rules", s.line, v.Valid, len(v.Anomalies), len(v.Found))
@@ -83,34 +83,34 @@ func sound(t *testing.T, s section, v Verdict) {
 	}
 }
 
-func TestAVerdictIsTheSameEachTime(t *testing.T) {
-	for _, j := range judges(testLimits()) {
-		for _, s := range sections(t, "testdata/"+j.title()+".txt") {
-			first := j.check(s.ops)
+func TestVerdictsAreDeterministic(t *testing.T) {
+	for _, c := range allCheckers(testLimits()) {
+		for _, s := range sections(t, "testdata/"+c.title()+".txt") {
+			first := c.check(s.ops)
 			for range 3 {
-				if diff := cmp.Diff(first.Anomalies, j.check(s.ops).Anomalies); diff != "" {
-					t.Errorf("%s.txt:%d: two verdicts (-one +other):\n%s", j.title(), s.line, diff)
+				if diff := cmp.Diff(first.Anomalies, c.check(s.ops).Anomalies); diff != "" {
+					t.Errorf("%s.txt:%d: two verdicts (-one +other):\n%s", c.title(), s.line, diff)
 				}
 			}
 		}
 	}
 }
 
-func TestAllAsksWhoIsConcerned(t *testing.T) {
+func TestAllRunsTheCheckersThatApply(t *testing.T) {
 	var ops []history.Op
-	for _, j := range judges(testLimits()) {
-		if verdicts := All(sections(t, "testdata/"+j.title()+".txt")[0].ops, testLimits()); len(verdicts) == 0 {
-			t.Errorf("nobody is concerned by the history of %s", j.title())
-		} else if !slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Checker == j.title() }) {
-			t.Errorf("%s is not concerned by its own history", j.title())
+	for _, c := range allCheckers(testLimits()) {
+		if verdicts := All(sections(t, "testdata/"+c.title()+".txt")[0].ops, testLimits()); len(verdicts) == 0 {
+			t.Errorf("no checker applies to the history of %s", c.title())
+		} else if !slices.ContainsFunc(verdicts, func(v Verdict) bool { return v.Checker == c.title() }) {
+			t.Errorf("%s does not apply to its own history", c.title())
 		}
 	}
 	if verdicts := All(ops, DefaultLimits()); verdicts != nil {
-		t.Errorf("somebody is concerned by nothing: %v", verdicts)
+		t.Errorf("checkers apply to an empty history: %v", verdicts)
 	}
 }
 
-// The exported functions are the judges.
+// Each exported function gives the same verdict as its checker.
 func TestTheFunctionsAreTheCheckers(t *testing.T) {
 	functions := map[string]func([]history.Op) Verdict{
 		"register":    func(ops []history.Op) Verdict { return Registers(ops, time.Minute) },
@@ -121,15 +121,15 @@ func TestTheFunctionsAreTheCheckers(t *testing.T) {
 		"score":    func(ops []history.Op) Verdict { return Scores(ops, time.Minute) },
 		"progress": func(ops []history.Op) Verdict { return Progress(ops, testLimits()) },
 	}
-	for _, j := range judges(testLimits()) {
-		f := functions[j.title()]
+	for _, c := range allCheckers(testLimits()) {
+		f := functions[c.title()]
 		if f == nil {
-			t.Errorf("no function asks %s", j.title())
+			t.Errorf("no exported function runs %s", c.title())
 			continue
 		}
-		for _, s := range sections(t, "testdata/"+j.title()+".txt") {
-			if got, want := f(s.ops).String(), j.check(s.ops).String(); got != want {
-				t.Errorf("%s.txt:%d: the function says %q, the checker %q", j.title(), s.line, got, want)
+		for _, s := range sections(t, "testdata/"+c.title()+".txt") {
+			if got, want := f(s.ops).String(), c.check(s.ops).String(); got != want {
+				t.Errorf("%s.txt:%d: the function says %q, the checker %q", c.title(), s.line, got, want)
 			}
 		}
 	}
@@ -150,7 +150,7 @@ func TestAVerdictIsOneLine(t *testing.T) {
 	}
 }
 
-// TestAVerdictIsBounded: a history that is wrong everywhere gives a verdict that can be read.
+// A history with many anomalies gives a verdict of limited size.
 func TestAVerdictIsBounded(t *testing.T) {
 	var w scriptWriter
 	w.open = map[history.Process]bool{}
@@ -171,16 +171,16 @@ func TestAVerdictIsBounded(t *testing.T) {
 	}
 }
 
-// TestARegisterThatTakesTooLong has many writes of unknown outcome at once and a read of what nobody wrote: every subset of the writes has
-// to be tried, which nobody lives to see.
-func TestARegisterThatTakesTooLong(t *testing.T) {
+// The history has many concurrent writes of unknown outcome, and a read of a value that was never written. The search would
+// have to try every subset of the writes.
+func TestASearchThatTimesOutIsUnknown(t *testing.T) {
 	w := scriptWriter{open: map[history.Process]bool{}}
 	for n := range 40 {
 		if err := w.line(fmt.Sprintf(`%d info write {"key":"k","value":"%d"}`, n+1, n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.line(`0 ok read {"key":"k","value":"nobody's"}`); err != nil {
+	if err := w.line(`0 ok read {"key":"k","value":"unwritten"}`); err != nil {
 		t.Fatal(err)
 	}
 	if v := Registers(w.ops, 50*time.Millisecond); v.Unknown == "" || !v.Valid || v.Passed() {
@@ -188,7 +188,7 @@ func TestARegisterThatTakesTooLong(t *testing.T) {
 	}
 }
 
-// What a client wrote stands in a page that people open in a browser.
+// Values that clients wrote appear in a page that is opened in a browser.
 func TestPicturesEscapeWhatTheyShow(t *testing.T) {
 	w := scriptWriter{open: map[history.Process]bool{}}
 	for _, line := range []string{
@@ -207,7 +207,7 @@ func TestPicturesEscapeWhatTheyShow(t *testing.T) {
 	page := v.Pictures[0].HTML
 	for _, bad := range []string{"<script>alert", "<i>", "</script>\"", `\u003cscript`} {
 		if bytes.Contains(page, []byte(`"`+bad)) || bad != `\u003cscript` && bytes.Contains(page, []byte(bad)) {
-			t.Errorf("the page has %s as it came", bad)
+			t.Errorf("the page has %s unescaped", bad)
 		}
 	}
 	if !bytes.Contains(page, []byte(`\\u003cscript\\u003ealert(1)`)) {

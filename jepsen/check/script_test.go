@@ -14,14 +14,14 @@ import (
 
 // A section is one history of a script in testdata.
 type section struct {
-	// rule is the one that must find something; or valid, or unknown.
+	// rule is the rule that must report an anomaly, or "valid" or "unknown".
 	rule, title string
 	line        int
 	ops         []history.Op
 }
 
-// sections reads a script. Each line of a history is `PROCESS TYPE F VALUE name=value…`; a call that ends without having begun began just
-// before, with the same value. Names are node, rev, rpc, req, err and t, the time since the beginning.
+// sections reads a script. Each line of a history is `PROCESS TYPE F VALUE name=value…`. A completion without an invocation
+// gets one just before it, with the same value. Names are node, rev, rpc, req, err and t, the time since the start.
 func sections(t *testing.T, name string) []section {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -64,7 +64,7 @@ type scriptWriter struct {
 func (w *scriptWriter) line(line string) error {
 	parts := strings.SplitN(line, " ", 4)
 	if len(parts) != 4 {
-		return fmt.Errorf("%q has no four parts", line)
+		return fmt.Errorf("%q does not have four parts", line)
 	}
 	o := history.Op{Type: history.Type(parts[1]), F: parts[2]}
 	if err := json.Unmarshal([]byte(strings.ReplaceAll(parts[0], "nemesis", `"nemesis"`)), &o.Process); err != nil {

@@ -8,32 +8,34 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Operations of clients that go from node to node and say what they have seen. A session is one process.
+// Operations of clients that switch between nodes and pass on the revision that they have seen. A session is one process.
 const (
-	// SessionRead answers with a SessionValue, and with the revision at which the node read it.
+	// SessionRead returns a SessionValue, and the revision at which the node read it.
 	SessionRead = "session-read"
-	// SessionWrite changes the record that its SessionValue names; the answer has the revision of the change, or a later one when it had to be asked for again.
+	// SessionWrite changes the record that its SessionValue names. The response has the revision of the change, or a later
+	// one if the outcome had to be requested again.
 	SessionWrite = "session-write"
 )
 
-// SessionValue is a record and how new it is.
+// SessionValue identifies a record and its version.
 type SessionValue struct {
 	Key string `json:"key"`
-	// Modified is the revision of the change that a read saw, or that the answer to a write shows; 0 for none.
+	// Modified is the revision of the change that a read saw, or that the response to a write shows; 0 for none.
 	Modified uint64 `json:"modified,omitempty"`
-	// Staleness is how old the answer to a read may be, in nanoseconds; 0 for as old as it likes.
+	// Staleness is a read's staleness bound, in nanoseconds; 0 for no bound.
 	Staleness time.Duration `json:"staleness,omitempty"`
 }
 
-// Sessions says whether each client sees a world that goes forward and has its own changes in it: the four guarantees of Terry and others,
-// "Session Guarantees for Weakly Consistent Replicated Data", 1994, over revisions; and whether a node that claims a revision shows it.
+// Sessions checks the four guarantees of Terry and others, "Session Guarantees for Weakly Consistent Replicated Data", 1994,
+// in terms of revisions. It also checks that a response shows the state at the revision that it states, and that bounded and
+// linearizable reads are fresh enough.
 func Sessions(ops []history.Op) Verdict { return sessions().check(ops) }
 
 func sessions() checker[*sessionState] {
 	return checker[*sessionState]{
-		name: "session",
-		fs:   []string{SessionRead, SessionWrite},
-		read: readSessions,
+		name:    "session",
+		opNames: []string{SessionRead, SessionWrite},
+		read:    readSessions,
 		rules: []rule[*sessionState]{
 			{"monotonic-reads", (*sessionState).monotonicReads},
 			{"monotonic-writes", (*sessionState).monotonicWrites},
@@ -48,11 +50,11 @@ func sessions() checker[*sessionState] {
 }
 
 type sessionState struct {
-	// bySession are the answered calls of each process, in order; all are those of every process.
+	// bySession has the successful calls of each process, in order; all has those of every process.
 	bySession map[history.Process][]sessionCall
 	all       []sessionCall
-	// told are the calls of every workload whose answers have a revision.
-	told []history.Call
+	// withRevision has the successful calls of every workload whose responses have a revision.
+	withRevision []history.Call
 }
 
 type sessionCall struct {
@@ -70,7 +72,7 @@ func readSessions(ops []history.Op) (*sessionState, map[string]int, error) {
 	counts := map[string]int{}
 	sent := map[string]int{}
 	for _, c := range named(ops, SessionRead, SessionWrite) {
-		if _, again := sent[c.Invoke.Request]; !again || c.Invoke.Request == "" {
+		if _, seen := sent[c.Invoke.Request]; !seen || c.Invoke.Request == "" {
 			sent[c.Invoke.Request] = c.Begin()
 		}
 		if c.Type() != history.OK {
@@ -84,15 +86,16 @@ func readSessions(ops []history.Op) (*sessionState, map[string]int, error) {
 		s.bySession[c.Invoke.Process] = append(s.bySession[c.Invoke.Process], call)
 		s.all = append(s.all, call)
 	}
-	s.told = slices.DeleteFunc(history.Calls(ops), func(c history.Call) bool { return c.Type() != history.OK || c.Return.Revision == 0 })
+	s.withRevision = slices.DeleteFunc(history.Calls(ops), func(c history.Call) bool { return c.Type() != history.OK || c.Return.Revision == 0 })
 	counts["sessions"] = len(s.bySession)
 	if counts[SessionRead] == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// newest follows one kind of call through each session and visits the calls of another kind with the newest of the first before it.
+// newest visits each call of a session that satisfies then, with the earlier call of the highest revision that satisfies
+// first.
 func (s *sessionState) newest(first, then func(sessionCall) bool, visit func(before, c sessionCall)) {
 	for _, process := range sorted(s.bySession) {
 		var newest *sessionCall
@@ -110,18 +113,19 @@ func (s *sessionState) newest(first, then func(sessionCall) bool, visit func(bef
 func isRead(c sessionCall) bool  { return c.reads() }
 func isWrite(c sessionCall) bool { return !c.reads() }
 
-// follows: a read that must have what its session has seen. One with a bound on its staleness says nothing of that.
-func follows(c sessionCall) bool { return c.reads() && c.value.Staleness == 0 }
+// isCausalRead reports whether a call is a read that must reflect what its session has seen. A read with a staleness bound
+// need not.
+func isCausalRead(c sessionCall) bool { return c.reads() && c.value.Staleness == 0 }
 
 func (s *sessionState) monotonicReads(f *findings) {
-	s.newest(isRead, follows, func(before, c sessionCall) {
+	s.newest(isRead, isCausalRead, func(before, c sessionCall) {
 		if c.revision() < before.revision() {
 			f.add("monotonic-reads", proof(before.Call, c.Call), "process %d reads at revision %d after it read at %d", c.Invoke.Process, c.revision(), before.revision())
 		}
 	})
 }
 
-// monotonicWrites: a change that was asked for after another was acknowledged has a higher revision, unless it is that one, sent again.
+// monotonicWrites: a write has a higher revision than the earlier writes of its session, unless it is a retry of the newest.
 func (s *sessionState) monotonicWrites(f *findings) {
 	s.newest(isWrite, isWrite, func(before, c sessionCall) {
 		if c.revision() <= before.revision() && (c.Invoke.Request == "" || c.Invoke.Request != before.Invoke.Request) {
@@ -131,7 +135,7 @@ func (s *sessionState) monotonicWrites(f *findings) {
 }
 
 func (s *sessionState) readYourWrites(f *findings) {
-	s.newest(isWrite, follows, func(before, c sessionCall) {
+	s.newest(isWrite, isCausalRead, func(before, c sessionCall) {
 		if c.revision() < before.revision() {
 			f.add("read-your-writes", proof(before.Call, c.Call), "process %d reads at revision %d after it wrote at %d", c.Invoke.Process, c.revision(), before.revision())
 		}
@@ -146,25 +150,26 @@ func (s *sessionState) writesFollowReads(f *findings) {
 	})
 }
 
-// A sessionChange is what the answer to a write proves: whoever reads at the revision since, or later, finds the record as it was at the revision at, or newer.
+// A sessionChange is what the response to a write proves: a read at revision since or later returns the record as of
+// revision at, or newer.
 type sessionChange struct {
 	history.Call
 	at, since uint64
 }
 
-// change is that of a write that was first sent when some revision had been told already.
-func (c sessionCall) change(told uint64) sessionChange {
+// change returns what a write proves, given the highest revision that was returned before it was first sent.
+func (c sessionCall) change(known uint64) sessionChange {
 	switch at := cmp.Or(c.value.Modified, c.revision()); {
-	case at <= told: // its own change is later than that, whatever it is shown
-		return sessionChange{c.Call, told + 1, c.revision()}
-	case at+1 == c.revision(): // one that another write of its entry has overtaken is shown the revision before, at which nothing need have changed
+	case at <= known: // its own change is later than that, whatever the response shows
+		return sessionChange{c.Call, known + 1, c.revision()}
+	case at+1 == c.revision(): // a write overtaken within its entry shows the previous revision, at which the record may not have changed
 		return sessionChange{c.Call, at, c.revision()}
 	default:
 		return sessionChange{c.Call, at, at}
 	}
 }
 
-// showsItsRevision: what was changed up to the revision of a read is in it.
+// showsItsRevision: a read reflects every change up to its revision.
 func (s *sessionState) showsItsRevision(f *findings) {
 	before := newestBefore(s.all, func(c sessionCall) history.Call { return c.Call })
 	writes := map[string][]sessionChange{}
@@ -186,7 +191,8 @@ func (s *sessionState) showsItsRevision(f *findings) {
 	}
 }
 
-// stale: a read that may be so old has what was acknowledged before that, to whomever.
+// stale: a read with a staleness bound reflects every write of any session that was acknowledged more than that bound before
+// it began.
 func (s *sessionState) stale(f *findings) {
 	var writes []sessionCall // each newer than all that were acknowledged before it
 	for _, c := range slices.SortedFunc(slices.Values(s.all), func(a, b sessionCall) int { return cmp.Compare(a.Return.Time, b.Return.Time) }) {
@@ -206,19 +212,19 @@ func (s *sessionState) stale(f *findings) {
 	}
 }
 
-// behind: a linearizable read of another workload is answered at the highest revision that anybody had been told when it began, or later. The checker of its
-// own workload sees a stale answer only when the record that was asked for has changed in between.
+// behind: a linearizable read of another workload has at least the highest revision that any client had received when it
+// began. The checker of that workload detects a stale read only if the requested record changed in between.
 func (s *sessionState) behind(f *findings) {
 	linearizable := []string{RegisterRead, history.Transaction, SetRead, CountRead, GraphRead, ArchiveRead, CallContext, CallUsage}
-	before := newestBefore(s.told, func(c history.Call) history.Call { return c })
-	for _, c := range s.told {
+	before := newestBefore(s.withRevision, func(c history.Call) history.Call { return c })
+	for _, c := range s.withRevision {
 		if newest := before(c.Begin()); c.Return.Revision < newest && slices.Contains(linearizable, unprefixed(c.Invoke.F)) {
-			f.add("behind", c.Proof(), "%s answers %s at revision %d, though %d had been told before it was asked", c.Return.Node, c.Invoke.F, c.Return.Revision, newest)
+			f.add("behind", c.Proof(), "%s answers %s at revision %d, though %d was returned before the call began", c.Return.Node, c.Invoke.F, c.Return.Revision, newest)
 		}
 	}
 }
 
-// beyondItsRevision: what was changed after the revision of an answer is not in it.
+// beyondItsRevision: a response reflects no change after its revision.
 func (s *sessionState) beyondItsRevision(f *findings) {
 	for _, r := range s.all {
 		if r.value.Modified > r.revision() {

@@ -8,29 +8,29 @@ import (
 
 // Operations on a set that only grows.
 const (
-	// SetAdd adds the element that its value names, a string.
+	// SetAdd adds its value, a string, to the set.
 	SetAdd = "set-add"
-	// SetRead answers with a SetAnswer.
+	// SetRead returns a SetAnswer.
 	SetRead = "set-read"
 )
 
-// SetAnswer is what a node says is in the set.
+// SetAnswer is the set as a node returns it.
 type SetAnswer struct {
 	Elements []string `json:"elements"`
-	// Total is what the node says how many there are; absent where it says nothing.
+	// Total is the number of elements that the node reports, or nil if it reports none.
 	Total *int `json:"total,omitempty"`
-	// Final says that the read was made when nothing was added any more.
+	// Final marks a read after all adds have ended.
 	Final bool `json:"final,omitempty"`
 }
 
-// Set says whether everything that was added is there, once, and nothing else.
+// Set checks that the set has every added element exactly once, and nothing else.
 func Set(ops []history.Op) Verdict { return sets().check(ops) }
 
 func sets() checker[*setState] {
 	return checker[*setState]{
-		name: "set",
-		fs:   []string{SetAdd, SetRead},
-		read: readSets,
+		name:    "set",
+		opNames: []string{SetAdd, SetRead},
+		read:    readSets,
 		rules: []rule[*setState]{
 			{"lost", (*setState).lost},
 			{"vanished", (*setState).vanished},
@@ -47,7 +47,7 @@ func sets() checker[*setState] {
 
 type setState struct {
 	adds map[string]history.Call
-	// added are the elements of adds, in order.
+	// added has the keys of adds, sorted.
 	added []string
 	reads []setRead
 }
@@ -55,7 +55,7 @@ type setState struct {
 type setRead struct {
 	read[SetAnswer]
 	has map[string]bool
-	// fresh are the elements that nobody was told of when the read began, in order.
+	// fresh are the elements of the read whose add had not completed when it began, sorted.
 	fresh []string
 }
 
@@ -91,23 +91,24 @@ func readSets(ops []history.Op) (*setState, map[string]int, error) {
 	}
 	counts := map[string]int{"adds": len(s.adds), "reads": len(s.reads)}
 	if len(s.reads) == 0 {
-		return nil, counts, errNothing
+		return nil, counts, errNoData
 	}
 	return s, counts, nil
 }
 
-// lost: what was acknowledged before a read began is in it.
+// lost: a read has every element that was acknowledged before it began.
 func (s *setState) lost(f *findings) {
 	for _, r := range s.reads {
 		for _, e := range s.added {
 			if add := s.adds[e]; add.Type() == history.OK && add.Before(r.Call) && !r.has[e] {
-				f.add("lost", proof(add, r.Call), "%q was acknowledged and is not there at %s", e, r.Return.Node)
+				f.add("lost", proof(add, r.Call), "%q was acknowledged but is missing at %s", e, r.Return.Node)
 			}
 		}
 	}
 }
 
-// vanished: what one read saw, those that began after it see, too. What was acknowledged before the first of them is lost's business.
+// vanished: an element of one read is in every read that begins after that one ends. The rule lost covers the elements that
+// were acknowledged before the first read.
 func (s *setState) vanished(f *findings) {
 	for i, r := range s.reads {
 		for _, later := range s.reads[i+1:] {
@@ -116,14 +117,15 @@ func (s *setState) vanished(f *findings) {
 			}
 			for _, e := range r.fresh {
 				if !later.has[e] {
-					f.add("vanished", proof(r.Call, later.Call), "%q was there at %s and is not at %s later", e, r.Return.Node, later.Return.Node)
+					f.add("vanished", proof(r.Call, later.Call), "%q was visible at %s, but is later missing at %s", e, r.Return.Node, later.Return.Node)
 				}
 			}
 		}
 	}
 }
 
-// showsItsRevision: what was added up to the revision of a read is in it. What was acknowledged before the read began is lost's business.
+// showsItsRevision: a read has every element that was added up to its revision. The rule lost covers the elements that were
+// acknowledged before it began.
 func (s *setState) showsItsRevision(f *findings) {
 	for _, r := range s.reads {
 		for _, e := range s.added {
@@ -146,16 +148,16 @@ func (s *setState) unexpected(f *findings) {
 func (s *setState) aborted(f *findings) {
 	s.members(func(r setRead, e string, add history.Call, known bool) {
 		if known && add.Type() == history.Fail {
-			f.add("aborted", proof(r.Call, add), "%q is there, but adding it failed", e)
+			f.add("aborted", proof(r.Call, add), "%q is visible, but its add failed", e)
 		}
 	})
 }
 
-// early: nothing is there before somebody began to add it.
+// early: a read has no element whose add began after it ended.
 func (s *setState) early(f *findings) {
 	s.members(func(r setRead, e string, add history.Call, known bool) {
 		if known && r.Before(add) {
-			f.add("early", proof(r.Call, add), "%q was there before it was added", e)
+			f.add("early", proof(r.Call, add), "%q was visible before it was added", e)
 		}
 	})
 }
@@ -174,7 +176,7 @@ func (s *setState) duplicates(f *findings) {
 		seen := map[string]bool{}
 		for _, e := range r.answer.Elements {
 			if seen[e] {
-				f.add("duplicate", r.Proof(), "%q is there twice", e)
+				f.add("duplicate", r.Proof(), "%q appears twice", e)
 			}
 			seen[e] = true
 		}
@@ -196,12 +198,12 @@ func (s *setState) agree(f *findings) {
 		a, b := final[0], final[i]
 		for _, e := range sorted(a.has) {
 			if !b.has[e] {
-				f.add("agree", proof(a.Call, b.Call), "%q is there at %s and not at %s", e, a.Return.Node, b.Return.Node)
+				f.add("agree", proof(a.Call, b.Call), "%q is visible at %s but missing at %s", e, a.Return.Node, b.Return.Node)
 			}
 		}
 		for _, e := range sorted(b.has) {
 			if !a.has[e] {
-				f.add("agree", proof(a.Call, b.Call), "%q is there at %s and not at %s", e, b.Return.Node, a.Return.Node)
+				f.add("agree", proof(a.Call, b.Call), "%q is visible at %s but missing at %s", e, b.Return.Node, a.Return.Node)
 			}
 		}
 	}

@@ -42,9 +42,9 @@ func scores(search time.Duration) checker[*registerState] {
 }
 
 func (c checker[S]) variant(prefix string, more ...rule[S]) checker[S] {
-	v := checker[S]{name: strings.TrimSuffix(prefix, "."), rules: append(more, c.rules...), last: c.last}
-	for _, f := range c.fs {
-		v.fs = append(v.fs, prefix+f)
+	v := checker[S]{name: strings.TrimSuffix(prefix, "."), rules: append(more, c.rules...), finish: c.finish}
+	for _, f := range c.opNames {
+		v.opNames = append(v.opNames, prefix+f)
 	}
 	v.read = func(ops []history.Op) (S, map[string]int, error) {
 		var own []history.Op

@@ -12,14 +12,14 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// vector is a history of lists with what Elle 0.2.8 says of it.
+// vector is a list-append history with the verdict of Elle 0.2.8.
 type vector struct {
 	ID     string
 	Ops    []history.Op
 	strict bool
 }
 
-// vectors are the histories that Elle judged. They were made at random.
+// vectors returns the randomly generated histories that Elle checked.
 func vectors(t *testing.T) []vector {
 	t.Helper()
 	packed, err := os.Open("testdata/listappend-540-histories.jsonl.gz")
@@ -32,12 +32,12 @@ func vectors(t *testing.T) []vector {
 		t.Fatal(err)
 	}
 	verdicts := map[string]bool{}
-	said, err := os.Open("testdata/listappend-540-elle-verdicts.jsonl")
+	verdictFile, err := os.Open("testdata/listappend-540-elle-verdicts.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = said.Close() })
-	each(t, said, func(v struct {
+	t.Cleanup(func() { _ = verdictFile.Close() })
+	each(t, verdictFile, func(v struct {
 		ID     string
 		Strict bool
 	},
@@ -48,7 +48,7 @@ func vectors(t *testing.T) []vector {
 	each(t, unpacked, func(v vector) {
 		strict, known := verdicts[v.ID]
 		if !known {
-			t.Errorf("Elle says nothing of %s", v.ID)
+			t.Errorf("Elle has no verdict for %s", v.ID)
 		}
 		v.strict = strict
 		all = append(all, v)
@@ -75,15 +75,15 @@ func each[T any](t *testing.T, in io.Reader, visit func(T)) {
 	}
 }
 
-// TestElleAgrees: our verdict is Elle's on every history that it judged, and most of the rules are needed for that. What the others are needed
-// for, TestEveryRuleIsNeeded shows.
+// Our verdict equals Elle's on every history, and most rules are necessary for that. TestEveryRuleIsNeeded covers the
+// others.
 func TestElleAgrees(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow: make test-long runs it")
 	}
 	all := vectors(t)
 	wrong := 0
-	slips := map[string]int{}
+	missed := map[string]int{}
 	for n, v := range all {
 		if n%everyNth != 0 {
 			continue
@@ -102,12 +102,12 @@ func TestElleAgrees(t *testing.T) {
 		}
 		for _, name := range listAppend().names() {
 			lists.precedence = newPrecedence(len(lists.transactions))
-			if listAppend().judge(lists, counts, name).Passed() {
-				slips[name]++
+			if listAppend().checkState(lists, counts, name).Passed() {
+				missed[name]++
 			}
 		}
 	}
-	t.Logf("%d histories are not strictly serializable; of them slip without a rule: %v", wrong, slips)
+	t.Logf("%d histories are not strictly serializable; missed without each rule: %v", wrong, missed)
 	if everyNth > 1 {
 		return
 	}
@@ -115,8 +115,8 @@ func TestElleAgrees(t *testing.T) {
 		t.Errorf("%d histories are not strictly serializable, want 291", wrong)
 	}
 	for _, name := range []string{"aborted-read", "duplicate", "incompatible-order", "internal", "lost-append", realTime, readWrite, writeRead, writeWrite} {
-		if slips[name] == 0 {
-			t.Errorf("without %s none of Elle's histories slips", name)
+		if missed[name] == 0 {
+			t.Errorf("without %s no anomaly in Elle's histories is missed", name)
 		}
 	}
 }

@@ -17,42 +17,42 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/history"
 )
 
-// Verdict is what a checker says of a history.
+// Verdict is a checker's result for a history.
 type Verdict struct {
 	Checker string `json:"checker"`
 	// Valid is false when an anomaly was found.
 	Valid bool `json:"valid"`
-	// Unknown says why the checker could not judge all of it; empty when it could. A run without a verdict has failed.
+	// Unknown is why the checker could not check the whole history, or empty. A run with an unknown result has failed.
 	Unknown string `json:"unknown,omitempty"`
-	// Anomalies are the first few of each rule, Found how many there were in all.
+	// Anomalies are the first few that each rule found. Found counts all of them, by rule.
 	Anomalies []Anomaly      `json:"anomalies,omitempty"`
 	Found     map[string]int `json:"found,omitempty"`
-	// Judged is how many calls the checker is about, Counts says more of what was looked at.
+	// Judged counts the calls that the checker evaluated. Counts has further statistics of the history.
 	Judged int            `json:"judged"`
 	Counts map[string]int `json:"counts"`
-	// Pictures show anomalies to people.
+	// Pictures are visualizations of anomalies.
 	Pictures []Picture `json:"-"`
 }
 
-// Anomaly is one breach of a promise.
+// Anomaly is one violation of a guarantee.
 type Anomaly struct {
 	Rule string `json:"rule"`
 	What string `json:"what"`
-	// Proof is the indexes of the operations that cannot all be true.
+	// Proof has the indexes of the operations that contradict each other.
 	Proof []int `json:"proof"`
 }
 
-// Picture is a page that stands for itself.
+// Picture is a self-contained HTML page.
 type Picture struct {
-	// Name is a word for a file, without extension.
+	// Name is a file name without an extension.
 	Name string
 	HTML []byte
 }
 
-// Passed says that the history was judged and found good.
+// Passed reports whether the whole history was checked and has no anomaly.
 func (v Verdict) Passed() bool { return v.Valid && v.Unknown == "" }
 
-// String is one line for people.
+// String returns a one-line summary.
 func (v Verdict) String() string {
 	var b strings.Builder
 	switch {
@@ -79,14 +79,14 @@ func (v Verdict) String() string {
 const (
 	// maxAnomalies is how many anomalies of one rule a verdict shows.
 	maxAnomalies = 10
-	// maxProof is how many operations it shows of each: the last ones, which contradict those before.
+	// maxProof is how many operations it shows per anomaly: the last ones, which contradict the earlier ones.
 	maxProof = 64
 )
 
 // findings collects what the rules find.
 type findings struct{ verdict Verdict }
 
-// add notes an anomaly. The proof is put in order.
+// add records an anomaly. It sorts the proof.
 func (f *findings) add(rule string, proof []int, format string, args ...any) {
 	f.verdict.Valid = false
 	f.verdict.Found[rule]++
@@ -100,47 +100,48 @@ func (f *findings) add(rule string, proof []int, format string, args ...any) {
 	f.verdict.Anomalies = append(f.verdict.Anomalies, Anomaly{Rule: rule, What: fmt.Sprintf(format, args...), Proof: proof})
 }
 
-// unknown notes why there is no verdict.
+// unknown records the first reason why the result is unknown.
 func (f *findings) unknown(format string, args ...any) {
 	if f.verdict.Unknown == "" {
 		f.verdict.Unknown = fmt.Sprintf(format, args...)
 	}
 }
 
-// A rule is one thing that a checker demands. Those without a function change how the checker's last step looks at the history.
+// A rule is one requirement of a checker. A rule without a function is only a switch for the checker's finish step.
 type rule[S any] struct {
 	name string
 	find func(state S, f *findings)
 }
 
-// checker reads what it needs of a history once and shows it to its rules.
+// checker parses a history once, and passes the resulting state to each of its rules.
 type checker[S any] struct {
 	name string
-	// fs are the names of the operations that it is about.
-	fs    []string
-	read  func(ops []history.Op) (state S, counts map[string]int, err error)
-	rules []rule[S]
-	// last draws the conclusion from what the rules have put into the state; nil for none.
-	last func(state S, on func(rule string) bool, f *findings)
+	// opNames are the names of the operations that it checks.
+	opNames []string
+	read    func(ops []history.Op) (state S, counts map[string]int, err error)
+	rules   []rule[S]
+	// finish runs after the rules, on the state that they have built. It may be nil.
+	finish func(state S, on func(rule string) bool, f *findings)
 }
 
-// errNothing is returned for a history that leaves nothing to judge by.
-var errNothing = errors.New("nothing to judge by")
+// errNoData is returned for a history that lacks the operations that a checker needs.
+// Its text is stored in the results of runs.
+var errNoData = errors.New("nothing to judge by")
 
-// check judges a history. Rules that are named in without are left out: a test shows with it what each of them is there for.
+// check checks a history. It skips the rules named in without, which lets a test show that each rule is necessary.
 func (c checker[S]) check(ops []history.Op, without ...string) (v Verdict) {
-	defer func() { v.Judged = Judged(named(ops, c.fs...)) }()
+	defer func() { v.Judged = Judged(named(ops, c.opNames...)) }()
 	state, counts, err := c.read(ops)
 	if err != nil {
 		f := c.findings(counts)
 		f.unknown("%v", err)
 		return f.verdict
 	}
-	return c.judge(state, counts, without...)
+	return c.checkState(state, counts, without...)
 }
 
-// judge is check of what was read.
-func (c checker[S]) judge(state S, counts map[string]int, without ...string) Verdict {
+// checkState runs the rules on a parsed history.
+func (c checker[S]) checkState(state S, counts map[string]int, without ...string) Verdict {
 	f := c.findings(counts)
 	on := func(name string) bool { return !slices.Contains(without, name) }
 	for _, r := range c.rules {
@@ -148,8 +149,8 @@ func (c checker[S]) judge(state S, counts map[string]int, without ...string) Ver
 			r.find(state, f)
 		}
 	}
-	if c.last != nil {
-		c.last(state, on, f)
+	if c.finish != nil {
+		c.finish(state, on, f)
 	}
 	return f.verdict
 }
@@ -161,7 +162,7 @@ func (c checker[S]) findings(counts map[string]int) *findings {
 	return &findings{verdict: Verdict{Checker: c.name, Valid: true, Found: map[string]int{}, Counts: counts}}
 }
 
-// title, names and about let different checkers stand in one list.
+// title, names and appliesTo implement anyChecker.
 func (c checker[S]) title() string { return c.name }
 
 func (c checker[S]) names() []string {
@@ -172,38 +173,38 @@ func (c checker[S]) names() []string {
 	return names
 }
 
-func (c checker[S]) about(ops []history.Op) bool {
-	return slices.ContainsFunc(ops, func(o history.Op) bool { return slices.Contains(c.fs, o.F) })
+func (c checker[S]) appliesTo(ops []history.Op) bool {
+	return slices.ContainsFunc(ops, func(o history.Op) bool { return slices.Contains(c.opNames, o.F) })
 }
 
-// judge is a checker of any state.
-type judge interface {
+// anyChecker is a checker of any state type.
+type anyChecker interface {
 	title() string
 	names() []string
-	about(ops []history.Op) bool
+	appliesTo(ops []history.Op) bool
 	check(ops []history.Op, without ...string) Verdict
 }
 
-// judges are all checkers there are.
-func judges(limits Limits) []judge {
-	return []judge{
+// allCheckers returns every checker.
+func allCheckers(limits Limits) []anyChecker {
+	return []anyChecker{
 		registers(limits.Search), listAppend(), sets(), counters(), events(), sessions(), replicas(), graphs(), once(), archives(), modelCalls(),
 		spans(), memories(limits.Search), scores(limits.Search), progress(limits),
 	}
 }
 
-// All asks every checker that the history concerns.
+// All runs every checker that applies to the history.
 func All(ops []history.Op, limits Limits) []Verdict {
 	var verdicts []Verdict
-	for _, j := range judges(limits) {
-		if j.about(ops) {
-			verdicts = append(verdicts, j.check(ops))
+	for _, c := range allCheckers(limits) {
+		if c.appliesTo(ops) {
+			verdicts = append(verdicts, c.check(ops))
 		}
 	}
 	return verdicts
 }
 
-// Judged counts calls that tell a checker something: all but reads that were not answered.
+// Judged counts the calls that give a checker information: all except failed reads.
 func Judged(calls []history.Call) (judged int) {
 	for _, c := range calls {
 		if c.Type() != history.Fail || isWriteName(c.Invoke.F) || appends(c.Invoke) {
@@ -213,12 +214,12 @@ func Judged(calls []history.Call) (judged int) {
 	return judged
 }
 
-// named are the calls with one of the given names.
-func named(ops []history.Op, fs ...string) []history.Call {
-	return slices.DeleteFunc(history.Calls(ops), func(c history.Call) bool { return !slices.Contains(fs, c.Invoke.F) })
+// named returns the calls that have one of the given operation names.
+func named(ops []history.Op, opNames ...string) []history.Call {
+	return slices.DeleteFunc(history.Calls(ops), func(c history.Call) bool { return !slices.Contains(opNames, c.Invoke.F) })
 }
 
-// reads are the answered calls of one name, with their answers.
+// reads returns the successful calls of one operation, with their decoded responses.
 func reads[A any](calls []history.Call, f string) ([]read[A], error) {
 	var all []read[A]
 	for _, c := range calls {
@@ -234,26 +235,27 @@ func reads[A any](calls []history.Call, f string) ([]read[A], error) {
 	return all, nil
 }
 
-// read is an answered call with its answer.
+// read is a successful call with its decoded response.
 type read[A any] struct {
 	history.Call
 	answer A
 }
 
-// newestBefore says of the index of an operation the highest revision in the answers that had come by then, 0 when none had.
-func newestBefore[T any](answered []T, call func(T) history.Call) func(index int) uint64 {
-	answered = slices.SortedFunc(slices.Values(answered), func(a, b T) int { return cmp.Compare(call(a).End(), call(b).End()) })
-	newest := make([]uint64, len(answered)+1)
-	for i, c := range answered {
+// newestBefore returns a function that maps an operation's index to the highest revision of the calls that completed before
+// it, or 0.
+func newestBefore[T any](completed []T, call func(T) history.Call) func(index int) uint64 {
+	completed = slices.SortedFunc(slices.Values(completed), func(a, b T) int { return cmp.Compare(call(a).End(), call(b).End()) })
+	newest := make([]uint64, len(completed)+1)
+	for i, c := range completed {
 		newest[i+1] = max(newest[i], call(c).Return.Revision)
 	}
 	return func(index int) uint64 {
-		ended, _ := slices.BinarySearchFunc(answered, index, func(c T, index int) int { return cmp.Compare(call(c).End(), index) })
+		ended, _ := slices.BinarySearchFunc(completed, index, func(c T, index int) int { return cmp.Compare(call(c).End(), index) })
 		return newest[ended]
 	}
 }
 
-// proof is the lines of several calls.
+// proof returns the indexes of the operations of several calls.
 func proof(calls ...history.Call) []int {
 	var all []int
 	for _, c := range calls {
