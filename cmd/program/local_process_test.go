@@ -47,9 +47,6 @@ func startLocal(t *testing.T, binary string, more ...string) *localCluster {
 	select {
 	case <-c.out.ready:
 	case <-ended:
-		if strings.Contains(c.out.String(), syscall.EADDRNOTAVAIL.Error()) {
-			t.Skipf("this machine has only one loopback address: %s", c.out)
-		}
 		t.Fatalf("it has ended: %s\n%s", c.out, c.logs())
 	case <-time.After(2 * localcluster.ReadyTimeout):
 		t.Fatalf("no cluster: %s\n%s", c.out, c.logs())

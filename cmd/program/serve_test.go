@@ -56,6 +56,16 @@ func TestDevServes(t *testing.T) {
 	}
 }
 
+func TestDevLogsTheConsoleAndHidesRaftByDefault(t *testing.T) {
+	for flag, wantRaft := range map[string]bool{"--health": false, "--log-level=info": true, "--log-json": true} {
+		s := startDev(t, on(t.TempDir(), "--in-memory", flag)...)
+		log := s.err.String()
+		if strings.Contains(log, "election") != wantRaft || !strings.Contains(log, "http://"+s.api+"/ui/") {
+			t.Errorf("%s: want the console's URL, and Raft's election: %v\n%s", flag, wantRaft, log)
+		}
+	}
+}
+
 func TestMemoryForgets(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "data")
 	for range 2 {

@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -31,6 +32,9 @@ const (
 	DefaultHost        = "127.0.0.1"
 	DefaultGRPCPort    = 50051
 	DefaultMetricsPort = 9090
+	// DevDiskReserve caps the automatic disk reserve of `dev` and `cluster local`. They share their disk with everything
+	// else on a laptop, of which 5% is often not free.
+	DevDiskReserve = reserve.LeastDefaultBytes
 	// Events older than this, or beyond this many, are trimmed.
 	defaultEventAge   = 30 * 24 * time.Hour
 	defaultEventCount = 10_000_000
@@ -40,6 +44,8 @@ const (
 type Config struct {
 	// Version is the program's version. It is not a setting.
 	Version string
+	// Dev is set by `dev`, whose defaults suit a laptop. It is not a setting.
+	Dev bool
 
 	DataDir          string
 	InMemory, Sample bool
@@ -50,7 +56,7 @@ type Config struct {
 	// Pprof serves Go's profiles on the metrics port.
 	Pprof                      bool
 	logLevel                   string
-	logJSON                    bool
+	logJSON, quietRaft         bool
 	limits                     limits
 	search                     onOff
 	reflection, health         bool
@@ -134,8 +140,12 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.retainEvents, "event-retention-count", defaultEventCount,
 		"number of events to retain; 0 retains all")
 	f.DurationVar(&c.retainAge, "event-retention-age", defaultEventAge, "how long to retain events; 0 is no limit")
+	autoReserve := "the larger of 1 GiB and 5%"
+	if c.Dev {
+		autoReserve = "1 GiB"
+	}
 	f.Var(&c.diskReserve, "disk-reserve", "refuse writes when the data directory's disk has less free space than this: "+
-		"a size such as 512MiB, auto for the larger of 1 GiB and 5%, or 0 for no reserve (DISK_RESERVE)")
+		"a size such as 512MiB, auto for "+autoReserve+", or 0 for no reserve (DISK_RESERVE)")
 	_ = cmd.MarkFlagDirname("data-dir")
 	SetChoices(cmd, "log-level", logLevels()...)
 }
@@ -204,6 +214,9 @@ func (c *Config) Node(logger hclog.Logger, fail context.CancelCauseFunc) cluster
 	if c.scrubInterval == 0 {
 		node.ScrubInterval = -1 // package cluster reads 0 as the default
 	}
+	if c.Dev && c.diskReserve == 0 {
+		node.DiskReserve = DevDiskReserve
+	}
 	c.Memory().applyTo(&node)
 	return node
 }
@@ -266,7 +279,20 @@ func parseLevel(name string) (hclog.Level, error) {
 // NewLogger returns the server's logger, which writes to w. The configuration must be valid.
 func (c *Config) NewLogger(w io.Writer) hclog.Logger {
 	level, _ := parseLevel(c.logLevel) // Validate has checked it
-	return hclog.New(&hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: w, JSONFormat: c.logJSON})
+	options := &hclog.LoggerOptions{Name: "memory-graph", Level: level, Output: w, JSONFormat: c.logJSON}
+	if c.quietRaft {
+		options.IndependentLevels = true
+		options.SubloggerHook = onlyErrorsOfRaft
+	}
+	return hclog.New(options)
+}
+
+// onlyErrorsOfRaft hides the election that a single node holds at every start, and its warning of a missed heartbeat.
+func onlyErrorsOfRaft(logger hclog.Logger) hclog.Logger {
+	if strings.HasSuffix(logger.Name(), ".raft") {
+		logger.SetLevel(hclog.Error)
+	}
+	return logger
 }
 
 // A problemList collects what is wrong with the settings.

@@ -49,6 +49,7 @@ func Load(cmd *cobra.Command, c *Config, getenv func(string) string) (Origins, e
 		c.Warnings = append(c.Warnings, keepImageData(&c.DataDir, getenv, from)...)
 	}
 	c.deriveMemory(from, os.DirFS("/"), getenv)
+	c.quietRaft = c.Dev && !c.logJSON && from["log-level"] == ""
 	c.readKeys(getenv)
 	err = errors.Join(err, c.Encryption.load())
 	c.Warnings = append(c.Warnings, c.Encryption.warnings(c.DataDir)...)

@@ -26,3 +26,24 @@ func TestSizesOfTheDiskReserve(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyDevCapsTheAutomaticDiskReserve(t *testing.T) {
+	for _, tt := range []struct {
+		dev  bool
+		flag string
+		want int64
+	}{
+		{false, "auto", 0}, // package cluster then takes 5% of a large disk
+		{true, "auto", 1 << 30},
+		{true, "50GiB", 50 << 30},
+		{true, "0", reserve.None},
+	} {
+		c := Config{Dev: tt.dev}
+		if err := c.diskReserve.Set(tt.flag); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Node(nil, nil).DiskReserve; got != tt.want {
+			t.Errorf("%+v: got %d", tt, got)
+		}
+	}
+}

@@ -1,6 +1,6 @@
 // Package localcluster runs a cluster on one machine, for `memory-graph cluster local`.
 //
-// Each node is a child process of this program with its own loopback address and directory. A node that exits is
+// Each node is a child process of this program with its own addresses and directory. A node that exits is
 // restarted, and all of them stop with [Run]. The package knows a node only by its configuration file and ready line.
 package localcluster
 
@@ -29,6 +29,8 @@ const (
 	// ReadyTimeout is how long the nodes may take to form a cluster.
 	ReadyTimeout        = 2 * time.Minute
 	DefaultRestartDelay = 5 * time.Second
+	// portStep separates the gRPC, peer and gossip ports of nodes that share a host.
+	portStep = 10
 )
 
 // Options configure a local cluster.
@@ -100,15 +102,14 @@ func prepare(opts Options) ([]*node, error) {
 	if err := ensureSecret(secret); err != nil {
 		return nil, err
 	}
-	var nodes []*node
+	nodes, err := newNodes(opts.Nodes, opts.AnyPort)
+	if err != nil {
+		return nil, err
+	}
 	var join []string
-	for i := range opts.Nodes {
-		n, err := newNode(i, opts.AnyPort)
-		if err != nil {
-			return nil, err
-		}
+	for _, n := range nodes {
 		n.dir = filepath.Join(dir, n.name)
-		nodes, join = append(nodes, n), append(join, n.gossip)
+		join = append(join, n.gossip)
 	}
 	for _, n := range nodes {
 		if err := os.MkdirAll(n.dir, 0o700); err != nil {
@@ -133,27 +134,52 @@ func ensureSecret(path string) error {
 	return os.WriteFile(path, []byte(secret+"\n"), 0o600)
 }
 
-// newNode picks the addresses of node number i, counted from 0.
-func newNode(i int, anyPort bool) (*node, error) {
-	host := fmt.Sprintf("127.0.0.%d", i+1)
-	n := &node{name: "n" + strconv.Itoa(i+1)}
-	ports := []int{
-		config.DefaultGRPCPort, config.DefaultMetricsPort,
-		portNumber(config.DefaultPeerPort), portNumber(config.DefaultGossipPort),
-	}
-	for k, address := range []*string{&n.grpc, &n.metrics, &n.peer, &n.gossip} {
-		port := ports[k]
-		if anyPort {
-			port = 0
+// newNodes picks the names and addresses of the nodes.
+func newNodes(count int, anyPort bool) ([]*node, error) {
+	var nodes []*node
+	for i := range count {
+		n := &node{name: "n" + strconv.Itoa(i+1)}
+		host, ports := defaultAddresses(i)
+		for k, address := range []*string{&n.grpc, &n.metrics, &n.peer, &n.gossip} {
+			port := ports[k]
+			if anyPort {
+				port = 0
+			}
+			l, err := net.Listen("tcp4", net.JoinHostPort(host, strconv.Itoa(port)))
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w; use --any-port to pick free ports", n.name, err)
+			}
+			defer l.Close() // hold every port until the last is chosen, so that they differ
+			*address = l.Addr().String()
 		}
-		l, err := net.Listen("tcp4", net.JoinHostPort(host, strconv.Itoa(port)))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w; use --any-port to pick free ports", n.name, err)
-		}
-		defer l.Close() // hold all four until the last is chosen, so that they differ
-		*address = l.Addr().String()
+		nodes = append(nodes, n)
 	}
-	return n, nil
+	return nodes, nil
+}
+
+// defaultAddresses returns the host of node number i, counted from 0, and its gRPC, metrics, peer and gossip ports. A
+// node has its own loopback address if the machine has it, and otherwise its own ports on 127.0.0.1, as on macOS.
+func defaultAddresses(i int) (host string, ports []int) {
+	host = fmt.Sprintf("127.0.0.%d", i+1)
+	shift := 0
+	if !canListenOn(host) {
+		host = config.DefaultHost
+		shift = i
+	}
+	return host, []int{
+		config.DefaultGRPCPort + shift*portStep,
+		config.DefaultMetricsPort + shift,
+		portNumber(config.DefaultPeerPort) + shift*portStep,
+		portNumber(config.DefaultGossipPort) + shift*portStep,
+	}
+}
+
+func canListenOn(host string) bool {
+	l, err := net.Listen("tcp4", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return false
+	}
+	return l.Close() == nil
 }
 
 // portNumber parses one of the default ports, which are constants.
@@ -186,6 +212,7 @@ func (n *node) configYAML(secret string, join []string) string {
 	set("join", "["+strings.Join(join, ", ")+"]")
 	set("bootstrap-expect", strconv.Itoa(len(join)))
 	set("cluster-secret-file", strconv.Quote(secret))
+	set("disk-reserve", strconv.Itoa(config.DevDiskReserve))
 	return b.String()
 }
 

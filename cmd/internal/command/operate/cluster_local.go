@@ -16,8 +16,8 @@ func newClusterLocalCommand(p *cli.Program) *cobra.Command {
 try. A node that exits, for example because you killed it, is restarted after a delay. An interrupt stops all
 nodes; their data is kept for the next start.
 
-Each node has a directory with its configuration, data, log and process id. On macOS, add the loopback
-addresses first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
+Where 127.0.0.1 is the only loopback address, as on macOS, the nodes serve on its ports 50051, 50061 and 50071.
+Each node has a directory with its configuration, data, log and process id, and a disk reserve of 1 GiB.`,
 		Example: `  memory-graph cluster local --dir bin/cluster
   memory-graph cluster local --dir /tmp/five --nodes 5 --any-port`,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -9,7 +9,7 @@ import (
 
 // NewDevCommand returns the command `dev`.
 func NewDevCommand(p *cli.Program) *cobra.Command {
-	cfg := &config.Config{Version: p.Version, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
+	cfg := &config.Config{Version: p.Version, Dev: true, AutoFinalize: true, Peers: config.Peers{NodeID: "dev"}}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Start a single-node server",
@@ -19,7 +19,8 @@ memory-graph server.
 
 By default it listens on loopback, without authentication or encryption. Once it is serving, it prints a line
 that starts with "ready" and lists its addresses. An interrupt stops it gracefully, after calls in progress have
-finished. A second interrupt stops it immediately; acknowledged writes are not lost.
+finished. A second interrupt stops it immediately; acknowledged writes are not lost. Of Raft's log it shows only
+errors, unless you set --log-level or --log-json.
 
 ` + SettingsHelp,
 		Example: `  memory-graph dev

@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 )
 
-// Welcome says that the server serves and, with the sample, what there is to see. Of peers the ready line tells what it is given.
+// Welcome loads the sample if cfg asks for it, and prints the ready line, which includes the fields in peers.
 func Welcome(ctx context.Context, p *cli.Program, cfg config.Config, logger hclog.Logger, api, metrics net.Addr, peers string) error {
 	if cfg.Sample {
 		if err := showSample(ctx, p, Reachable(api), &cfg, logger); err != nil {
@@ -31,8 +31,11 @@ func Welcome(ctx context.Context, p *cli.Program, cfg config.Config, logger hclo
 	text := fmt.Sprintf("ready grpc=%s metrics=%s %sdata=%s\n", api, metrics, peers, render.QuoteValue(cfg.DataLocation()))
 	if cfg.Sample {
 		text += NextSteps(p, cfg, Reachable(api), Reachable(metrics))
+	} else if cfg.Dev && cfg.ServesConsole() {
+		// Scripts expect only the ready line on standard output.
+		logger.Info("open the console", "url", apiURL(cfg, Reachable(api))+"/ui/")
 	}
-	// In one piece: whoever reads only the first line may then go. Who reads nothing at all still gets a server.
+	// One write, so that a script may close the pipe after the first line. A closed pipe must not stop the server.
 	_, _ = fmt.Fprint(p.Stdout, text)
 	return nil
 }
@@ -107,20 +110,16 @@ func NextSteps(p *cli.Program, cfg config.Config, api, metrics string) string {
 	if cfg.RequiresCredentials() {
 		address += " --api-key-file KEY_FILE"
 	}
-	scheme, apiScheme := "http", "http"
-	if cfg.UsesTLS() {
-		apiScheme = "https"
-	}
+	scheme := "http"
 	if cfg.TLS.Metrics {
 		scheme = "https"
 	}
 	if cfg.InMemory {
 		end = "the in-memory data is then lost"
 	}
-	api += cfg.BasePath()
 	console := ""
 	if cfg.ServesConsole() {
-		console = "\nopen the console: " + apiScheme + "://" + api + "/ui/\n"
+		console = "\nopen the console: " + apiURL(cfg, api) + "/ui/\n"
 	}
 	return fmt.Sprintf(`
 the sample is generated; docs/start/tutorial.md finds and fixes its two faults.
@@ -133,8 +132,16 @@ try, in another terminal:
   %[1]s quarantine add%[2]s --source forum/returns-trick.html --dry-run
   %[1]s events --follow%[2]s
   %[1]s import PATH%[2]s      your own chats: JSON or JSONL
-  open %[6]s://%[7]s/swagger      the HTTP API
+  open %[6]s/swagger      the HTTP API
   open %[5]s://%[3]s/
 stop with ctrl-c; %[4]s.
-`, self, address, metrics, end, scheme, apiScheme, api) + console
+`, self, address, metrics, end, scheme, apiURL(cfg, api)) + console
+}
+
+// apiURL returns the base URL of the HTTP API at an address.
+func apiURL(cfg config.Config, address string) string {
+	if cfg.UsesTLS() {
+		return "https://" + address + cfg.BasePath()
+	}
+	return "http://" + address + cfg.BasePath()
 }
