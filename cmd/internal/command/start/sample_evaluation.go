@@ -27,7 +27,10 @@ func (r *storyRecorder) publishPrompt(ctx context.Context, step sampleStep) erro
 		Name: sampleDataset, Text: step.System, CommitMessage: step.Publish, Labels: []string{"production"},
 	})
 	r.template = &pb.CallTemplate{Id: prompt.GetId()}
-	return err
+	if err != nil || prompt.Version > 1 { // the story of the second version happens today
+		return err
+	}
+	return backdatePrompt(ctx, r.conn, sampleDataset, r.now)
 }
 
 // score rates the last response.

@@ -55,6 +55,9 @@ func (s *supportSample) record(ctx context.Context, conn grpc.ClientConnInterfac
 			return err
 		}
 	}
+	if err := backdatePrompt(ctx, conn, supportPrompt, now.Add(-supportPeriod-time.Hour), now.Add(-secondPromptAge)); err != nil {
+		return err
+	}
 	var calls, checks []*pb.RecordCallRequest
 	scores := &pb.BatchScoresRequest{}
 	for i := range supportTickets {
