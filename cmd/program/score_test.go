@@ -28,7 +28,7 @@ func TestScoreAndQuarantineCommands(t *testing.T) {
 		{"", "quarantine add --source bad.md --dry-run", "responses 1, memories 0, sessions 1"},
 		{"", "quarantine list", "no source"},
 		{"", "quarantine add --reason wrong", "either NODE or --source"},
-		{"", "quarantine add c --reason wrong", "zebra"},
+		{"", "quarantine add c --reason wrong --limit 10", "zebra"},
 		{"", "quarantine list", "wrong"},
 		{"", "quarantine lift unknown", "not found"},
 		{"", "audit list", "Quarantine"},

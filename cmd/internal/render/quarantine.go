@@ -17,6 +17,19 @@ func affectedText(c *pb.AffectedCounts) string {
 	return fmt.Sprintf("responses %d, memories %d, sessions %d", c.Responses, c.Memories, c.Sessions)
 }
 
+// QuarantineSummary formats a new source quarantine with its counts, and the command that lists the affected nodes.
+func QuarantineSummary(q *pb.Quarantine) string {
+	if len(q.Nodes) == 0 {
+		return Quarantine(q)
+	}
+	inferred := ""
+	if proto.Size(q.Inferred) > 0 {
+		inferred = affectedText(q.Inferred)
+	}
+	return Fields("id", q.Id, "source", q.Source, "node", q.NodeId, "reason", q.Reason,
+		"affected", affectedText(q.Affected), "inferred", inferred, "list", "memory-graph quarantine show "+q.Id)
+}
+
 // Quarantine formats a source quarantine, or its dry run, with a page of the affected nodes.
 func Quarantine(q *pb.Quarantine) string {
 	parts := []string{Fields("id", cmp.Or(q.Id, "none (dry run)"), "source", q.Source, "node", q.NodeId, "reason", q.Reason,

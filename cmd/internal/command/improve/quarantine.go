@@ -33,10 +33,11 @@ func addAffectedPageFlags(cmd *cobra.Command, limit *int32, token *string) {
 func newQuarantineAddCommand(p *cli.Program) *cobra.Command {
 	req := &pb.CreateQuarantineRequest{}
 	return p.Client(cli.Verb{
-		Use: "add [NODE]", Short: "Quarantine a source, and list the affected records", Kind: cli.Write, Args: cobra.MaximumNArgs(1),
+		Use: "add [NODE]", Short: "Quarantine a source, and count the affected records", Kind: cli.Write, Args: cobra.MaximumNArgs(1),
 		Long: `Quarantine a node, or every document with a source. NODE is the id of a document, a tool invocation, a memory, a
 message, a template or a session, or a call_id. Until the quarantine is lifted, recall leaves out the source and all that
-derives from it, now or later. Nothing is deleted. It needs the role admin.`,
+derives from it, now or later. Nothing is deleted. It needs the role admin. --dry-run and --limit also list the
+affected records.`,
 		Example: `  memory-graph quarantine add --source kb/refunds.md --dry-run
   memory-graph quarantine add "$MEMORY" --reason "Planted by a prompt injection"`,
 		Flags: func(cmd *cobra.Command) {
@@ -54,7 +55,12 @@ derives from it, now or later. Nothing is deleted. It needs the role admin.`,
 			if err := c.ResolveNodeIDs(ctx, &req.NodeId); err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, quarantines(c).Create, req, render.Quarantine)
+			format := render.QuarantineSummary
+			wantsList := req.DryRun || req.Limit != 0 || req.PageToken != ""
+			if wantsList {
+				format = render.Quarantine
+			}
+			return cli.ShowReply(ctx, c, quarantines(c).Create, req, format)
 		},
 	})
 }
