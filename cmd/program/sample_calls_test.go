@@ -3,6 +3,7 @@ package program
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,6 +40,45 @@ func TestTheSampleHasSomethingForEachInvestigation(t *testing.T) {
 				t.Errorf("%s: %q is missing in\n%s", command, part, got)
 			}
 		}
+	}
+}
+
+func TestTheSamplePromotesItsPromptWhenTheScoresFall(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
+	for name, want := range map[string][]int{"support": {4, 14}, "returns": {0, 2}} {
+		var history struct {
+			Moves []struct{ Time time.Time } `json:"label_moves"`
+		}
+		_, body := get(t, s.api, "/v1/prompt/versions?name="+name)
+		if err := json.Unmarshal([]byte(body), &history); err != nil {
+			t.Fatalf("%v: %s", err, body)
+		}
+		var daysAgo []int
+		for _, move := range history.Moves {
+			daysAgo = append(daysAgo, int(time.Since(move.Time)/(24*time.Hour)))
+		}
+		if !slices.Equal(daysAgo, want) {
+			t.Errorf("the label of %s moved %v days ago, want %v: %s", name, daysAgo, want, body)
+		}
+	}
+}
+
+func TestTheSampleIsEasyToReadAtFirst(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory", "--sample")...)
+	_, page := get(t, s.api, "/ui/prompts")
+	table, folded, _ := strings.Cut(page, "Imported system prompts")
+	if !strings.Contains(table, ">support<") || strings.Contains(table, ">system-") || !strings.Contains(folded, ">system-") {
+		t.Errorf("the imported system prompt is not folded below the named ones:\n%s", page)
+	}
+	_, page = get(t, s.api, "/ui/changes")
+	for _, text := range []string{page, s.must(t, "changes")} {
+		if !strings.Contains(text, "more than 100%") {
+			t.Errorf("the overlap of shares is not explained:\n%s", text)
+		}
+	}
+	out := s.must(t, "quarantine", "add", "--source", "help/shipping-2019.md", "--reason", "Outdated")
+	if strings.Count(out, "\n") > 5 || !strings.Contains(out, "memory-graph quarantine show ") {
+		t.Errorf("want five lines with the command that lists the records:\n%s", out)
 	}
 }
 

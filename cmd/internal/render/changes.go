@@ -9,6 +9,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+const overlapNote = "A trace can have several causes, so the shares can add up to more than 100%."
+
 // ChangesVerdict returns the verdict of a comparison of two periods in words.
 func ChangesVerdict(reply *pb.ListChangesResponse) string {
 	switch reply.Verdict {
@@ -27,6 +29,9 @@ func Changes(reply *pb.ListChangesResponse) string {
 	var parts []string
 	if len(reply.Changes) > 0 {
 		parts = append(parts, risesTable(reply))
+		if slices.ContainsFunc(reply.Changes, func(r *pb.Rise) bool { return len(r.Causes) > 1 }) {
+			parts = append(parts, overlapNote)
+		}
 	} else if reply.Verdict != "worse" {
 		parts = append(parts, ChangesVerdict(reply))
 	}
@@ -73,6 +78,9 @@ func changeLines(f *pb.ChangeFinding) []string {
 		if cause.Share > 0 {
 			lines = append(lines, causeName(cause)+" accounts for "+causeShare(cause))
 		}
+	}
+	if len(lines) > 2 { // the detail and several shares
+		lines = append(lines, overlapNote)
 	}
 	for _, id := range f.TraceIds {
 		lines = append(lines, "trace "+id)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,9 @@ const (
 	promptDiffContext  = 3
 	maxPromptDiffLines = 5000
 )
+
+// importedPromptName matches the name that an import gives to the system prompt of a chat.
+var importedPromptName = regexp.MustCompile(`^system-[0-9a-f]{8}$`)
 
 func (c *console) prompts() graphgrpc.PromptServiceClient {
 	return graphgrpc.NewPromptServiceClient(c.cfg.Conn)
@@ -54,8 +58,18 @@ func (c *console) promptsPage(v *visit) error {
 	if err != nil {
 		return err
 	}
+	var named, imported []*pb.PromptSummary
+	for _, p := range list.Prompts {
+		if p.Type == "template" && importedPromptName.MatchString(p.Name) {
+			imported = append(imported, p)
+		} else {
+			named = append(named, p)
+		}
+	}
 	usage, err := c.usageByGroup(v, "template", nil)
-	return v.show("prompts", "Prompts", map[string]any{"List": list, "Usage": usage, "UsageProblem": problem(err)})
+	return v.show("prompts", "Prompts", map[string]any{
+		"List": list, "Named": named, "Imported": imported, "Usage": usage, "UsageProblem": problem(err),
+	})
 }
 
 type promptView struct {
