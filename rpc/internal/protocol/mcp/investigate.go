@@ -44,7 +44,8 @@ var investigationReads = []read{{
 }, {
 	name: "trace", method: graphgrpc.TraceService_GetTrace_FullMethodName,
 	request: &pb.GetTraceRequest{PageSize: 30}, reply: &pb.Trace{},
-	description: "Read the steps of a trace: model calls, tools and other spans. Pass the response_id of a step to context.",
+	description: "Read the steps of a trace: model calls, tools and other spans. Set without_content first: the texts of " +
+		"a few steps can fill several replies. Then pass the response_id of a step to context.",
 }, {
 	name: "context", method: graphgrpc.CallService_GetContext_FullMethodName,
 	request: &pb.GetContextRequest{PageSize: maxPageSize}, reply: &pb.GetContextResponse{},
