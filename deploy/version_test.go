@@ -16,10 +16,11 @@ func TestManifestsHaveTheVersion(t *testing.T) {
 	version := strings.TrimSpace(readText(t, "../cmd/memory-graph/VERSION"))
 	const npm = `"name": "llm-memory-graph",\s+"version": "`
 	for path, prefix := range map[string]string{
-		"helm/memory-graph/Chart.yaml":               `^version: |^appVersion: `,
-		"../rpc/client/python/pyproject.toml":        `^version = "`,
-		"../rpc/client/typescript/package.json":      npm,
-		"../rpc/client/typescript/package-lock.json": npm,
+		"helm/memory-graph/Chart.yaml":                      `^version: |^appVersion: `,
+		"../rpc/client/python/pyproject.toml":               `^version = "`,
+		"../rpc/client/python/src/memory_graph/__init__.py": `^__version__ = "`,
+		"../rpc/client/typescript/package.json":             npm,
+		"../rpc/client/typescript/package-lock.json":        npm,
 	} {
 		field := regexp.MustCompile(`(?m)(` + prefix + `)[^"\s]+`)
 		got := readText(t, path)
