@@ -54,8 +54,8 @@ FUZZARGS :=
 	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
 MAIN_TARGETS := run build test test-e2e lint check bench gen cluster clean
-# Prints the description of each target whose name matches a pattern.
-describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1\t/p" $(MAKEFILE_LIST)
+# Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
+describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1$$(printf '\t')/p" $(MAKEFILE_LIST)
 
 help:
 	@for target in $(MAIN_TARGETS); do $(call describe,$$target); done | expand -t 17

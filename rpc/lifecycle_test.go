@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -407,6 +408,9 @@ func TestOneCallerDoesNotHoldTheMetricsPort(t *testing.T) {
 	}
 	other := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).DialContext}}
 	reply, err := other.Get("http://" + lis.Addr().String() + "/ready")
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		t.Skip("needs the loopback address 127.0.0.2")
+	}
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,6 +34,7 @@ import (
 func ran(t *testing.T, prompts int, change func(c *cluster.Config)) string {
 	t.Helper()
 	config := cluster.Config{Folder: filepath.Join(t.TempDir(), "data"), Name: "test", Random: rand.Reader, SnapshotInterval: time.Hour}
+	config.DiskReserve = 1 << 20 // the default refuses writes on a large disk with less than 5% free
 	if change != nil {
 		change(&config)
 	}

@@ -41,9 +41,9 @@ type several struct {
 
 func newSeveral(t *testing.T, target Target, args []string) *several {
 	t.Helper()
-	c, err := cluster.NewCluster(cluster.Config{
-		Binary: target.Binary, Dir: t.TempDir(), Size: target.Size, Args: append([]string{"--log-level", "warn"}, args...),
-	})
+	// The default reserve, 5% of the disk, is often not free on a laptop.
+	args = append([]string{"--log-level", "warn", "--disk-reserve", "64MiB"}, args...)
+	c, err := cluster.NewCluster(cluster.Config{Binary: target.Binary, Dir: t.TempDir(), Size: target.Size, Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}
