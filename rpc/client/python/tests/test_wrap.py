@@ -343,7 +343,7 @@ def test_children_record_and_every_process_flushes_at_exit(url: str, model: str,
 
 def test_the_program_in_the_readme_runs(url: str, model: str, key: str) -> None:
     readme = (Path(os.environ["MEMORY_GRAPH_CHECKOUT"]) / "README.md").read_text()
-    program = readme.split("```python\n")[2].split("```")[0].replace("Is it raining?", f"q-{key}")
+    program = readme.split("```python\n")[1].split("```")[0].replace("Is it raining?", f"q-{key}")
     env = os.environ | {"OPENAI_API_KEY": "none", "OPENAI_BASE_URL": model, "MEMORY_GRAPH_ADDRESS": url}
     assert f"q-{key}" in subprocess.check_output([sys.executable, "-c", program], env=env, text=True)
 

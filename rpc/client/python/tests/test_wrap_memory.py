@@ -408,7 +408,9 @@ def test_fifty_users_of_a_fastapi_server_get_their_own_facts(assistant: str, gra
 @pytest.mark.parametrize("page", ["README.md", "docs/memory/memory.md"])
 def test_the_assistant_in_the_docs_runs(page: str, url: str, listening: str, key: str, fact: str) -> None:
     text = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], page).read_text(encoding="utf-8")
-    program = text.split("```python\n")[1].split("```")[0].replace("memory=True", "memory=True, memory_timeout=120")
+    blocks = [rest.split("```")[0] for rest in text.split("```python\n")[1:]]
+    program = next(block for block in blocks if "memory=True" in block)
+    program = program.replace("memory=True", "memory=True, memory_timeout=120")
     program += f"answer({key!r}, {key!r}, [{user('q-' + key)}])"
     env = os.environ | {"OPENAI_API_KEY": "none", "OPENAI_BASE_URL": listening, "MEMORY_GRAPH_ADDRESS": url}
     subprocess.run([sys.executable, "-c", program], env=env, check=True)
