@@ -126,9 +126,6 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			if err := c.check(l); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			if isPointerPage(l.file) {
-				t.Errorf("%s: %s has moved: link to the page that it points to", name, l.file)
-			}
 		}
 	})
 	for _, extension := range []string{".md", ".go", ".yaml", ".service"} {
@@ -146,7 +143,7 @@ func TestTheIndexListsEveryPage(t *testing.T) {
 	}
 	walk(t, func(name string) {
 		isPage := within(name, "docs") && isMarkdown(name)
-		if isPage && !listed[name] && !isPointerPage(name) {
+		if isPage && !listed[name] {
 			t.Errorf("%s does not link to %s", index, name)
 		}
 	})
