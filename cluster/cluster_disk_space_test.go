@@ -29,6 +29,7 @@ func newRoomyTrio(t *testing.T) *roomyTrio {
 	waitForSlowClocks(t, clockGrace/2)
 	c := &roomyTrio{}
 	c.trio = newTrio(t, len(c.full), func(i int, config *Config) {
+		mostlyIdle(i, config)
 		config.Folder = t.TempDir() // for the ballast
 		config.DiskReserve = 1 << 20
 		config.measureSpace = func(string) (reserve.Space, error) {

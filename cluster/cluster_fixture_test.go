@@ -38,6 +38,10 @@ func (c *trio) peerConfig(i int) Config {
 	return config
 }
 
+// mostlyIdle configures a node of a test that waits for minutes of virtual time. Three quarters of an idle cluster's
+// messages only repeat the commit index, and they would take most of the test's CPU time.
+func mostlyIdle(_ int, config *Config) { config.Timing.Commit = 200 * time.Millisecond }
+
 func addressOf(i int) string { return fmt.Sprintf("10.0.0.%d:50052", i+1) }
 
 // newTrio bootstraps a cluster and waits until all nodes are ready. change, if not nil, adjusts each configuration

@@ -118,7 +118,7 @@ func wantTwin(t *testing.T, ended <-chan error, at int) {
 // TestTheYoungerOfTwoEnds checks that a duplicate exits even if it could not reach the original at startup.
 func TestTheYoungerOfTwoEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
+		c := newTrio(t, 3, mostlyIdle)
 		_, at := c.leader()
 		original := (at + 1) % 3
 		n, ended := c.again(original, 8)
@@ -134,7 +134,7 @@ func TestTheYoungerOfTwoEnds(t *testing.T) {
 // address and the duplicate is known only through gossip.
 func TestTheYoungerEndsWhereTheConfigurationHasIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
+		c := newTrio(t, 3, mostlyIdle)
 		_, at := c.leader()
 		original := (at + 1) % 3
 		c.crash(original)

@@ -37,7 +37,7 @@ func TestAnUnreachableLeaderStepsDownOnlyIfThatHelps(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newTrio(t, 3, nil)
+				c := newTrio(t, 3, mostlyIdle)
 				first, at := c.leader()
 				term := first.raft.CurrentTerm()
 				index := append([]int{at}, c.followers(at)...)
@@ -64,6 +64,7 @@ func TestAnUnreachableLeaderStepsDownOnlyIfThatHelps(t *testing.T) {
 func TestALeaderThatLacksAJobReportsItAndStepsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, func(i int, config *Config) {
+			mostlyIdle(i, config)
 			config.OptionalJobs = map[string]string{"archival": "no vault", "backups": "no repository"}
 			if i == 2 {
 				config.OptionalJobs["archival"] = ""

@@ -71,8 +71,11 @@ func lostPackets(int) (late time.Duration) {
 }
 
 // newLateTrio returns a three-node cluster on bad links, with one node down.
-func newLateTrio(t *testing.T, late func(bytes int) time.Duration) *trio {
-	c := newTrio(t, 3, func(_ int, config *Config) {
+func newLateTrio(t *testing.T, late func(bytes int) time.Duration, changes ...func(int, *Config)) *trio {
+	c := newTrio(t, 3, func(i int, config *Config) {
+		for _, change := range changes {
+			change(i, config)
+		}
 		open := config.Peers.Open
 		config.Peers.Open = func(nodeID string) (Port, error) {
 			p, err := open(nodeID)
@@ -119,8 +122,12 @@ func TestALargeEntryCrossesASlowLink(t *testing.T) {
 // TestALeaderThatNobodySucceedsGoesOn checks that a leader keeps accepting commands after repeated transfers fail
 // because the target is receiving a large entry. Raft alone would hang in the second transfer.
 func TestALeaderThatNobodySucceedsGoesOn(t *testing.T) {
+	rounds := 4 // the replication goroutine selects at random among ready channels
+	if testing.Short() {
+		rounds = 1
+	}
 	for name, latency := range map[string]time.Duration{"near": 0, "so far that answers are often old": 110 * time.Millisecond} {
-		for round := range 4 { // the replication goroutine selects at random among ready channels
+		for round := range rounds {
 			t.Run(fmt.Sprint(name, "/", round), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					var slow atomic.Bool
@@ -174,7 +181,7 @@ func transferInVain(t *testing.T, leader *Node) {
 // last for weeks, and during an import a voter always lags by a large entry.
 func TestAMissedTransferIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowRate })
+		c := newLateTrio(t, func(bytes int) time.Duration { return time.Duration(bytes) * time.Second / slowRate }, mostlyIdle)
 		leader, _ := c.leader()
 		transferInVain(t, leader)
 		time.Sleep(staleTransferWindow)
@@ -202,6 +209,8 @@ func sendLarge(t *testing.T, leader *Node, i int) <-chan error {
 
 // TestLostPacketsHoldUpNobodyForLong writes with one of three nodes down and packet loss between the others. Without
 // hedging, about eighteen of the writes take more than a second, and there are as many elections.
+//
+//test:norace
 func TestLostPacketsHoldUpNobodyForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLateTrio(t, lostPackets)

@@ -10,7 +10,7 @@ import (
 // than an election takes, and regains it when the partition heals.
 func TestANodeThatIsCutOffIsOutOfTouch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
+		c := newTrio(t, 3, mostlyIdle)
 		_, at := c.leader()
 		c.network.cutOff(addressOf(at), true)
 		former := c.nodes[at]
@@ -35,7 +35,7 @@ func TestANodeThatIsCutOffIsOutOfTouch(t *testing.T) {
 // down at the election.
 func TestAMemberThatANewLeaderHasNeverHeardIsMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
+		c := newTrio(t, 3, mostlyIdle)
 		leader, at := c.leader()
 		gone := leader.Identity().NodeID
 		c.crash(at)

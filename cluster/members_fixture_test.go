@@ -131,6 +131,7 @@ func (c *company) hire(config Config, members MembersConfig) *worker {
 	w.config.Name = fmt.Sprintf("n%d", i+1)
 	w.config.Random = rand.NewChaCha8([32]byte{2, byte(i)})
 	w.config.Timing = LAN()
+	mostlyIdle(i, &w.config)
 	w.config.TickInterval = 50 * time.Millisecond
 	c.staff = append(c.staff, w)
 	return w
