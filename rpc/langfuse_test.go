@@ -66,7 +66,11 @@ func TestLangfuseEventsGiveTheSameTraceInAnyOrder(t *testing.T) {
 	want := w.call(read, "").want(200, `"name":"answer"`, `"metadata":{"n":2,"s":"1"}`, `"tags":["a","b"]`, `"input":"Capital?"`,
 		`"output":"Paris","outputPrice":null,"parentObservationId":"S"`, `"totalCost":0.25`, `"latency":5`,
 		`"timestamp":"2025-01-01T00:00:00.000Z"`).text
-	for seed := range uint64(24) {
+	seeds := uint64(24)
+	if testing.Short() {
+		seeds = 9 // each number of repeated events once
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random, nodes := rand.New(rand.NewPCG(seed, 1)), startNodes(t, 2)
 			clients, events := []*webClient{nodes[0].web(nil), nodes[1].web(nil)}, append(updatedTrace(), updatedTrace()[:seed%9]...)
@@ -283,6 +287,7 @@ func TestPluginsMaskLangfuseUpdatesAndTextFiles(t *testing.T) {
 	w.call("GET /api/public/traces?userId="+dave, "").want(200, "Order/7")
 }
 
+//test:norace
 func TestALangfuseUpdateThatAStoredCallIgnoresWarns(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ kind, member, reason string }{
@@ -307,6 +312,7 @@ func TestALangfuseUpdateThatAStoredCallIgnoresWarns(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestTheReplyToALangfuseScoreHasItsWarnings(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

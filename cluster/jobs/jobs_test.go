@@ -267,7 +267,10 @@ func TestEveryEventIsDeliveredHoweverLeadershipMoves(t *testing.T) {
 		w := newTown(t, 3, func(_ int, events []Event) error { told.take(events); return nil }, "notes")
 		w.members[0].lead(1)
 		synctest.Wait() // the feed retains events for a job only after its first run
-		const all = 3000
+		all := 3000
+		if testing.Short() {
+			all = 1000
+		}
 		for i := range all {
 			w.write(i)
 			if chance.IntN(50) == 0 { // the old leader may not know yet
@@ -278,7 +281,7 @@ func TestEveryEventIsDeliveredHoweverLeadershipMoves(t *testing.T) {
 			}
 			time.Sleep(time.Duration(chance.IntN(int(50 * time.Millisecond))))
 		}
-		w.members[1].lead(all)
+		w.members[1].lead(uint64(all))
 		idle()
 		told.inOrderAmong(t, all)
 		if s := w.status(1); s.Behind != 0 {

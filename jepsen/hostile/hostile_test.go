@@ -75,6 +75,9 @@ func connect(t *testing.T, node *cluster.Node) *grpc.ClientConn {
 // TestEveryField sends each method 20 requests with one defect, or all of them if MEMORY_GRAPH_HOSTILE_MESSAGES is set.
 func TestEveryField(t *testing.T) {
 	sample := 20
+	if testing.Short() {
+		sample = 8
+	}
 	if os.Getenv(messagesVariable) != "" {
 		sample = 0
 	}

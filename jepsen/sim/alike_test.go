@@ -59,6 +59,9 @@ func TestEveryShapeAnswersAlike(t *testing.T) {
 	lists, ok := number(t, listsVariable)
 	if !ok {
 		lists = 3
+		if testing.Short() {
+			lists = 1
+		}
 	}
 	first, ok := number(t, firstVariable)
 	if !ok {

@@ -31,7 +31,11 @@ func wantFrom(t *testing.T, got []uint64, first uint64) {
 // TestStreamsSurviveEverything: nodes die, drain, freeze, lag and come back in a random order, at most two of three at a time; every event comes once,
 // in order.
 func TestStreamsSurviveEverything(t *testing.T) {
-	for seed := range uint64(60) {
+	seeds := uint64(60)
+	if testing.Short() {
+		seeds = 15
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { surviveEverything(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
