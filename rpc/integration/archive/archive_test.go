@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -273,6 +274,7 @@ func TestKeysAreReadAndNeverTold(t *testing.T) {
 
 // TestALargeArchiveTakesLittleMemory: a gigabyte (-megabytes 1024) takes no more than a tenth of it.
 func TestALargeArchiveTakesLittleMemory(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the peak includes garbage, so it depends on GOGC
 	total := *megabytes << 20
 	keys := ring(t, newKey)
 	name := filepath.Join(t.TempDir(), "payload")

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -432,6 +433,7 @@ func TestNothingStaysBehind(t *testing.T) {
 
 // TestALargeArchiveTakesLittleMemory on its way to a vault and back, with the vault in the same process.
 func TestALargeArchiveTakesLittleMemory(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the peak includes garbage, so it depends on GOGC
 	const most = 32 << 20
 	for kind, v := range map[string]vault.Vault{"directory": directory(t), "http": remote(t)} {
 		runtime.GC()
