@@ -15,11 +15,13 @@ CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memn
 	rpc/internal/feature/(archives|auditlog|embedding|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)
 
-# A //test:norace line above a test marks one that makes one call at a time, against a model or with a large payload. The
-# detector makes such tests ten times as slow, so `make test RACE=1` runs them without it.
-NORACE_FILES    = $(shell grep -rlx --include='*_test.go' //test:norace cluster cmd fsm jepsen rpc)
-NORACE_PACKAGES = $(patsubst %/,%,$(sort $(dir $(NORACE_FILES))))
-NORACE_PATTERN  = "^($$(grep -hx -A1 //test:norace $(NORACE_FILES) | grep -o '^func Test\w*' | cut -c6- | paste -sd'|' -))\$$"
+# The detector makes a test about ten times as slow, so `make test RACE=1` runs the tests that make one call at a time
+# without it. A //test:norace line marks the test below it, and a //test:norace-file line marks every test of its file.
+marked          = $(shell grep -rlx --include='*_test.go' $(1) cluster cmd fsm jepsen rpc)
+NORACE_PACKAGES = $(patsubst %/,%,$(sort $(dir $(call marked,-e //test:norace -e //test:norace-file))))
+NORACE_TESTS    = $(shell { grep -hx -A1 //test:norace $(call marked,//test:norace); cat $(call marked,//test:norace-file); } | \
+	grep -o '^func Test\w*' | cut -c6- | paste -sd'|' -)
+NORACE_PATTERN  = '^($(NORACE_TESTS))$$'
 
 # Separate from cover: counting statements under the race detector is three times as slow.
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)

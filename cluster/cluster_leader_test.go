@@ -457,6 +457,8 @@ func TestAFollowerStaysReady(t *testing.T) {
 }
 
 // TestTheLargestCommandIsForwarded forwards a command that exceeds gRPC's default message size limit.
+//
+//test:norace
 func TestTheLargestCommandIsForwarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)

@@ -208,6 +208,7 @@ func TestAnExportAboveTheWholeBudgetIsNotRetried(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestAnExportBetweenTheTwoBudgetsIsStored(t *testing.T) {
 	t.Parallel()
 	r := start(t, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })

@@ -232,6 +232,7 @@ func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
@@ -259,6 +260,7 @@ func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestEarlierArchivesGetTheirFactsFromTheVault(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, 3)
@@ -347,6 +349,7 @@ func (a *archiveRig) expireEverySession() {
 	}
 }
 
+//test:norace
 func TestRetentionKeepsDailyTotalsThatNameNoUser(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRigAt(t, 3)

@@ -53,6 +53,7 @@ func TestAClosedSessionThatAUserContinuesIsListedForReview(t *testing.T) {
 	f.web(nil).call("POST /v1/erasure-preview", `{"erasure": {"user": "ada"}}`).want(200, closed, `"review"`, "was closed before")
 }
 
+//test:norace
 func TestACallResentWithMoreTokensAfterArchivalCountsOnce(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
@@ -97,6 +98,7 @@ func TestAScoreOfAnArchivedCallNamesItsTraceOrTheRestoreThatItAwaits(t *testing.
 	}
 }
 
+//test:norace
 func TestAScoreThatIsPutAgainAfterArchivalCountsOnce(t *testing.T) {
 	t.Parallel()
 	for _, again := range []*pb.Score{{CallId: "k0"}, {SessionKey: "k"}} {
@@ -118,6 +120,7 @@ func TestAScoreThatIsPutAgainAfterArchivalCountsOnce(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestTheScoresOfOneCommitKeepTheirOrderAfterArchival(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

@@ -76,6 +76,7 @@ func (r *rig) recallOf(user, question string) *pb.RecallResponse {
 	return must[*pb.RecallResponse](r.t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{User: user, Q: question}))
 }
 
+//test:norace
 func TestResentHistoryKeepsItsDatesThroughArchivals(t *testing.T) {
 	t.Parallel()
 	for _, level := range []uint32{txn.FactsLevel, fsm.FeatureLevel} {

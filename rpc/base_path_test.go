@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -59,7 +61,6 @@ func TestAPIsBelowABasePath(t *testing.T) {
 	}, func(c *Config) { c.Console.Off = true })
 }
 
-//test:norace
 func TestConsoleBelowABasePath(t *testing.T) {
 	t.Parallel()
 	behindEachProxy(t, func(t *testing.T, w *webClient) {

@@ -52,6 +52,7 @@ func withAndWithoutMasking(t *testing.T, test func(*testing.T, *forgetful)) {
 	}
 }
 
+//test:norace
 func TestANamedUserReplacesTheBodyUserOfItsCall(t *testing.T) {
 	t.Parallel()
 	withAndWithoutMasking(t, func(t *testing.T, f *forgetful) {
@@ -74,6 +75,7 @@ func TestANamedUserReplacesTheBodyUserOfItsCall(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestABodyUserStaysUnlessOneCallStatesBoth(t *testing.T) {
 	t.Parallel()
 	withAndWithoutMasking(t, func(t *testing.T, f *forgetful) {
@@ -88,6 +90,7 @@ func TestABodyUserStaysUnlessOneCallStatesBoth(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestAReplacedBodyUserIsFollowedAcrossArchives(t *testing.T) {
 	t.Parallel()
 	for _, erased := range []string{namedUser, bodyUser} {

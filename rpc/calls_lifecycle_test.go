@@ -38,6 +38,7 @@ func (r *rig) wantContinued(first *pb.RecordCallResponse) {
 	r.wantCounts(1, 2, 3, 1)
 }
 
+//test:norace
 func TestRecordedCallsSurviveExportAndImport(t *testing.T) {
 	t.Parallel()
 	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)
@@ -50,6 +51,7 @@ func TestRecordedCallsSurviveExportAndImport(t *testing.T) {
 	other.wantContinued(first)
 }
 
+//test:norace
 func TestRecordedCallsSurviveArchival(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -63,6 +65,7 @@ func TestRecordedCallsSurviveArchival(t *testing.T) {
 	f.wantContinued(first)
 }
 
+//test:norace
 func TestRecordedCallsSurviveBackup(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -116,6 +119,7 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestAnErasedKeyRefusesEarlierCallsForADay(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -155,6 +159,7 @@ func TestRecordedCallsBelongToTheirTenant(t *testing.T) {
 	f.wantContext("c", "q")
 }
 
+//test:norace
 func TestPluginsSeeOnlyNewMessagesWhole(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

@@ -361,6 +361,7 @@ func TestAHeldSessionTakesCallsWithoutChangingRecords(t *testing.T) {
 	a.wantCounts(1, 1, 2, 1)
 }
 
+//test:norace
 func TestPartialReportsCompleteOneResponse(t *testing.T) {
 	t.Parallel()
 	text := func(role message.Role, s string) []message.Message {
@@ -456,6 +457,7 @@ func TestLongPartsAreKeptWhole(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "input[0].content")
 }
 
+//test:norace
 func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -505,6 +507,7 @@ func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -55,7 +57,6 @@ func (r *rig) changesAfter(start time.Time, lowScores ...string) string {
 	return strings.Join(found, ", ")
 }
 
-//test:norace
 func TestChangesNameWhatAccountsForARise(t *testing.T) {
 	t.Parallel()
 	wiki, second := []obj{{"source": "wiki", "text": "w"}}, obj{"name": "p", "version": "2"}

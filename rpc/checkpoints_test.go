@@ -77,6 +77,7 @@ func TestABlobCannotBeDeletedAsANode(t *testing.T) {
 	refusedWith(t, err, codes.InvalidArgument, "", "node_id")
 }
 
+//test:norace
 func TestCheckpointsFollowTheirSession(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -140,6 +141,7 @@ func TestAPutFromBeforeTheDeletionOfItsThreadIsRefused(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestALegalHoldKeepsCheckpoints(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -17,7 +19,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-//test:norace
 func TestACaptureThatExpiredDoesNotCountAgain(t *testing.T) {
 	t.Parallel()
 	for i, path := range must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp*", "*", "expected.json"))) {

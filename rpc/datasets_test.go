@@ -24,6 +24,7 @@ func (r *rig) datasets() graphgrpc.DatasetServiceClient {
 	return graphgrpc.NewDatasetServiceClient(r.conn)
 }
 
+//test:norace
 func TestTheConsoleAddsACallToADatasetAndComparesRuns(t *testing.T) {
 	t.Parallel()
 	const markup = `<img src=x onerror=alert(1)>/?#`

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -82,8 +84,6 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 }
 
 // TestEveryReasonIsDocumented reads the reasons from the sources of the rooms that refuse.
-//
-//test:norace
 func TestEveryReasonIsDocumented(t *testing.T) {
 	t.Parallel()
 	text := read(t, "..", "docs", "reference", "errors.md")

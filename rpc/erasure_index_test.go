@@ -112,6 +112,7 @@ func TestALaggingSubjectIndexMissesNothing(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestAWaitingRecordInSeveralPiecesIsFound(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -174,6 +175,7 @@ func TestAnOlderSessionThatGainsTheSubjectDuringItsErasureIsErased(t *testing.T)
 	}
 }
 
+//test:norace
 func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
 	t.Parallel()
 	rows := must[*store.Store](t)(store.OpenPebble(t.TempDir(), store.Options{CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))

@@ -156,6 +156,8 @@ func TestAConversationThatASuccessorCopiedIsErased(t *testing.T) {
 }
 
 // A span without AI attributes names the user. The rest of its trace does not arrive through OTLP.
+//
+//test:norace
 func TestAFileOrCallGetsTheUserOfItsTraceInAnyOrder(t *testing.T) {
 	t.Parallel()
 	t.Run("without a session key", func(t *testing.T) { testUserOfTrace(t, obj{"user.id": dave}) })

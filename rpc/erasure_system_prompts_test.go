@@ -60,6 +60,7 @@ func wantListed(t *testing.T, r erasure.Receipt, systemPrompts []string, nearMis
 	}
 }
 
+//test:norace
 func TestASystemPromptIsErasedOnlyIfUneditedAndUnshared(t *testing.T) {
 	t.Parallel()
 	const own, ownArchived, shared, anonymous, held, archived, edited = 1, 2, 3, 4, 5, 6, 7
@@ -138,6 +139,7 @@ func TestASystemPromptThatIsLinkedJustBeforeItsDeletionStays(t *testing.T) {
 	f.wantExport("", 1)
 }
 
+//test:norace
 func TestAnImportResendsASystemPromptThatWasDeletedBeforeItsEdge(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -151,6 +153,7 @@ func TestAnImportResendsASystemPromptThatWasDeletedBeforeItsEdge(t *testing.T) {
 	f.wantExport(otherUser, 1)
 }
 
+//test:norace
 func TestASystemPromptIsANearMissIfItsUsesCannotBeChecked(t *testing.T) {
 	t.Parallel()
 	for level, reason := range map[uint32]string{txn.FactsLevel - 1: "without facts", txn.UnlinkedLevel - 1: "feature level 6"} {

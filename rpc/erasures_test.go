@@ -413,6 +413,7 @@ func TestWhatWasDeletedBeforeIsErased(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestWhatCannotBeErasedIsRefused(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

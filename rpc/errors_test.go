@@ -341,6 +341,8 @@ func TestLargeMessages(t *testing.T) {
 }
 
 // TestRepliesFitIntoWhatClientsTake: pages are cut, and what has no pages is refused, never shortened.
+//
+//test:norace
 func TestRepliesFitIntoWhatClientsTake(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -365,6 +367,8 @@ func TestRepliesFitIntoWhatClientsTake(t *testing.T) {
 }
 
 // TestABatchWhoseReplyWouldNotFitIsRefused: what is written can be read, and its writer hears of it.
+//
+//test:norace
 func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -133,6 +133,7 @@ func TestAPromptVersionShowsItsExperiments(t *testing.T) {
 	w.call("POST /v1/scores", score).want(400, "several runs")
 }
 
+//test:norace
 func TestASelectionIsAddedOnceAndExpectsOnlyCorrections(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -35,6 +35,7 @@ func (r *rig) wantMentions(user, word string, want bool) {
 	}
 }
 
+//test:norace
 func TestADeletedMemoryIsNotRecalledAsATurn(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -72,6 +73,7 @@ func TestADeletedMemoryIsNotRecalledAsATurn(t *testing.T) {
 	r.checkState()
 }
 
+//test:norace
 func TestAMemoryIsForgottenWhileItsSourceIsArchived(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)
@@ -85,6 +87,7 @@ func TestAMemoryIsForgottenWhileItsSourceIsArchived(t *testing.T) {
 	a.wantMentions("ada", "sertraline", false)
 }
 
+//test:norace
 func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -117,7 +119,6 @@ func wantRunsContinued(t *testing.T, runs []agentRun, want chatCounts) {
 	r.wantChatCounts(want)
 }
 
-//test:norace
 func TestAsCallsContinuesTauBench(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(samples.Published(t, "tau-bench"), "historical_trajectories", "gpt-4o-airline.json")

@@ -157,6 +157,8 @@ func TestWalksEndWithTheCall(t *testing.T) {
 }
 
 // A scan that finds only tombstoned rows also stops.
+//
+//test:norace
 func TestWalksEndWithTheCallAmongHiddenRows(t *testing.T) {
 	t.Parallel()
 	r := start(t)

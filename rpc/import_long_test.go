@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -17,7 +19,6 @@ func annotatedPrompt(id, session, text string) *pb.ImportRequest {
 	}}}
 }
 
-//test:norace
 func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 	t.Parallel()
 	r := start(t, with(plugged(t, masking("***"))))

@@ -125,6 +125,7 @@ func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
 	f.wantMemories(&pb.ListMemoriesRequest{})
 }
 
+//test:norace
 func TestMemoriesSurviveExportAndImport(t *testing.T) {
 	t.Parallel()
 	source, other := start(t), startOtherCluster(t, fsm.FeatureLevel)

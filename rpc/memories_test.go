@@ -272,6 +272,7 @@ func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{Q: "puppy"})
 }
 
+//test:norace
 func TestRecallKeepsItsBudget(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -300,6 +301,7 @@ func TestMemoriesOverHTTP(t *testing.T) {
 	w.call("GET /v1/memories/"+put.field("id"), "").want(404)
 }
 
+//test:norace
 func TestRecallIsEmptyForAChanceMatch(t *testing.T) {
 	t.Parallel()
 	r := start(t)

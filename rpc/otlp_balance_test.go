@@ -15,6 +15,7 @@ func agentSpanOf(calls int) obj {
 	}
 }
 
+//test:norace
 func TestSendersReportsARemainderUntilItsCallArrives(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -131,8 +133,6 @@ func TestLevel3StoresNoMarks(t *testing.T) {
 }
 
 // Each turn sees only the one before it, so it begins in a session of its own.
-//
-//test:norace
 func TestLateRootsMergeTogetherAsTheyDoSingly(t *testing.T) {
 	t.Parallel()
 	const conversations, turns = 3, 5

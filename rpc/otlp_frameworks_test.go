@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -12,8 +14,6 @@ import (
 )
 
 // The captures are described in testdata/otlp/README.md.
-//
-//test:norace
 func TestOTLPFrameworksGiveTheirGraphInAnyOrder(t *testing.T) {
 	t.Parallel()
 	paths := must[[]string](t)(filepath.Glob(filepath.Join("testdata", "otlp", "*", "expected.json")))

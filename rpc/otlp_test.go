@@ -202,6 +202,7 @@ func TestOTLPMergeKeepsIDsAndMatchesATrimmedHistory(t *testing.T) {
 	r.wantCounts(1, 4, 4, 0)
 }
 
+//test:norace
 func TestOTLPMergedSessionSurvivesExportAndArchival(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
@@ -232,6 +233,7 @@ func TestOTLPConversationsOfOneTraceStayApart(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestOTLPPendingPartsExpire(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -328,6 +330,8 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 }
 
 // Each barrier and commit in turn fails once, as when the leader dies between two steps, and the exporter sends the request again.
+//
+//test:norace
 func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
 	t.Parallel()
 	requests := slices.Concat(eachSpan(keySpan(1, 1, 0, "k"), toolSpan(2, 4, 2, "found"), chatSpan(1, 2, 1, "q1", "a:r1"), chatSpan(2, 3, 2)),
@@ -359,6 +363,7 @@ func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestOTLPPartialSuccess(t *testing.T) {
 	t.Parallel()
 	r := start(t)

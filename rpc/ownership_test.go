@@ -70,6 +70,7 @@ func sharedJob(keyed bool) []*tracepb.Span {
 	return all
 }
 
+//test:norace
 func TestUsersOfOneTraceStayApartInAnyOrder(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(60)
@@ -315,6 +316,7 @@ func TestTheCallsOfAReplacedResultAreErased(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestASessionOfTwoUsersIsListedUnderTheFirst(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -45,7 +47,6 @@ func (r *rig) wantProvenance(req *pb.ProvenanceRequest, truncated bool, want ...
 	}
 }
 
-//test:norace
 func TestProvenanceIsBounded(t *testing.T) {
 	t.Parallel()
 	r := start(t)

@@ -62,6 +62,7 @@ func (r *rig) askAs(user string, messages ...any) string {
 	return r.record(call).ResponseId
 }
 
+//test:norace
 func TestARecallBlockLinksItsMemoriesAsTheModelSawThem(t *testing.T) {
 	t.Parallel()
 	nodes := startNodes(t, 2)

@@ -69,6 +69,7 @@ func TestALateScoreOfAnErasedTargetIsRefused(t *testing.T) {
 	f.wantScores(&pb.ListScoresRequest{}, "of the next user")
 }
 
+//test:norace
 func TestAVoteThatChangesWhileItsSessionIsArchivedCountsOnce(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

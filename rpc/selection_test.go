@@ -139,6 +139,7 @@ func TestAScopeReadsTheSameWithAndWithoutTheIndex(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestSearchPagesVisitEachHitOnceDuringWrites(t *testing.T) {
 	t.Parallel()
 	for _, req := range []*pb.SearchRequest{{OrderBy: "time"}, {OrderBy: "time", GroupBySession: true}, {}} {
@@ -182,6 +183,7 @@ func TestSearchWarnsIfEarlierPagesHaveChanged(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestTheShownUserDoesNotDependOnTheFilter(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

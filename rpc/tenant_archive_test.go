@@ -62,6 +62,7 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 	a.restoreNow(id)
 }
 
+//test:norace
 func TestATenantsFirstArchiveDoesNotGoToTheWrongVault(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

@@ -201,6 +201,7 @@ func askedBy(user, question string, second int, more obj) []obj {
 	return []obj{langfuseEvent("trace-create", second, trace), langfuseEvent("generation-create", second, call)}
 }
 
+//test:norace
 func TestTracesAreSelected(t *testing.T) {
 	t.Parallel()
 	w := start(t).web(nil)

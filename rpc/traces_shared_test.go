@@ -47,6 +47,7 @@ func growingState(trace byte, count int, last string) (list []*tracepb.Span, inp
 	return list, inputs
 }
 
+//test:norace
 func TestSharedTextSurvivesMergeExportAndArchive(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

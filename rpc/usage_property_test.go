@@ -1,3 +1,5 @@
+//test:norace-file
+
 package rpc
 
 import (
@@ -299,7 +301,6 @@ func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 	}
 }
 
-//test:norace
 func TestUsageAgreesWithABruteForceModel(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(3)

@@ -69,6 +69,7 @@ func openAndVerify(tb testing.TB, folder string) int64 {
 	return after.Majflt - before.Majflt
 }
 
+//test:norace
 func TestAColdLogIsNotReadPageByPage(t *testing.T) {
 	const bytes = 32 << 20
 	folder := writeLog(t, bytes)

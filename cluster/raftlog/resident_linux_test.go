@@ -26,6 +26,7 @@ func residentBytes(t *testing.T, folder string) (bytes int) {
 	return bytes << 10
 }
 
+//test:norace
 func TestTheLogDoesNotStayResident(t *testing.T) {
 	const entries, most = 256, 16 << 20 // 32 MiB in all
 	folder := t.TempDir()

@@ -97,6 +97,8 @@ func TestEveryChangedByteOfAFileIsFound(t *testing.T) {
 
 // TestRowsThatCannotBeReadAreNoGroundForOthers checks that unreadable rows cause no spurious findings about their index
 // entries and counters.
+//
+//test:norace
 func TestRowsThatCannotBeReadAreNoGroundForOthers(t *testing.T) {
 	fs := vfs.NewMem()
 	s, err := openPebble(fs, "store", testOptions(t))

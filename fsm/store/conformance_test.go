@@ -103,6 +103,7 @@ func (b subjectBatch) Commit() {
 	}
 }
 
+//test:norace
 func TestStoragesKeepTheClaims(t *testing.T) {
 	for name, open := range engines() {
 		for layout, packsFrom := range map[string]uint64{"": neverPacks, " with packs": 0} {

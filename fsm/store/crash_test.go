@@ -34,6 +34,8 @@ func crash(fs *vfs.MemFS, rng *rand.Rand) *vfs.MemFS {
 }
 
 // TestCrashLeavesAPrefix checks that a reopened store holds a prefix of the batches that includes the last flush.
+//
+//test:norace
 func TestCrashLeavesAPrefix(t *testing.T) {
 	first, end := uint64(0), uint64(60)
 	if testing.Short() {

@@ -12,6 +12,8 @@ import (
 
 // TestStoragesAgreeWithTheModel runs the same random history on both engines, each with or without packs. They must end
 // with the same rows and digest. A failure prints the choices that led to it.
+//
+//test:norace
 func TestStoragesAgreeWithTheModel(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		changes := rapid.IntRange(1, 150).Draw(r, "changes")

@@ -7,6 +7,8 @@ import (
 )
 
 // TestQuiet checks that the buffer of recent events agrees with the feed for the range that it covers.
+//
+//test:norace
 func TestQuiet(t *testing.T) {
 	s := OpenMemory()
 	defer s.Close()

@@ -13,6 +13,8 @@ import (
 
 // TestTheWriterFindsIDsWhereverTheyAre checks that an id is taken exactly while its edge exists, whether its rows are
 // in memtables or SSTables, and across rotations of the filter.
+//
+//test:norace
 func TestTheWriterFindsIDsWhereverTheyAre(t *testing.T) {
 	s, err := OpenPebble(t.TempDir(), testOptions(t))
 	if err != nil {

@@ -31,6 +31,8 @@ func hiddenRows(t *testing.T, s *Store, prompts int) (hub graph.Position) {
 }
 
 // TestAWatchedViewEndsAmongHiddenRows checks that skipped rows count toward the cancellation check.
+//
+//test:norace
 func TestAWatchedViewEndsAmongHiddenRows(t *testing.T) {
 	over := errors.New("the call is over")
 	eachEngine(t, func(t *testing.T, s *Store) {

@@ -47,6 +47,8 @@ func open(t *testing.T, where string, a s3.Access) *Depot {
 }
 
 // TestDepots: what holds for each kind of them.
+//
+//test:norace
 func TestDepots(t *testing.T) {
 	for kind, make := range map[string]func(*testing.T) *Depot{
 		"folder": func(t *testing.T) *Depot { return open(t, "file://"+t.TempDir(), s3.Access{}) },

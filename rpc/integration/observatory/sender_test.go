@@ -365,6 +365,7 @@ func TestARefusalAfterASuccessIsBelieved(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestRequestsAreBounded(t *testing.T) {
 	bothFormats(t, func(t *testing.T, format observatory.Format) {
 		r := &receiver{}
@@ -424,6 +425,8 @@ func TestWhatACollectorAnswers(t *testing.T) {
 
 // TestAnObservatoryThatWasDownForADayCatchesUp: nothing is missed and nothing overtakes, although requests fail, are done without an answer or done
 // twice, and the leader changes again and again and begins where the last one had saved its place.
+//
+//test:norace
 func TestAnObservatoryThatWasDownForADayCatchesUp(t *testing.T) {
 	const all, each, seed = 3000, 50, 7
 	bothFormats(t, func(t *testing.T, format observatory.Format) {

@@ -84,6 +84,7 @@ func (f *feed) eventsIn(ranges ...fsm.Revisions) (events []*logpb.EventPlace) {
 	return events
 }
 
+//test:norace
 func TestTheEventIndexFindsWhatAScanFindsInAFewBlocks(t *testing.T) {
 	for _, prompts := range []int{0, 1600, 16000} {
 		f := newFeed(t, prompts)
@@ -109,6 +110,7 @@ func TestTheEventIndexFindsWhatAScanFindsInAFewBlocks(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestTheEventIndexIsTrimmedWithTheFeed(t *testing.T) {
 	f := newFeed(t, 3200)
 	trimmed := uint64(f.Machine.Store().System().LastEvent.Revision)

@@ -107,6 +107,8 @@ func TestCompressedCallsWaitForTheirTurn(t *testing.T) {
 }
 
 // One byte past the limit is enough to see that a message is too large.
+//
+//test:norace
 func TestDecompressionStopsAtTheSizeLimit(t *testing.T) {
 	got, err := make(decompressor, 1).Do(bytes.NewReader(compressed(t, maxExportBytes+graph.MaxRequestBytes)))
 	if err != nil || len(got) != maxExportBytes+1 {

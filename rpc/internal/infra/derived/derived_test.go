@@ -146,6 +146,7 @@ func reinstall(t *testing.T, s *store.Store) {
 	}
 }
 
+//test:norace
 func TestRowsFollowTheNodesThroughStepsInstallsAndNewVersions(t *testing.T) {
 	for seed := range uint64(4) {
 		s := store.OpenMemory()
@@ -288,6 +289,8 @@ func TestCheckFindsRowsThatDoNotMatchTheirDigest(t *testing.T) {
 }
 
 // The journal's copy of a removed node and its derived rows may be deleted long after the compaction that freed the node.
+//
+//test:norace
 func TestRemovalsCountAsGarbage(t *testing.T) {
 	const size = 1 << 20
 	s := must(store.OpenPebble(t.TempDir(), store.Options{}))

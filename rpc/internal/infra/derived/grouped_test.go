@@ -25,6 +25,7 @@ func scanned(scan func(*Tx, Range, func(key, value []byte) (bool, error)) error,
 	return rows
 }
 
+//test:norace
 func TestGroupedRowsReadAsPlainOnesAndEqualARebuild(t *testing.T) {
 	g := Grouped{Kind: 1, PrefixBytes: 1}
 	random := rand.New(rand.NewPCG(1, 1))

@@ -19,6 +19,7 @@ func optional(c Consumer) Consumer {
 	return c
 }
 
+//test:norace
 func TestRowsAtAreCompleteOrAbsentAtAnyLag(t *testing.T) {
 	s := store.OpenMemory()
 	r := rand.New(rand.NewPCG(1, 2))
