@@ -15,8 +15,10 @@ COVER    := $(BIN)/cover
 TOOLS    := .ci/tools
 LDFLAGS  := -X main.version=$(VERSION) -X $(MODULE)/cmd/program.commit=$(COMMIT)
 CONTRACT := proto/testdata/contract.proto
-# The compiler and the linters spend much of their time collecting garbage. Not exported: tests and servers keep the default.
+# The compiler spends much of its time collecting garbage.
 COMPILE_GC := GOGC=400
+# So do the linker, the tests and the commands that they start. This is the value that a server sets for itself.
+TEST_GC := GOGC=300
 
 # The minimum percentage of statements, excluding generated code, that the tests and the servers they start must run.
 COVER_MIN := 85
@@ -32,7 +34,7 @@ UNIT_PACKAGES = $$($(GO) list ./... | grep -vE '^$(MODULE)/(cmd|jepsen)(/|$$)')
 TEST_TIMEOUT  := 30m
 TEST_PACKAGES := 3
 TEST_FLAGS     = -vet=off -p $(TEST_PACKAGES) -timeout $(TEST_TIMEOUT)
-WITH_SERVER    = MEMORY_GRAPH_BINARY=$(BIN)/memory-graph
+WITH_SERVER    = $(TEST_GC) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph
 GOTEST         = $(WITH_SERVER) $(GO) test -count=1 $(TEST_FLAGS)
 
 # Tests that lack the published data sets add a line to this file (graph/samples). The prefix prints it
@@ -49,7 +51,7 @@ FUZZARGS :=
 .NOTPARALLEL:
 .PHONY: help help-all build run cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
-	crash crash-archives conformance faults metamorphic sim sim-replay story datasets test-hostile test-seeded \
+	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
@@ -122,15 +124,15 @@ check: ## run everything that CI runs
 	$(MAKE) test-e2e RACE=1
 	$(MAKE) test-sdk
 	$(MAKE) jepsen-short
-	$(MAKE) story
+	$(MAKE) story-short
 	$(MAKE) test-clients
-	$(MAKE) test-answers
+	$(MAKE) test-answers-short
 	@echo 'make check: passed'
 
 # jepsen/internal/rules/ci_test.go keeps this list complete. cover runs all Go tests, the slow ones included.
 LONG_SUITES := check check-security check-wasm check-install test-tools cover race upgrade-test test-released-sdks \
 	test-langfuse test-mcp test-console test-sso test-otlp test-openapi test-s3 test-deploy test-hostile test-seeded \
-	conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
+	test-answers story conformance metamorphic crash crash-archives faults jepsen jepsen-noise sim-replay fuzz
 
 check-long: ## run every suite, continuing after a failure: several hours, as root
 	status=0; $(MAKE) --keep-going $(LONG_SUITES) || status=$$?; $(MAKE) jepsen-seeded ARGS='-bugs S9' && exit $$status
@@ -290,6 +292,9 @@ jepsen-soak: jepsen-server ## run one cluster under random faults without restar
 story: SEEDS := 0
 story: build ## send generated traffic through every ingestion path and lifecycle event, and compare all answers with a model: several minutes (SEEDS=20 for more, ARGS='-seed 7' for one)
 	$(GOTEST) -timeout $$((20 + 5 * $(SEEDS)))m ./jepsen/internal/story -seeds $(SEEDS) $(ARGS)
+
+story-short: build ## run one story, and compare the pinned graphs
+	$(GOTEST) ./jepsen/internal/story -seed 2
 
 SEEDS        := 1000
 SIM_DURATION := 3m

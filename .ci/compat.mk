@@ -7,7 +7,7 @@ TAGS_fab1516 := hashicorpmetrics
 RELEASE_TAGS := $(TAGS_$(RELEASE))
 RELEASE_DIR  := $(BIN)/release-$(RELEASE)
 RELEASE_BIN  ?= $(RELEASE_DIR)/memory-graph
-# The releases that have SDKs.
+# The releases that have SDKs, oldest first.
 SDK_RELEASES := 6c8e0beb c65036f9 3b05c07a 67b3b85f
 
 APICHECK := $(GO) -C $(TOOLS) run ./apicheck
@@ -15,7 +15,7 @@ API_DIR  := $(CURDIR)/.ci/released-api
 COMPAT   := ./jepsen/internal/compat
 
 .PHONY: check-api check-sdk-names check-compat compat-baselines compat-fixtures upgrade-test test-answers \
-	test-released-sdks test-released-sdks-changed check-released-sdk-runner
+	test-answers-short test-released-sdks test-released-sdks-changed check-released-sdk-runner
 
 check-api: ## fail if an exported Go name of a release was removed or changed
 	$(APICHECK) -root $(CURDIR) $(wildcard $(API_DIR)/*.txt)
@@ -29,16 +29,16 @@ check-compat: check-api check-sdk-names ## run the compatibility guards of make 
 	$(GO) test ./proto $(COMPAT)
 	$(GO) test -run '^TestReleasedLevels' ./fsm
 
-RELEASED_SDK_TESTS = $(SDK_RUN) $(SDK_PYTHON) -B .ci/released-sdk/run.py $(SDK_RELEASES)
+RELEASED_SDK_TESTS = $(SDK_RUN) $(SDK_PYTHON) -B .ci/released-sdk/run.py
 
 test-released-sdks: build sdk $(BIN)/sdk/test/installed ## run the released SDKs' own tests against the current SDKs (needs git history)
-	$(RELEASED_SDK_TESTS)
+	$(RELEASED_SDK_TESTS) $(SDK_RELEASES)
 
 test-sdk: test-released-sdks-changed
 
 test-released-sdks-changed: build sdk $(BIN)/sdk/test/installed
 	PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 $(SDK_PYTHON) -B -m pytest -q -p no:cacheprovider .ci/released-sdk
-	$(RELEASED_SDK_TESTS) --changed
+	$(RELEASED_SDK_TESTS) --changed $(lastword $(SDK_RELEASES))
 
 check-python: check-released-sdk-runner
 
@@ -47,13 +47,18 @@ check-released-sdk-runner: $(RUFF) $(BIN)/sdk/lint/installed
 	$(RUFF) format --no-cache --check --line-length 120 .ci/released-sdk
 	$(SDK)/lint/bin/mypy --strict --cache-dir /dev/null .ci/released-sdk/run.py
 
+ANSWERS_FLAGS := -v
+
 # CI must also work without history.
 test-answers: build ## compare the answers to reads, writes and imports with those of the last release (needs git history, or RELEASE_BIN)
 	@if [ '$(origin RELEASE_BIN)' != file ] || [ -x $(RELEASE_BIN) ] || git cat-file -e '$(RELEASE)^{commit}' 2>/dev/null; then \
-		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) -v -run '^TestAnswersMatchTheRelease$$/$(CASE)' $(COMPAT) -released $(RELEASE_BIN); \
+		$(MAKE) -s $(RELEASE_BIN) && $(GOTEST) $(ANSWERS_FLAGS) -run '^TestAnswersMatchTheRelease$$/$(CASE)' $(COMPAT) -released $(RELEASE_BIN); \
 	else \
 		echo '$(RELEASE): NOT TESTED: this clone lacks the commit (git fetch --unshallow)'; \
 	fi
+
+test-answers-short: ANSWERS_FLAGS := -short
+test-answers-short: test-answers ## like test-answers, but try each flag of a command with one value only
 
 upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
 	$(GOTEST) -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)

@@ -27,22 +27,28 @@ DURATIONS = $(BIN)/$@.durations
 SHORTTEST = $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)
 SLOWEST   = printf '\nThe 20 slowest tests:\n'; LC_ALL=C sort -rn $(DURATIONS) | sed -n '1,20s,$(MODULE),.,p'; echo
 
+# A target runs go test several times. It continues after a failure, so that one run shows every failed test.
+FAILED         = $(BIN)/$@.failed
+NOTE_FAILURE   = || touch $(FAILED)
+REPORT_FAILURE = if [ -e $(FAILED) ]; then echo 'make $@: FAILED; see above' >&2; exit 1; fi
+
 testreport:
-	@$(GO) -C $(TOOLS) build -o $(BIN)/testreport ./testreport
+	@$(COMPILE_GC) $(GO) -C $(TOOLS) build -o $(BIN)/testreport ./testreport
 
 test: build testreport ## run the tests, except the process suites and the slow ones (CACHE=0 uses no cached result)
-	@rm -f $(DURATIONS)
+	@rm -f $(DURATIONS) $(FAILED)
 ifeq ($(RACE),1)
-	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call except,$(CONCURRENT)))
-	@$(SHORTTEST) -count=1 -run $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT)) | $(call only,$(NORACE_PACKAGES)))
-	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) -skip $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT)))
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call except,$(CONCURRENT))) $(NOTE_FAILURE)
+	@$(SHORTTEST) -count=1 -run $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT)) | $(call only,$(NORACE_PACKAGES))) $(NOTE_FAILURE)
+	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) -skip $(NORACE_PATTERN) $$($(LIST_TEST) | $(call only,$(CONCURRENT))) $(NOTE_FAILURE)
 else ifeq ($(CACHE),0)
-	@$(SHORTTEST) -count=1 $$($(LIST_TEST))
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST)) $(NOTE_FAILURE)
 else
-	@$(SHORTTEST) $$($(LIST_TEST) | $(call except,$(UNCACHED)))
-	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call only,$(UNCACHED)))
+	@$(SHORTTEST) $$($(LIST_TEST) | $(call except,$(UNCACHED))) $(NOTE_FAILURE)
+	@$(SHORTTEST) -count=1 $$($(LIST_TEST) | $(call only,$(UNCACHED))) $(NOTE_FAILURE)
 endif
-	@$(SHORTTEST) -count=1 -run '^$(SMOKE_TEST)$$' ./jepsen
+	@$(SHORTTEST) -count=1 -run '^$(SMOKE_TEST)$$' ./jepsen $(NOTE_FAILURE)
+	@$(REPORT_FAILURE)
 	@$(SLOWEST)
 	@echo 'make test: passed. It left out:'
 	@echo '  make test-e2e    the process suites of cmd/program and jepsen, except one test on three nodes'
@@ -50,12 +56,13 @@ endif
 	@echo '  make check-long  the suites that need other programs'
 
 test-e2e: build testreport ## run the process suites: the commands and black-box tests against real servers
-	@rm -f $(DURATIONS)
+	@rm -f $(DURATIONS) $(FAILED)
 ifeq ($(RACE),1)
-	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E) | $(call except,$(CONCURRENT)))
-	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) $$($(LIST_E2E) | $(call only,$(CONCURRENT)))
+	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E) | $(call except,$(CONCURRENT))) $(NOTE_FAILURE)
+	@CGO_ENABLED=1 $(SHORTTEST) -count=1 $(RACE_FLAGS) $$($(LIST_E2E) | $(call only,$(CONCURRENT))) $(NOTE_FAILURE)
 else
-	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E))
+	@$(SHORTTEST) -count=1 -skip '^$(SMOKE_TEST)$$' $$($(LIST_E2E)) $(NOTE_FAILURE)
 endif
+	@$(REPORT_FAILURE)
 	@$(SLOWEST)
 	@echo 'make test-e2e: passed. It left out the slow tests (make test-long).'

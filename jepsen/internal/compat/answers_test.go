@@ -52,7 +52,9 @@ func compareReads(t *testing.T, release program, corrected corrections) {
 			failWith(t, reports)
 		}
 	}
-	failWith(t, corrected.unused())
+	if !testing.Short() { // a correction may apply only to a request that the short form leaves out
+		failWith(t, corrected.unused())
+	}
 	t.Logf("compared the answers to %d requests", c.requests)
 }
 

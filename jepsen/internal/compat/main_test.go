@@ -68,7 +68,8 @@ func (p program) with(env ...string) program {
 
 func (p program) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, p.path, args...)
-	cmd.Env = append([]string{"TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.Getenv("GOCOVERDIR")}, p.env...)
+	inherited := []string{"TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.Getenv("GOCOVERDIR"), "GOGC=" + os.Getenv("GOGC")}
+	cmd.Env = append(inherited, p.env...)
 	return cmd
 }
 

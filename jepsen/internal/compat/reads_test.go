@@ -232,7 +232,8 @@ func (e examples) vary(t *testing.T, line read, operation string, parameters []p
 	base := e.fill(line, "", "")
 	all := []read{base}
 	for _, text := range placeholder.FindAllString(line.String(), -1) {
-		for _, value := range slices.Concat(e[strings.Trim(text, "{}")][1:], []string{"", "unknown", unknownID}) {
+		others := slices.Concat(e[strings.Trim(text, "{}")][1:], []string{"", "unknown", unknownID})
+		for _, value := range valuesToTry(line, others) {
 			all = append(all, e.fill(line, text, value))
 		}
 	}
@@ -240,11 +241,19 @@ func (e examples) vary(t *testing.T, line read, operation string, parameters []p
 		if line.has(p) {
 			continue
 		}
-		for _, value := range e.of(t, line.kind, operation, p) {
+		for _, value := range valuesToTry(line, e.of(t, line.kind, operation, p)) {
 			all = append(all, base.with(p, value))
 		}
 	}
 	return all
+}
+
+// valuesToTry keeps only the first value for a command under -short. Starting commands takes most of the test's time.
+func valuesToTry(line read, values []string) []string {
+	if testing.Short() && line.kind == kindCommand {
+		return values[:min(1, len(values))]
+	}
+	return values
 }
 
 // parseRead returns a line of reads.txt, and the parameters that it lists.

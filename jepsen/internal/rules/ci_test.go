@@ -1,7 +1,11 @@
 package rules
 
 import (
+	"errors"
 	"go/ast"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -116,28 +120,62 @@ func startsGoroutines(f *goFile) bool {
 	return len(f.calls(modulePath+"/cluster/jobs", "Loop")) > 0
 }
 
-// The race pass skips the marked names in every package, and CI runs them only in packages that have a marker. An
+var (
+	testMarker = regexp.MustCompile(`(?m)^//test:norace\n(?:func (Test\w+))?`)
+	fileMarker = regexp.MustCompile(`(?m)^//test:norace-file$`)
+)
+
+// markedTests returns the tests of a file that the race pass skips.
+func markedTests(t *testing.T, f *goFile) (names []string) {
+	t.Helper()
+	for _, m := range testMarker.FindAllSubmatch(f.text, -1) {
+		if m[1] == nil {
+			t.Errorf("%s: //test:norace must be the last line before a test", f.name)
+		}
+		names = append(names, string(m[1]))
+	}
+	if !fileMarker.Match(f.text) {
+		return names
+	}
+	for name := range functionNames(f) {
+		if strings.HasPrefix(name, "Test") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// The race pass skips the marked names in each of its packages, and CI runs them only in packages that have a marker. An
 // unmarked test of the same name might run nowhere.
 func TestCIRunsTheTestsThatTheRacePassSkips(t *testing.T) {
-	marker := regexp.MustCompile(`(?m)^//test:norace\n(?:func (Test\w+))?`)
 	files := goFiles(t)
 	markedIn := map[string]string{}
 	for _, f := range files {
-		for _, m := range marker.FindAllSubmatch(f.text, -1) {
-			if m[1] == nil {
-				t.Errorf("%s: //test:norace must be the last line before a test", f.name)
-			}
-			markedIn[string(m[1])] = f.name
+		for _, name := range markedTests(t, f) {
+			markedIn[name] = f.name
 		}
 	}
 	if len(markedIn) == 0 {
 		t.Fatal("no test is marked: the marker has changed its form")
 	}
+	concurrent := makePackages(t, "CONCURRENT")
 	for _, f := range files {
+		if !concurrent.MatchString(f.dir) {
+			continue
+		}
+		own := markedTests(t, f)
 		for name := range functionNames(f) {
-			if marked, ok := markedIn[name]; ok && marked != f.name {
+			if marked, ok := markedIn[name]; ok && !slices.Contains(own, name) {
 				t.Errorf("%s: rename %s, because %s marks a test of that name with //test:norace", f.name, name, marked)
 			}
+		}
+	}
+}
+
+func TestNoFileThatStartsGoroutinesLeavesTheRacePass(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if fileMarker.Match(f.text) && startsGoroutines(f) {
+			t.Errorf("%s starts goroutines: replace //test:norace-file with //test:norace on its sequential tests", f.name)
 		}
 	}
 }
@@ -173,15 +211,77 @@ func TestTheSmokeTestExistsOnce(t *testing.T) {
 }
 
 func TestCIAndMakeCheckRunEachStepOnce(t *testing.T) {
-	steps := []string{"lint", "test", "test-e2e", "test-sdk", "jepsen-short", "story", "test-clients", "test-answers"}
+	steps := []string{"lint", "test", "test-e2e", "test-sdk", "jepsen-short", "story-short", "test-clients", "test-answers-short"}
 	if got := makeTargets(t)["check"]; !slices.Equal(got, steps) {
 		t.Errorf("make check runs %v, want %v", got, steps)
 	}
 	script := fileText(t, ".ci/run")
 	for _, name := range steps {
-		step := regexp.MustCompile(`(?m)^(NICENESS=\d+ )?step ` + name + ` `)
+		step := regexp.MustCompile(`(?m)^ +(NICENESS=\d+ )?step ` + name + `( |$)`)
 		if n := len(step.FindAllString(script, -1)); n != 1 {
 			t.Errorf(".ci/run runs %s %d times, want once", name, n)
+		}
+	}
+}
+
+// runCI runs .ci/run in an empty checkout whose tools are stubs. It returns the arguments of each call of make, sorted.
+// The step named failing fails.
+func runCI(t *testing.T, failing string, stages ...string) (steps []string, output string, code int) {
+	t.Helper()
+	dir := t.TempDir()
+	files := map[string]string{
+		".ci/run":    fileText(t, ".ci/run"),
+		"steps":      "",
+		"tools/make": "#!/bin/sh\nshift; echo \"$*\" >>steps; [ \"$*\" != \"$FAILING\" ]\n",
+		"tools/node": "#!/bin/sh\necho v22.0.0\n",
+	}
+	for _, tool := range strings.Fields("go git gcc python3 curl npm chromium ip iptables") {
+		files["tools/"+tool] = "#!/bin/sh\n"
+	}
+	for name, text := range files {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "bash", append([]string{filepath.Join(dir, ".ci/run")}, stages...)...)
+	cmd.Env = []string{"PATH=" + filepath.Join(dir, "tools") + ":" + os.Getenv("PATH"), "FAILING=" + failing}
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	calls, err := os.ReadFile(filepath.Join(dir, "steps"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	steps = strings.FieldsFunc(string(calls), func(r rune) bool { return r == '\n' })
+	slices.Sort(steps)
+	return steps, string(out), cmd.ProcessState.ExitCode()
+}
+
+func TestCIRunsTheNamedStagesAndContinuesAfterAFailure(t *testing.T) {
+	const all = "build, client-tools, jepsen-short, lint, sdk-tools, story-short, test RACE=1, test-answers-short, " +
+		"test-clients, test-e2e RACE=1, test-sdk"
+	for _, test := range []struct {
+		stages, failing string
+		steps, output   string
+		code            int
+	}{
+		{steps: all, output: "== passed"},
+		{stages: "lint", steps: "lint", output: "s of CPU  make lint"},
+		{stages: "test", steps: "build, test RACE=1"},
+		{stages: "e2e sdk", steps: "build, sdk-tools, test-e2e RACE=1, test-sdk"},
+		{stages: "guards", steps: "build, client-tools, jepsen-short, story-short, test-answers-short, test-clients"},
+		{failing: "jepsen-short", steps: all, output: "== FAILED", code: 1},
+		{failing: "test-sdk", steps: all, output: "== FAILED", code: 1},
+		{stages: "test unit", output: `unknown stage "unit"`, code: 2},
+	} {
+		steps, output, code := runCI(t, test.failing, strings.Fields(test.stages)...)
+		if got := strings.Join(steps, ", "); got != test.steps {
+			t.Errorf("%+v: it ran %s", test, got)
+		}
+		if code != test.code || !strings.Contains(output, test.output) {
+			t.Errorf("%+v: exit code %d, output:\n%s", test, code, output)
 		}
 	}
 }
