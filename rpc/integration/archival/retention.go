@@ -24,6 +24,12 @@ type Sessions interface {
 	Expire(context.Context, Due) error
 }
 
+// A pager is a Sessions whose expiries can share their reads.
+type pager interface {
+	// WithPage returns the context for the expiries of one page. Each is still checked and committed on its own.
+	WithPage(ctx context.Context, due []Due) context.Context
+}
+
 // A Due is a session whose retention period has ended or is about to.
 type Due struct {
 	SessionID string
@@ -100,6 +106,10 @@ func (r *Retention) sweep(ctx context.Context, onFailure func(error)) (deleted, 
 		if err != nil {
 			return deleted, failed, err
 		}
+		pageCtx := ctx
+		if p, ok := r.Sessions.(pager); ok {
+			pageCtx = p.WithPage(ctx, due)
+		}
 		for _, d := range due {
 			evicted := d.evicted()
 			if !d.Goes() {
@@ -109,7 +119,7 @@ func (r *Retention) sweep(ctx context.Context, onFailure func(error)) (deleted, 
 				left = vaultErr
 				continue
 			}
-			err := r.delete(ctx, d)
+			err := r.delete(pageCtx, d)
 			switch {
 			case err == nil:
 				deleted, consecutive[evicted] = deleted+1, 0

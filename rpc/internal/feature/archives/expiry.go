@@ -120,6 +120,17 @@ func isDue(st *txn.Snapshot, at graph.Position, policies []*logpb.RetentionPolic
 	return d, true, err
 }
 
+// WithPage returns a context in which the expiries of some due sessions share their reads of the usage index.
+func (g Graph) WithPage(ctx context.Context, due []archival.Due) context.Context {
+	var ids []string
+	for _, d := range due {
+		if d.Goes() {
+			ids = append(ids, d.SessionID)
+		}
+	}
+	return usage.WithFoldPage(ctx, ids)
+}
+
 // Expire deletes a session that has been kept for long enough, unless its policy has changed, or a write has restarted
 // its period.
 func (g Graph) Expire(ctx context.Context, d archival.Due) error {

@@ -107,6 +107,9 @@ func (f *fold) wasShared(l scoreLabel, dayBucket int64) (found bool, err error) 
 
 // isShared reports whether the live and archived sessions of several users have a label.
 func (f *fold) isShared(ctx context.Context, l scoreLabel) (shared bool, err error) {
+	if f.Rows == nil {
+		return false, errNeedsIndex
+	}
 	draft := f.state.Draft()
 	var first subject.Users
 	anonymous := map[string]bool{}

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -20,7 +21,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 var counterNames = [numCounters]string{
@@ -195,18 +195,27 @@ func (f *fold) total(dayBucket int64, dimensions map[string]string) (*pb.Node, e
 	return total, nil
 }
 
-func (f *fold) addSession(ctx context.Context, at graph.Position) error {
+// addSession adds the hours of a session: those of the index or, in a reader without it, those from a page.
+func (f *fold) addSession(ctx context.Context, at graph.Position, paged []hourRow) error {
 	var t totals
-	prefix := sessionKey(at)
-	return f.Rows.Scan(derived.Range{Kind: kindSessionHour, Prefix: prefix}, func(key, value []byte) (bool, error) {
-		d := decoder{rest: key[len(prefix):]}
+	add := func(row hourRow) (bool, error) {
+		d := decoder{rest: row.key}
 		hourBucket := d.ordered()
 		c := d.cell()
-		if err := cmp.Or(d.err, t.decode(value)); err != nil {
+		if err := cmp.Or(d.err, t.decode(row.value)); err != nil {
 			return false, err
 		}
 		return true, f.addHour(ctx, hourBucket, c, &t)
-	})
+	}
+	if f.Rows != nil {
+		return f.eachHourRow(at, add)
+	}
+	for _, row := range paged {
+		if _, err := add(row); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *fold) addHour(ctx context.Context, hourBucket int64, c cell, t *totals) error {
@@ -256,7 +265,7 @@ func (f *fold) addDigests(at graph.Position) ([]*logpb.RecordWrite, error) {
 // Fold returns the writes that add a session to the daily totals, for the command that deletes it. They are refused if a
 // live session is written to meanwhile. later has the digests of a large session that must follow that command.
 func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.WriteRecords, later []*logpb.RecordWrite, err error) {
-	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+	plan := func(r *Reader, paged []hourRow) error {
 		session, at, err := r.sessionByID(sessionID)
 		if err != nil {
 			return err
@@ -264,7 +273,7 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 		f := r.newFold()
 		state, _, err := r.View.Session(at)
 		isUncounted, otherErr := lacksFacts(r.View, at, sessionID)
-		if err := cmp.Or(err, otherErr, f.addSession(ctx, at)); err != nil {
+		if err := cmp.Or(err, otherErr, f.addSession(ctx, at, paged)); err != nil {
 			return err
 		}
 		if proto.Size(f.writes) > maxFoldedBytes {
@@ -284,6 +293,10 @@ func (u *Service) Fold(ctx context.Context, sessionID string) (writes *logpb.Wri
 			return f.addUncounted(session)
 		}
 		return nil
-	})
+	}
+	err = u.foldFromPage(ctx, sessionID, plan)
+	if errors.Is(err, errNeedsIndex) {
+		err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error { return plan(r, nil) })
+	}
 	return writes, later, err
 }
