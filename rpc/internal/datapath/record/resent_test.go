@@ -98,9 +98,9 @@ func (a *application) disturb() {
 		a.history = a.history[at:]
 	case 1:
 		a.history = append(a.history[:at:at], obj{"role": "user", "content": a.text()})
-	case 2:
+	case 2, 4:
 		if m["content"] != nil {
-			m["content"] = "[cleared]"
+			m["content"] = []string{"[cleared]", "__REDACTED__"}[at%2]
 		}
 		a.history = slices.Concat(a.history[:at], []any{m}, a.history[at+1:])
 	case 3:

@@ -30,26 +30,15 @@ func WithoutRepeatedResults(input []Message) []Message {
 // PairsTools reports whether an input has one result for each tool call, and no other. If it continues a conversation that
 // the provider keeps, the calls of its first results are there.
 func PairsTools(input []Message, continues bool) bool {
-	open := map[string]int{}
-	total := 0
+	if !continues {
+		return GapsOf(input).PairsTools()
+	}
+	var own []Message
 	for _, m := range input {
 		continues = continues && m.Role != Assistant
-		for _, c := range m.ToolCalls {
-			open[c.ID]++
-			total++
-		}
-		if m.Role == Tool && !continues {
-			open[m.ToolCallID]--
-			total--
+		if m.Role != Tool || !continues {
+			own = append(own, m)
 		}
 	}
-	if _, lacksIDs := open[""]; lacksIDs {
-		return total == 0
-	}
-	for _, count := range open {
-		if count != 0 {
-			return false
-		}
-	}
-	return true
+	return GapsOf(own).PairsTools()
 }

@@ -13,7 +13,9 @@ import (
 // call returns the report of a model span. Each field comes from the first convention that has it.
 func (s *span) call() *request.Call {
 	a := s.attributes
-	s.bodies = map[string]any{}
+	if s.bodies == nil {
+		s.bodies = map[string]any{}
+	}
 	sent := readRequest(s.body(keysOf[rawRequest]...))
 	reply := readReply(s.body(keysOf[rawReply]...), a)
 	if !sent.isData {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -63,6 +62,7 @@ func (s *span) doubt(why string) {
 }
 
 func (s *span) keptAsText() {
+	s.unaligned = true
 	s.lacks(unreadable, "the input is structured, and is kept as text; send it as a JSON list of messages with role and content")
 }
 
@@ -81,9 +81,13 @@ func (s *span) checkText(c *request.Call, text string, isRequest bool) {
 
 // checkRoles marks an input whose messages were parsed, but not understood.
 func (s *span) checkRoles(input []message.Message) {
+	const unknownRole = "the input has a role that no provider defines"
+	if s.skipped.gaps.HasUnknownRole {
+		s.doubt(unknownRole)
+	}
 	for _, m := range input {
 		if _, known := message.ParseRole(string(m.Role)); !known {
-			s.doubt("the input has a role that no provider defines")
+			s.doubt(unknownRole)
 		}
 		if m.Role == message.Tool || m.Role == message.Assistant || len(m.Parts) != 1 {
 			continue
@@ -115,24 +119,30 @@ func wrapsMessages(input []message.Message) bool {
 
 // checkInput marks an input that shows that something is missing from it.
 func (s *span) checkInput(c *request.Call, input []message.Message, isRaw bool) {
-	if slices.ContainsFunc(input, message.Message.HasPlaceholder) {
+	gaps := s.skipped.gaps
+	gaps.Extend(message.GapsOf(input))
+	if gaps.HasPlaceholder {
 		s.lacks(incomplete, "the input has a placeholder for content that was hidden or is stored elsewhere")
 	}
 	// The SDK cuts all values to one length, and the raw request reaches it first.
-	if text, _ := s.value(rawRequest).(string); isCutOff(text) && (isRaw || s.hasValueOfLength(text)) {
+	text, _ := s.value(rawRequest).(string)
+	isDecoded := asObject(s.bodies[text]) != nil || asList(s.bodies[text]) != nil
+	isBodyCut := !isDecoded && isCutOff(text)
+	if isBodyCut && (isRaw || s.hasValueOfLength(text)) {
 		s.lacks(cutBySender, "the input is cut off; raise OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT")
 	}
 	s.hasRawInput = isRaw
 	s.checkRoles(input)
-	hasCalls := c.PreviousCallID != ""
-	for _, m := range input {
-		hasCalls = hasCalls || len(m.ToolCalls) > 0
-		if m.Role == message.Tool && !hasCalls { // as in every history of OpenLIT
-			s.doubt("the input has tool results without their calls")
-			return
-		}
+	if gaps.ResultFirst && c.PreviousCallID == "" { // as in every history of OpenLIT
+		s.doubt("the input has tool results without their calls")
+		return
 	}
-	if !message.PairsTools(input, c.PreviousCallID != "") {
+	isPaired := gaps.PairsTools()
+	if gaps.ResultFirst { // the provider has the calls of the first results
+		s.unaligned = true
+		isPaired = message.PairsTools(input, true)
+	}
+	if !isPaired {
 		s.doubt("the input does not have one result for each tool call")
 	}
 }

@@ -19,11 +19,15 @@ func (s *span) parse(what string, v any, fallback message.Role) []message.Messag
 	messages, err := message.Parse(v, fallback)
 	if err == nil {
 		if list := asList(v); fallback == message.User && len(list) > 1 && slices.ContainsFunc(list, lacksRole) {
+			s.unaligned = true
 			s.doubt("the input has messages without a role")
 		}
 		return messages
 	}
-	s.incomplete = s.incomplete || fallback == message.User
+	if fallback == message.User {
+		s.incomplete = true
+		s.unaligned = true
+	}
 	items := asList(v)
 	failures := 0
 	for i, item := range items {
@@ -63,6 +67,7 @@ func (s *span) decodeAttribute(key string) any {
 			err = nil
 		}
 		s.leaveOut(key, err)
+		s.unaligned = s.unaligned || err != nil && slices.Contains(keysOf[messageList], key)
 		s.remember(text, v)
 	}
 	return v
@@ -106,6 +111,7 @@ func (s *span) input(c *request.Call, body requestBody, r reply) []message.Messa
 		var replaced bool
 		input, replaced = s.withRaw(input, body.messages, message.User)
 		if !replaced && s.skipsParts() {
+			s.unaligned = true
 			s.lacks(incomplete, "the instrumentation left parts of a message out of llm.input_messages")
 		}
 	}

@@ -122,7 +122,7 @@ func (s *span) hasValueOfLength(text string) bool {
 			return true
 		}
 	}
-	return false
+	return s.skipped.hasCutValue
 }
 
 // skipsParts reports whether OpenInference left out parts of a user's message: it has none, or their numbers have a gap.

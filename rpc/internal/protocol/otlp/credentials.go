@@ -72,13 +72,20 @@ func hasSecret(v any) bool {
 // isCall says that they may hold a raw request.
 func (s *span) dropCredentials(a object, isCall bool) object {
 	var changed []string
+	body := s.value(rawRequest)
 	for key, v := range a {
 		dropped := false
-		if text, isText := v.(string); isText && slices.Contains(urlKeys, key) {
+		text, isText := v.(string)
+		if isText && slices.Contains(urlKeys, key) {
 			a[key] = urlCredential.ReplaceAllString(text, "$1$2")
 			dropped = a[key] != text
 		} else {
-			dropped = dropCredential(a, key, false, isCall && mayBeRawRequest(key, text))
+			var clean any
+			clean, dropped = dropCredential(a, key, false, isCall && mayBeRawRequest(key, text))
+			isBody := isText && body == text
+			if isBody && clean != nil && s.bodies == nil { // the call is read next
+				s.bodies = map[string]any{a.text(key): clean}
+			}
 		}
 		if dropped {
 			changed = append(changed, key)
@@ -97,36 +104,37 @@ func mayBeRawRequest(key, text string) bool {
 }
 
 // dropCredential removes a member that is a credential, or the credentials in one that holds settings, and reports
-// whether it did.
-func dropCredential(o object, name string, inHeaders, isRequest bool) (dropped bool) {
+// whether it did. clean is the member's value if that had to be decoded.
+func dropCredential(o object, name string, inHeaders, isRequest bool) (clean any, dropped bool) {
 	v := o[name]
 	if isCredential(name, inHeaders) && hasSecret(v) {
 		delete(o, name)
-		return true
+		return nil, true
 	}
 	if !isRequest && !endsWith(name, settingsNames...) {
-		return false
+		return nil, false
 	}
 	inHeaders = endsWith(name, "headers", "header")
 	text, isText := v.(string)
 	if isText && !namesCredential(text) {
-		return false
+		return nil, false
 	}
 	v = decoded(v)
 	if _, stillText := v.(string); stillText {
 		if !isRequest || looksLikeJSON(text) { // any other request is a prompt
 			o[name] = blankCredentials(text, inHeaders)
 		}
-		return o[name] != text
+		return nil, o[name] != text
 	}
 	members := asObject(v)
 	for _, member := range slices.Collect(maps.Keys(members)) {
-		dropped = dropCredential(members, member, inHeaders, false) || dropped
+		_, droppedMember := dropCredential(members, member, inHeaders, false)
+		dropped = dropped || droppedMember
 	}
 	if dropped && isText {
 		o[name] = message.JSONText(v)
 	}
-	return dropped
+	return v, dropped
 }
 
 // namesCredential reports whether a text has a quoted member that may be a credential, without decoding it.

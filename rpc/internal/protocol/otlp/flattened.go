@@ -20,6 +20,7 @@ func (s *span) flattened(openInference, openLLMetry string, fallback message.Rol
 	if list == nil {
 		for _, o := range s.attributes.indexed(openLLMetry) {
 			if fallback == message.User && len(list) > 0 && o["role"] == nil {
+				s.unaligned = true
 				s.doubt("the input has messages without a role")
 			}
 			list = append(list, openLLMetryMessage(o, fallback))

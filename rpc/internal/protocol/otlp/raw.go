@@ -23,6 +23,7 @@ func (s *span) withRaw(messages []message.Message, body any, fallback message.Ro
 	}
 	copyErrors(messages, raw)
 	if slices.ContainsFunc(messages, message.Message.HasPlaceholder) { // the application asked to hide it
+		s.unaligned = s.unaligned || fallback == message.User
 		return messages, false
 	}
 	for i := range raw {

@@ -2,13 +2,15 @@ package otlp
 
 // This file reads a model span without the turns that an earlier span had too. Libraries send the conversation up to three
 // times in one span, so a turn is known only if all its copies are. The readers of this package see a shorter span, and
-// their result counts only if it is plain: without a warning, and with every text of the turns in the call.
+// their result counts only if it is plain: each turn is read without regard to the others, and the call has all its texts.
+// A warning does not matter, because the shorter span yields it too.
 
 import (
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -42,6 +44,11 @@ type resentSpan struct {
 	flattened *flattenedCopy
 	// body is the one of texts that is the raw request. Its Split is nil if there is none.
 	body textCopy
+	// opaqueBody is a raw request that is cut off or hidden. No turn is read from it.
+	opaqueBody string
+	// remnants is true if the SDK dropped attributes, and the input is read from one of texts. Any flattened messages are then
+	// no copy of it.
+	remnants bool
 	// comparable is false if the input is also in a form whose turns cannot be distinguished, or if its copies differ in length.
 	comparable bool
 	// definitions is the hash of the tool definitions outside the body.
@@ -50,6 +57,13 @@ type resentSpan struct {
 	history *request.History
 	// tools are those of the body, or nil.
 	tools *request.Tools
+}
+
+// skippedTurns is what the checks of an input need to know of the turns that a shorter span lacks.
+type skippedTurns struct {
+	gaps message.Gaps
+	// These say that a flattened value was hidden by the application, or is as long as a raw request that is cut off.
+	hasHiddenValue, hasCutValue bool
 }
 
 // readSpan translates a span, and skips what is known of it.
@@ -61,7 +75,10 @@ func (r *Request) readSpan(raw *tracepb.Span, resource object) reading {
 	var got reading
 	shortened := v.history.Known > 0 || v.skipsTools()
 	if shortened {
-		got = r.read(v.shorter(), resource)
+		shorter, skipped := v.shorter()
+		s := newSpan(shorter, resource)
+		s.skipped = skipped
+		got = r.translate(s, shorter)
 	}
 	if !shortened || !v.isPlain(got) || !v.history.Fits(got.call.Input) {
 		v.history.Forget()
@@ -85,10 +102,15 @@ func (r *Request) recognize(raw *tracepb.Span) *resentSpan {
 	if r.recognizer == nil {
 		return nil
 	}
-	hasAttributes := func(e *tracepb.Span_Event) bool { return len(e.GetAttributes()) > 0 }
-	v := &resentSpan{raw: raw, comparable: !slices.ContainsFunc(raw.GetEvents(), hasAttributes)}
+	v := &resentSpan{raw: raw, comparable: !slices.ContainsFunc(raw.GetEvents(), mayHoldText)}
 	for _, kv := range raw.GetAttributes() {
 		v.add(kv)
+	}
+	v.remnants = raw.GetDroppedAttributesCount() > 0 && v.texts != nil
+	for _, kv := range raw.GetAttributes() {
+		if prefix, index, field := flattenedKey(kv.GetKey()); prefix != "" {
+			v.addFlattened(prefix, index, field, kv.GetValue())
+		}
 	}
 	if v.texts == nil && v.flattened == nil {
 		return nil
@@ -105,18 +127,26 @@ func (r *Request) recognize(raw *tracepb.Span) *resentSpan {
 	return v
 }
 
-// add adds an attribute if it holds the input or tool definitions.
+// mayHoldText reports whether an event has an attribute that is not a number.
+func mayHoldText(e *tracepb.Span_Event) bool {
+	return slices.ContainsFunc(e.GetAttributes(), func(kv *commonpb.KeyValue) bool { return !isScalar(valueOf(kv.GetValue(), 0)) })
+}
+
+// add adds an attribute if it holds the input as one text, or tool definitions.
 func (v *resentSpan) add(kv *commonpb.KeyValue) {
 	key := kv.GetKey()
 	text := kv.GetValue().GetStringValue()
-	if prefix, index, field := flattenedKey(key); prefix != "" {
-		v.addFlattened(prefix, index, field, kv.GetValue())
-		return
-	}
 	switch isBody := slices.Contains(keysOf[rawRequest], key); {
 	case isBody, slices.Contains(keysOf[messageList], key):
-		text := textCopy{key, message.SplitRequest([]byte(text))}
-		isSecond := slices.ContainsFunc(v.texts, func(other textCopy) bool { return other.key == key }) || isBody && v.body.Split != nil
+		split := message.SplitRequest([]byte(text))
+		hasBody := v.body.Split != nil || v.opaqueBody != ""
+		isSecond := slices.ContainsFunc(v.texts, func(other textCopy) bool { return other.key == key }) || isBody && hasBody
+		isOpaque := split == nil && (text == message.Redacted || isCutOff(text))
+		if isBody && isOpaque && !isSecond {
+			v.opaqueBody = text
+			return
+		}
+		text := textCopy{key, split}
 		hasExpectedForm := text.Split != nil && (isBody || text.List == "")
 		if !hasExpectedForm || isSecond {
 			v.comparable = false
@@ -153,6 +183,10 @@ func (v *resentSpan) addFlattened(prefix string, index int, field string, value 
 		v.flattened = &flattenedCopy{prefix: prefix}
 	}
 	f := v.flattened
+	if v.remnants {
+		v.comparable = v.comparable && prefix == f.prefix
+		return
+	}
 	text, isText := value.GetValue().(*commonpb.AnyValue_StringValue)
 	inRange := index >= 0 && index < len(v.raw.Attributes)
 	if !isText || prefix != f.prefix || !inRange {
@@ -185,13 +219,21 @@ func (v *resentSpan) turns() (turns []request.Hash, form string) {
 		}
 		form += text.key + " " + text.List + " "
 	}
-	if f := v.flattened; f != nil {
+	if f := v.flattened; f != nil && !v.remnants {
 		for f.instructions < len(f.roles) && message.NamesInstruction(f.roles[f.instructions], "") {
 			f.instructions++
 		}
 		v.comparable = v.comparable && !slices.Contains(f.hashes, request.Hash{})
+		// The warning about dropped events depends on the first message, which must therefore stay.
+		v.comparable = v.comparable && (v.raw.DroppedEventsCount == 0 || f.instructions > 0)
 		copies = append(copies, f.hashes[f.instructions:])
 		form += f.prefix
+	}
+	if v.raw.DroppedAttributesCount > 0 {
+		form += " truncated"
+	}
+	if v.opaqueBody != "" {
+		form += " opaque"
 	}
 	turns = copies[0]
 	for _, other := range copies[1:] {
@@ -203,17 +245,30 @@ func (v *resentSpan) turns() (turns []request.Hash, form string) {
 	return turns, form
 }
 
-// skipsTools reports whether the body's tool definitions are known to repeat those outside it.
-func (v *resentSpan) skipsTools() bool { return v.comparable && v.tools != nil && v.tools.Known }
+// skipsTools reports whether the body's tool definitions are known to repeat those outside it. If the SDK dropped
+// attributes, the call takes those of the body.
+func (v *resentSpan) skipsTools() bool {
+	isKnown := v.tools != nil && v.tools.Known
+	return isKnown && v.comparable && v.raw.DroppedAttributesCount == 0
+}
 
 // shorter returns the span without what is known of it.
-func (v *resentSpan) shorter() *tracepb.Span {
+func (v *resentSpan) shorter() (*tracepb.Span, skippedTurns) {
 	raw := v.raw
 	known := v.history.Known
+	skipped := skippedTurns{gaps: v.history.Gaps()}
+	cutLength := utf8.RuneCountInString(v.opaqueBody)
+	held := map[int]*textSet{}
 	var attributes []*commonpb.KeyValue
 	for _, kv := range raw.Attributes {
-		if prefix, index, _ := flattenedKey(kv.GetKey()); prefix != "" {
-			if turn := index - v.flattened.instructions; turn < 0 || turn >= known {
+		if prefix, index, field := flattenedKey(kv.GetKey()); prefix != "" {
+			value := kv.GetValue().GetStringValue()
+			skipped.add(prefix, value, cutLength)
+			turn := index - v.flattened.instructions
+			switch {
+			case v.remnants && !strings.HasSuffix(field, "role") && v.repeatsKnownTurn(held, index, value):
+				attributes = append(attributes, textAttribute(kv.GetKey(), ""))
+			case v.remnants, turn < 0, turn >= known:
 				attributes = append(attributes, kv)
 			}
 			continue
@@ -221,7 +276,7 @@ func (v *resentSpan) shorter() *tracepb.Span {
 		for _, text := range v.texts {
 			if text.key == kv.GetKey() {
 				rest := string(text.Without(known, text == v.body && v.skipsTools()))
-				kv = &commonpb.KeyValue{Key: text.key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: rest}}}
+				kv = textAttribute(text.key, rest)
 			}
 		}
 		attributes = append(attributes, kv)
@@ -231,16 +286,41 @@ func (v *resentSpan) shorter() *tracepb.Span {
 		Name: raw.Name, Kind: raw.Kind, StartTimeUnixNano: raw.StartTimeUnixNano, EndTimeUnixNano: raw.EndTimeUnixNano,
 		Attributes: attributes, Events: raw.Events, Links: raw.Links, Status: raw.Status,
 		DroppedAttributesCount: raw.DroppedAttributesCount, DroppedEventsCount: raw.DroppedEventsCount, DroppedLinksCount: raw.DroppedLinksCount,
+	}, skipped
+}
+
+// add records a flattened value. cutLength is the number of characters in a raw request that is cut off, or 0.
+func (t *skippedTurns) add(prefix, value string, cutLength int) {
+	t.hasHiddenValue = t.hasHiddenValue || value == message.Redacted
+	mayBeCut := cutLength > 0 && len(value) >= cutLength && prefix == "llm.input_messages."
+	t.hasCutValue = t.hasCutValue || mayBeCut && utf8.RuneCountInString(value) == cutLength
+}
+
+// repeatsKnownTurn reports whether a value of the flattened message at an index has only texts of its known turn, which
+// the span would not keep. held caches those texts by the index.
+func (v *resentSpan) repeatsKnownTurn(held map[int]*textSet, index int, value string) bool {
+	if held[index] == nil {
+		held[index] = &textSet{texts: map[string]bool{}}
+		text := v.texts[0]
+		turn := index - len(text.Instructions)
+		for _, i := range []int{turn - 1, turn} { // the flattened messages may begin with a system prompt that the list lacks
+			if i >= 0 && i < v.history.Known {
+				held[index].add(string(text.Turns[i]))
+			}
+		}
 	}
+	_, hasOtherText := held[index].prune("", value, 0)
+	return value != "" && !hasOtherText
+}
+
+func textAttribute(key, text string) *commonpb.KeyValue {
+	return &commonpb.KeyValue{Key: key, Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: text}}}
 }
 
 // isPlain reports whether a reading of the span is a call that holds its turns whole, each read without regard to the others.
 func (v *resentSpan) isPlain(got reading) bool {
 	s := got.span
-	if !v.comparable || got.call == nil {
-		return false
-	}
-	if len(s.warnings) > 0 || s.incomplete || s.unaligned {
+	if !v.comparable || got.call == nil || s.unaligned {
 		return false
 	}
 	for _, text := range v.texts {

@@ -26,10 +26,10 @@ import (
 type export = tracecollector.ExportTraceServiceRequest
 
 // ingestAll returns the writes and the replies of some requests.
-func ingestAll(t *testing.T, requests []*export, cache *request.Cache) []string {
+func ingestAll(t *testing.T, requests []*export, cache *request.Cache, options Options) []string {
 	g := txntest.New(t)
 	g.Now = g.Now.AddDate(1, 0, 0) // after the captures
-	service := &TraceService{Graph: g, Cache: cache}
+	service := &TraceService{Graph: g, Cache: cache, Options: options}
 	var replies []string
 	for _, req := range requests {
 		replies = append(replies, txntest.Must(service.Export(t.Context(), req))(t).GetPartialSuccess().GetErrorMessage())
@@ -48,9 +48,13 @@ func ingestAll(t *testing.T, requests []*export, cache *request.Cache) []string 
 
 // wantSameWithCache compares ingestion without a cache with that by a new cache, and by one that has seen everything.
 func wantSameWithCache(t *testing.T, requests []*export) {
-	want, cache := ingestAll(t, requests, nil), request.NewCache(1<<20)
+	wantSameWith(t, requests, request.NewCache(1<<20), Options{})
+}
+
+func wantSameWith(t *testing.T, requests []*export, cache *request.Cache, options Options) {
+	want := ingestAll(t, requests, nil, options)
 	for range 2 {
-		got := ingestAll(t, requests, cache)
+		got := ingestAll(t, requests, cache, options)
 		for i := range max(len(got), len(want)) {
 			if i == len(got) || i == len(want) || got[i] != want[i] {
 				t.Fatalf("write %d differs (-plain +fast):\n%s", i, cmp.Diff(want[i:min(i+1, len(want))], got[i:min(i+1, len(got))]))
@@ -59,7 +63,7 @@ func wantSameWithCache(t *testing.T, requests []*export) {
 	}
 }
 
-func TestTheCacheChangesNoCapture(t *testing.T) {
+func capturedRequests(t *testing.T) map[string][]*export {
 	captures := map[string][]*export{}
 	for _, file := range txntest.Must(filepath.Glob("../../../testdata/otlp*/*/*.traces.pb"))(t) {
 		req := &export{}
@@ -72,7 +76,11 @@ func TestTheCacheChangesNoCapture(t *testing.T) {
 	if len(captures) < 20 {
 		t.Fatalf("only %d captures", len(captures))
 	}
-	for name, requests := range captures {
+	return captures
+}
+
+func TestTheCacheChangesNoCapture(t *testing.T) {
+	for name, requests := range capturedRequests(t) {
 		t.Run(name, func(t *testing.T) { wantSameWithCache(t, requests) })
 	}
 }

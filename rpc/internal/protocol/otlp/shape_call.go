@@ -61,7 +61,7 @@ func (s *span) hidesContent() bool {
 			return true
 		}
 	}
-	return false
+	return s.skipped.hasHiddenValue
 }
 
 // isRawText reports whether an output is only the text of a serialized raw reply. That may be JSON which the model wrote.

@@ -50,8 +50,11 @@ type span struct {
 	bodies map[string]any
 	// toolTexts are the attribute values that the call's tool definitions were decoded from.
 	toolTexts []string
-	// unaligned: the raw request does not have the same messages as the call.
+	// unaligned: the raw request does not have the same messages as the call, or a turn may be read differently without
+	// the others. None of the turns may then be skipped.
 	unaligned bool
+	// skipped describes the known turns that were removed from the span.
+	skipped skippedTurns
 	// hasRawInput: the input was read from the raw request.
 	hasRawInput bool
 	// unread is what the span keeps of its attributes, or nil if it keeps no content.
@@ -123,9 +126,19 @@ func (s *span) detached() *span {
 
 // body is [object.decoded] for an attribute that the residue needs again.
 func (s *span) body(keys ...string) any {
-	v := s.attributes.decoded(keys...)
-	s.remember(s.attributes.value(keys...), v)
-	return v
+	return decodedOnce(s.bodies, s.attributes.value(keys...))
+}
+
+// decodedOnce is decoded, and keeps the result for a text in bodies, unless that is nil.
+func decodedOnce(bodies map[string]any, v any) any {
+	text, isText := v.(string)
+	if !isText || bodies == nil {
+		return decoded(v)
+	}
+	if bodies[text] == nil {
+		bodies[text] = decoded(text)
+	}
+	return bodies[text]
 }
 
 func (s *span) remember(attribute, decoded any) {

@@ -18,7 +18,7 @@ var bookkeeping = []string{
 
 // checkUnread marks an input whose messages have a text that the call lacks. rest has at least the attributes with such texts.
 func (s *span) checkUnread(c *request.Call, rest object) {
-	if len(c.Input) == 0 || c.Incomplete {
+	if len(c.Input) == 0 || c.Incomplete && s.unaligned {
 		return
 	}
 	messages := map[string]any{}
@@ -28,7 +28,7 @@ func (s *span) checkUnread(c *request.Call, rest object) {
 		}
 	}
 	if s.hasRawInput {
-		body := rest.decoded(keysOf[rawRequest]...)
+		body := decodedOnce(s.bodies, rest.value(keysOf[rawRequest]...))
 		messages["the request"] = asList(firstValue(asObject(body).value("messages", "input", "contents"), body))
 	}
 	for _, e := range s.events {
@@ -36,7 +36,9 @@ func (s *span) checkUnread(c *request.Call, rest object) {
 			messages[e.name] = append(asList(messages[e.name]), map[string]any(e.body))
 		}
 	}
-	if key := unreadMember(c, messages); key != "" {
+	key := unreadMember(c, messages)
+	s.unaligned = s.unaligned || key != ""
+	if key != "" && !c.Incomplete {
 		s.doubt("a message in " + clip(key, 100) + " has a member that was not read")
 		c.Incomplete = true
 	}

@@ -29,6 +29,8 @@ type piece struct {
 	// turns counts the elements of the request's list. One may hold several messages, and several may be one message.
 	turns    int
 	messages []knownMessage
+	// gaps are those of messages alone.
+	gaps message.Gaps
 	// content and sent cover the earlier turns too. content does not depend on how the JSON was written.
 	content []byte
 	sent    sentPart
@@ -46,8 +48,8 @@ type knownMessage struct {
 
 // bytes estimates the memory of a piece, with its digests and its place in a map.
 func (p *piece) bytes() int {
-	const fixed, perMessage, perBreakpoint = 312, 40, 8
-	return fixed + cap(p.order) + cap(p.messages)*perMessage + cap(p.sent.breakpoints)*perBreakpoint
+	const fixed, perMessage, perBreakpoint = 344, 40, 8
+	return fixed + cap(p.order) + cap(p.messages)*perMessage + cap(p.sent.breakpoints)*perBreakpoint + p.gaps.Bytes()
 }
 
 // get returns the piece with a key, or nil.

@@ -75,6 +75,7 @@ func (r *Recognizer) ReadRequest(ctx context.Context, req *pb.RecordCallRequest)
 		q.tools.messages = []knownMessage{r.known(message.NewText(keyed.ToolsRole, message.JSONText(c.Tools)))}
 		q.tools.Learn()
 	}
+	c.Incomplete = c.Incomplete || q.history.Gaps().HasPlaceholder
 	content := q.history.Complete(c, reading)
 	if q.skipsTools() {
 		c.Tools = nil

@@ -4,8 +4,6 @@ package request
 // without the known ones, and the planner gets their digests from the cache.
 
 import (
-	"slices"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/keyed"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
@@ -53,6 +51,14 @@ func (r *Recognizer) History(form string, turns []Hash) *History {
 		}
 	}
 	return h
+}
+
+// Gaps returns those of the known turns.
+func (h *History) Gaps() (gaps message.Gaps) {
+	for _, p := range h.pieces {
+		gaps.Extend(p.gaps)
+	}
+	return gaps
 }
 
 // Forget makes all turns unknown.
@@ -136,7 +142,7 @@ func (h *History) Complete(c *Call, reading Reading) (content []byte) {
 }
 
 // cut returns messages as pieces that each end before a reply, by the number of turns up to that reply. It stops at a
-// message that makes its call invalid or incomplete.
+// message that makes its call invalid.
 func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 	pieces := map[int]*piece{}
 	first := 0
@@ -149,10 +155,11 @@ func (r *Recognizer) cut(messages []message.Message) map[int]*piece {
 		}
 		v := Validator{}
 		v.messages("input", messages[first:i], recorded.MaxMessages)
-		if v.Err != nil || slices.ContainsFunc(messages[first:i], message.Message.HasPlaceholder) {
+		if v.Err != nil {
 			break
 		}
 		p := &piece{turns: m.Index - messages[first].Index, messages: make([]knownMessage, 0, i-first)}
+		p.gaps = message.GapsOf(messages[first:i])
 		for _, earlier := range messages[first:i] {
 			p.messages = append(p.messages, r.known(earlier))
 		}
