@@ -39,6 +39,8 @@ type request func(*grpc.ClientConn)
 var workloads = []workload{
 	{"otlp", 42, exportRequests}, // 504 spans; an exporter's full batch has 512
 	{"record-call", 10, recordCallRequests},
+	{"otlp-noted", 1, (&longConversation{}).exportRequests},
+	{"interrupted", 1, (&longConversation{}).recordCallRequests},
 }
 
 func recordCallRequests(t *testing.T, turns []traffic.Turn) (requests []request) {
