@@ -31,7 +31,7 @@ func (a *rig) call(key, callID string) string {
 // score sets a call's score without restarting its retention period.
 func (a *rig) score(callID string, value *structpb.Value) {
 	a.T.Helper()
-	s := &pb.Score{Name: "quality", CallId: callID, Value: value, KeepsRetention: true}
+	s := &pb.Score{Id: "of " + callID, Name: "quality", CallId: callID, Value: value, KeepsRetention: true}
 	txntest.Must((&score.Service{Graph: a.Service.Engine}).Put(a.T.Context(), s))(a.T)
 }
 
