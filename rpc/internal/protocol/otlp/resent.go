@@ -141,8 +141,8 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 		split := message.SplitRequest([]byte(text))
 		hasBody := v.body.Split != nil || v.opaqueBody != ""
 		isSecond := slices.ContainsFunc(v.texts, func(other textCopy) bool { return other.key == key }) || isBody && hasBody
-		isOpaque := split == nil && (text == message.Redacted || isCutOff(text))
-		if isBody && isOpaque && !isSecond {
+		mayBeOpaque := isBody && split == nil && !isSecond
+		if mayBeOpaque && isOpaqueBody(text) {
 			v.opaqueBody = text
 			return
 		}
@@ -159,6 +159,11 @@ func (v *resentSpan) add(kv *commonpb.KeyValue) {
 	case strings.HasPrefix(key, "llm.tools."), slices.Contains(keysOf[toolList], key):
 		v.definitions = v.definitions.ThenAttribute(key, text)
 	}
+}
+
+// isOpaqueBody reports whether a raw request is hidden or cut off. It must have no credential, whose removal changes its length.
+func isOpaqueBody(text string) bool {
+	return text == message.Redacted || isCutOff(text) && !namesCredential(text)
 }
 
 // flattenedKey splits the key of a flattened input message. prefix is empty for any other key, and index -1 if it is not a number.
