@@ -41,7 +41,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/score"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/senders"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/tenants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/transfer"
@@ -103,7 +102,7 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	}
 	cache := request.NewCache(cmp.Or(s.cfg.CallCacheBytes, request.DefaultCacheBytes))
 	recorder := &calls.Service{Graph: e, Pipeline: s.pipeline, Cache: cache, CallError: callError, AddTemplate: dataset.AddTemplate}
-	graphgrpc.RegisterCallServiceServer(services, senders.Calls{CallServiceServer: recorder, Table: s.registerSenders(services)})
+	graphgrpc.RegisterCallServiceServer(services, s.registerSenders(services, recorder))
 	graphgrpc.RegisterCheckpointServiceServer(services, &checkpoint.Service{Graph: e, Restore: s.restoreThread})
 	s.connectExtractor()
 	graphgrpc.RegisterMemoryServiceServer(services, memoryService{s.memories, s.extractor})

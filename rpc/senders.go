@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -24,6 +25,8 @@ import (
 type Senders struct {
 	table *tally.Table
 	peers senders.Peers
+	// refusals is set when the server registers its services.
+	refusals *senders.RefusalCounter
 }
 
 // NewSenders serves a node's counts on its peer port. peers returns a connection to that port of each other member, by
@@ -34,15 +37,17 @@ func NewSenders(peerPort grpc.ServiceRegistrar, peers func() (map[string]grpc.Cl
 	return s
 }
 
-// registerSenders registers SenderService, and returns the table that it reads.
-func (s *Server) registerSenders(services grpc.ServiceRegistrar) *tally.Table {
+// registerSenders registers SenderService, and its metrics, and returns recorder with the counting of what it is sent.
+func (s *Server) registerSenders(services grpc.ServiceRegistrar, recorder graphgrpc.CallServiceServer) senders.Calls {
 	if s.cfg.Senders == nil {
 		s.cfg.Senders = &Senders{table: tally.NewTable(time.Now)}
 	}
 	own := s.cfg.Senders
 	graphgrpc.RegisterSenderServiceServer(services, &senders.Service{Graph: s.engine, Table: own.table, NodeID: s.cfg.NodeID, Peers: own.peers})
-	s.metrics.Registry().MustRegister(senders.NewCollector(s.engine, own.table))
-	return own.table
+	own.refusals = senders.NewRefusalCounter(s.engine)
+	s.metrics.Registry().MustRegister(
+		senders.NewCollector(s.engine, own.table), own.refusals, senders.NewKeyExpiryCollector(s.engine, s.authenticator.ExpiringKeys))
+	return senders.Calls{CallServiceServer: recorder, Table: own.table, Refusals: own.refusals}
 }
 
 // forgetDeletedSenders drops the counts of deleted tenants.
@@ -58,10 +63,20 @@ var ingestMethods = []string{
 	exportTraces, exportLogs, exportMetrics, graphgrpc.CallService_RecordCall_FullMethodName, graphgrpc.CallService_RecordCalls_FullMethodName,
 }
 
+// graphRecordingMethods record through the graph API. Their refusals count in the metric, but their callers are not senders.
+var graphRecordingMethods = []string{
+	graphgrpc.MemoryGraphService_CreateSession_FullMethodName, graphgrpc.MemoryGraphService_CreateNode_FullMethodName,
+	graphgrpc.MemoryGraphService_BatchCreateNodes_FullMethodName, graphgrpc.MemoryGraphService_AddPrompt_FullMethodName,
+	graphgrpc.MemoryGraphService_AddResponse_FullMethodName, graphgrpc.MemoryGraphService_AddToolInvocation_FullMethodName,
+}
+
 // countRefusals is the stage that counts the refused requests of senders. countUnrouted counts those of a mounted API.
 func (s *Server) countRefusals(ctx context.Context, c *call, next chain) error {
 	err := next.run(ctx, c)
-	if err != nil && slices.Contains(ingestMethods, c.fullMethod) && !tenancy.InRequest(ctx) {
+	if err == nil || tenancy.InRequest(ctx) {
+		return err
+	}
+	if slices.Contains(ingestMethods, c.fullMethod) || slices.Contains(graphRecordingMethods, c.fullMethod) {
 		_, reason, _ := auditOutcome(err)
 		s.countRefusal(ctx, c, c.Method, reason)
 	}
@@ -88,25 +103,41 @@ func (s *Server) countUnrouted(ctx context.Context, r *http.Request, err error) 
 func (s *Server) countUnidentified(ctx context.Context, method, reason string) {
 	ctx, ticket, err := s.admission.Admit(ctx, false)
 	if err != nil {
+		s.cfg.Senders.refusals.Count(senders.UnknownTenant, reason)
 		return
 	}
 	defer ticket.End()
 	c := newCall(exportTraces)
-	if _, err := s.authenticate(txn.WithCall(ctx, &c.Call), c); err == nil {
-		s.countRefusal(ctx, c, method, reason)
-	}
+	_, _ = s.authenticate(txn.WithCall(ctx, &c.Call), c) // after an error, the identity has no role
+	s.countRefusal(ctx, c, method, reason)
 }
 
-// countRefusal counts for the tenant of the caller's credential, or for the one that an operator names.
+// lapsedKeyReasons has the reason of a refusal by the state of its key.
+var lapsedKeyReasons = map[string]string{"expired": senders.KeyExpired, "revoked": senders.KeyRevoked}
+
+// countRefusal counts for the tenant of the caller's credential, or for the one that an operator names. An expired or
+// revoked key has a tenant only if the caller has its secret.
 func (s *Server) countRefusal(ctx context.Context, c *call, method, reason string) {
-	if c.Identity.Role == auth.None {
+	own := s.cfg.Senders
+	isLapsedKey := c.Identity.Role == auth.None && auth.IsKeyID(c.Identity.CredentialID)
+	if isLapsedKey && reason == "INVALID_CREDENTIAL" {
+		if state, err := s.authenticator.StateOfKey(c.Identity.CredentialID); err == nil {
+			reason = cmp.Or(lapsedKeyReasons[state], reason)
+		}
+	} else if c.Identity.Role == auth.None {
+		own.refusals.Count(senders.UnknownTenant, reason)
 		return
 	}
 	row, err := s.tenants.RowByName(s.queueTenant(ctx, c))
 	if c.Identity.TenantID != 0 && c.Identity.Role < auth.Operator { // the name of a deleted tenant may be in use again
 		row, err = s.tenants.RowByID(c.Identity.TenantID)
 	}
-	if err == nil {
-		senders.CountRefusal(s.cfg.Senders.table.Begin(graph.Tenant(row.Id)), method, reason)
+	if err != nil {
+		own.refusals.Count(senders.UnknownTenant, reason)
+		return
+	}
+	own.refusals.Count(graph.Tenant(row.Id), reason)
+	if slices.Contains(ingestMethods, c.fullMethod) {
+		senders.CountRefusal(own.table.Begin(graph.Tenant(row.Id)), method, reason, c.Identity.CredentialID)
 	}
 }

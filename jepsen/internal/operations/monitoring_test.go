@@ -86,6 +86,7 @@ func startMonitored(t *testing.T) *monitored {
 	m.prometheus = startPrometheus(t, m.Cluster)
 	m.command(t, "tenant", "create", "acme", "--max-bytes", "1GiB")
 	m.command(t, "plugin", "enable", "usage_tagger")
+	m.useExpiringKey(t)
 	return m
 }
 
@@ -111,6 +112,16 @@ func (m *monitored) setDiskReserve(t *testing.T, size string) {
 func (m *monitored) command(t *testing.T, args ...string) {
 	t.Helper()
 	must(m.Command(t.Context(), m.Nodes[0], args...))(t)
+}
+
+// useExpiringKey makes one call with a key that has an expiry, so that the gauge of key expiry exists.
+func (m *monitored) useExpiringKey(t *testing.T) {
+	var created struct{ Key string }
+	reply := must(m.Command(t.Context(), m.Nodes[0], "key", "create", "--tenant", "acme", "--role", "writer", "--expires", "90d", "-o", "json"))(t)
+	check(t, json.Unmarshal(reply, &created))
+	file := filepath.Join(t.TempDir(), "acme.key")
+	check(t, os.WriteFile(file, []byte(created.Key), 0o600))
+	m.command(t, "key", "whoami", "--api-key-file", file)
 }
 
 // collect is an OTLP/HTTP collector. It keeps the names of spans, and discards the observatory's log records.

@@ -18,6 +18,8 @@ const continuationUnknown = "CONTINUATION_UNKNOWN"
 type Calls struct {
 	graphgrpc.CallServiceServer
 	Table *tally.Table
+	// Refusals counts the refused calls of a batch, whose request succeeds.
+	Refusals *RefusalCounter
 }
 
 func (c Calls) begin(ctx context.Context) *tally.Tally {
@@ -45,6 +47,7 @@ func (c Calls) RecordCalls(ctx context.Context, req *pb.RecordCallsRequest) (*pb
 	t := c.begin(ctx)
 	reply, err := c.CallServiceServer.RecordCalls(ctx, req)
 	for i, result := range reply.GetResults() {
+		c.Refusals.Count(txn.CallOf(ctx).Tenant, result.GetError().GetReason())
 		if result.GetError().GetReason() != continuationUnknown {
 			countCall(t, req.Calls[i], result.Call)
 		}

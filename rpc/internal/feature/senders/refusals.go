@@ -12,21 +12,31 @@ import (
 
 // The findings about refused requests.
 const (
-	refusedRole   = "refused_role"
-	refusedTenant = "refused_tenant"
-	refusedQuota  = "refused_quota"
-	refusedSize   = "refused_size"
-	refusedPath   = "refused_path"
-	refusedFormat = "refused_format"
-	refusedDisk   = "refused_disk"
-	refusedLoad   = "refused_load"
-	refusedNode   = "refused_node"
-	refusedPlugin = "refused_plugin"
+	refusedExpiredKey = "refused_expired_key"
+	refusedRevokedKey = "refused_revoked_key"
+	refusedRole       = "refused_role"
+	refusedTenant     = "refused_tenant"
+	refusedQuota      = "refused_quota"
+	refusedSize       = "refused_size"
+	refusedPath       = "refused_path"
+	refusedFormat     = "refused_format"
+	refusedDisk       = "refused_disk"
+	refusedLoad       = "refused_load"
+	refusedNode       = "refused_node"
+	refusedPlugin     = "refused_plugin"
+)
+
+// The reasons that replace INVALID_CREDENTIAL if the caller has the secret of a key that no longer works.
+const (
+	KeyExpired = "KEY_EXPIRED"
+	KeyRevoked = "KEY_REVOKED"
 )
 
 // refusals has the finding for each reason of an error that the sender, its admin or an operator must correct.
 // NO_LEADER and STOPPING are absent: they are part of every restart, and such a request may have been stored.
 var refusals = map[string]string{
+	KeyExpired:                  refusedExpiredKey,
+	KeyRevoked:                  refusedRevokedKey,
 	"ROLE_REQUIRED":             refusedRole,
 	"TENANT_DENIED":             refusedTenant,
 	"TENANT_SUSPENDED":          refusedTenant,
@@ -51,14 +61,24 @@ var refusals = map[string]string{
 
 // CountRefusal counts a request that ended with the reason of an error, if that is a refusal, and ends the tally. It keeps
 // nothing of the request: that may be unread, and a caller who may not write must not displace the tenant's senders.
-func CountRefusal(t *tally.Tally, method, reason string) {
+// credentialID is kept only if it names an expired or revoked key.
+func CountRefusal(t *tally.Tally, method, reason, credentialID string) {
 	finding := refusals[reason]
 	countedAsRejected := method == "RecordCall" && reason == "INVALID_ARGUMENT"
 	if finding == "" || countedAsRejected {
 		return
 	}
-	t.Add(tally.Sender{Service: tally.RefusedService, Instrumentation: method}, finding, 1, nil)
+	var key *tally.Reference
+	if namesKey(finding) {
+		key = &tally.Reference{NodeId: credentialID}
+	}
+	t.Add(tally.Sender{Service: tally.RefusedService, Instrumentation: method}, finding, 1, key)
 	t.End(nil)
+}
+
+// namesKey reports whether the reference of a finding has the id of a key in place of a node's.
+func namesKey(finding string) bool {
+	return finding == refusedExpiredKey || finding == refusedRevokedKey
 }
 
 var (

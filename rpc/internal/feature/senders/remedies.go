@@ -18,7 +18,10 @@ const (
 const notACall = "; if the span is no model call, run memory-graph alias set --not-a-call NAME"
 
 // remedies lists the findings, the most serious first. Those without a constant are reasons of OTLP warnings.
+// The text of a finding that names a key follows the key's id.
 var remedies = []struct{ reason, text string }{
+	{refusedExpiredKey, "has expired; give the sender a new one from memory-graph key create --role writer"},
+	{refusedRevokedKey, "was revoked; give the sender a new one from memory-graph key create --role writer, or stop the sender"},
 	{refusedRole, "send with a key of the role writer; memory-graph audit list --chain refusal names the key that was used"},
 	{refusedTenant, "the tenant was suspended, or the header memory-graph-tenant names another tenant than that of the key"},
 	{refusedPath, "send to the path /v1/traces, /v1/logs or /v1/calls; OTEL_EXPORTER_OTLP_ENDPOINT takes the server's address alone, " +

@@ -129,13 +129,20 @@ func (r *reporter) sender(row *peerpb.SenderCounts) *pb.Sender {
 	}
 	for _, remedy := range remedies {
 		if c := row.Counts[remedy.reason]; c != nil {
-			s.Findings = append(s.Findings, &pb.SenderFinding{
-				Reason: remedy.reason, Count: c.Count, LastSeen: timestamp(c.LastSeen), Remedy: remedy.text,
-				Example: r.example(remedy.reason, c.Example),
-			})
+			s.Findings = append(s.Findings, r.finding(remedy.reason, remedy.text, c))
 		}
 	}
 	return s
+}
+
+func (r *reporter) finding(reason, remedy string, c *peerpb.SenderCount) *pb.SenderFinding {
+	f := &pb.SenderFinding{Reason: reason, Count: c.Count, LastSeen: timestamp(c.LastSeen), Remedy: remedy}
+	if namesKey(reason) {
+		f.Remedy = "the key " + c.Example.GetNodeId() + " " + remedy
+	} else {
+		f.Example = r.example(reason, c.Example)
+	}
+	return f
 }
 
 // example resolves a reference, which may be nil. All text comes from the graph, so it is masked and erased with its span.

@@ -59,11 +59,12 @@ type Authenticator struct {
 	// static and tokens are nil unless configured.
 	static *staticKeys
 	tokens *tokenVerifier
+	uses   keyUses
 }
 
 // New returns an authenticator. It reads the static keys, and does not contact the OIDC issuer yet.
 func New(c Config) (a *Authenticator, err error) {
-	a = &Authenticator{config: c}
+	a = &Authenticator{config: c, uses: keyUses{last: map[string]time.Time{}}}
 	if c.StaticKeys != nil {
 		a.static, err = newStaticKeys(c)
 		if err != nil {

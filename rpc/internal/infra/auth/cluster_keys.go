@@ -88,7 +88,10 @@ func (a *Authenticator) byClusterKey(ctx context.Context, id, key string) (Crede
 		return err
 	}}
 	if err := c.Check(); err != nil {
-		return Credential{Identity: Identity{CredentialID: id, TenantID: c.TenantID}}, err // for the audit log
+		return Credential{Identity: Identity{CredentialID: id, TenantID: c.TenantID}}, err // for the audit log and senders
+	}
+	if row.Expires != 0 {
+		a.uses.note(id, a.config.Now())
 	}
 	return c, nil
 }
