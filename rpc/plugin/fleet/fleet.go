@@ -250,21 +250,40 @@ func (f *Fleet) followLocked(ctx context.Context, hurry context.CancelFunc) bool
 	return true
 }
 
-// wantedSource is the plugin that a setting names: from here, or from the modules that were sent here; nil when this node lacks it.
+// wantedSource returns the plugin that a setting names, from a directory, the binary or the shelf, or nil if this node
+// lacks it.
 func (f *Fleet) wantedSource(s *logpb.PluginSetting, digest string) plugin.Source {
-	if source := f.find(s.Name, digest); source != nil || len(s.Manifest) == 0 {
+	source := f.find(s.Name, digest)
+	isInstalled := len(s.Manifest) > 0
+	if s.Enabled && !isInstalled {
+		f.keepCopy(source)
+	}
+	mayBeOnShelf := isInstalled || s.Enabled
+	if source != nil || !mayBeOnShelf {
 		return source
 	}
 	module, err := f.config.Shelf.Get(s.Digest)
 	if err != nil {
-		return nil // another member has it: see fetchLacking
+		return nil // fetchLacking gets an installed module from another member
 	}
-	source, err := f.load(module)
+	source, err = f.load(module)
 	if err != nil {
 		f.config.Logger.Error("a module cannot be used", "plugin", s.Name, "digest", s.Digest, "error", err)
 		return nil
 	}
 	return source
+}
+
+// keepCopy puts a plugin from a directory on the shelf, so that the enabled version survives the replacement of its file.
+// It ignores nil and compiled-in plugins.
+func (f *Fleet) keepCopy(source plugin.Source) {
+	file, isModule := source.(interface{ Packed() []byte })
+	if !isModule {
+		return
+	}
+	if _, err := f.config.Shelf.Put(file.Packed()); err != nil {
+		f.config.Logger.Warn("cannot keep a copy of an enabled plugin; do not replace its file", "plugin", source.Metadata().Name, "error", err)
+	}
 }
 
 // hostLocked gives the host a plugin, unless it was the last of its name that the host was given; nil is none.
