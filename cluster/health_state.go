@@ -34,6 +34,8 @@ type Health struct {
 	Store error
 	// Join: none of its join addresses answers for another cluster.
 	Join error
+	// Plugins: it runs every enabled plugin without which calls are refused.
+	Plugins error
 }
 
 // The names of the checks, in the API and in metrics.
@@ -45,13 +47,14 @@ const (
 	CheckJobs    = "jobs"
 	CheckStore   = "store"
 	CheckJoin    = "join"
+	CheckPlugins = "plugins"
 )
 
 // Checks yields the name and the result of each check.
 func (h Health) Checks() iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		results := []error{h.Read, h.Write, h.Leader, h.Indexes, h.Jobs, h.Store, h.Join}
-		for i, name := range []string{CheckRead, CheckWrite, CheckLeader, CheckIndexes, CheckJobs, CheckStore, CheckJoin} {
+		results := []error{h.Read, h.Write, h.Leader, h.Indexes, h.Jobs, h.Store, h.Join, h.Plugins}
+		for i, name := range []string{CheckRead, CheckWrite, CheckLeader, CheckIndexes, CheckJobs, CheckStore, CheckJoin, CheckPlugins} {
 			if !yield(name, results[i]) {
 				return
 			}
@@ -72,6 +75,9 @@ func (n *Node) Health() Health {
 		h.Read, h.Indexes = (*service)()
 	} else {
 		h.Read = n.Ready()
+	}
+	if n.config.CheckPlugins != nil {
+		h.Plugins = n.config.CheckPlugins()
 	}
 	h.Write = cmp.Or(n.health.writeRefusal(), h.Read)
 	if h.Write == nil && n.health.leaderIsFull() {

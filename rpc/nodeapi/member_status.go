@@ -65,7 +65,23 @@ func (a *localAdmin) Health(ctx context.Context) (*pb.ClusterHealthResponse, err
 			return &pb.ClusterHealthResponse{Problems: []string{why}}, nil
 		}
 	}
-	return withIntendedSize(clusterHealth(s.Leader.NodeID, a.listMembers(ctx, s), removalDelay), a.intendedVoters(s.Members)), nil
+	members := a.listMembers(ctx, s)
+	health := withIntendedSize(clusterHealth(s.Leader.NodeID, members, removalDelay), a.intendedVoters(s.Members))
+	addFinalizeHint(health, members, a.node.Machine().Store().System().FeatureLevel)
+	return health, nil
+}
+
+// addFinalizeHint warns if a healthy cluster's feature level is below the one that all of its members support.
+func addFinalizeHint(r *pb.ClusterHealthResponse, members []*pb.ClusterMember, level uint32) {
+	supported := uint32(fsm.FeatureLevel)
+	for _, m := range members {
+		supported = min(supported, m.MaxFeatureLevel)
+	}
+	isBehind := level > 0 && level < supported // 0 precedes the bootstrap
+	if r.Healthy && isBehind {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("the feature level is %d, but every member supports %d: "+
+			"once you need no rollback, run memory-graph cluster finalize", level, supported))
+	}
 }
 
 // clusterHealth derives the cluster's health from the status of its members.
@@ -125,6 +141,7 @@ func addFailedChecks(r *pb.ClusterHealthResponse, m *pb.ClusterMember) {
 		add(&r.Problems, "cannot read or write: "+cmp.Or(failed[cluster.CheckLeader], read))
 	}
 	add(&r.Problems, failed[cluster.CheckIndexes])
+	add(&r.Problems, failed[cluster.CheckPlugins])
 	if m.Id == r.Leader {
 		add(&r.Problems, failed[cluster.CheckJobs])
 	} else {

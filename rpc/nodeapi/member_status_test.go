@@ -134,6 +134,7 @@ func TestFailedChecksAreReportedWithoutLoweringTheTolerance(t *testing.T) {
 		{"b", map[string]string{"read": "stale", "leader": "blocked"}, "a: cannot read or write: blocked", ""},
 		{"b", map[string]string{"leader": "in an election"}, "", ""},
 		{"b", map[string]string{"indexes": "building"}, "a: building", ""},
+		{"b", map[string]string{"plugins": "no module"}, "a: no module", ""},
 		{"b", map[string]string{"store": "corrupt"}, "a: corrupt", ""},
 		{"b", map[string]string{"join": "another cluster"}, "a: another cluster", ""},
 		{"a", map[string]string{"jobs": "no vault"}, "a: no vault", ""},
@@ -164,6 +165,19 @@ func TestHealthOmitsAnEmptyAddress(t *testing.T) {
 		members := []*pb.ClusterMember{{Id: "a", Address: address, Role: pb.ClusterMember_ROLE_VOTER, Problem: "full"}}
 		if got := clusterHealth("a", members, time.Minute).Problems; got[len(got)-1] != want {
 			t.Errorf("got %q, want %q last", got, want)
+		}
+	}
+}
+
+func TestHealthSuggestsFinalizeOnceEveryMemberIsUpgraded(t *testing.T) {
+	for _, tt := range []struct {
+		level, oldestMember uint32
+		want                bool
+	}{{4, 5, true}, {4, 4, false}, {5, 5, false}, {0, 5, false}} {
+		h := &pb.ClusterHealthResponse{Healthy: true}
+		addFinalizeHint(h, []*pb.ClusterMember{{MaxFeatureLevel: 5}, {MaxFeatureLevel: tt.oldestMember}}, tt.level)
+		if hinted := strings.Contains(strings.Join(h.Warnings, ""), "cluster finalize"); hinted != tt.want || !h.Healthy {
+			t.Errorf("%+v: got %v", tt, h)
 		}
 	}
 }

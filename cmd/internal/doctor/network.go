@@ -157,6 +157,14 @@ func (d *doctor) peers(ctx context.Context) (all []Finding) {
 	return append(all, d.seeds(ctx)...)
 }
 
+// clusterWarnings repeats the warnings of the cluster's health report, such as an upgrade that is not finalized.
+func (d *doctor) clusterWarnings(context.Context) (all []Finding) {
+	for _, warning := range d.node.health.GetWarnings() {
+		all = append(all, found(Warn, "%s", warning).fix("see docs/DEPLOYMENT_RUNBOOK.md"))
+	}
+	return all
+}
+
 // seeds pings the gossip port of each --join address other than this node's.
 func (d *doctor) seeds(ctx context.Context) []Finding {
 	peers := &d.Config.Peers

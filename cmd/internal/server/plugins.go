@@ -3,8 +3,11 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,6 +49,8 @@ type pluginRuntime struct {
 	modules *fleet.Shelf
 	fleet   *fleet.Fleet
 
+	// started is set by start. The node runs its health checks before that.
+	started atomic.Bool
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
@@ -124,7 +129,37 @@ func (p *pluginRuntime) load(packed []byte) (plugin.Source, error) {
 func (p *pluginRuntime) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	p.cancel = stop
+	p.started.Store(true)
 	p.running.Go(func() { p.fleet.Run(ctx) })
+}
+
+// check is the health check of the plugins.
+func (p *pluginRuntime) check() error {
+	if !p.started.Load() {
+		return nil
+	}
+	return checkPlugins(p.host.Status())
+}
+
+// checkPlugins names the enabled plugins that do not run, unless calls may pass without them. It omits their errors,
+// which may quote their configuration.
+func checkPlugins(all []plugin.Status) error {
+	var problems []string
+	for _, s := range all {
+		if s.State != plugin.Failed || s.Setting.OnError == sdk.OnErrorAllow {
+			continue
+		}
+		cause := "did not start"
+		if plugin.ErrorType(s.Err) == "not_found" {
+			cause = "lacks its module " + s.Setting.Digest
+		}
+		problems = append(problems, fmt.Sprintf("the enabled plugin %s %s", s.Setting.Name, cause))
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("calls are refused, because %s: see memory-graph plugin list, then install or disable it",
+		strings.Join(problems, ", and "))
 }
 
 // stop ends what start began, and waits for it.
