@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -94,6 +95,7 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	nodeConfig := cfg.Node(logger, failed.report)
 	nodeConfig.Events, nodeConfig.Totals, nodeConfig.Store.MaxOpenFiles = nodeEvents(counts, admin), counts.Totals, files.tables
 	nodeConfig.OptionalJobs = jobs.missingSettings()
+	nodeConfig.CheckPlugins = plugins.check
 	node, err := cluster.Open(peers.configure(nodeConfig, admin, jobs, plugins))
 	if err != nil {
 		return err
@@ -144,13 +146,15 @@ func run(ctx context.Context, cfg *config.Config, opts Options, failed *failure)
 	defer running.shutDown(logger, failed)
 	defer transferLeadership(node, logger, failed)
 
-	at := ports.announce(logger, peers.readyFields())
 	opts.OnReady = jobs.afterErasureReplay(opts.OnReady)
-	return serveUntilStopped(ctx, node, at, opts)
+	return serveUntilStopped(ctx, node, ports.announce(logger, peers.readyFields()), opts)
 }
 
-// serveUntilStopped waits until the node is ready, calls OnReady, and then waits until ctx is done.
+// serveUntilStopped notifies systemd, waits until the node is ready, calls OnReady, and then waits until ctx is done.
 func serveUntilStopped(ctx context.Context, node *cluster.Node, at Endpoints, opts Options) error {
+	if err := notifyListening(os.Getenv(notifySocketVariable)); err != nil {
+		opts.Logger.Warn("cannot notify systemd of the start", "error", err)
+	}
 	waiter := refillWaiter{node}
 	err := awaitReady(ctx, waiter, opts.Logger, func() string { return notReadyReason(node) })
 	if err == nil && waiter.Unfit() == nil {
