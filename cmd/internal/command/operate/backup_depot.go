@@ -189,14 +189,17 @@ func NewestGood(where string, all []depot.Backup) (string, error) {
 		strings.Join(names, "\n  "+strings.TrimSuffix(where, "/")+"/"))
 }
 
-// fetch copies a backup from a bucket into a folder.
-func fetch(ctx context.Context, where, folder string) (file string, err error) {
-	in, err := openInBucket(ctx, where)
+// fetch copies a backup from a bucket, a pipe or standard input into a directory, because a restore reads its end first.
+func fetch(ctx context.Context, p *cli.Program, where, folder string) (file string, err error) {
+	in, _, err := openBackup(ctx, p, where)
 	if err != nil {
 		return "", err
 	}
 	defer cli.Closing(&err, in.Close)
-	file = filepath.Join(folder, path.Base(where))
+	if where == cli.StandardInput {
+		where = "stdin"
+	}
+	file = filepath.Join(folder, path.Base(filepath.ToSlash(where)))
 	out, err := os.Create(file)
 	if err != nil {
 		return "", err

@@ -62,7 +62,7 @@ func findReceipts(ctx context.Context, p *cli.Program, r backups.Restore, named 
 	if cli.InBucket(r.Full) {
 		bucket, _ := splitBackup(r.Full)
 		beside = append(beside, bucket)
-	} else if r.Full != "" {
+	} else if r.Full != "" && r.Fetch == nil { // a pipe has no directory
 		beside = append(beside, filepath.Dir(r.Full))
 	}
 	for _, where := range slices.Compact(beside) {

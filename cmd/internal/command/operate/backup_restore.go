@@ -5,8 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -41,7 +44,7 @@ func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var f restoreFlags
 	var keys keyFlag
 	cmd := &cobra.Command{
-		Use:   "restore [FILE|DIR|URL]",
+		Use:   "restore [FILE|DIR|URL|-]",
 		Short: "Restore a backup into the data directory of a new cluster",
 		Long: `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
 --follow, also replay the increments in that backup directory; without FILE, its latest suitable full backup
@@ -50,8 +53,9 @@ afterwards, start a server on the directory and let other nodes join it.
 
 For a directory, its latest full backup and the increments after it are used, whatever the backup is named.
 For s3://bucket/prefix or file:///path, the destinations of scheduled backups, the newest verified backup is
-used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket is first downloaded into the new
-directory, which needs space for it. The command warns of each newer backup that it does not use.
+used; s3://bucket/prefix/FILE names a specific one. A backup in a bucket, in a pipe or on standard input (-) is
+first copied into the new directory, which needs space for it. The command warns of each newer backup that it
+does not use.
 
 A backup still holds the sessions that were erased after it was taken. The command erases them again from the
 receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
@@ -94,6 +98,9 @@ interrupted, no server starts on the directory, and running the command again st
 		if len(args) == 0 && r.Folder == "" {
 			return cli.Usagef("name the FILE of a full backup, or a backup directory")
 		}
+		if slices.Contains(args, cli.StandardInput) && slices.Contains(f.receipts, cli.StandardInput) {
+			return cli.Usagef("the backup and --receipts cannot both come from standard input")
+		}
 		if f.keys, err = keys.read(p.Getenv); err != nil {
 			return err
 		}
@@ -101,7 +108,7 @@ interrupted, no server starts on the directory, and running the command again st
 		process.RestrictUmask()
 		if len(args) > 0 {
 			f.searched = searchedLocation(args[0])
-			if f.from, err = locateSource(cmd.Context(), args[0], &r); err != nil {
+			if f.from, err = locateSource(cmd.Context(), p, args[0], &r); err != nil {
 				return err
 			}
 		}
@@ -111,8 +118,8 @@ interrupted, no server starts on the directory, and running the command again st
 
 // locateSource points r at the backup that an argument names. It returns the destination of scheduled backups that the
 // backup is in, or "".
-func locateSource(ctx context.Context, arg string, r *backups.Restore) (scheduledAt string, err error) {
-	if cli.IsDirectory(arg) {
+func locateSource(ctx context.Context, p *cli.Program, arg string, r *backups.Restore) (scheduledAt string, err error) {
+	if arg != cli.StandardInput && cli.IsDirectory(arg) {
 		dir, err := readBackupDirectory(arg)
 		if err != nil {
 			return "", err
@@ -124,13 +131,22 @@ func locateSource(ctx context.Context, arg string, r *backups.Restore) (schedule
 		return "", err
 	}
 	r.Full = where
-	if cli.InBucket(where) {
-		r.Fetch = func(folder string) (string, error) { return fetch(ctx, where, folder) }
+	if cli.InBucket(where) || isPipe(where) {
+		r.Fetch = func(folder string) (string, error) { return fetch(ctx, p, where, folder) }
 	}
 	if cli.InBucket(arg) || strings.HasPrefix(arg, "file://") {
 		scheduledAt, _ = splitBackup(arg)
 	}
 	return scheduledAt, nil
+}
+
+// isPipe reports whether a name stands for standard input or a pipe, which can be read only once.
+func isPipe(name string) bool {
+	if name == cli.StandardInput {
+		return true
+	}
+	info, err := os.Stat(name)
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
 // parseUntil reads a revision, a moment, or neither.
@@ -183,7 +199,11 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	if err != nil {
 		return err
 	}
-	r.Into.Amend = func(rows *store.Store) error { return receipts.apply(ctx, rows) }
+	var modules []string
+	r.Into.Amend = func(rows *store.Store) (err error) {
+		modules, err = enabledModules(rows)
+		return errors.Join(err, receipts.apply(ctx, rows))
+	}
 	r.Report = func(text string) { fmt.Fprintln(p.Stderr, render.Sanitize(text)) }
 	var bar func(int64)
 	finish := func() {}
@@ -208,8 +228,25 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	}
 	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
 	receipts.report()
+	for _, module := range modules {
+		receipts.warn("the enabled plugin %s is not part of a backup: put its module into --plugin-dirs, or run "+
+			"memory-graph plugin install after the start. Until then, calls that need it are refused.", module)
+	}
 	result.Skipped = warnOfSkipped(ctx, p, skippedBackups{done: done, until: r.Until}, f.searched, f.follow)
 	return out.ShowValue(result, func() string { return RestoredText(result) })
+}
+
+// enabledModules returns the name and the digest of each enabled plugin that is not compiled in.
+func enabledModules(rows *store.Store) (modules []string, err error) {
+	snap := rows.Snapshot()
+	defer snap.Close()
+	settings, err := snap.Plugins()
+	for _, s := range settings {
+		if s.Enabled && !strings.HasPrefix(s.Digest, "built-in ") {
+			modules = append(modules, fmt.Sprintf("%s (SHA-256 %s)", s.Name, s.Digest))
+		}
+	}
+	return modules, err
 }
 
 func resultOf(done backups.Restored) RestoreResult {
