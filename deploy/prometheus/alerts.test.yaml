@@ -223,3 +223,56 @@ tests:
               runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
     promql_expr_test:
       - { expr: ALERTS, eval_time: 21m, exp_samples: [] }
+
+  - name: lasting refusals page, also of a sender that records every eight minutes
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="KEY_REVOKED"}', values: _x4 1+60x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="ROLE_REQUIRED"}', values: _x4 1+60x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="TENANT_SUSPENDED"}', values: _x4 1+60x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="QUOTA_STORED_BYTES"}', values: _x4 1+60x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="PLUGIN_ABSENT"}', values: _x4 1+60x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="rare",reason="KEY_EXPIRED"}', values: _x4 1x7 2x7 3x7 4x7 }
+    promql_expr_test:
+      - expr: count by (alertname, severity, tenant) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples:
+          - { labels: '{alertname="MemoryGraphRecordingIsRefused",severity="critical",tenant="shop"}', value: 5 }
+          - { labels: '{alertname="MemoryGraphRecordingIsRefused",severity="critical",tenant="rare"}', value: 1 }
+      - { expr: 'ALERTS{tenant="rare"}', eval_time: 45m, exp_samples: [] }
+
+  - name: one refusal, ten minutes of overload and a plugin's vetoes raise no alert
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="ROLE_REQUIRED"}', values: _x4 1x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="OVERLOADED"}', values: _x4 100+100x10 1100x50 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="PLUGIN_REFUSED"}', values: 1+5x60 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",reason="INVALID_CREDENTIAL"}', values: 0x60 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h, exp_samples: [] }
+
+  - name: lasting overload, a rate quota and unknown keys warn without paging
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="OVERLOADED"}', values: 1+60x40 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",tenant="shop",reason="QUOTA_REQUESTS_PER_SECOND"}', values: 1+60x40 }
+      - { series: 'memory_graph_recording_refusals_total{job="mg",instance="a",reason="INVALID_CREDENTIAL"}', values: 0+60x40 }
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{alertname="MemoryGraphRecordingsMayBeLost",severity="warning"}', value: 3 }]
+
+  - name: a key that expires in two days, one that has a month, and a node without its plugin
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_key_expiry_timestamp_seconds{job="mg",instance="a",tenant="shop",key="key-1"}', values: 180000x120 }
+      - { series: 'memory_graph_key_expiry_timestamp_seconds{job="mg",instance="b",tenant="shop",key="key-1"}', values: 180000x120 }
+      - { series: 'memory_graph_key_expiry_timestamp_seconds{job="mg",instance="a",tenant="bank",key="key-2"}', values: 2592000x120 }
+      - { series: 'memory_graph_health_check{job="mg",instance="a",check="plugins"}', values: 1x120 }
+      - { series: 'memory_graph_health_check{job="mg",instance="b",check="plugins"}', values: 0x120 }
+    promql_expr_test:
+      - expr: count by (alertname, instance, key) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - { labels: '{alertname="MemoryGraphKeyExpires",key="key-1"}', value: 1 }
+          - { labels: '{alertname="MemoryGraphPluginIsNotRunning",instance="b"}', value: 1 }

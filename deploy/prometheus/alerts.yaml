@@ -187,6 +187,48 @@ groups:
           summary: More than 5 % of the calls fail through no fault of the caller.
           description: "`memory-graph cluster health` and the logs of the nodes give the cause."
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#calls-fail
+      - record: job_namespace_tenant_reason:memory_graph_recording_refusals:increase10m
+        # A series begins with its first refusal, which increase() does not see. The second term covers that.
+        expr: >-
+          sum by (job, namespace, tenant, reason) (increase(memory_graph_recording_refusals_total[10m]) > 0
+          or (memory_graph_recording_refusals_total > 0 unless memory_graph_recording_refusals_total offset 10m))
+      - alert: MemoryGraphRecordingIsRefused
+        # These last until someone acts. The wait is longer than the window, so that one refusal pages nobody.
+        expr: >-
+          job_namespace_tenant_reason:memory_graph_recording_refusals:increase10m{reason=~"KEY_.*|ROLE_REQUIRED|TENANT_(DENIED|SUSPENDED)|QUOTA_STORED_BYTES|PLUGIN_(ABSENT|SUSPENDED|FAILED)|DISK_RESERVE"}
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: Recordings{{ with $labels.tenant }} of the tenant {{ . }}{{ end }} are refused with {{ $labels.reason }}.
+          description: The calls are not stored. `memory-graph senders --tenant NAME` gives the remedy.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#recording-is-refused
+      - alert: MemoryGraphRecordingsMayBeLost
+        # The other reasons: a retry may succeed, or a caller without a key can cause them. A plugin's veto and an invalid
+        # request concern single calls.
+        expr: >-
+          job_namespace_tenant_reason:memory_graph_recording_refusals:increase10m{reason!~"KEY_.*|ROLE_REQUIRED|TENANT_(DENIED|SUSPENDED)|QUOTA_STORED_BYTES|PLUGIN_.*|DISK_RESERVE|INVALID_ARGUMENT"}
+        for: 25m
+        labels: { severity: warning }
+        annotations:
+          summary: Recordings{{ with $labels.tenant }} of the tenant {{ . }}{{ end }} keep being refused with {{ $labels.reason }}.
+          description: A sender that does not retry, or whose settings are wrong, loses its calls.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#recording-is-refused
+      - alert: MemoryGraphKeyExpires
+        expr: min by (job, namespace, tenant, key) (memory_graph_key_expiry_timestamp_seconds) - time() < 7 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The key {{ $labels.key }} of the tenant {{ $labels.tenant }} is in use, and expires in {{ $value | humanizeDuration }}.
+          description: Its calls are refused after that. Give the application a new key, then revoke this one.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#application-keys
+      - alert: MemoryGraphPluginIsNotRunning
+        expr: min by (job, namespace, instance) (memory_graph_health_check{check="plugins"}) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot run an enabled plugin, and refuses the calls that need it."
+          description: "`memory-graph cluster health` names the plugin."
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
       - alert: MemoryGraphPluginFails
         expr: sum by (job, namespace, plugin) (rate(memory_graph_plugin_errors_total[5m])) > 0
         for: 10m

@@ -118,6 +118,7 @@ func applications() dashboard {
 		{"Senders", []panel{
 			show("Received", "ops", "Spans, log records, events and calls, including those that were sent again.", bySender("received")),
 			show("Calls recorded", "ops", "Each call counts once, for the sender that reported it first.", bySender("recorded")),
+			show("Refused", "ops", "Requests, and calls of batches. "+details, rateBy("tenant, reason", "recording_refusals_total")),
 			show("Dropped", "ops", details, bySender("dropped")),
 			show("Not understood", "ops", details, bySender("not_understood")),
 			show("Likely duplicates", "ops", details, bySender("likely_duplicates")),
@@ -163,7 +164,7 @@ func store() dashboard {
 		stat("Edges", "short", "", "max($total_edges)"),
 		stat("Least free space", "bytes", "Above the reserve, on the fullest disk.", "min($disk_free_bytes - $disk_reserve_bytes)"),
 		stat("Nodes refusing writes", "short", "Their disks are below the reserve.", "sum($disk_refusing)"),
-		stat("Corrupt stores", "short", "Moved aside, and still in a data directory.", "sum($damaged_stores)"),
+		stat("Corrupt stores", "short", "Stores in use that are known to be corrupt.", "sum($store_corrupt)"),
 		stat("Slow writes", "short", "Log writes of more than 5 s in the selected time range.", "sum(increase($disk_slow_writes_total[$__range]))"),
 	}, []section{
 		{"Disk and cache", []panel{
@@ -173,6 +174,8 @@ func store() dashboard {
 			show("Log bytes written", "Bps", "", rateBy("instance", "raft_log_batch_bytes_sum")),
 			show("Block cache lookups", "ops", "", rate("lookups", "cache_requests_total"), rate("hits", "cache_hits_total")),
 			show("Block cache size", "bytes", "", perNode("$cache_size_bytes")),
+			show("Corruption", "short", "A store that was moved aside counts until you delete it.", perNode("$store_corrupt").named("corrupt"),
+				perNode("$store_refills_total").named("refilled"), perNode("$damaged_stores").named("moved aside")),
 		}},
 		{"Data", []panel{
 			show("Growth", "ops", "", rate("nodes", "nodes_created_total"), rate("edges", "edges_created_total")),
