@@ -25,7 +25,7 @@ release: ## build archives, .deb packages, SBOMs and checksums in bin/release, f
 MANIFEST := deploy/kubernetes/memory-graph.yaml
 manifests: ## render deploy/kubernetes/memory-graph.yaml from the Helm chart
 	$(NEED_TOOLS) helm
-	rendered=$$($(WITH_TOOLS) helm template memory-graph deploy/helm/memory-graph --namespace llm-memory-graph) && \
+	rendered=$$($(WITH_TOOLS) helm template memory-graph deploy/helm/memory-graph --namespace llm-memory-graph --skip-tests) && \
 		{ cat deploy/helm/manifest-header.yaml; printf '%s\n' "$$rendered" | grep .; } >$(MANIFEST)
 
 # Prometheus comes from the rule of test-monitoring, which runs too unless ARGS selects tests.

@@ -51,6 +51,8 @@ metadata:
     app.kubernetes.io/instance: "memory-graph"
 spec:
   maxUnavailable: 1
+  # Otherwise two pods that never become ready block every drain of their machines.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app.kubernetes.io/name: memory-graph

@@ -27,6 +27,8 @@ tls:
   enabled: false
   # A Secret of the type kubernetes.io/tls; NAME-tls if empty. You create it, unless cert-manager does.
   secretName: ""
+  # The name that `helm test` expects in the certificate; NAME.NAMESPACE.svc if empty.
+  serverName: ""
   # Serve the metrics port over TLS too.
   metrics: false
   certManager:
@@ -39,7 +41,7 @@ config:
   log-json: true
 
 voters:
-  # 3 or 5. From 5 to 3, first run `memory-graph cluster remove` for the last two.
+  # 3 or 5. From 5 to 3, first run `memory-graph cluster remove` for the last two, and afterwards delete their claims.
   count: 3
   # Set this to false once the cluster has formed. Otherwise voters that all lose their volumes form a new, empty cluster.
   bootstrap: true
@@ -97,7 +99,8 @@ evaluation:
 
 plugins:
   # A volume source with plugin files, from `memory-graph plugin build`, that all pods mount:
-  # { persistentVolumeClaim: { claimName: my-plugins } }, or for up to 1 MiB { configMap: { name: my-plugins } }.
+  # { persistentVolumeClaim: { claimName: my-plugins } }, or for up to 1 MiB { configMap: { name: my-plugins, optional: true } }.
+  # A Go plugin is larger; `memory-graph plugin install` needs no volume.
   volume: {}
 
 service:

@@ -4,7 +4,7 @@ networkPolicy:
   apiFrom:
     - namespaceSelector: {}
     - ipBlock: { cidr: 10.0.0.0/8 }
-tls: { enabled: true, secretName: graph-example-com }
+tls: { enabled: true, secretName: graph-example-com, serverName: graph.example.com }
 encryption: { enabled: true } # also encrypts the backups
 backup: { url: "s3://example-bucket/backups" }
 vault: { url: "s3://example-bucket/archives" }

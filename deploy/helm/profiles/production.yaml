@@ -9,7 +9,8 @@ tls:
 readReplicas: { enabled: true }
 backup: { existingClaim: memory-graph-backups, interval: 6h, keep: 28 }
 plugins:
-  volume: { configMap: { name: memory-graph-plugins } }
+  # A ConfigMap holds 1 MiB. Add a larger plugin, such as one in Go, with `memory-graph plugin install`.
+  volume: { configMap: { name: memory-graph-plugins, optional: true } }
 monitoring:
   annotations: false
   serviceMonitor: { enabled: true }

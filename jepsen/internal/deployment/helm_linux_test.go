@@ -141,6 +141,9 @@ func TestChartSupportsRestoreAndRecovery(t *testing.T) {
 			t.Errorf("want %s: %t, in %s", text, want, pod)
 		}
 	}
+	if piped := find(t, renderOffline(t, "backup,restore,-"), "Pod", "memory-graph-offline").JSON; !strings.Contains(piped, `"stdinOnce":true`) {
+		t.Errorf("a restore from standard input gets none: %s", piped)
+	}
 	if all := renderOffline(t, "cluster,recover"); len(all) != 1 {
 		t.Errorf("a recovery uses the existing claim, but there are %d objects", len(all))
 	}

@@ -42,6 +42,8 @@ kind: PodDisruptionBudget
 {{ include "memory-graph.metadata" (list $ .suffix) }}
 spec:
   maxUnavailable: 1
+  # Otherwise two pods that never become ready block every drain of their machines.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       {{- $labels | nindent 6 }}

@@ -5,6 +5,10 @@
 {{- $group := dict "suffix" "" "values" $.Values.voters }}
 {{- $pod := include "memory-graph.pod" (dict "root" $ "group" $group "voter" true "labels" $labels) | fromYaml }}
 {{- $container := omit (first $pod.spec.containers) "ports" "startupProbe" "readinessProbe" "livenessProbe" "lifecycle" }}
+{{- if has "-" . }}
+{{- /* `kubectl attach -i` sends the backup, and its end closes standard input. */ -}}
+{{- $_ := merge $container (dict "stdin" true "stdinOnce" true) }}
+{{- end }}
 {{- $data := dict "name" "data" "persistentVolumeClaim" (dict "claimName" (printf "data-%s" $voter)) }}
 {{- $_ := set $pod.spec "containers" (list (set $container "args" (toStrings .))) }}
 {{- $_ := set $pod.spec "volumes" (append $pod.spec.volumes $data) }}
