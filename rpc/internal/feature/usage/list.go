@@ -98,7 +98,7 @@ func list[M proto.Message](ctx context.Context, u *Service, req listRequest, l *
 		var next *graph.Place
 		page, next, err = readPage(ctx, l, describe)
 		if err != nil {
-			return err
+			return explainTimeout(err)
 		}
 		token = l.resume.Token(next)
 		warnings, err = r.warnings(ctx, l.selected.SessionID, l.selected.Metadata, l.span.from)
@@ -166,7 +166,8 @@ func (l *listing) remainingSpan(ctx context.Context) (s span, err error) {
 	}
 	var longest int64
 	if l.class == callClass {
-		err = l.eachRanked(ctx, latencyRanking, s, func(rank graph.Place, _ int64) (bool, error) {
+		later := span{max(s.from, l.cursor.Time), s.to} // only these calls can span the cursor
+		err = l.eachRanked(ctx, latencyRanking, later, func(rank graph.Place, _ int64) (bool, error) {
 			longest = max(longest, rank.Time)
 			return false, nil
 		})

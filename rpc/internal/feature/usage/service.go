@@ -3,6 +3,8 @@ package usage
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -63,8 +65,16 @@ func (u *Service) ReadLocal(ctx context.Context, fn func(*txn.Snapshot, *Reader)
 		return err
 	}
 	return fn(st, &Reader{
-		View: recorded.WithFacts(st.Graph), live: st.Graph, state: st, Rows: rows.Tx, MetadataKeys: u.MetadataKeys, Prices: prices,
+		View: recorded.WithFacts(st.Graph), live: st.Graph, state: st, Rows: rows.WithContext(ctx), MetadataKeys: u.MetadataKeys, Prices: prices,
 	})
+}
+
+// explainTimeout adds advice to the error of a scan that has reached its deadline. It returns any other error as it is.
+func explainTimeout(err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return fmt.Errorf("the scan did not finish in time; select a shorter period with after and before: %w", err)
 }
 
 // Usage returns totals by group.
@@ -75,7 +85,7 @@ func (u *Service) Usage(ctx context.Context, req *pb.UsageRequest) (reply *pb.Us
 	}
 	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
 		reply, err = r.Usage(ctx, query)
-		return err
+		return explainTimeout(err)
 	})
 	return reply, err
 }
@@ -96,7 +106,7 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 		var next *graph.Place
 		reply.Sessions, next, err = r.Sessions(ctx, filter, cursor)
 		if err != nil {
-			return err
+			return explainTimeout(err)
 		}
 		reply.NextPageToken = pages.Token(next)
 		reply.Warnings, err = r.warnings(ctx, filter.sessionID, filter.metadata, filter.active.from)

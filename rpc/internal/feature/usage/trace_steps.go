@@ -26,10 +26,10 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 		ids = []string{req.TraceId}
 	}
 	if err := l.begin(st, req, ids); err != nil {
-		return nil, err
+		return nil, explainTimeout(err)
 	}
 	if err := l.find(); err != nil {
-		return nil, err
+		return nil, explainTimeout(err)
 	}
 	warnings, err := r.warnings(ctx, l.SessionID, l.Metadata, l.Time.From)
 	if err != nil {

@@ -2,6 +2,7 @@ package derived
 
 import (
 	"bytes"
+	"context"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -22,11 +23,27 @@ type Tx struct {
 
 	nodes *store.Snapshot
 	batch *store.DerivedBatch
+	// ctx, unless it is nil, ends the reads.
+	ctx context.Context
 }
 
 func newTx(nodes *store.Snapshot, batch *store.DerivedBatch, t graph.Tenant) (*Tx, error) {
 	tombstones, view, err := nodes.Tombstones(t)
 	return &Tx{Tenant: t, Secret: nodes.System().Key, View: view, Tombstones: tombstones, nodes: nodes, batch: batch}, err
+}
+
+// WithContext returns a Tx on the same rows whose reads fail once a context has ended.
+func (tx *Tx) WithContext(ctx context.Context) *Tx {
+	bound := *tx
+	bound.ctx = ctx
+	return &bound
+}
+
+func (tx *Tx) contextErr() error {
+	if tx.ctx == nil {
+		return nil
+	}
+	return tx.ctx.Err()
 }
 
 // Snapshot returns the state after the changes, for a consumer that reads more than the graph.
@@ -38,6 +55,9 @@ func (tx *Tx) Prices() (*logpb.Prices, error) { return tx.nodes.PriceTable(tx.Te
 // Get returns the value of a row, or nil. The caller may keep it but not change it. On a [Reader], calls of Get alone
 // may be concurrent.
 func (tx *Tx) Get(kind byte, key []byte) ([]byte, error) {
+	if err := tx.contextErr(); err != nil {
+		return nil, err
+	}
 	return tx.batch.Get(store.DerivedKey(kind, tx.Tenant, key))
 }
 
@@ -77,11 +97,19 @@ func (r Range) contains(key []byte) bool {
 
 // Scan calls fn with the rows of a range until it returns false or an error. Key and value are valid during the call.
 func (tx *Tx) Scan(r Range, fn func(key, value []byte) (more bool, err error)) error {
+	if err := tx.contextErr(); err != nil {
+		return err
+	}
 	key := func(rest []byte) []byte { return store.DerivedKey(r.Kind, tx.Tenant, rest) }
 	var to []byte
 	if r.To != nil {
 		to = key(r.To)
 	}
 	skip := len(key(nil))
-	return tx.batch.Scan(key(r.Prefix), key(r.From), to, r.Reverse, func(k, v []byte) (bool, error) { return fn(k[skip:], v) })
+	return tx.batch.Scan(key(r.Prefix), key(r.From), to, r.Reverse, func(k, v []byte) (bool, error) {
+		if err := tx.contextErr(); err != nil {
+			return false, err
+		}
+		return fn(k[skip:], v)
+	})
 }
