@@ -142,14 +142,29 @@ func (a *aggregation) readSessions(ctx context.Context) error {
 		clear(a.targets)
 		return true, a.read(ctx, []level{{kindSessionHour, sessionKey(place.Position), hour}}, a.span)
 	}
-	if a.selected.SessionID == "" {
-		return a.eachSession(ctx, &SessionFilter{metadata: a.selected.Metadata, started: allTime, active: a.span}, nil, read)
+	switch {
+	case a.selected.SessionID != "":
+		session, at, err := a.sessionByID(a.selected.SessionID)
+		if err == nil {
+			_, err = read(graph.Place{Position: at}, session)
+		}
+		return err
+	case a.span == allTime && len(a.selected.Metadata) == 0:
+		return a.eachStoredSession(read)
 	}
-	session, at, err := a.sessionByID(a.selected.SessionID)
-	if err == nil {
-		_, err = read(graph.Place{Position: at}, session)
-	}
-	return err
+	return a.eachSession(ctx, &SessionFilter{metadata: a.selected.Metadata, started: allTime, active: a.span}, nil, read)
+}
+
+// eachStoredSession visits all sessions, without their state or start. It takes them in the order of their positions, so that
+// each read of a session's node or rows continues where the previous one ended.
+func (r *Reader) eachStoredSession(visit sessionVisitor) error {
+	return r.Rows.Scan(derived.Range{Kind: kindSession}, func(key, _ []byte) (bool, error) {
+		n, _, err := nodeAt(r.View, lastPosition(key))
+		if err != nil || n.GetSession() == nil {
+			return true, err
+		}
+		return visit(graph.Place{Position: lastPosition(key)}, n.GetSession())
+	})
 }
 
 // read adds the buckets of the first level that lie within s and within one period. It reads the others from the next level.
@@ -278,8 +293,7 @@ func (a *aggregation) add(period, dayBucket int64, key []byte, t *totals) error 
 		if group == nil {
 			a.groups++
 			if a.groups > maxGroups || a.labelBytes > maxLabelBytes {
-				return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: fmt.Sprintf(
-					"the query has more than %d groups, or %d MiB of group names; group by less, filter, or shorten the time range", maxGroups, maxLabelBytes>>20)}
+				return a.groupsError()
 			}
 			group = &tally{}
 			s.periods[period] = group
@@ -287,6 +301,16 @@ func (a *aggregation) add(period, dayBucket int64, key []byte, t *totals) error 
 		group.of(l).add(t, 1)
 	}
 	return nil
+}
+
+// groupsError refuses a query with too many groups.
+func (q *Query) groupsError() error {
+	message := fmt.Sprintf("the query has more than %d groups, or %d MiB of group names; "+
+		"group by less, filter, or select a shorter period with after and before", maxGroups, maxLabelBytes>>20)
+	if q.groupsBy("session") {
+		message += "; the list of session summaries can order any number of sessions by cost, tokens or calls"
+	}
+	return &graph.Error{Kind: graph.Exhausted, Reason: "USAGE_GROUPS", Message: message}
 }
 
 // resolve applies the filters to the key of a row, and finds its series.
