@@ -97,6 +97,26 @@ func (in *InputReader) TraceSources(traceID string) (sources []string, err error
 	return sources, cmp.Or(err, r.err)
 }
 
+// maxComparedDocuments bounds the documents of a session that MayHaveSource reads.
+const maxComparedDocuments = 1000
+
+// MayHaveSource returns false if no document of a session has a source, as TraceSources names it. It cannot use the lookup
+// key of the source, which an imported document and one that a plugin has renamed do not have.
+func MayHaveSource(v graph.View, session graph.Position, source string) (bool, error) {
+	compared := 0
+	for n, err := range stored.Walk(v, graph.Walk{Session: session, Type: stored.DocumentType}) {
+		if err != nil {
+			return false, err
+		}
+		compared++
+		d := n.GetRecording().GetDocument()
+		if shorten(cmp.Or(d.GetSource(), d.GetId())) == source || compared == maxComparedDocuments {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // promptVersion returns the prompt that a call names, or else the template of its message, or nil.
 func (r *reader) promptVersion(response *node) *pb.ProvenanceNode {
 	if name := response.call.GetPromptName(); name != "" {

@@ -37,8 +37,8 @@ type Reader struct {
 	names  map[graph.Position]name
 	// definedScales has, by name, those that filters have read.
 	definedScales map[string]*scoring.Scale
-	// scoredSessions caches matchingSessions.
-	scoredSessions map[scoreFilter]map[graph.Position]bool
+	// metConditions caches sessionMeets.
+	metConditions map[sessionCondition]bool
 	// state is nil in a reader that answers no request.
 	state *txn.Snapshot
 	// pricesDigest is that of Prices, once a list of sessions needs it.

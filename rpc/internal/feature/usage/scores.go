@@ -228,8 +228,7 @@ func (r *Reader) hasScores(ctx context.Context, key []byte, filters []scoreFilte
 
 // filterByScores finds the traces that meet each score filter. A page of unscored traces looks up only its candidates, unless it
 // must count them all.
-func (l *traceListing) filterByScores() error {
-	filters, err := parseScoreFilters("score", l.req.Score)
+func (l *traceListing) filterByScores(filters []scoreFilter) error {
 	for _, f := range filters {
 		if f.selectsUnscored() && l.total == nil {
 			l.unscored.names = append(l.unscored.names, f.name)
@@ -251,7 +250,7 @@ func (l *traceListing) filterByScores() error {
 			l.require(traces)
 		}
 	}
-	return err
+	return nil
 }
 
 // An unscoredFilter selects the traces that are not excluded, and have no score with one of the names.
@@ -260,16 +259,24 @@ type unscoredFilter struct {
 	excluded map[traceKey]bool
 }
 
-func (f unscoredFilter) matches(rows *derived.Tx, trace traceKey) (bool, error) {
-	unscored := !f.excluded[trace]
-	if !unscored || len(f.names) == 0 {
-		return unscored, nil
+func (f unscoredFilter) matches(r *Reader, trace traceKey) (bool, error) {
+	for _, name := range f.names {
+		if days, err := r.scoreDays(trace, name); err != nil || len(days) > 0 {
+			return false, err
+		}
 	}
-	err := scanRows(rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, _ []byte) (bool, error) {
+	return !f.excluded[trace], nil
+}
+
+// scoreDays returns the days, in order, on which the scores of a trace with a name count.
+func (r *Reader) scoreDays(trace traceKey, name string) (days []int64, err error) {
+	err = scanRows(r.Rows, derived.Range{Kind: kindTraceTotal, Prefix: trace[:]}, func(key, _ []byte) (bool, error) {
 		d := decoder{rest: key[len(trace):]}
-		d.ordered() // the day
-		unscored = !slices.Contains(f.names, d.cell().score)
-		return unscored, d.err
+		dayBucket := d.ordered()
+		if d.cell().score == name {
+			days = append(days, dayBucket)
+		}
+		return true, d.err
 	})
-	return unscored, err
+	return slices.Compact(days), err
 }

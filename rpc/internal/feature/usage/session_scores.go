@@ -29,12 +29,34 @@ func (s *callFilter) matchesScores(ctx context.Context, e *entry) (bool, error) 
 
 // inheritsScore reports whether a session meets a filter, and a call in it has no score of that name.
 func (r *Reader) inheritsScore(ctx context.Context, session graph.Position, call []byte, f scoreFilter) (bool, error) {
-	sessions, err := r.matchingSessions(ctx, f)
-	if err != nil || !sessions[session] {
+	if ok, err := r.sessionMeets(ctx, session, f); err != nil || !ok {
 		return false, err
 	}
 	hasOwn, err := r.hasScores(ctx, call, []scoreFilter{{name: f.name}})
 	return !hasOwn, err
+}
+
+// A sessionCondition is a filter on the scores of one whole session.
+type sessionCondition struct {
+	session graph.Position
+	filter  scoreFilter
+}
+
+// sessionMeets reports whether the scores of a whole session meet a filter, whenever those were given.
+func (r *Reader) sessionMeets(ctx context.Context, session graph.Position, f scoreFilter) (bool, error) {
+	key := sessionCondition{session, f}
+	if meets, known := r.metConditions[key]; known {
+		return meets, nil
+	}
+	if r.metConditions == nil || len(r.metConditions) == maxCachedSessions {
+		r.metConditions = map[sessionCondition]bool{}
+	}
+	withoutCall := derived.Range{Kind: kindScore, Prefix: factKey(session, 0)}
+	traces, err := r.matchingTraces(f, func(visit func(*entry) error) error {
+		return r.scanEntries(ctx, withoutCall, func(e *entry) (bool, error) { return true, visit(e) })
+	})
+	r.metConditions[key] = traces[traceKey{}] // such a score has no trace
+	return r.metConditions[key], err
 }
 
 // addScoredSessions adds the traces of the sessions that meet a filter, unless they have a score of that name.
@@ -60,11 +82,8 @@ func (l *traceListing) addScoredSessions(traces map[traceKey]bool, f scoreFilter
 	return err
 }
 
-// matchingSessions returns the sessions whose own scores meet a filter, whenever those were given.
+// matchingSessions returns all sessions for which sessionMeets holds.
 func (r *Reader) matchingSessions(ctx context.Context, f scoreFilter) (map[graph.Position]bool, error) {
-	if sessions, known := r.scoredSessions[f]; known {
-		return sessions, nil
-	}
 	matches, err := r.matcherOf(f)
 	ratings, ratingsErr := r.sessionRatings(ctx, f.name)
 	if err := cmp.Or(err, ratingsErr); err != nil {
@@ -76,10 +95,6 @@ func (r *Reader) matchingSessions(ctx context.Context, f scoreFilter) (map[graph
 			sessions[session] = true
 		}
 	}
-	if r.scoredSessions == nil {
-		r.scoredSessions = map[scoreFilter]map[graph.Position]bool{}
-	}
-	r.scoredSessions[f] = sessions
 	return sessions, nil
 }
 

@@ -64,11 +64,8 @@ func (s *traceSearch) eachOfTraces(classes []class, visit func(*entry) error) er
 	return nil
 }
 
-// A stepFilter is met by the traces with an entry that matches.
-type stepFilter struct {
-	classes []class
-	matches func(*entry) (bool, error)
-}
+// A stepFilter is met by the traces with a step that matches.
+type stepFilter func(*entry) (bool, error)
 
 func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	req := l.req
@@ -88,31 +85,36 @@ func (l *traceListing) stepFilters() (filters []stepFilter, err error) {
 	}
 	if query.filtersCalls() {
 		calls := &callFilter{Reader: l.Reader, Query: query}
-		filters = append(filters, stepFilter{stepClasses, func(e *entry) (bool, error) {
+		filters = append(filters, func(e *entry) (bool, error) {
 			if e.kind == otherFailure && req.Error == nil {
 				return false, nil
 			}
 			return calls.matches(l.ctx, e)
-		}})
+		})
 	}
 	if req.FailedStep != "" {
-		filters = append(filters, stepFilter{stepClasses, func(e *entry) (bool, error) {
+		filters = append(filters, func(e *entry) (bool, error) {
 			return e.failure != "" && (e.step().Name == req.FailedStep || e.origin().Name == req.FailedStep), nil
-		}})
+		})
 	}
 	return filters, nil
 }
 
-// filterBySteps finds the traces that meet each filter. If they are few, the search reads only their rows.
-func (l *traceListing) filterBySteps() error {
+// filterBySteps prepares the filters on steps and scores. With a budget, a search that needs few traces probes each. Any other
+// finds all traces of its range that meet each filter and, if they are few, reads only their rows.
+func (l *traceListing) filterBySteps(probeBudget int64) error {
 	filters, err := l.stepFilters()
-	if err != nil {
+	scores, scoresErr := parseScoreFilters("score", l.req.Score)
+	if err := cmp.Or(err, scoresErr); err != nil {
 		return err
 	}
-	for _, f := range filters {
+	if probeBudget > 0 && !l.readsWholeRange() {
+		return l.startProbe(filters, scores, probeBudget)
+	}
+	for _, matches := range filters {
 		traces := map[traceKey]bool{}
-		err := l.eachOfTraces(f.classes, func(e *entry) error {
-			ok, err := f.matches(e)
+		err := l.eachOfTraces(stepClasses, func(e *entry) error {
+			ok, err := matches(e)
 			if ok {
 				traces[e.trace] = true
 			}
@@ -123,7 +125,13 @@ func (l *traceListing) filterBySteps() error {
 		}
 		l.require(traces)
 	}
-	return l.filterByScores()
+	return l.filterByScores(scores)
+}
+
+// readsWholeRange reports whether the search must test every trace of its range, to count or to sort them.
+func (l *traceListing) readsWholeRange() bool {
+	counts := l.total != nil && l.req.NeighborsOf == ""
+	return l.traces == nil && (counts || l.isRanked())
 }
 
 func (l *traceListing) require(traces map[traceKey]bool) {
@@ -131,6 +139,38 @@ func (l *traceListing) require(traces map[traceKey]bool) {
 	if len(traces) <= maxListedTraces {
 		l.traces = traces
 	}
+}
+
+// hasSource reports whether a document of the selected source was retrieved for a trace. It first looks at the documents of
+// the trace's sessions: those are stored in the order of arrival, whereas sourcesOf reads indexes of digests at random.
+func (l *traceListing) hasSource(row *traceRow) (bool, error) {
+	sessions, err := l.sessionsOf(row)
+	if err != nil {
+		return false, err
+	}
+	for _, session := range sessions {
+		isCandidate, err := l.mayHaveSource(session)
+		if err != nil {
+			return false, err
+		}
+		if isCandidate {
+			sources, err := l.sourcesOf(row.lastCall)
+			return slices.Contains(sources, l.req.Source), err
+		}
+	}
+	return false, nil
+}
+
+func (l *traceListing) mayHaveSource(session graph.Position) (bool, error) {
+	if found, known := l.sourceSessions[session]; known {
+		return found, nil
+	}
+	if l.sourceSessions == nil || len(l.sourceSessions) == maxCachedSessions {
+		l.sourceSessions = map[graph.Position]bool{}
+	}
+	found, err := provenance.MayHaveSource(l.View, session, l.req.Source)
+	l.sourceSessions[session] = found
+	return found, err
 }
 
 // sourcesOf returns the sources of the documents that were retrieved for any call of a trace. It takes one of those calls, or 0.

@@ -5,6 +5,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -32,47 +33,68 @@ func (u *Service) ListTraces(ctx context.Context, req *pb.ListTracesRequest) (*p
 	if err := checkOutcome(req.GetOutcome()); err != nil {
 		return nil, err
 	}
-	reply := &pb.ListTracesResponse{}
-	return reply, u.read(ctx, func(st *txn.Snapshot, r *Reader) error {
-		l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
-		if order != "time" {
-			l.starts = map[graph.Position]int64{}
-		}
-		if err := l.begin(st, req, req.TraceIds); err != nil {
-			return err
-		}
-		if err := l.filterBySteps(); err != nil {
-			return err
-		}
-		l.edges, err = parseEdges(req.Edges)
+	var reply *pb.ListTracesResponse
+	err = u.read(ctx, func(_ *txn.Snapshot, r *Reader) error {
+		budget, err := r.probeBudget()
 		if err != nil {
 			return err
 		}
-		if req.NeighborsOf != "" && l.cursor == nil {
-			reply.PreviousTraceId, reply.NextTraceId, err = l.findNeighbors()
-			return err
-		}
-		reply.Graph, err = l.agentGraph()
-		if err != nil {
-			return err
-		}
-		if reply.Total, err = l.takeTotal(); err != nil {
-			return err
-		}
-		if err := l.find(); err != nil {
-			return err
-		}
-		reply.Traces, reply.NextPageToken, err = tracePage(&l.traceSearch, kindTraceTime, l.describe)
-		if err != nil {
-			return err
-		}
-		reply.Warnings, err = r.warnings(ctx, l.SessionID, l.Metadata, l.Time.From)
-		moved, movedErr := l.movedWarnings()
-		crossed, crossedErr := l.crossedWarnings(kindTraceTime)
-		expired, expiredErr := r.expiredWarnings(req, l.covered(req), len(reply.Traces))
-		reply.Warnings = slices.Concat(reply.Warnings, moved, crossed, expired)
-		return cmp.Or(err, movedErr, crossedErr, expiredErr)
+		reply, err = r.listTraces(ctx, req, limit, budget)
+		return explainTimeout(err)
 	})
+	return reply, err
+}
+
+// listTraces answers a valid request. It probes single traces until that has cost a budget, and then starts again without probes.
+func (r *Reader) listTraces(ctx context.Context, req *pb.ListTracesRequest, limit int, budget int64) (*pb.ListTracesResponse, error) {
+	l := &traceListing{req: req, traceSearch: traceSearch{Reader: r, ctx: ctx, limit: limit, oldestFirst: req.OldestFirst}}
+	if !allows(req.OrderBy, "time") {
+		l.starts = map[graph.Position]int64{}
+	}
+	if err := l.begin(r.state, req, req.TraceIds); err != nil {
+		return nil, err
+	}
+	if err := l.filterBySteps(budget); err != nil {
+		return nil, err
+	}
+	reply, err := l.reply()
+	if errors.Is(err, errProbeBudget) {
+		return r.listTraces(ctx, req, limit, 0)
+	}
+	return reply, err
+}
+
+func (l *traceListing) reply() (reply *pb.ListTracesResponse, err error) {
+	l.edges, err = parseEdges(l.req.Edges)
+	if err != nil {
+		return nil, err
+	}
+	reply = &pb.ListTracesResponse{}
+	if l.req.NeighborsOf != "" && l.cursor == nil {
+		reply.PreviousTraceId, reply.NextTraceId, err = l.findNeighbors()
+		return reply, err
+	}
+	reply.Graph, err = l.agentGraph()
+	if err != nil {
+		return nil, err
+	}
+	reply.Total, err = l.takeTotal()
+	if err != nil {
+		return nil, err
+	}
+	if err := l.find(); err != nil {
+		return nil, err
+	}
+	reply.Traces, reply.NextPageToken, err = tracePage(&l.traceSearch, kindTraceTime, l.describe)
+	if err != nil {
+		return nil, err
+	}
+	reply.Warnings, err = l.warnings(l.ctx, l.SessionID, l.Metadata, l.Time.From)
+	moved, movedErr := l.movedWarnings()
+	crossed, crossedErr := l.crossedWarnings(kindTraceTime)
+	expired, expiredErr := l.expiredWarnings(l.req, l.covered(l.req), len(reply.Traces))
+	reply.Warnings = slices.Concat(reply.Warnings, moved, crossed, expired)
+	return reply, cmp.Or(err, movedErr, crossedErr, expiredErr)
 }
 
 type traceListing struct {
@@ -81,7 +103,11 @@ type traceListing struct {
 	edges []edgeKey
 	// required has, for each filter on steps or scores, the traces that meet it.
 	required []map[traceKey]bool
+	// probe, unless it is nil, applies those filters instead.
+	probe    *traceProbe
 	unscored unscoredFilter
+	// sourceSessions caches mayHaveSource.
+	sourceSessions map[graph.Position]bool
 	// lowest, unless it is nil, is the lowest rank that can still be on the page.
 	lowest *graph.Place
 	// neighbors, unless it is nil, takes the matches instead of a page.
@@ -177,7 +203,10 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 	if ok, err := l.hasLabels(row); err != nil || !ok {
 		return false, err
 	}
-	if ok, err := l.unscored.matches(l.Rows, row.trace); err != nil || !ok {
+	if ok, err := l.probe.matches(row); err != nil || !ok {
+		return false, err
+	}
+	if ok, err := l.unscored.matches(l.Reader, row.trace); err != nil || !ok {
 		return false, err
 	}
 	session, err := l.selectedSession(row)
@@ -187,8 +216,7 @@ func (l *traceListing) matches(row *traceRow) (bool, error) {
 	if ok, err := l.hasEdges(row); !ok || l.req.Source == "" {
 		return ok, err
 	}
-	sources, err := l.sourcesOf(row.lastCall)
-	return slices.Contains(sources, l.req.Source), err
+	return l.hasSource(row)
 }
 
 // allows reports whether a filter is empty or equals a value.

@@ -215,6 +215,18 @@ func (r *Reader) eachSessionOf(trace traceKey, visit func(graph.Position) (more 
 	})
 }
 
+// sessionsOf returns the sessions that have a step of a trace.
+func (r *Reader) sessionsOf(row *traceRow) (sessions []graph.Position, err error) {
+	if !row.hasSeveralSessions {
+		return []graph.Position{row.session}, nil
+	}
+	err = r.eachSessionOf(row.trace, func(at graph.Position) (bool, error) {
+		sessions = append(sessions, at)
+		return true, nil
+	})
+	return sessions, err
+}
+
 // selectedSession returns a session of a trace that is selected, preferably its main one, or 0.
 func (s *traceSearch) selectedSession(row *traceRow) (found graph.Position, err error) {
 	visit := func(at graph.Position) (more bool, err error) {
