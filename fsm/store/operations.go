@@ -12,10 +12,12 @@ type Operations struct {
 	PointReads uint64
 	// Seeks position a cursor. LookupSeeks are those of them in the lookup index.
 	Seeks, LookupSeeks uint64
+	// Steps move a cursor to its next row. They are counted when the cursor is closed.
+	Steps uint64
 }
 
 type operationCounters struct {
-	rows, bytes, pointReads, seeks, lookupSeeks atomic.Uint64
+	rows, bytes, pointReads, seeks, lookupSeeks, steps atomic.Uint64
 }
 
 // Operations returns the counts since the store was opened or replaced by Install. It works only on disk.
@@ -24,7 +26,7 @@ func (s *Store) Operations() (counts Operations, err error) {
 		c := &e.counters
 		counts = Operations{
 			Rows: c.rows.Load(), Bytes: c.bytes.Load(),
-			PointReads: c.pointReads.Load(), Seeks: c.seeks.Load(), LookupSeeks: c.lookupSeeks.Load(),
+			PointReads: c.pointReads.Load(), Seeks: c.seeks.Load(), LookupSeeks: c.lookupSeeks.Load(), Steps: c.steps.Load(),
 		}
 		return nil
 	})

@@ -427,6 +427,7 @@ type pebbleCursor struct {
 	reverse bool
 	// inLookups is set if the range is in the lookup index.
 	inLookups bool
+	steps     uint64
 }
 
 func (c *pebbleCursor) countSeek() {
@@ -453,6 +454,7 @@ func (c *pebbleCursor) first() bool {
 }
 
 func (c *pebbleCursor) next() bool {
+	c.steps++
 	if c.reverse {
 		return c.it.Prev()
 	}
@@ -469,6 +471,7 @@ func (c *pebbleCursor) value() ([]byte, error) {
 
 // close returns the iterator to the pool, unless it has failed.
 func (c *pebbleCursor) close() {
+	c.reader.counters.steps.Add(c.steps)
 	if c.it.Error() != nil {
 		_ = c.reader.o.readError(c.it.Close()) // the caller may not have called err
 		return

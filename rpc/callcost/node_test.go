@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net"
+	"net/http"
 	"runtime"
 	"testing"
 
@@ -29,6 +30,7 @@ type node struct {
 	t     *testing.T
 	store *store.Store
 	conn  *grpc.ClientConn
+	web   *http.Client
 	stop  func()
 }
 
@@ -45,8 +47,12 @@ func startNode(t *testing.T, dir string) *node {
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
 	must(t, err)
 	conn.Connect()
+	web := &http.Client{Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
+	}}
 	stop := func() { must(t, errors.Join(conn.Close(), server.Close(), <-served, member.Close())) }
-	return &node{t: t, store: member.Machine().Store(), conn: conn, stop: stop}
+	return &node{t: t, store: member.Machine().Store(), conn: conn, web: web, stop: stop}
 }
 
 type counters struct {
