@@ -363,7 +363,7 @@ func (x *ClusterMember) GetChecks() []*ClusterHealthCheck {
 // ClusterHealthCheck is one part of a member's health state.
 type ClusterHealthCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `read`, `write`, `leader`, `indexes`, `jobs`, `store` or `join`.
+	// `read`, `write`, `leader`, `indexes`, `jobs`, `store`, `join` or `plugins`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Why the check fails; empty if it passes.
 	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
@@ -787,7 +787,7 @@ type ClusterHealthResponse struct {
 	Problems []string `protobuf:"bytes,6,rep,name=problems,proto3" json:"problems,omitempty"`
 	// How many voters the cluster should have. The automatic removal of a dead voter does not lower it.
 	IntendedVoters int32 `protobuf:"varint,100,opt,name=intended_voters,json=intendedVoters,proto3" json:"intended_voters,omitempty"`
-	// What would become a problem after a change of leader. It does not affect `healthy`.
+	// What would become a problem after a change of leader, and an upgrade that is not finalized. It does not affect `healthy`.
 	Warnings      []string `protobuf:"bytes,101,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
