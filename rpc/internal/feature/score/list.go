@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // OfTrace returns the scores of a trace and of its spans, including those that wait.
@@ -101,6 +102,9 @@ func (s *Service) List(ctx context.Context, req *pb.ListScoresRequest) (*pb.List
 		return nil, err
 	}
 	defer f.Close()
+	if count := paging.CountOf(ctx); count != nil {
+		return f.count(ctx, count)
+	}
 	f.cursor, err = facts.ReadCursor(f.State.PageTokens(req), req.PageToken)
 	if err != nil {
 		return nil, err
@@ -129,11 +133,20 @@ func (f *filter) offer(page *txn.Page[*pb.Score], n stored.Node, place graph.Pla
 	if err != nil {
 		return false, err
 	}
-	if shown.AwaitsRestoreOf != "" { // an id is listed once, with the value that usage counts
-		if earlier, err := recorded.ArchivedScore(f.view, shown.Id); err != nil || earlier != nil {
-			f.omitted = shown
-			return page.Skip(place), err
-		}
+	if omitted, err := f.omits(shown); err != nil || omitted {
+		return page.Skip(place), err
 	}
 	return page.Add(shown, place)
+}
+
+// omits reports whether a waiting score has the id of an archived one. An id is listed once, with the value that usage counts.
+func (f *filter) omits(shown *pb.Score) (bool, error) {
+	if shown.AwaitsRestoreOf == "" {
+		return false, nil
+	}
+	earlier, err := recorded.ArchivedScore(f.view, shown.Id)
+	if earlier != nil {
+		f.omitted = shown
+	}
+	return earlier != nil, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // Graph is what the service needs of a [txn.Engine].
@@ -104,14 +105,21 @@ func (u *Service) ListSessionSummaries(ctx context.Context, req *pb.ListSessionS
 			return err
 		}
 		var next *graph.Place
-		reply.Sessions, next, err = r.Sessions(ctx, filter, cursor)
+		var rows int
+		if count := paging.CountOf(ctx); count != nil {
+			count.Total, err = r.countSessionKeys(ctx, filter.started)
+			rows = count.Total
+		} else {
+			reply.Sessions, next, err = r.Sessions(ctx, filter, cursor)
+			rows = len(reply.Sessions)
+		}
 		if err != nil {
 			return explainTimeout(err)
 		}
 		reply.NextPageToken = pages.Token(next)
 		reply.Warnings, err = r.warnings(ctx, filter.sessionID, filter.metadata, filter.active.from)
 		covered := pageSpan(filter.order, cursor, next).intersect(filter.active)
-		expired, expiredErr := r.expiredWarnings(req, covered, len(reply.Sessions))
+		expired, expiredErr := r.expiredWarnings(req, covered, rows)
 		reply.Warnings = append(reply.Warnings, expired...)
 		return cmp.Or(err, expiredErr)
 	})

@@ -28,6 +28,10 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 	if err := l.begin(st, req, ids); err != nil {
 		return nil, explainTimeout(err)
 	}
+	total, err := l.takeTotal()
+	if err != nil {
+		return nil, explainTimeout(err)
+	}
 	if err := l.find(); err != nil {
 		return nil, explainTimeout(err)
 	}
@@ -35,7 +39,7 @@ func (r *Reader) ListSteps(ctx context.Context, st *txn.Snapshot, req *pb.ListSp
 	if err != nil {
 		return nil, err
 	}
-	reply = &pb.ListSpansResponse{Total: l.total, Warnings: warnings}
+	reply = &pb.ListSpansResponse{Total: total, Warnings: warnings}
 	reply.Spans, reply.NextPageToken, err = tracePage(&l.traceSearch, kindStepTime, func(value []byte) (*pb.Span, error) {
 		d := decoder{rest: value}
 		n, err := r.spanAt(d.traceStep().Position)
@@ -78,11 +82,8 @@ func (l *stepListing) find() error {
 func (l *stepListing) matches(value []byte) (_ bool, err error) {
 	d := decoder{rest: value}
 	t := d.traceStep()
-	if d.err != nil || t.observationType == "" || !allows(l.req.ObservationType, t.observationType) || !allows(l.req.Name, t.name) {
+	if d.err != nil || !l.hasFields(&t) {
 		return false, d.err
-	}
-	if !l.HasArrival(t.arrived) {
-		return false, nil
 	}
 	if !t.isSpan || !l.Labels.IsZero() {
 		if err := l.loadTrace(t.trace); err != nil {
@@ -98,6 +99,12 @@ func (l *stepListing) matches(value []byte) (_ bool, err error) {
 	}
 	resent, err := l.isResent(t)
 	return !resent, err
+}
+
+// hasFields applies the filters that need no other row.
+func (l *stepListing) hasFields(t *traceStep) bool {
+	hasType := t.observationType != "" && allows(l.req.ObservationType, t.observationType)
+	return hasType && allows(l.req.Name, t.name) && l.HasArrival(t.arrived)
 }
 
 // isResent reports whether a step is the copy of a span in another session.

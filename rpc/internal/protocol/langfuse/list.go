@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
@@ -16,6 +18,8 @@ import (
 const (
 	// countTime is how long a request with a complete page continues to count the matches that no index can count.
 	countTime = 2 * time.Second
+	// maxCountTime bounds a [paging.Count], which may read a node for each match. Langfuse's Python SDK waits 5 seconds for a reply.
+	maxCountTime = 4 * time.Second
 	// minBatch is the fewest items that are read at once to be filtered.
 	minBatch = 200
 	// maxNumberBytes distinguishes a page number from a page token.
@@ -64,6 +68,8 @@ type list[T any] struct {
 	read func(window) iter.Seq2[batch[T], error]
 	// accepts applies the conditions that our list lacks. If it is nil, our list also skips to the page and counts.
 	accepts func(T) (bool, error)
+	// count, unless it is nil, makes read put the number of items that accepts would take into it.
+	count   *paging.Count
 	present func(T) (object, error)
 	// hasCursors makes the cursors our page tokens, which writes do not shift. Otherwise they are page numbers.
 	hasCursors bool
@@ -73,8 +79,8 @@ type list[T any] struct {
 type scan struct {
 	page
 	items []object
-	// matched counts the matches so far, and total is the count of our list if that has one.
-	matched, total int
+	// matched counts the matches so far.
+	matched int
 	// upToLast is a window that ends with the last of the items.
 	upToLast window
 	// stopped is true if our list has items that were not read.
@@ -102,26 +108,77 @@ func (l list[T]) reply(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	meta := p.meta(s.total)
-	if token != "" {
-		meta = object{"limit": p.limit}
-	} else if s.stopped && l.accepts != nil {
-		meta["totalIsLowerBound"] = true
-	}
+	var next string
 	if l.hasCursors && (s.stopped || s.matched > p.end()) {
-		meta["cursor"], err = l.tokenAfter(s.upToLast)
+		next, err = l.tokenAfter(s.upToLast)
 	}
-	return object{"data": s.items, "meta": meta}, err
+	meta := object{"limit": p.limit}
+	if token == "" && err == nil {
+		meta, err = l.metaWithTotal(r, s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if next != "" {
+		meta["cursor"] = next
+	}
+	return object{"data": s.items, "meta": meta}, nil
+}
+
+// metaWithTotal describes a finished page. If the matches cannot be counted in time, its total is a lower bound that still
+// announces the next page.
+func (l list[T]) metaWithTotal(r *request, s *scan) (object, error) {
+	isIndexed := l.accepts == nil
+	mayBePastEnd := isIndexed && len(s.items) == 0 && s.offset() > 0
+	if !s.stopped && !mayBePastEnd {
+		return s.meta(s.matched), nil
+	}
+	atLeast := max(s.matched, s.end()+1)
+	if isIndexed || l.count != nil {
+		total, err := l.countMatches(r)
+		if status.Code(err) != codes.DeadlineExceeded {
+			return s.meta(total), err
+		}
+		atLeast = max(atLeast, total)
+	}
+	if mayBePastEnd {
+		atLeast = 0
+	}
+	meta := s.meta(atLeast)
+	meta["totalIsLowerBound"] = true
+	return meta, nil
+}
+
+// countMatches asks our list for its total. It leaves a tenth of the request's remaining time for the reply.
+func (l list[T]) countMatches(r *request) (int, error) {
+	whole := r.ctx
+	defer func() { r.ctx = whole }()
+	if deadline, ok := whole.Deadline(); ok {
+		limited, cancel := context.WithDeadline(whole, deadline.Add(-time.Until(deadline)/10))
+		defer cancel()
+		r.ctx = limited
+	}
+	if l.count != nil {
+		limited, cancel := context.WithTimeout(r.ctx, maxCountTime)
+		defer cancel()
+		r.ctx = paging.WithCount(limited, l.count)
+	}
+	for b, err := range l.read(window{limit: 1, withTotal: true}) {
+		if l.count != nil {
+			return l.count.Total, err
+		}
+		return b.total, err
+	}
+	return 0, nil
 }
 
 func (l list[T]) readIndexed(s *scan, token string) error {
-	w := window{token: token, offset: int32(s.offset()), limit: int32(s.limit), withTotal: true} // #nosec G115 -- a page is bounded
+	w := window{token: token, offset: int32(s.offset()), limit: int32(s.limit)} // #nosec G115 -- a page is bounded
 	s.matched = s.offset()
 	for b, err := range l.read(w) {
 		if err == nil {
 			err = l.add(s, w, b, func() bool { return false })
 		}
-		s.total = max(s.total, b.total)
 		s.stopped = b.next != ""
 		if err != nil || len(s.items) == s.limit {
 			return err
@@ -131,7 +188,7 @@ func (l list[T]) readIndexed(s *scan, token string) error {
 	return nil
 }
 
-// readFiltered reads until it knows whether another page follows. Without a token it then counts for countTime.
+// readFiltered reads until it knows whether another page follows. Without a token or a faster count, it then counts for countTime.
 func (l list[T]) readFiltered(s *scan, token string, clock func() time.Time) error {
 	var deadline time.Time
 	isDone := func() bool {
@@ -141,14 +198,13 @@ func (l list[T]) readFiltered(s *scan, token string, clock func() time.Time) err
 		if deadline.IsZero() {
 			deadline = clock().Add(countTime)
 		}
-		return token != "" || clock().After(deadline)
+		return token != "" || l.count != nil || clock().After(deadline)
 	}
 	w := window{token: token, limit: int32(max(s.limit, minBatch))} // #nosec G115 -- a page is bounded
 	for b, err := range l.read(w) {
 		if err == nil {
 			err = l.add(s, w, b, isDone)
 		}
-		s.total = s.matched
 		if err != nil || s.stopped {
 			return err
 		}

@@ -8,6 +8,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // numbers returns a list of the numbers below 1,000 whose batches end after 7 items, as ours do at a size in bytes.
@@ -36,6 +41,45 @@ func numbers() list[int] {
 	return list[int]{read: read, present: func(n int) (object, error) { return object{"id": strconv.Itoa(n)}, nil }}
 }
 
+// slowToCount returns numbers() with a total that times out.
+func slowToCount() list[int] {
+	l := numbers()
+	read := l.read
+	l.read = func(w window) iter.Seq2[batch[int], error] {
+		if !w.withTotal {
+			return read(w)
+		}
+		return func(yield func(batch[int], error) bool) {
+			yield(batch[int]{}, status.Error(codes.DeadlineExceeded, "too slow"))
+		}
+	}
+	return l
+}
+
+func TestAClientReachesEveryRowIfTheCountTimesOut(t *testing.T) {
+	counted := slowToCount()
+	counted.accepts = func(int) (bool, error) { return true, nil }
+	counted.count = &paging.Count{}
+	for name, l := range map[string]list[int]{"indexed": slowToCount(), "counted": counted} {
+		rows := 0
+		for page, pages := 1, 1; page <= pages; page++ {
+			reply, err := l.reply(&request{ctx: t.Context(), query: url.Values{"limit": {"100"}, "page": {strconv.Itoa(page)}}, clock: time.Now})
+			if err != nil {
+				t.Fatal(err)
+			}
+			meta := reply.(object)["meta"].(object)
+			if isExact := meta["totalIsLowerBound"] == nil; isExact != (page == 10) {
+				t.Errorf("%s: page %d has %v", name, page, meta)
+			}
+			pages = meta["totalPages"].(int)
+			rows += len(reply.(object)["data"].([]object))
+		}
+		if rows != 1000 {
+			t.Errorf("%s: got %d rows, want 1000", name, rows)
+		}
+	}
+}
+
 func TestPagesHaveEachMatchOnceAndAnIncompleteCountSaysSo(t *testing.T) {
 	for name, c := range map[string]struct {
 		every      int
@@ -61,7 +105,7 @@ func TestPagesHaveEachMatchOnceAndAnIncompleteCountSaysSo(t *testing.T) {
 				return now
 			}
 			for cursor := "1"; cursor != ""; {
-				reply, err := l.reply(&request{query: url.Values{"limit": {"10"}, "cursor": {cursor}}, clock: clock})
+				reply, err := l.reply(&request{ctx: t.Context(), query: url.Values{"limit": {"10"}, "cursor": {cursor}}, clock: clock})
 				if err != nil {
 					t.Fatal(err)
 				}

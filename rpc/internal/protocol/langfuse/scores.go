@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/langfuse/legacy"
 )
 
@@ -207,26 +208,37 @@ func (a *API) scoreList(r *request, req *pb.ListScoresRequest, view scoreView) l
 }
 
 func (a *API) presentScores(r *request, scores []*pb.Score, view scoreView) ([]object, error) {
-	req := &pb.ListTracesRequest{User: view.traces.GetUser(), Tags: view.traces.GetTags()}
-	for _, s := range scores {
-		s.TraceId = s.GetListedTraceId()
-		if view.traces != nil && s.TraceId != "" {
-			req.TraceIds = append(req.TraceIds, s.TraceId)
-		}
-	}
-	traces, err := a.findTraces(r, req)
+	var err error
 	presented := presentEach(scores, func(s *pb.Score) object {
+		s.TraceId = s.GetListedTraceId()
 		o := presentScore(s, r.project, view.typed)
 		if err == nil {
 			err = a.addCategoryValue(r, o)
 		}
-		if summary := traces[s.TraceId]; summary != nil && (req.User == "" || req.User == summary.User) {
+		return o
+	})
+	if err != nil || view.traces == nil {
+		return presented, err
+	}
+	return presented, a.addTraces(r, &pb.ListTracesRequest{User: view.traces.User, Tags: view.traces.Tags}, presented...)
+}
+
+// addTraces sets the member `trace` of the scores whose trace a request selects.
+func (a *API) addTraces(r *request, req *pb.ListTracesRequest, scores ...object) error {
+	for _, o := range scores {
+		if id, ok := o["traceId"].(string); ok {
+			req.TraceIds = append(req.TraceIds, id)
+		}
+	}
+	traces, err := a.findTraces(r, req)
+	for _, o := range scores {
+		id, _ := o["traceId"].(string)
+		if summary := traces[id]; summary != nil && (req.User == "" || req.User == summary.User) {
 			t := presentTrace(summary, r.project)
 			o["trace"] = object{"userId": t["userId"], "sessionId": t["sessionId"], "tags": t["tags"], "environment": t["environment"]}
 		}
-		return o
-	})
-	return presented, err
+	}
+	return err
 }
 
 // scoreFilter returns the conditions of a list. In version 3 (typed), each parameter is a list with commas.
@@ -250,9 +262,6 @@ func scoreFilter(r *request, typed bool) (filter, error) {
 			f = append(f, condition{Column: "value", Operator: operator, Value: q[name]})
 		}
 	}
-	if r.sent.URL.Path == Path+"/scores" { // the first version has only the scores of traces
-		f = append(f, condition{Column: "traceId", Operator: "is not null"})
-	}
 	return f, err
 }
 
@@ -275,16 +284,30 @@ func (a *API) listScores(r *request) (any, error) {
 	}
 	showsTrace := !typed && r.allows("fields", "trace")
 	needsTrace := r.query.Has("userId") || r.query.Has("traceTags")
-	if showsTrace || needsTrace {
+	filtersOnTrace := showsTrace && slices.Contains(f.columns(), "trace")
+	if needsTrace || filtersOnTrace {
 		view.traces = &pb.ListTracesRequest{User: r.query.Get("userId"), Tags: r.query["traceTags"]}
 	}
 	l := a.scoreList(r, req, view)
+	onlyOfTraces := r.sent.URL.Path == Path+"/scores" // the first version has no other scores
+	rest := slices.Clone(f)
+	rest.take("name")
+	if len(rest) == 0 && !needsTrace {
+		l.count = &paging.Count{OnlyOfTraces: onlyOfTraces}
+	}
+	if onlyOfTraces {
+		f = append(f, condition{Column: "traceId", Operator: "is not null"})
+	}
 	l.accepts = func(s object) (bool, error) {
 		return f.accepts(s) && (!needsTrace || len(s["trace"].(object)) > 0), nil
 	}
 	l.present = func(s object) (object, error) {
 		if !showsTrace {
 			s["trace"] = object{}
+		} else if view.traces == nil {
+			if err := a.addTraces(r, &pb.ListTracesRequest{}, s); err != nil {
+				return nil, err
+			}
 		}
 		return r.keep(s)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
 )
 
 // sessionID returns Langfuse's id of a session: its key, or our id if the keys of other people may mask alike.
@@ -63,6 +64,9 @@ func (a *API) listSessions(r *request) (any, error) {
 	req.After, req.Before = f.takeRange("createdAt")
 	seen := map[string]bool{"": true}
 	l := a.sessionList(r, req)
+	if len(f) == 0 && req.SessionId+req.SessionKey == "" {
+		l.count = &paging.Count{}
+	}
 	l.accepts = func(o object) (bool, error) {
 		key := o["id"].(string)
 		if seen[key] || !f.accepts(o) {
