@@ -20,14 +20,14 @@ const maxEdges = 200
 var importedInstruction = regexp.MustCompile(`^system-[0-9a-f]{8}$`)
 
 // messages returns the nodes at the positions [start, end) of a session that has total nodes, without resent copies,
-// replays and judges' calls.
+// replays, judges' calls and the calls of extraction.
 func (b *builder) messages(sessionID string, total, start, end int) ([]*pb.Node, error) {
 	first := max(0, start-2*transcript.Reach)
 	last := min(total, end+transcript.Reach)
 	nodes, err := b.readPage(b.v, sessionID, total-last, last-first)
 	maps.Copy(b.originals, transcript.Originals(nodes, func(id string) string { return b.relate(&entry{ID: id}) }))
 	nodes = nodes[min(start-first, len(nodes)):min(end-first, len(nodes))]
-	return slices.DeleteFunc(nodes, func(n *pb.Node) bool { return b.originals[n.Id] != "" || stored.Call(n).GetAside() }), err
+	return slices.DeleteFunc(nodes, func(n *pb.Node) bool { return b.originals[n.Id] != "" || stored.IsAside(stored.Call(n)) }), err
 }
 
 // original returns the id of the message that is shown for a message.

@@ -15,7 +15,9 @@ const (
 	// maxTiedPages bounds the search for a node among those with the same timestamp.
 	maxTiedPages     = 50
 	maxSystemPrompts = 8
-	maxFailures      = 20
+	// maxSearchedMessages is how many of the latest hidden messages are searched for system prompts.
+	maxSearchedMessages = 4 * maxSystemPrompts
+	maxFailures         = 20
 )
 
 // A pager places a page within a list. Positions count from 0.
@@ -99,7 +101,7 @@ func (c *console) sessionPage(v *visit) error {
 	view.Entries = b.foldInternalCalls(view.Entries)
 	view.Timeline = timeline(withInternalCalls(view.Entries))
 	if view.Pager.Start == 0 {
-		view.Instructions = b.instructions(summary.Id)
+		view.Instructions = b.instructions(summary)
 	}
 	if summary.GetUsage().GetToolFailures() > 0 {
 		view.Failures = b.failures(summary.Id)
@@ -167,17 +169,19 @@ func (c *console) positionOf(v *visit, sessionID, id string) (int, error) {
 }
 
 // instructions returns the system prompts of a session's recorded calls, oldest first.
-func (b *builder) instructions(sessionID string) (entries []*entry) {
+func (b *builder) instructions(session *pb.SessionSummary) (entries []*entry) {
 	reply, err := b.graph.Query(b.v.ctx, &pb.QueryRequest{
-		SessionId: &sessionID, NodeType: pb.NodeType_NODE_TYPE_MESSAGE.Enum(), Limit: 4 * maxSystemPrompts, SkipTotal: true,
+		SessionId: &session.Id, NodeType: pb.NodeType_NODE_TYPE_MESSAGE.Enum(), Limit: maxSearchedMessages, SkipTotal: true,
 	})
 	b.note(err)
 	if reply.GetNextPageToken() != "" {
 		b.v.noteCut("The system prompts of early calls may be missing. The context of each call has its own.")
 	}
+	ofExtraction := b.extractionPrompts(session)
 	for _, n := range slices.Backward(reply.GetNodes()) {
 		role := n.GetRecording().GetRole()
-		if (role == "system" || role == "developer") && !stored.IsAppendedBlock(role, n.GetRecording().GetName()) {
+		isInstruction := (role == "system" || role == "developer") && !stored.IsAppendedBlock(role, n.GetRecording().GetName())
+		if isInstruction && !slices.Contains(ofExtraction, n.Id) {
 			if len(entries) == maxSystemPrompts {
 				b.v.noteCut("Only %d system prompts are shown. The context of each call has its own.", maxSystemPrompts)
 				break
@@ -186,6 +190,26 @@ func (b *builder) instructions(sessionID string) (entries []*entry) {
 		}
 	}
 	return entries
+}
+
+// extractionPrompts returns the ids of the system prompts of a session's latest extractions. Only their calls identify them.
+func (b *builder) extractionPrompts(session *pb.SessionSummary) (ids []string) {
+	if !slices.Contains(session.Agents, stored.ExtractionService) {
+		return nil
+	}
+	reply, err := b.usage.ListCalls(b.v.ctx, &pb.ListCallsRequest{
+		SessionId: session.Id, Service: new(stored.ExtractionService), Limit: maxSearchedMessages,
+	})
+	b.note(err)
+	for _, call := range reply.GetCalls() {
+		if call.Archived {
+			continue
+		}
+		input, err := b.calls.GetContext(b.v.ctx, &pb.GetContextRequest{ResponseId: call.ResponseId, PageSize: 1})
+		b.note(err)
+		ids = append(ids, input.GetNodeIds()...)
+	}
+	return ids
 }
 
 func (b *builder) failures(sessionID string) (failed []reference) {

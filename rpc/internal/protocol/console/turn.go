@@ -116,7 +116,7 @@ func (b *builder) addHistory(t *turn) {
 		return
 	}
 	nodes, at := b.around(question, maxHistoryNodes, -1)
-	nodes = slices.DeleteFunc(nodes, func(n *pb.Node) bool { return n.Id == t.ResponseId || stored.IsAside(stored.Call(n)) })
+	nodes = slices.DeleteFunc(nodes, func(n *pb.Node) bool { return n.Id == t.ResponseId })
 	entries := b.conversation(append(nodes, question), t.StartTime.AsTime())
 	if last := len(entries) - 1; last >= 0 {
 		t.Asked = entries[last]
