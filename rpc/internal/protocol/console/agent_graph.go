@@ -178,5 +178,6 @@ func agentGraphPage(c *console, v *visit) error {
 	if after := list.Graph.GetAfter(); after != nil {
 		filters.Set("after", after.AsTime().Format(time.RFC3339Nano))
 	}
-	return v.show("graph", "Agent graph", map[string]any{"Graph": newAgentGraph(list.Graph, filters), "Warnings": list.Warnings})
+	graph := newAgentGraph(list.Graph, figures{filters: filters}.ofAllTime().filters)
+	return v.show("graph", "Agent graph", map[string]any{"Graph": graph, "Warnings": list.Warnings})
 }

@@ -100,6 +100,9 @@ func (c *console) callFilter(v *visit) (*pb.UsageRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := applyPeriod(c, v, req); err != nil {
+		return nil, err
+	}
 	req.Score = v.scoreFilters()
 	req.WithSessionScores = len(req.Score) > 0
 	req.CallMetadata, err = v.filterEntries("call_metadata")
@@ -153,6 +156,7 @@ func (c *console) groupCalls(v *visit, view *callsView, req *pb.UsageRequest) er
 	for _, name := range []string{"group_by", "order_by", "page", "kind"} {
 		all.filters.Del(name)
 	}
+	all = all.ofAllTime()
 	var most int64
 	for _, row := range reply.GetRows() {
 		g := callGroup{Name: row.Group[by], Count: row.Calls, Failed: row.FailedCalls, Durations: row.Latency}

@@ -25,7 +25,7 @@ func (v *visit) Figures(row *pb.UsageRow, filters ...string) figures {
 	if len(filters) == 0 {
 		return figures{UsageRow: row, filters: v.selected, definitions: v.definitions}
 	}
-	return figures{definitions: v.definitions}.of(row, filters...)
+	return figures{definitions: v.definitions}.of(row, filters...).ofAllTime()
 }
 
 // of returns the totals of a part of the calls. An empty value selects the calls that state none.

@@ -100,6 +100,7 @@ type filterBar struct {
 func (v *visit) FilterBar(page string) *filterBar {
 	bar := &filterBar{Page: page, Kept: figures{filters: v.query}.of(nil).filters}
 	bar.Kept.Del("page")
+	bar.Kept.Del("since")
 	bar.addActive(v)
 	names := cmp.Or(pageFilters[page], pageFilters["traces"])
 	bar.Visible = bar.fields(v, names[0])

@@ -154,7 +154,7 @@ func (c *console) scoresPage(v *visit) error {
 		view.Sources, err = scores.Sources(v.ctx, req)
 		view.Problem = problem(err)
 		if view.Sources.GetLowResponses() > 0 {
-			view.Answers = v.To("traces", "score", view.Sources.Condition)
+			view.Answers = figures{filters: v.selected}.ofAllTime().To("traces", "score", view.Sources.Condition)
 		}
 	}
 	return v.show("scores", "Scores", view)

@@ -209,7 +209,7 @@ func traceQuery(v *visit) url.Values {
 	if v.Section == "calls" || v.Section == "sessions" { // these have other orders
 		query.Del("order_by")
 	}
-	for _, name := range []string{"page", "group_by", "kind", "criteria", "seen", "of", "done", "trace", "previous", "span", "only", "start", "all"} {
+	for _, name := range slices.Concat(placeParameters, []string{"group_by", "kind", "criteria"}) {
 		query.Del(name)
 	}
 	return query

@@ -31,6 +31,9 @@ func (c *console) sessionFilter(v *visit) (*pb.ListSessionSummariesRequest, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := applyPeriod(c, v, selected); err != nil {
+		return nil, err
+	}
 	req := selection.Copy(&pb.ListSessionSummariesRequest{
 		Model: v.filter("model"), Agent: v.filter("agent"), Tool: v.filter("tool"), Template: v.filter("template"),
 		Score: v.scoreFilters(), HasFailedStep: v.Param("failed") != "", ActiveAfter: selected.After, ActiveBefore: selected.Before,

@@ -63,6 +63,8 @@ type visit struct {
 	Refusal string
 	// Notice says what that form did, if it succeeded and the page stays. Its ID is a URL.
 	Notice *reference
+	// ListPeriod is nil unless the page is a list with a period.
+	ListPeriod *listPeriod
 	// Cuts say which lists of the page are incomplete.
 	Cuts []string
 	Data any
@@ -170,8 +172,16 @@ func (v *visit) showError(err error) {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge:
 		title, advice = "This request cannot be served", "Go back and correct it."
 	}
+	offersDays := v.offersShorterPeriod(code)
+	if offersDays {
+		title = "This page took too long"
+		advice = "Choose a shorter period, or add a filter."
+	}
 	v.code, v.Version, v.template, v.Title = code, "", "error", title
-	v.Data = struct{ Message, Advice string }{message, advice}
+	v.Data = struct {
+		Message, Advice string
+		OffersDays      bool
+	}{message, advice, offersDays}
 }
 
 func (v *visit) redirect(location string) error {
