@@ -81,6 +81,11 @@ func IsNotFound(err error) bool {
 	return runtime.HTTPStatusFromCode(status.Code(err)) == http.StatusNotFound
 }
 
+// IsTimeout reports whether a call on [Gateway.Conn] ended with DEADLINE_EXCEEDED.
+func IsTimeout(err error) bool {
+	return runtime.HTTPStatusFromCode(status.Code(err)) == http.StatusGatewayTimeout
+}
+
 // ScheduleBatch makes the read of the body wait for the tenant's turn, which then covers all calls with the returned
 // context. The handler must call done.
 func (r *Request) ScheduleBatch(tenant string) (_ context.Context, done func()) {

@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/paging"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/gateway"
 )
 
 const (
@@ -136,7 +135,7 @@ func (l list[T]) metaWithTotal(r *request, s *scan) (object, error) {
 	atLeast := max(s.matched, s.end()+1)
 	if isIndexed || l.count != nil {
 		total, err := l.countMatches(r)
-		if status.Code(err) != codes.DeadlineExceeded {
+		if !gateway.IsTimeout(err) {
 			return s.meta(total), err
 		}
 		atLeast = max(atLeast, total)
