@@ -57,6 +57,9 @@ var lists = []struct {
 		"", "model=gpt-4o", "requested_model=gpt-4o", "service=shop", "tool=get_account", "has_failure=true", "score=helpful<0.5",
 		"user=ada", "metadata[user_id]=bob", "order_by=cost",
 	}},
+	{"/ui/traces?page=", "traces/", []string{"", "model=gpt-4o", "score=helpful<0.5", "order_by=cost"}},
+	{"/api/public/traces?limit=10", "agent", []string{"userId=ada"}},
+	{"/api/public/observations?limit=10", "traceId", []string{"", "userId=ada"}},
 }
 
 const (
@@ -67,6 +70,7 @@ const (
 
 // exceptions has the requests that read more with more history, and why.
 var exceptions = map[string]string{
+	"/api/public/observations?limit=10":                     readsRange,
 	"/v1/traces?limit=10&model=gpt-4o&with_total=true":      readsRange,
 	"/v1/traces?limit=10&order_by=cost":                     readsRange,
 	"/v1/traces?limit=10&metadata[user_id]=bob":             readsSessions,
