@@ -16,10 +16,39 @@ import (
 )
 
 // maxUncountedTraces bounds the memory of the traces whose steps wait to be counted.
-const maxUncountedTraces = 1 << 18
+const maxUncountedTraces = 1 << 14
+
+var (
+	toolObservation       = stored.ObservationType("", "tool")
+	generationObservation = stored.ObservationType("", "llm")
+)
 
 // stepCounts are the steps of one trace that meet the filters on their own fields.
-type stepCounts struct{ spans, calls, tools int64 }
+type stepCounts struct {
+	spans, calls, tools int64
+	// hasModelSpan is set if the scan met a model span, so that no step is read as a derived span.
+	hasModelSpan bool
+}
+
+func (c *stepCounts) add(t *traceStep) {
+	switch {
+	case t.isSpan:
+		c.spans++
+	case t.observationType == toolObservation:
+		c.tools++
+	default:
+		c.calls++
+	}
+}
+
+// areSpanAndCall reports whether two steps are a model span and the call that was recorded from it. The type of a span is not
+// enough, because a sender may state it. The two are neighbors in the time index, unless a third step has the same start.
+func areSpanAndCall(a, b *traceStep) bool {
+	areGenerations := a.observationType == generationObservation && b.observationType == generationObservation
+	areSimultaneous := a.Time == b.Time && a.arrived == b.arrived
+	areOfOneTrace := a.trace == b.trace && a.isSpan != b.isSpan
+	return areGenerations && areSimultaneous && areOfOneTrace
+}
 
 // takeTotal returns where the number of matches will be after find, or nil. It counts the time index itself, because find would
 // read the rows of a trace for each step.
@@ -29,38 +58,80 @@ func (l *stepListing) takeTotal() (*int64, error) {
 		return total, nil
 	}
 	defer func() { l.total = nil }()
-	toolType := stored.ObservationType("", "tool")
 	uncounted := map[traceKey]stepCounts{}
 	shared := map[traceKey]bool{}
+	from := l.from
+	countUntil := func(to graph.Place) error {
+		err := l.countByRow(uncounted, from, to)
+		from = to
+		return cmp.Or(err, l.countByTrace(uncounted, shared))
+	}
+	var previous traceStep
 	rows := derived.Range{Kind: kindStepTime, From: placeKey(l.from), To: placeKey(l.to)}
 	err := l.Rows.Scan(rows, func(_, value []byte) (bool, error) {
 		d := decoder{rest: value}
 		t := d.traceStep()
-		if err := cmp.Or(d.err, l.ctx.Err()); err != nil || !l.hasFields(&t) {
+		if err := cmp.Or(d.err, l.ctx.Err()); err != nil {
+			return false, err
+		}
+		err := l.addStep(uncounted, &previous, &t)
+		previous = t
+		if err != nil || len(uncounted) < maxUncountedTraces {
 			return true, err
 		}
-		if ok, err := l.inScope(t.session); err != nil || !ok {
-			return true, err
-		}
-		counts := uncounted[t.trace]
-		switch {
-		case t.isSpan:
-			counts.spans++
-		case t.observationType == toolType:
-			counts.tools++
-		default:
-			counts.calls++
-		}
-		uncounted[t.trace] = counts
-		if len(uncounted) < maxUncountedTraces {
-			return true, nil
-		}
-		return true, l.countByTrace(uncounted, shared)
+		return true, countUntil(t.Place)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return total, l.countByTrace(uncounted, shared)
+	return total, countUntil(l.to)
+}
+
+func (l *stepListing) addStep(uncounted map[traceKey]stepCounts, previous, t *traceStep) (err error) {
+	matches := l.hasFields(t)
+	if matches {
+		matches, err = l.inScope(t.session)
+	}
+	isModelSpan := areSpanAndCall(previous, t)
+	isRelevant := matches || isModelSpan
+	if err != nil || !isRelevant {
+		return err
+	}
+	counts := uncounted[t.trace]
+	counts.hasModelSpan = counts.hasModelSpan || isModelSpan
+	if matches {
+		counts.add(t)
+	}
+	uncounted[t.trace] = counts
+	return nil
+}
+
+// countByRow counts and removes the traces that start in a range and need no more than their row in the time index. Their other
+// rows are sorted by a digest, and cost many times as much to read.
+func (l *stepListing) countByRow(uncounted map[traceKey]stepCounts, from, to graph.Place) error {
+	maps.DeleteFunc(uncounted, func(_ traceKey, c stepCounts) bool { return c.spans+c.calls+c.tools == 0 })
+	if len(uncounted) == 0 {
+		return nil
+	}
+	rows := derived.Range{Kind: kindTraceTime, From: placeKey(from), To: placeKey(to)}
+	return l.Rows.Scan(rows, func(_, value []byte) (bool, error) {
+		row, err := decodeTraceRow(value)
+		if err := cmp.Or(err, l.ctx.Err()); err != nil {
+			return false, err
+		}
+		counts, found := uncounted[row.trace]
+		showsOnlySpans := counts.hasModelSpan || counts.calls+counts.tools == 0
+		isCountable := found && showsOnlySpans && !row.hasSeveralSessions
+		if !isCountable {
+			return true, nil
+		}
+		delete(uncounted, row.trace)
+		isSelected, err := l.hasLabels(&row)
+		if isSelected {
+			*l.total += counts.spans
+		}
+		return true, err
+	})
 }
 
 // countByTrace applies the conditions on traces, and empties uncounted. It goes in the order of the keys, so that each read continues

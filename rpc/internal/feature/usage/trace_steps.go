@@ -142,7 +142,7 @@ func (l *stepListing) loadTrace(trace traceKey) (err error) {
 type derivedKinds struct{ calls, tools bool }
 
 func (k derivedKinds) has(observationType string) bool {
-	if observationType == stored.ObservationType("", "tool") {
+	if observationType == toolObservation {
 		return k.tools
 	}
 	return k.calls
