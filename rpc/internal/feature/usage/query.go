@@ -59,6 +59,8 @@ type aggregation struct {
 	maskedUserKey string
 	maySplitUser  bool
 	unmarked      unmarkedRows
+	// defersIDs is set if the series have stand-ins for the ids of sessions.
+	defersIDs bool
 }
 
 // A level is a table of buckets. Below the finest level are the facts.
@@ -91,7 +93,10 @@ func (r *Reader) Usage(ctx context.Context, q *Query) (*pb.UsageResponse, error)
 		return nil, err
 	}
 	a.numberGroups()
-	reply := a.reply()
+	reply, err := a.reply()
+	if err != nil {
+		return nil, err
+	}
 	reply.Scanned = scans
 	reply.Warnings, err = r.warnings(ctx, q.selected.SessionID, q.selected.Metadata, q.span.from)
 	reply.Warnings = append(reply.Warnings, expired...)
@@ -131,40 +136,6 @@ func (a *aggregation) readRows(ctx context.Context) (scans bool, err error) {
 		err = a.read(ctx, []level{{kindDay, prefix, day}, {kindHour, prefix, hour}}, a.span)
 	}
 	return scans, err
-}
-
-func (a *aggregation) readSessions(ctx context.Context) error {
-	read := func(place graph.Place, session *pb.Session) (_ bool, err error) {
-		a.position, a.session = place.Position, session
-		if a.metadata, err = resolveSession(a.Rows, a.View, session); err != nil {
-			return false, err
-		}
-		clear(a.targets)
-		return true, a.read(ctx, []level{{kindSessionHour, sessionKey(place.Position), hour}}, a.span)
-	}
-	switch {
-	case a.selected.SessionID != "":
-		session, at, err := a.sessionByID(a.selected.SessionID)
-		if err == nil {
-			_, err = read(graph.Place{Position: at}, session)
-		}
-		return err
-	case a.span == allTime && len(a.selected.Metadata) == 0:
-		return a.eachStoredSession(read)
-	}
-	return a.eachSession(ctx, &SessionFilter{metadata: a.selected.Metadata, started: allTime, active: a.span}, nil, read)
-}
-
-// eachStoredSession visits all sessions, without their state or start. It takes them in the order of their positions, so that
-// each read of a session's node or rows continues where the previous one ended.
-func (r *Reader) eachStoredSession(visit sessionVisitor) error {
-	return r.Rows.Scan(derived.Range{Kind: kindSession}, func(key, _ []byte) (bool, error) {
-		n, _, err := nodeAt(r.View, lastPosition(key))
-		if err != nil || n.GetSession() == nil {
-			return true, err
-		}
-		return visit(graph.Place{Position: lastPosition(key)}, n.GetSession())
-	})
 }
 
 // read adds the buckets of the first level that lie within s and within one period. It reads the others from the next level.
@@ -396,7 +367,7 @@ func (a *aggregation) compare(x, y result) int {
 	return 0
 }
 
-func (a *aggregation) reply() *pb.UsageResponse {
+func (a *aggregation) reply() (*pb.UsageResponse, error) {
 	currency := a.prices().currency
 	results := make([]result, 0, a.groups)
 	for _, s := range a.series {
@@ -412,9 +383,13 @@ func (a *aggregation) reply() *pb.UsageResponse {
 		}
 	}
 	slices.SortFunc(results, a.compare)
+	shown := min(len(results), cmp.Or(int(a.req.Limit), defaultRows))
+	if err := a.resolveSessionIDs(results, shown); err != nil {
+		return nil, err
+	}
 	reply := &pb.UsageResponse{Total: a.total.row(currency), Currency: currency}
 	size := proto.Size(reply)
-	for _, r := range results[:min(len(results), cmp.Or(int(a.req.Limit), defaultRows))] {
+	for _, r := range results[:shown] {
 		r.row.Group = make(map[string]string, len(a.groupBy))
 		for i, dimension := range a.groupBy {
 			r.row.Group[dimension] = r.values[i]
@@ -441,5 +416,5 @@ func (a *aggregation) reply() *pb.UsageResponse {
 	slices.Sort(unpriced)
 	unpriced = slices.Compact(unpriced)
 	reply.UnpricedModels = unpriced[:min(len(unpriced), maxUnpricedModels)]
-	return reply
+	return reply, nil
 }

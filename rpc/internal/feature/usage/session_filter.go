@@ -195,6 +195,24 @@ func (r *Reader) dayClause(s span) (clause, error) {
 // the values of scores and the exact range of activity.
 // It intersects the clauses by letting each skip to where another stands.
 func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph.Place, fn func(graph.Place, *pb.Session) (bool, error)) error {
+	return r.eachIndexedSession(ctx, f, after, func(place graph.Place) (bool, error) {
+		session, err := r.sessionAt(place.Position)
+		if err != nil || session == nil {
+			return true, err
+		}
+		var metadata subject.Resolved
+		if len(f.metadata) > 0 {
+			metadata, err = resolveSession(r.Rows, r.View, session)
+		}
+		if err != nil || !r.hasMetadata(metadata, f.metadata) {
+			return true, err
+		}
+		return fn(place, session)
+	})
+}
+
+// eachIndexedSession is eachSession without reading a node, so it does not verify the metadata.
+func (r *Reader) eachIndexedSession(ctx context.Context, f *SessionFilter, after *graph.Place, fn func(graph.Place) (bool, error)) error {
 	clauses, err := r.clauses(f)
 	if err != nil {
 		return err
@@ -221,15 +239,7 @@ func (r *Reader) eachSession(ctx context.Context, f *SessionFilter, after *graph
 			continue
 		}
 		at, agreed = at+"\x00", 0
-		session, err := r.sessionAt(place.Position)
-		var metadata subject.Resolved
-		if session != nil && len(f.metadata) > 0 {
-			metadata, err = resolveSession(r.Rows, r.View, session)
-		}
-		more := true
-		if err == nil && session != nil && r.hasMetadata(metadata, f.metadata) {
-			more, err = fn(place, session)
-		}
+		more, err := fn(place)
 		if err != nil || !more {
 			return err
 		}
