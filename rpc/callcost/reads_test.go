@@ -50,8 +50,9 @@ var lists = []struct {
 	}},
 	{"/v1/tool-invocations?limit=10", "tool_name", []string{
 		"", "tool=get_account", "model=gpt-4o", "service=shop", "failed=true", "contains=note", "call_metadata[team]=team-1", "user=ada",
+		"user=bob",
 	}},
-	{"/v1/spans?page_size=10", "span_id", []string{"order_by=time", "name=retrieve", "service=shop", "user=ada"}},
+	{"/v1/spans?page_size=10", "span_id", []string{"order_by=time", "name=retrieve", "service=shop", "user=ada", "user=bob"}},
 	{"/v1/scores?limit=10", "helpful", []string{"", "name=helpful", "service=shop", "user=ada"}},
 	{"/v1/session-summaries?limit=10", "session-", []string{
 		"", "model=gpt-4o", "requested_model=gpt-4o", "service=shop", "tool=get_account", "has_failure=true", "score=helpful<0.5",
@@ -60,6 +61,8 @@ var lists = []struct {
 	{"/ui/traces?page=", "traces/", []string{"", "model=gpt-4o", "score=helpful<0.5", "order_by=cost"}},
 	{"/api/public/traces?limit=10", "agent", []string{"userId=ada"}},
 	{"/api/public/observations?limit=10", "traceId", []string{"", "userId=ada"}},
+	{"/api/public/sessions?limit=10", "session-", []string{""}},
+	{"/api/public/v2/scores?limit=10", "helpful", []string{""}},
 }
 
 const (
@@ -75,6 +78,9 @@ var exceptions = map[string]string{
 	"/v1/traces?limit=10&order_by=cost":                     readsRange,
 	"/v1/traces?limit=10&metadata[user_id]=bob":             readsSessions,
 	"/v1/calls?limit=10&metadata[user_id]=bob":              readsSessions,
+	"/v1/tool-invocations?limit=10&user=bob":                readsSessions,
+	"/v1/spans?page_size=10&user=bob":                       readsSessions,
+	"/api/public/sessions?limit=10":                         readsRange,
 	"/v1/session-summaries?limit=10&service=shop":           readsDays,
 	"/v1/session-summaries?limit=10&requested_model=gpt-4o": readsDays,
 }
