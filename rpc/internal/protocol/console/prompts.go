@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,9 +21,6 @@ const (
 	promptDiffContext  = 3
 	maxPromptDiffLines = 5000
 )
-
-// importedPromptName matches the name that an import gives to the system prompt of a chat.
-var importedPromptName = regexp.MustCompile(`^system-[0-9a-f]{8}$`)
 
 func (c *console) prompts() graphgrpc.PromptServiceClient {
 	return graphgrpc.NewPromptServiceClient(c.cfg.Conn)
@@ -60,7 +56,7 @@ func (c *console) promptsPage(v *visit) error {
 	}
 	var named, imported []*pb.PromptSummary
 	for _, p := range list.Prompts {
-		if p.Type == "template" && importedPromptName.MatchString(p.Name) {
+		if p.Type == "template" && importedInstruction.MatchString(p.Name) {
 			imported = append(imported, p)
 		} else {
 			named = append(named, p)
