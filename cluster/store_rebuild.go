@@ -107,7 +107,9 @@ func (r *storeRepair) canRefillAt(f storage, first uint64, at store.System) bool
 	if err != nil {
 		return false
 	}
-	return r.hadReplicas(at) && first <= at.Applied+1 && installed <= at.Applied && durable <= max(last, at.Applied)
+	logContinues := first <= at.Applied+1 && installed <= at.Applied
+	keepsDurableEntries := durable <= max(last, at.Applied)
+	return r.hadReplicas(at) && logContinues && keepsDurableEntries
 }
 
 func (r *storeRepair) openStore(dir identity.Folder) (*store.Store, error) {

@@ -177,13 +177,16 @@ func (s *archiveState) mayBeArchived(session string, r history.Call) bool {
 func (s *archiveState) lost(f *findings) {
 	for _, r := range s.reads {
 		erasure, erased := s.erasures[r.answer.Session]
-		if erased && erasure.Begin() < r.End() || len(r.answer.Records) == 0 && !r.answer.Final && s.mayBeArchived(r.answer.Session, r.Call) {
+		mayBeErased := erased && erasure.Begin() < r.End()
+		mayBeEmpty := len(r.answer.Records) == 0 && !r.answer.Final && s.mayBeArchived(r.answer.Session, r.Call)
+		if mayBeErased || mayBeEmpty {
 			continue
 		}
 		for _, id := range s.added {
 			add := s.adds[id]
 			found := slices.ContainsFunc(r.answer.Records, func(rec ArchiveRecord) bool { return rec.ID == id })
-			if add.record.Session == r.answer.Session && add.Type() == history.OK && add.Before(r.Call) && !found {
+			wasAcknowledged := add.Type() == history.OK && add.Before(r.Call)
+			if add.record.Session == r.answer.Session && wasAcknowledged && !found {
 				f.add("lost", proof(add.Call, r.Call), "%s of session %s was acknowledged but is missing at %s", id, r.answer.Session, r.Return.Node)
 			}
 		}

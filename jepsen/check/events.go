@@ -207,7 +207,9 @@ func (e FeedEvent) revision() uint64 {
 
 // wants reports whether an event matches the stream's filters.
 func (st feedStream) wants(e FeedEvent) bool {
-	return (st.request.Session == "" || st.request.Session == e.Session) && (len(st.request.Types) == 0 || slices.Contains(st.request.Types, e.Type))
+	hasSession := st.request.Session == "" || st.request.Session == e.Session
+	hasType := len(st.request.Types) == 0 || slices.Contains(st.request.Types, e.Type)
+	return hasSession && hasType
 }
 
 // afterStart reports whether an event lies after the stream's starting point.
@@ -235,7 +237,8 @@ func (st feedStream) span() (first, last string) {
 // missing visits the events that match a stream's request and satisfy in, but that only other streams received.
 func (s *feedState) missing(st feedStream, in func(FeedEvent) bool, visit func(e FeedEvent)) {
 	for _, e := range s.all {
-		if !st.has[e.ID] && st.wants(e) && st.afterStart(e) && in(e) {
+		isRequested := st.wants(e) && st.afterStart(e)
+		if !st.has[e.ID] && isRequested && in(e) {
 			visit(e)
 		}
 	}

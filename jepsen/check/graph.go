@@ -217,7 +217,9 @@ func (s *graphState) lost(f *findings) {
 	for _, r := range s.reads {
 		for _, id := range s.added {
 			add := s.adds[id]
-			if _, exists := r.nodes[id]; exists || add.Type() != history.OK || !add.Before(r.Call) || s.deleting(id, r) {
+			_, exists := r.nodes[id]
+			wasAcknowledged := add.Type() == history.OK && add.Before(r.Call)
+			if exists || !wasAcknowledged || s.deleting(id, r) {
 				continue
 			}
 			_, sessionExists := r.nodes[add.node.Session]

@@ -175,6 +175,8 @@ func (s *progressState) quiet() []quietSpan {
 	active := map[string]bool{}
 	var now *quietSpan
 	for _, n := range s.faults {
+		injectionFailed := n.F == NemesisInject && n.Type == history.Fail
+		healed := n.F == NemesisHeal && n.Type == history.OK
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
 			active[n.fault.Fault] = true
@@ -245,7 +247,7 @@ func (s *progressState) excused() []span {
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
 			down[n.fault.Fault] = n.Time
-		case active && (n.F == NemesisInject && n.Type == history.Fail || n.F == NemesisHeal && n.Type == history.OK):
+		case active && (injectionFailed || healed):
 			spans = append(spans, span{began, s.resumed(n.Time)})
 			delete(down, n.fault.Fault)
 		}

@@ -166,7 +166,8 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 		}
 		delay, retry := backoff(retries, err)
 		retry = retry && r.idempotent() && !c.config.final(err)
-		if !retry || retries >= c.config.Retries || !endsBeforeDeadline(ctx, delay) || wait(ctx, delay) != nil {
+		isWithinLimits := retries < c.config.Retries && endsBeforeDeadline(ctx, delay)
+		if !retry || !isWithinLimits || wait(ctx, delay) != nil {
 			return fmt.Errorf("%s: %s: %w", c.config.Name, r.Operation, err)
 		}
 	}

@@ -24,7 +24,8 @@ type Transport struct {
 // NewTransport creates a transport for the host of c.URL. Timeout is how long a connection may stall.
 func NewTransport(c Config) (*Transport, error) {
 	base, err := url.Parse(c.URL)
-	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" { // err quotes the URL, which may contain a key
+	isHTTP := err == nil && (base.Scheme == "http" || base.Scheme == "https")
+	if !isHTTP || base.Host == "" { // err quotes the URL, which may contain a key
 		return nil, fmt.Errorf("%s: the URL must have the form https://host or http://host:port", c.Name)
 	}
 	c.Timeout, c.MaxCalls = orDefault(c.Timeout, DefaultTimeout), orDefault(c.MaxCalls, DefaultMaxCalls)

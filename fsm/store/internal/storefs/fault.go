@@ -152,7 +152,8 @@ func (f *faultFile) ReadAt(p []byte, off int64) (n int, err error) {
 		return err
 	})
 	// Pebble reads only blocks that it wrote, and would return a bare io.EOF.
-	if n < len(p) && errors.Is(err, io.EOF) && off >= HeaderBytes && strings.HasSuffix(f.name, ".sst") {
+	isShort := n < len(p) && errors.Is(err, io.EOF)
+	if isShort && off >= HeaderBytes && strings.HasSuffix(f.name, ".sst") {
 		return n, fmt.Errorf("file %s is truncated: %w", f.name, ErrDamaged)
 	}
 	return n, err

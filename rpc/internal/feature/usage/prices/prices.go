@@ -43,7 +43,8 @@ func TierSize(inputTokens int64) int64 {
 // NormalServiceTier returns "" for the names that providers give to their standard tier.
 func NormalServiceTier(name string) string {
 	name = strings.ToLower(strings.TrimSpace(name))
-	if name == "default" || name == "standard" || name == "auto" || len(name) > maxServiceTierBytes {
+	isStandard := name == "default" || name == "standard" || name == "auto"
+	if isStandard || len(name) > maxServiceTierBytes {
 		return ""
 	}
 	return name
@@ -59,7 +60,8 @@ func Currency(row *logpb.Prices) string {
 
 // DefaultsApply reports whether the list prices apply to a tenant.
 func DefaultsApply(row *logpb.Prices) bool {
-	return Currency(row) == USD && (row.GetDefaults() == DefaultsOn || row.GetDefaults() == "" && len(row.GetPrices()) == 0)
+	isUnconfigured := row.GetDefaults() == "" && len(row.GetPrices()) == 0
+	return Currency(row) == USD && (row.GetDefaults() == DefaultsOn || isUnconfigured)
 }
 
 // baseTier returns the prices of a model that have no condition.
