@@ -204,9 +204,13 @@ func fetch(ctx context.Context, p *cli.Program, where, folder string) (file stri
 	if err != nil {
 		return "", err
 	}
-	_, err = io.Copy(out, in)
-	if err = errors.Join(err, out.Close()); err != nil {
+	size, err := io.Copy(out, in)
+	err = errors.Join(err, out.Close())
+	if err != nil {
 		return "", fmt.Errorf("fetch %s: %w", where, err)
+	}
+	if size == 0 {
+		return "", fmt.Errorf("%s is empty: there is no backup to restore", where)
 	}
 	return file, nil
 }

@@ -22,3 +22,10 @@ func TestARestoreCopiesStandardInput(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestARestoreNamesEmptyInput(t *testing.T) {
+	_, err := fetch(t.Context(), &cli.Program{Stdin: strings.NewReader("")}, "-", t.TempDir())
+	if err == nil || !strings.Contains(err.Error(), "stdin is empty") {
+		t.Errorf("got %v, want an error that names the empty input", err)
+	}
+}
