@@ -63,7 +63,8 @@ func TestConsoleExplainsACacheMissWithinItsTenant(t *testing.T) {
 	w.page("context/k-2/diff?with=k-1", "09:14.</del>", "09:15.</ins>", "q2</ins>").without("<x-evil", "q1</ins>")
 	w.page("context/k-2/diff?with=k-2", "The contexts are equal")
 	w.page("context/k-2/diff", "Name a call")
-	w.page("cache?days=all&model=other", "No calls match")
+	w.page("cache?days=all&model=other", "No calls match").without("Show all time")
+	w.page("cache?model=other", "No calls match", "Show all time", "model=other")
 
 	must[*pb.Tenant](t)(r.tenants().Create(r.ctx(), &pb.CreateTenantRequest{Name: "acme"}))
 	w.page("t/acme/cache?days=all", "No calls match")
