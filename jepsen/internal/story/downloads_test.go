@@ -14,7 +14,7 @@ func readDownloads(w *world) {
 		return sum
 	}
 	for _, name := range []string{"calls", "traces", "scores"} {
-		path := "/ui/t/" + cmp.Or(w.tenant, "default") + "/download/" + name + "?format=jsonl&kind=all&experiments=1&anyway=1"
+		path := "/ui/t/" + cmp.Or(w.tenant, "default") + "/download/" + name + "?format=jsonl&kind=all&experiments=1&anyway=1&days=all"
 		rows := each(slices.Collect(strings.Lines(w.call("GET", path, ""))), decode)
 		w.fields(nil, name+"-download", "table", totals(rows), totals(w.table(name)))
 	}
