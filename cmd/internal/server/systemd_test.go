@@ -16,7 +16,7 @@ func TestSystemdIsNotified(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer socket.Close()
+		t.Cleanup(func() { _ = socket.Close() })
 		if err := notifyListening(name); err != nil {
 			t.Fatal(err)
 		}
