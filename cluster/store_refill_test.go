@@ -167,7 +167,10 @@ func TestSnapshotDoesNotSpreadCorruption(t *testing.T) {
 	if err := verifyStore(n.machine.Store()); err != nil || n.Integrity().Refills > 0 {
 		t.Errorf("the follower got a corrupt copy: %v, %+v", err, n.Integrity())
 	}
-	_ = c.nodes[at].repair.scrub(timeout(t)) // on a busy machine, another node may have become the sender
+	// On a busy machine, another node may have become the sender, so that nothing has read the corrupt table.
+	if got := c.nodes[at].Integrity(); !got.Corrupt && got.Refills == 0 {
+		_ = c.nodes[at].repair.scrub(timeout(t))
+	}
 	c.wantRefilled(at, 30)
 }
 
