@@ -175,8 +175,6 @@ func (s *progressState) quiet() []quietSpan {
 	active := map[string]bool{}
 	var now *quietSpan
 	for _, n := range s.faults {
-		injectionFailed := n.F == NemesisInject && n.Type == history.Fail
-		healed := n.F == NemesisHeal && n.Type == history.OK
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
 			active[n.fault.Fault] = true
@@ -244,6 +242,8 @@ func (s *progressState) excused() []span {
 			continue
 		}
 		began, active := down[n.fault.Fault]
+		injectionFailed := n.F == NemesisInject && n.Type == history.Fail
+		healed := n.F == NemesisHeal && n.Type == history.OK
 		switch {
 		case n.F == NemesisInject && n.Type == history.Invoke:
 			down[n.fault.Fault] = n.Time
