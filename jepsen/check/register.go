@@ -258,7 +258,8 @@ func registerStep(on map[string]bool, state registerValue, in registerInput, out
 	case RegisterUpdate:
 		allowed, ok = state.exists, holds(ruleChange, state.exists)
 	case RegisterDelete:
-		allowed, ok, next = state.exists, holds(ruleChange, state.exists), registerValue{}
+		allowed, ok = state.exists, holds(ruleChange, state.exists)
+		next = registerValue{}
 	case RegisterCAS:
 		allowed, ok = expected, holds(ruleCAS, expected)
 	}
