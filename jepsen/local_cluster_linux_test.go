@@ -23,7 +23,7 @@ func TestALocalClusterRunsOnOneLoopbackAddress(t *testing.T) {
 	t.Parallel()
 	network, err := cluster.NewNamespaces(1)
 	if errors.Is(err, cluster.ErrNoNamespaces) {
-		t.Skip(err)
+		t.Skipf("needs a network namespace whose only loopback address is 127.0.0.1: %v", err)
 	}
 	if err != nil {
 		t.Fatal(err)
