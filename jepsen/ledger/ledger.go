@@ -52,6 +52,8 @@ const (
 type Run struct {
 	// Commit is that of the server and of the harness, with "-dirty" where files were changed.
 	Commit string `json:"commit"`
+	// Release is the release that Commit is or leads to, such as "0.5.0". [Write] fills it in if it is empty.
+	Release string `json:"release,omitempty"`
 	// Server is the beginning of the SHA-256 of the program, see [Program]. Runs of the same one add up, whatever the commit.
 	Server string `json:"server,omitempty"`
 	// Machine describes the hardware. [Write] fills it in if it is empty.
@@ -328,7 +330,20 @@ func Write(dir string, r Run) error {
 	if r.Machine == "" {
 		r.Machine = thisMachine()
 	}
+	if r.Release == "" {
+		r.Release = releaseOf(r.Commit)
+	}
 	return writeJSON(filepath.Join(dir, r.fileName()), r)
+}
+
+// releaseOf returns the version that a commit states, or "" if git does not have the commit.
+func releaseOf(commit string) string {
+	file := strings.TrimSuffix(commit, "-dirty") + ":cmd/memory-graph/VERSION"
+	version, err := exec.Command("git", "cat-file", "blob", "--", file).Output()
+	if err != nil || commit == "" {
+		return ""
+	}
+	return strings.TrimSpace(string(version))
 }
 
 func (r Run) fileName() string {

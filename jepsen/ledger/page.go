@@ -61,7 +61,7 @@ func (p *page) sums() {
 		p.printf("No cell has run yet.\n")
 		return
 	}
-	p.printf("- Latest fully tested version: %s.\n", pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
+	p.printf("- Latest fully tested version%s: %s.\n", p.passRelease(), pass.verdict("**no anomaly in "+number(pass.Operations)+" operations**"))
 	if newest := p.newest(); newest != p.server {
 		p.printf("- Another version has been tested since, but has no full pass yet.\n")
 	}
@@ -88,6 +88,16 @@ of the harness, so it is weaker evidence about the current code. It covers only 
 one of the [bugs](#bugs-found) were not recorded. Early cells had fewer workloads, and counted writes that were already
 in flight when a fault began.
 `)
+}
+
+// passRelease names the release and the commit of the latest full pass in parentheses, if they are recorded.
+func (p *page) passRelease() string {
+	for _, r := range p.pass {
+		if r.Release != "" {
+			return fmt.Sprintf(" (%s, at commit %s)", r.Release, r.Commit)
+		}
+	}
+	return ""
 }
 
 // verdict describes several cells; passed is the text for when none has an unexplained failure.
@@ -189,8 +199,8 @@ func (p *page) matrix() {
 	if len(rows) == 0 {
 		return
 	}
-	p.printf("\n## Fault matrix\n\n`make jepsen-long` on the latest fully tested version. Hardware: %s, running up to %s at a time.\n",
-		strings.Join(slices.Sorted(maps.Keys(machines)), " and "), cells(together))
+	p.printf("\n## Fault matrix\n\n`make jepsen-long` on the latest fully tested version%s.\nHardware: %s, running up to %s at a time.\n",
+		p.passRelease(), strings.Join(slices.Sorted(maps.Keys(machines)), " and "), cells(together))
 	p.printf(`"Least checked" is the workload with the fewest operations in any one cell.
 
 | | fault | cells that count | operations | least checked | faults | writes during faults | verdict |

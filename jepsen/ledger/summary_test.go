@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -97,6 +98,21 @@ func TestANewFullPassReplacesTheLastOne(t *testing.T) {
 		l := mustRead(t, dir)
 		if len(l.Runs) != 1 || l.Runs[0].Server != r.Server || l.earlier.Totals.Counted != 2*i {
 			t.Errorf("after the pass of %s: %d runs have a file, and the sums have %d cells", r.Server, len(l.Runs), l.earlier.Totals.Counted)
+		}
+	}
+}
+
+func TestARunRecordsTheReleaseOfItsCommit(t *testing.T) {
+	if exec.Command("git", "cat-file", "-e", "67b3b85f").Run() != nil {
+		t.Skip("needs the git history")
+	}
+	for commit, want := range map[string]string{"67b3b85f": "0.5.0", "67b3b85f-dirty": "0.5.0", "unknown": "", "": ""} {
+		l, err := Read(resultsWith(t, Run{Commit: commit, Form: "matrix"}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := l.Runs[0].Release; got != want {
+			t.Errorf("commit %q has the release %q, want %q", commit, got, want)
 		}
 	}
 }
