@@ -11,25 +11,13 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
-// wantTools checks the status, text, retries and first error of every invocation.
 func (r *rig) wantTools(want ...string) {
 	r.t.Helper()
-	var got []string
-	for _, n := range r.nodesOf(pb.NodeType_NODE_TYPE_TOOL_INVOCATION) {
-		t := n.GetToolInvocation()
-		got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s%s %d %s", t.Status, t.GetResult(), t.GetError(), t.RetryCount, t.Metadata["execution_error"])))
-	}
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		r.t.Errorf("the invocations are %q, want %q", got, want)
-	}
-}
-
-func failing(s *tracepb.Span) *tracepb.Span {
-	s.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR, Message: "timeout"}
-	return s
+	calltest.WantTools(r.t, r.nodesOf(stored.ToolType), want...)
 }
 
 // inEachOrder sends spans one by one and twice, starting at each of them, forwards and backwards.

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -24,50 +22,30 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // obj is a JSON object.
 type obj = map[string]any
 
-// say returns messages in OpenAI chat form. A text is that of the user, unless it begins with "a:" or "s:".
-func say(texts ...any) (messages []any) {
-	for _, v := range texts {
-		if text, ok := v.(string); ok {
-			prefix, rest, _ := strings.Cut(text, ":")
-			if role := map[string]string{"a": "assistant", "s": "system"}[prefix]; role != "" {
-				v = obj{"role": role, "content": rest}
-			} else {
-				v = obj{"role": "user", "content": text}
-			}
-		}
-		messages = append(messages, v)
-	}
-	return messages
-}
-
-func callsTools(ids ...string) obj {
-	var calls []any
-	for _, id := range ids {
-		calls = append(calls, obj{"id": id, "type": "function", "function": obj{"name": "find", "arguments": `{"q":"` + id + `"}`}})
-	}
-	return obj{"role": "assistant", "content": nil, "tool_calls": calls}
-}
-
-func toolResult(id, text string) obj { return obj{"role": "tool", "tool_call_id": id, "content": text} }
-
-func callRequest(t testing.TB, call obj) *pb.RecordCallRequest {
-	t.Helper()
-	req := &pb.RecordCallRequest{}
-	text, err := json.Marshal(call)
-	if err == nil {
-		err = protojson.Unmarshal(text, req)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return req
-}
+// Short names for the builders of calltest.
+var (
+	say          = calltest.Say
+	callsTools   = calltest.CallsTools
+	toolResult   = calltest.ToolResult
+	callRequest  = calltest.Request
+	spanTime     = calltest.SpanTime
+	otlpValue    = calltest.Value
+	testSpan     = calltest.Span
+	chatSpan     = calltest.ChatSpan
+	chatSpanWith = calltest.ChatSpanWith
+	keySpan      = calltest.KeySpan
+	spans        = calltest.Spans
+	eachSpan     = calltest.EachSpan
+	failing      = calltest.Failing
+	traceID      = calltest.TraceID
+)
 
 func (r *rig) calls() graphgrpc.CallServiceClient { return graphgrpc.NewCallServiceClient(r.conn) }
 

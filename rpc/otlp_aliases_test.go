@@ -10,7 +10,6 @@ import (
 
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -22,13 +21,6 @@ import (
 func (r *rig) setAliases(names *pb.Aliases) error {
 	_, err := graphgrpc.NewTraceServiceClient(r.conn).SetAliases(r.ctx(), names)
 	return err
-}
-
-// chatSpanWith returns a call below the span 9, with further attributes.
-func chatSpanWith(attributes obj) *tracepb.Span {
-	s := chatSpan(1, 2, 9, "q", "a:r")
-	s.Attributes = append(s.Attributes, testSpan(1, 2, 9, attributes).Attributes...)
-	return s
 }
 
 func TestOTLPAliasesAreMaskedAndStillSelect(t *testing.T) {

@@ -11,11 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
-	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
-	commonpb "go.opentelemetry.io/proto/otlp/common/v1"
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
@@ -31,56 +28,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// spanTime returns a time shortly before the clock of a rig begins.
-func spanTime(ms int) uint64 {
-	return uint64(time.Date(2026, 3, 1, 11, 0, 0, ms*1e6, time.UTC).UnixNano())
-}
-
-// otlpValue returns a string as it is, and anything else as JSON text.
-func otlpValue(v any) *commonpb.AnyValue {
-	return &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: message.JSONText(v)}}
-}
-
-// testSpan returns a span of a trace. Spans run in the order of their ids. parent is 0 for a root.
-func testSpan(trace, id, parent byte, attributes obj) *tracepb.Span {
-	s := &tracepb.Span{
-		TraceId: bytes.Repeat([]byte{trace}, 16), SpanId: bytes.Repeat([]byte{id}, 8), ParentSpanId: bytes.Repeat([]byte{parent}, 8),
-		StartTimeUnixNano: spanTime(int(id) * 100), EndTimeUnixNano: spanTime(int(id)*100 + 90),
-	}
-	for key, v := range attributes {
-		s.Attributes = append(s.Attributes, &commonpb.KeyValue{Key: key, Value: otlpValue(v)})
-	}
-	return s
-}
-
-// chatSpan returns a model span of 10 + 1 tokens whose last message is the output.
-func chatSpan(trace, id, parent byte, messages ...any) *tracepb.Span {
-	a := obj{"gen_ai.operation.name": "chat", "gen_ai.usage.input_tokens": 10, "gen_ai.usage.output_tokens": 1}
-	if all := say(messages...); len(all) > 0 {
-		a["gen_ai.input.messages"], a["gen_ai.output.messages"] = all[:len(all)-1], all[len(all)-1:]
-	}
-	return testSpan(trace, id, parent, a)
-}
-
-func keySpan(trace, id, parent byte, key string) *tracepb.Span {
-	return testSpan(trace, id, parent, obj{"session.id": key, "user.id": "ann", "gen_ai.agent.name": "desk"})
-}
-
 func toolSpan(trace, id, parent byte, result string) *tracepb.Span {
 	return testSpan(trace, id, parent, obj{"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find", "gen_ai.tool.call.result": result})
 }
-
-func spans(list ...*tracepb.Span) proto.Message {
-	return &tracecollector.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{{ScopeSpans: []*tracepb.ScopeSpans{{Spans: list}}}}}
-}
-
-// eachSpan returns a request for each span.
-func eachSpan(list ...*tracepb.Span) []proto.Message { return singly([]proto.Message{spans(list...)}) }
 
 // messageLogs returns a request for each message of a span. The last is the output.
 func messageLogs(trace, id byte, messages ...any) (all []proto.Message) {

@@ -34,9 +34,6 @@ func retrieverSpan(trace, id, parent byte, text string) *tracepb.Span {
 	return testSpan(trace, id, parent, obj{"openinference.span.kind": "RETRIEVER", "retrieval.documents.0.document.content": text})
 }
 
-// traceID returns the id that testSpan gives a trace.
-func traceID(trace byte) string { return strings.Repeat(fmt.Sprintf("%02x", trace), 16) }
-
 func (r *rig) tryTrace(req *pb.GetTraceRequest) (*pb.Trace, error) {
 	return graphgrpc.NewTraceServiceClient(r.conn).GetTrace(r.ctx(), req)
 }

@@ -160,6 +160,10 @@ var layers = []layer{
 		modules: []string{protobuf, grpcModule},
 	},
 	{dir: graphtest, dirs: feature("rpc/internal/feature/graphapi", "rpc/internal/infra/auth"), modules: []string{protobuf, grpcModule}},
+	{
+		dir: callService + "/calltest", dirs: feature(callService, graphtest, "rpc/internal/datapath/record", "rpc/internal/infra/message"),
+		modules: []string{protobuf, otelProto, "github.com/google/go-cmp"},
+	},
 	{dir: "rpc/internal/feature/archives/vaulttest", dirs: []string{"rpc/integration"}},
 	{dir: "rpc/internal/infra/rawjson"},
 	{dir: "rpc/internal/infra/python", dirs: []string{"rpc/internal/infra/rawjson"}},

@@ -23,6 +23,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 func callError(err error) *pb.RecordCallError {
@@ -240,14 +241,14 @@ func TestACallIsRefusedAloneAtAnyStage(t *testing.T) {
 		for stop, want := range map[bool]string{false: "+++-++", true: "+++-"} {
 			r := startBatches(t)
 			r.Log = &failingLog{r.Log, &graph.Error{Kind: graph.Exhausted, Message: "over the quota"}}
-			token := r.turn("first", "q", "a:r").ContinuationToken
+			token := r.Turn("first", "q", "a:r").ContinuationToken
 			req := &pb.RecordCallsRequest{StopOnError: stop}
 			for i := range 6 {
-				req.Calls = append(req.Calls, callRequest(t, obj{"session_key": fmt.Sprint(i), "input": "q"}))
+				req.Calls = append(req.Calls, calltest.Request(t, obj{"session_key": fmt.Sprint(i), "input": "q"}))
 			}
-			req.Calls[3] = callRequest(t, map[string]obj{
+			req.Calls[3] = calltest.Request(t, map[string]obj{
 				"reading": {"input": 7}, "validation": {}, "apply": {"input": "poison"},
-				"planning": {"session_key": "other", "continuation": obj{"token": token, "input": say("a:r", "more")}},
+				"planning": {"session_key": "other", "continuation": obj{"token": token, "input": calltest.Say("a:r", "more")}},
 			}[stage])
 			got := ""
 			for _, result := range txntest.Must(r.service.RecordCalls(t.Context(), req))(t).Results {
@@ -267,7 +268,7 @@ func TestAnInterruptedBatchIsCompletedOnce(t *testing.T) {
 		r.Log = log
 		req := &pb.RecordCallsRequest{}
 		for _, call := range []obj{{"embedding": true}, {"embedding": true}, {"input": strings.Repeat("x", 1<<20)}, {"input": "poison"}} {
-			req.Calls = append(req.Calls, callRequest(t, call))
+			req.Calls = append(req.Calls, calltest.Request(t, call))
 		}
 		if _, err := r.service.RecordCalls(r.Keyed(key), req); !errors.Is(err, log.err) || r.Count(stored.SpanType) != 2 {
 			t.Fatalf("key %q: %v, %d spans", key, err, r.Count(stored.SpanType))
@@ -286,9 +287,9 @@ func TestARepeatedEmbeddingLeavesLaterSessionsOfItsTraceAlone(t *testing.T) {
 	r := startBatches(t)
 	trace := strings.Repeat("a", 32)
 	calls := []*pb.RecordCallRequest{
-		callRequest(t, obj{"trace_id": trace, "session_key": "first", "input": "q"}),
-		callRequest(t, obj{"trace_id": trace, "embedding": true, "session_metadata": obj{"team": "red"}}),
-		callRequest(t, obj{"trace_id": trace, "session_key": "second", "input": "q"}),
+		calltest.Request(t, obj{"trace_id": trace, "session_key": "first", "input": "q"}),
+		calltest.Request(t, obj{"trace_id": trace, "embedding": true, "session_metadata": obj{"team": "red"}}),
+		calltest.Request(t, obj{"trace_id": trace, "session_key": "second", "input": "q"}),
 	}
 	want := r.dump(r.together(calls))
 	if diff := gocmp.Diff(want, r.dump(r.together(calls))); diff != "" {

@@ -20,7 +20,7 @@ func (r *rig) longCall(messages int) (responseID string, texts []string) {
 		texts = append(texts, fmt.Sprint(messages, "/", i))
 		input = append(input, obj{"role": role, "content": texts[i]})
 	}
-	return r.record(obj{"input": input, "output": "done"}).ResponseId, texts
+	return r.Record(obj{"input": input, "output": "done"}).ResponseId, texts
 }
 
 // readPages returns the texts of a context from a token on.

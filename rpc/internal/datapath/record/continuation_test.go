@@ -14,6 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 // A sentCall is a call whose input is a request body, taken apart as the SDKs do it.
@@ -98,7 +99,7 @@ func TestAShortenedCallStoresWhatTheWholeOneDoes(t *testing.T) {
 					if shortened {
 						count++
 					}
-					seen := r.context(reply.ResponseId)
+					seen := r.Context(reply.ResponseId)
 					seen.NodeIds, seen.SessionId, seen.ResponseId = nil, "", ""
 					earlier, contexts[shorten] = append(earlier, s), append(contexts[shorten], string(graph.Encode(seen)))
 				}
@@ -143,31 +144,31 @@ func TestAShortenedCallReadsWhatIsNewInIt(t *testing.T) {
 
 func TestAContinuationIsCheckedAndRetried(t *testing.T) {
 	r := start(t)
-	token := r.turn("k", "s:S", "q", "a:r").ContinuationToken
+	token := r.Turn("k", "s:S", "q", "a:r").ContinuationToken
 	continued := func(change obj) *pb.RecordCallRequest {
-		call, next := obj{"session_key": "k", "output": "r2"}, obj{"token": token, "input": say("a:r", "q2"), "same_system": true}
+		call, next := obj{"session_key": "k", "output": "r2"}, obj{"token": token, "input": calltest.Say("a:r", "q2"), "same_system": true}
 		for key, value := range change {
 			next[key] = value
 		}
 		call["continuation"] = next
-		return callRequest(t, call)
+		return calltest.Request(t, call)
 	}
 	for detail, changes := range map[string][]obj{
 		"CONTINUATION_UNKNOWN": {
 			{"token": ""}, {"token": token + "0"}, {"token": txn.NewID() + token[36:]}, {"same_tools": true},
 			{"input": obj{"role": "tool", "content": "late"}},
 		},
-		"continuation.input":       {{"input": nil}, {"input": say("s:S")}},
-		"continuation.same_system": {{"input": say("s:S", "q2")}},
+		"continuation.input":       {{"input": nil}, {"input": calltest.Say("s:S")}},
+		"continuation.same_system": {{"input": calltest.Say("s:S", "q2")}},
 	} {
 		for _, change := range changes {
 			_, err := r.service.RecordCall(t.Context(), continued(change))
 			r.WantRefusal(err, map[bool]graph.Kind{true: graph.Precondition, false: graph.Invalid}[detail == "CONTINUATION_UNKNOWN"], detail)
 		}
 	}
-	r.wantCounts(1, 1, 1, 0)
+	r.WantCounts(1, 1, 1, 0)
 	for _, key := range []string{"a", "a", "b"} {
-		r.wantContext(txntest.Must(r.service.RecordCall(r.Keyed(key), continued(nil)))(t).ResponseId, "s:S", "q", "a:r", "q2")
+		r.WantContext(txntest.Must(r.service.RecordCall(r.Keyed(key), continued(nil)))(t).ResponseId, "s:S", "q", "a:r", "q2")
 	}
-	r.wantCounts(1, 2, 2, 0)
+	r.WantCounts(1, 2, 2, 0)
 }

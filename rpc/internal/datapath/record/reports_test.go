@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -171,17 +172,17 @@ func TestALikelyDuplicateIsReported(t *testing.T) {
 	r := start(t)
 	results := r.run(report("a"), report("b", answers("At one.")))
 	want := recorded.DuplicateWarning(results[0].NodeID)
-	if got := r.context(results[1].NodeID).Warnings; len(got) != 1 || got[0].Message != want.Message {
+	if got := r.Context(results[1].NodeID).Warnings; len(got) != 1 || got[0].Message != want.Message {
 		t.Errorf("got the warnings %v, want %v", got, want)
 	}
 }
 
 func TestAWrappedCallTakesItsSpanIntoItsSession(t *testing.T) {
 	r := start(t)
-	session := r.turn("k", "Hi", "a:Hello").SessionId
+	session := r.Turn("k", "Hi", "a:Hello").SessionId
 	r.run(report("a"))
 	got := r.run(report("b", wrapped, keyed("k")))[0]
-	if !got.Merged || got.SessionID != session || r.context(got.NodeID).SessionId != session {
+	if !got.Merged || got.SessionID != session || r.Context(got.NodeID).SessionId != session {
 		t.Errorf("got %+v, want a merged call in session %s", got, session)
 	}
 }
@@ -197,7 +198,7 @@ func TestACallThatArrivesInPartsIsMerged(t *testing.T) {
 	if n := r.Count(stored.ResponseType); got != want || n != 1 {
 		t.Errorf("got response %s of %d, want only %s", got, n, want)
 	}
-	r.wantContext(got, "When?")
+	r.WantContext(got, "When?")
 }
 
 func TestEqualCallsOfOneReporterDoNotReadEachOther(t *testing.T) {
@@ -205,9 +206,9 @@ func TestEqualCallsOfOneReporterDoNotReadEachOther(t *testing.T) {
 	var reads []int
 	for i := range 20 {
 		call := obj{"session_key": fmt.Sprint(i), "input": "Hi", "output": "Hello", "end_time": report("a").End}
-		n, _, err := record.Cost(t.Context(), r.Engine, r.service.Cache, callRequest(t, call))
+		n, _, err := record.Cost(t.Context(), r.Engine, r.service.Cache, calltest.Request(t, call))
 		reads = append(reads, txntest.Must(n, err)(t))
-		r.record(call)
+		r.Record(call)
 	}
 	if slices.Max(reads) > reads[1] {
 		t.Errorf("the reads of a call grow: %v", reads)

@@ -9,6 +9,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 func (r *rig) chatRequest(id string, without ...string) (*pb.GetContextResponse, error) {
@@ -21,13 +22,13 @@ func TestEachCallKeepsItsOrderOfDefinitionsThatAreStoredOnce(t *testing.T) {
 	for i, properties := range []string{`"zebra":{},"ant":{}`, `"ant":{},"zebra":{}`, `"zebra":{},"ant":{}`} {
 		tools := `"tools":[{"type":"function","function":{"name":"f","parameters":{"properties":{` + properties + `}}}}]`
 		body := fmt.Sprintf(`{"messages":[{"content":"q%d","role":"user"}],"model":"alias",%s}`, i, tools)
-		first := r.record(obj{"session_key": "k", "input_json": body, "output": "a", "model": "dated"})
+		first := r.Record(obj{"session_key": "k", "input_json": body, "output": "a", "model": "dated"})
 		if got := txntest.Must(r.chatRequest(first.ResponseId))(t).ChatRequest; got.Json != body || got.Warnings != nil {
 			t.Errorf("got %v, want %s", got, body)
 		}
-		continuation := obj{"token": first.ContinuationToken, "same_tools": true, "input": say("a:a", "more")}
-		next := r.record(obj{"session_key": "k", "continuation": continuation, "output": "b"})
-		if got := r.context(next.ResponseId).ToolsJson; `"tools":`+got != tools {
+		continuation := obj{"token": first.ContinuationToken, "same_tools": true, "input": calltest.Say("a:a", "more")}
+		next := r.Record(obj{"session_key": "k", "continuation": continuation, "output": "b"})
+		if got := r.Context(next.ResponseId).ToolsJson; `"tools":`+got != tools {
 			t.Errorf("the continuation has %s, want %s", got, tools)
 		}
 	}
@@ -38,12 +39,12 @@ func TestEachCallKeepsItsOrderOfDefinitionsThatAreStoredOnce(t *testing.T) {
 
 func TestAChatRequestLeavesOutOneSourceAtATime(t *testing.T) {
 	r := start(t)
-	recalled := r.turn("earlier", "I keep bees on the roof", "a:Noted").PromptId
+	recalled := r.Turn("earlier", "I keep bees on the roof", "a:Noted").PromptId
 	const long = "Boots and coats go back for 365 days, even if they were worn, and we pay the postage."
-	call := r.record(obj{
+	call := r.Record(obj{
 		"session_key": "k", "output": "a", "memory_ids": []string{recalled},
 		"documents": []obj{{"source": "page", "text": long}, {"source": "page", "text": "Shoes & socks too."}, {"id": "unused", "text": "We ship at noon."}},
-		"input": say("s:I keep bees on the roof\n"+long[:60]+"…\nShoes &amp; socks too.", "How long?",
+		"input": calltest.Say("s:I keep bees on the roof\n"+long[:60]+"…\nShoes &amp; socks too.", "How long?",
 			obj{"role": "assistant", "tool_calls": []obj{{"id": "1", "name": "stock"}}}, obj{"role": "tool", "tool_call_id": "1", "content": "sold out"}),
 	})
 	whole := txntest.Must(r.chatRequest(call.ResponseId))(t)

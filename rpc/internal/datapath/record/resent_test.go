@@ -22,6 +22,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 // An application makes the calls of one conversation, with the habits of real ones.
@@ -205,7 +206,7 @@ func asValues(t testing.TB, call obj) *pb.RecordCallRequest {
 	if err := json.Unmarshal([]byte(strings.ReplaceAll(text, "9007199254740993", `"9007199254740993"`)), &quoted); err != nil {
 		t.Fatal(err)
 	}
-	return callRequest(t, quoted)
+	return calltest.Request(t, quoted)
 }
 
 // recordAll returns the writes of some calls, and their contexts. A resumed context may have more runs, so those are left out.
@@ -216,7 +217,7 @@ func recordAll(t *testing.T, calls []*pb.RecordCallRequest, cache *request.Cache
 		r.service.MatchAll = true
 	}
 	for _, req := range calls {
-		seen := r.context(txntest.Must(r.service.RecordCall(t.Context(), req))(t).ResponseId)
+		seen := r.Context(txntest.Must(r.service.RecordCall(t.Context(), req))(t).ResponseId)
 		contexts = append(contexts, string(txntest.Must(json.Marshal([]any{seen.Messages, seen.Tools, seen.Parameters, seen.Output, seen.Complete}))(t)))
 	}
 	return r.Writes(func(n *pb.Node) {
@@ -343,7 +344,7 @@ func TestTheCacheIsBoundedAndPerTenant(t *testing.T) {
 		known := func(tenant graph.Tenant) int {
 			hashes := []request.Hash{}
 			for _, m := range call["input"].(obj)["messages"].([]any)[1:] {
-				hashes = append(hashes, request.HashOf(graph.Encode(callRequest(t, obj{"input": m}).Input)))
+				hashes = append(hashes, request.HashOf(graph.Encode(calltest.Request(t, obj{"input": m}).Input)))
 			}
 			return cache.For(subject.Digester{Tenant: tenant}).History("values", hashes).Known
 		}

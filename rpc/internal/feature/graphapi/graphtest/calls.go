@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -83,5 +84,13 @@ func WantRefusal(t testing.TB, err error, kind graph.Kind, message, field string
 	wrongField := kind == graph.Invalid && got.Field != field
 	if !errors.Is(err, kind) || wrongMessage || wrongField {
 		t.Errorf("got %v (%v, field %q), want %q (%v, field %q)", err, got.Kind, got.Field, message, kind, field)
+	}
+}
+
+// WantReason checks the kind of a refusal, its reason and a part of its message.
+func WantReason(t testing.TB, err error, kind graph.Kind, reason, text string) {
+	t.Helper()
+	if got := Refusal(err); got.Kind != kind || got.Reason != reason || !strings.Contains(got.Message, text) {
+		t.Errorf("got %v (%v, %s), want %v (%s) with %q", err, got.Kind, got.Reason, kind, reason, text)
 	}
 }

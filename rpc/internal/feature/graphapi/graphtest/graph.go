@@ -4,6 +4,7 @@ package graphtest
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -30,7 +31,11 @@ type Graph struct {
 
 // New returns an empty graph that maintains the consumers' data.
 func New(t testing.TB, consumers ...derived.Consumer) *Graph {
-	g := txntest.New(t, consumers...)
+	return On(t, txntest.New(t, consumers...))
+}
+
+// On is New on an existing graph.
+func On(t testing.TB, g *txntest.Graph) *Graph {
 	return &Graph{Graph: g, Engine: g.Engine, T: t, Service: &graphapi.Service{
 		Engine: g.Engine, Scanning: make(chan struct{}, 1),
 		AnyQuarantined:  func(context.Context, func(stored.View) ([]string, error)) bool { return false },
@@ -90,4 +95,18 @@ func (g *Graph) Template() *pb.TemplateNode {
 			{Name: "name", Required: true}, {Name: "what", DefaultValue: proto.String("welcome")},
 		},
 	}}))(g.T)
+}
+
+// Node returns a node that must exist.
+func (g *Graph) Node(id string) *pb.Node {
+	g.T.Helper()
+	return txntest.Must(g.GetNode(g.T.Context(), &pb.GetNodeRequest{NodeId: id}))(g.T)
+}
+
+// NodesOf returns the nodes of a type, oldest first.
+func (g *Graph) NodesOf(t pb.NodeType) []*pb.Node {
+	g.T.Helper()
+	nodes := txntest.Must(g.Query(g.T.Context(), &pb.QueryRequest{NodeType: &t, Limit: graph.MaxQueryLimit}))(g.T).Nodes
+	slices.Reverse(nodes)
+	return nodes
 }
