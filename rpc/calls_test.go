@@ -18,12 +18,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 // obj is a JSON object.
@@ -177,66 +174,6 @@ func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
 	}
 }
 
-func TestTrimmedHistoryMatchesTheLatestRun(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.turn("k", "hi", "a:hello", "yes", "a:ok")
-	latest := r.turn("k", "hi", "a:hello", "yes", "a:ok", "yes", "a:ok")
-	next := r.turn("k", "yes", "a:ok", "more", "a:done")
-	if ids := r.context(next.ResponseId).NodeIds; ids[1] != latest.ResponseId || r.linked(next.PromptId, pb.EdgeType_EDGE_TYPE_FOLLOWS)[0] != latest.PromptId {
-		t.Errorf("matched %v, want the run that ends in %s", ids, latest.ResponseId)
-	}
-}
-
-func TestToolCallsJoinTheirResults(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	first := r.turn("k", "q", callsTools("c1", "c2"))
-	if status := r.nodeByID(first.ToolInvocationIds[0]).GetToolInvocation().Status; status != "pending" {
-		t.Errorf("before its result the invocation is %s", status)
-	}
-	// The history comes back in Anthropic's form, split in two.
-	use := func(id string) obj {
-		return obj{"role": "assistant", "content": []any{obj{"type": "tool_use", "id": id, "name": "find", "input": obj{"q": id}}}}
-	}
-	second := r.record(obj{"session_key": "k", "output": "done", "input": say("q", use("c1"), use("c2"), obj{"role": "user", "content": []any{
-		obj{"type": "tool_result", "tool_use_id": "c1", "content": "found"}, obj{"type": "tool_result", "tool_use_id": "c2", "content": "boom", "is_error": true},
-	}}), "tool_executions": []any{obj{"tool_call_id": "c2", "error": "stack", "start_time": "2026-03-01T11:00:00Z", "end_time": "2026-03-01T11:00:02Z"}}})
-	failed := obj{"role": "tool", "tool_call_id": "c2", "content": "boom", "is_error": true}
-	r.wantContext(second.ResponseId, "q", callsTools("c1", "c2"), toolResult("c1", "found"), failed)
-	a, b := r.nodeByID(first.ToolInvocationIds[0]).GetToolInvocation(), r.nodeByID(first.ToolInvocationIds[1]).GetToolInvocation()
-	if a.Status != "success" || a.GetResult() != "found" || b.Status != "failed" || b.GetError() != "boom" || b.DurationMs != 2000 || b.Metadata["execution_error"] != "stack" {
-		t.Errorf("invocations %v and %v", a, b)
-	}
-	r.turn("k", "q", callsTools("c1", "c2"), toolResult("c1", "[cleared]"), failed, "a:done", "q2", "a:again")
-	r.wantCounts(1, 2, 3, 2)
-}
-
-func TestATextAndTheToolCallOfTheNextCallStayTwoResponses(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.turn("k", "q", "a:Passing you on.")
-	r.turn("k", "q", "a:Passing you on.", callsTools("c1"))
-	last := obj{"session_key": "k", "call_id": "3", "input": say("q", "a:Passing you on.", callsTools("c1"), toolResult("c1", "ok")), "output": "r"}
-	r.record(last)
-	if n := len(r.contextMessages(r.record(last).ResponseId)); n != 4 {
-		t.Errorf("the context has %d messages, want 4", n)
-	}
-	r.wantCounts(1, 1, 3, 1)
-}
-
-func TestContextHasReasoningOnlyWhereTheCallSawIt(t *testing.T) {
-	t.Parallel()
-	r, thought := start(t), obj{"role": "assistant", "content": "ok", "reasoning_content": "hm"}
-	picture := obj{"role": "user", "name": "ann", "content": []any{
-		obj{"type": "text", "text": "one\nline"}, obj{"type": "image_url", "image_url": obj{"url": "data:image/png;base64,AAAA"}}, obj{"type": "text", "text": "two"},
-	}}
-	r.turn("k", picture, "a:ok", "q2", "a:r2")
-	r.turn("k", picture, thought, "q3", "a:r3")
-	r.turn("k", picture, "a:ok", "q2", "a:r2", obj{"role": "user", "content": ""}, "a:r4")
-	r.wantCounts(1, 4, 4, 0)
-}
-
 func TestContextsSurviveDeletionAndUpdates(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -260,45 +197,6 @@ func TestContextsSurviveDeletionAndUpdates(t *testing.T) {
 		t.Errorf("deleted text is in %v", found)
 	}
 	r.wantCounts(1, 2, 2, 0)
-}
-
-func TestKeylessCallsJoin(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	call := func(id string, more obj, messages ...any) string {
-		t.Helper()
-		all := say(messages...)
-		more["call_id"], more["input"], more["output"] = id, all[:len(all)-1], all[len(all)-1:]
-		return r.record(more).SessionId
-	}
-	same := func(why string, want bool, a, b string) {
-		t.Helper()
-		if (a == b) != want {
-			t.Errorf("%s: sessions %s and %s", why, a, b)
-		}
-	}
-	first := call("1", obj{}, "q", "a:r")
-	same("history", true, first, call("2", obj{}, "q", "a:r", "q2", "a:r2"))
-	same("another service", false, first, call("3", obj{"service": "other"}, "q", "a:r", "q3", "a:r3"))
-	same("a day later", false, call("4", obj{"start_time": "2026-02-27T00:00:00Z"}, "old", "a:r"), call("5", obj{}, "old", "a:r", "q", "a:r"))
-	ann, bob := call("6", obj{}, "hi", "a:hello"), call("7", obj{}, "hi", "a:hello")
-	third := call("8", obj{}, "hi", "a:hello", "q", "a:r")
-	same("equal first calls", false, ann, bob)
-	same("two candidates", false, third, ann)
-	same("two candidates", false, third, bob)
-	same("few-shot examples", false, call("9", obj{}, "ex", "a:ample", "x", "a:y"), call("10", obj{}, "ex", "a:ample", "z", "a:y"))
-	traced := call("11", obj{"trace_id": "t"}, "x1", "a:y")
-	same("trace", true, traced, call("12", obj{"trace_id": "t"}, "x2", "a:y"))
-	same("a key for a known call", true, traced, call("12", obj{"session_key": "late"}, "x2", "a:y"))
-	same("that key", true, traced, call("13", obj{"session_key": "late"}, "x3", "a:y"))
-	same("id", true, traced, call("13", obj{}, "x3", "a:y"))
-	same("another key", false, traced, call("13", obj{"session_key": "other", "trace_id": "t"}, "x3", "a:y"))
-	same("a reused id", false, first, call("1", obj{}, "unrelated", "a:text"))
-
-	next := r.record(obj{"call_id": "14", "previous_call_id": "2", "input": say("s:new", "q4"), "output": "r4"})
-	same("previous call", true, first, next.SessionId)
-	r.wantContext(next.ResponseId, "s:new", "q", "a:r", "q2", "a:r2", "q4")
-	r.checkState()
 }
 
 func TestClosedAndArchivedSessionsAreContinued(t *testing.T) {
@@ -340,71 +238,6 @@ func TestAHeldSessionTakesCallsWithoutChangingRecords(t *testing.T) {
 }
 
 //test:norace
-func TestPartialReportsCompleteOneResponse(t *testing.T) {
-	t.Parallel()
-	text := func(role message.Role, s string) []message.Message {
-		return []message.Message{message.NewText(role, s)}
-	}
-	output := []message.Message{{Role: message.Assistant, ToolCalls: []message.ToolCall{{ID: "c1", Name: "find"}, {ID: "c2", Name: "transfer", Handoff: "cabin"}}}}
-	reports := []*request.Call{
-		{TraceID: "t", SpanID: "s", CallID: "id", Usage: &message.Usage{Prompt: 7}, Model: "m"},
-		{TraceID: "t", SpanID: "s", Input: text(message.User, "q")},
-		{TraceID: "t", SpanID: "s", Output: output, Agent: "desk"},
-		{TraceID: "t", SpanID: "s2", Input: slices.Concat(text(message.User, "q"), output), Output: text(message.Assistant, "done")},
-	}
-	for _, order := range [][]int{{0, 1, 2, 3}, {3, 2, 1, 0}, {2, 3, 0, 1}, {1, 3, 2, 0}} {
-		for _, size := range []int{1, 4} {
-			r := start(t)
-			execution := record.Batch{Executions: []*request.Execution{{TraceID: "t", SpanID: "x", Name: "find", Result: new("found")}}}
-			run := func(b record.Batch) record.Results {
-				return must[record.Results](t)(recorder{r.server}.Record(t.Context(), b))
-			}
-			if early := run(execution).Executions[0]; early.NodeID != "" || early.Err != nil {
-				t.Errorf("an execution before its call: %+v", early)
-			}
-			for some := range slices.Chunk(order, size) {
-				b := record.Batch{Calls: []*request.Call{{}}}
-				for _, i := range some {
-					b.Calls = append(b.Calls, reports[i])
-				}
-				if results := run(b).Calls; results[0].Err == nil || results[1].Err != nil {
-					t.Errorf("an empty call must be refused alone: %+v", results)
-				}
-			}
-			tool := r.nodeByID(run(execution).Executions[0].NodeID).GetToolInvocation()
-			response := r.nodeByID(tool.ResponseId)
-			if tool.GetResult() != "found" || response.GetResponse().TokenUsage.PromptTokens != 7 || response.Recording.Inferred {
-				t.Errorf("order %v: tool %v, response %v", order, tool, response)
-			}
-			for _, edge := range []pb.EdgeType{pb.EdgeType_EDGE_TYPE_RESPONDS_TO, pb.EdgeType_EDGE_TYPE_HANDLED_BY, pb.EdgeType_EDGE_TYPE_TRANSFERS_TO} {
-				if to := r.linked(response.Id, edge); len(to) != 1 {
-					t.Errorf("order %v: %v leads to %v", order, edge, to)
-				}
-			}
-			r.wantContext("id", "q")
-			r.wantCounts(1, 1, 2, 1)
-		}
-	}
-}
-
-func TestAlternativesAndFailuresAreResponses(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	choice := func(text string) obj {
-		return obj{"message": obj{"role": "assistant", "content": text}, "finish_reason": "stop"}
-	}
-	for range 2 {
-		r.record(obj{"session_key": "k", "input": "q", "output": obj{"id": "c", "choices": []any{choice("x"), choice("y")}, "usage": obj{"prompt_tokens": 5}}})
-	}
-	r.turn("k", "q", "a:y", "q2", "a:r2")
-	failed := r.nodeByID(r.record(obj{"session_key": "k", "system": "only rules", "error": "timeout"}).ResponseId)
-	if m := failed.GetResponse().Metadata; !failed.Recording.Call.Failed || m.FinishReason != "error" || m.Custom["error"] != "timeout" {
-		t.Errorf("failed call %v", failed)
-	}
-	r.wantCounts(1, 2, 4, 0)
-}
-
-//test:norace
 func TestLongPartsAreKeptWhole(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -433,27 +266,6 @@ func TestLongPartsAreKeptWhole(t *testing.T) {
 	}
 	_, err := r.tryRecord(obj{"input": long + "x"})
 	refusedWith(t, err, codes.InvalidArgument, "", "input[0].content")
-}
-
-//test:norace
-func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	session := r.turn("k", "q", "a:r").SessionId
-	commands := 0
-	r.log.meddle = func(*logpb.Command) {
-		if commands++; commands == 2 {
-			annotate := &logpb.AnnotateSession{SessionId: session, Metadata: map[string]string{"a": "b"}}
-			r.log.applyLocked(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Tenant: 1, Operation: &logpb.Command_AnnotateSession{AnnotateSession: annotate}})))
-		}
-	}
-	r.turn("k", "q", "a:r", strings.Repeat("x", 5*graph.MaxContentBytes), "a:r2")
-	snap := r.log.machine.Store().Snapshot()
-	defer snap.Close()
-	if n, err := snap.View(graph.DefaultTenant).CountNodes(0, pb.NodeType_NODE_TYPE_CHUNK); err != nil || n != 5 || commands < 5 {
-		t.Errorf("%d chunks after %d commands, want 5; %v", n, commands, err)
-	}
-	r.wantCounts(1, 2, 2, 0)
 }
 
 func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
@@ -516,17 +328,6 @@ func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 	_, err = r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: "none"})
 	refusedWith(t, err, codes.NotFound, "Response not found: none", "")
 	r.wantCounts(0, 0, 0, 0)
-}
-
-func TestRecordCallHonorsIdempotencyKeys(t *testing.T) {
-	t.Parallel()
-	r, call := start(t), obj{"input": "q", "output": callsTools("c1")}
-	first := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one"))
-	if again := must[*pb.RecordCallResponse](t)(r.tryRecord(call, "idempotency-key", "one")); !proto.Equal(first, again) {
-		t.Errorf("the retry got %v, want %v", again, first)
-	}
-	_, err := r.tryRecord(obj{"input": "other"}, "idempotency-key", "one")
-	wantRefusal(t, err, codes.InvalidArgument, graph.ReasonKeyReused, "another request")
 }
 
 // startOtherCluster starts a server whose cluster has another key than that of start.

@@ -316,6 +316,7 @@ var (
 		// The features that produce their input.
 		"rpc/internal/feature/archives":    {"rpc/internal/feature/retention", "rpc/integration"},
 		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
+		callService:                        {"rpc/internal/infra/message"},
 		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
 		"rpc/internal/protocol/otlp":       {"rpc/internal/feature/usage"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},

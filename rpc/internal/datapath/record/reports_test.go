@@ -5,10 +5,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
@@ -343,4 +347,28 @@ func TestACrosswisePairWarnsWhenItsRootArrives(t *testing.T) {
 			t.Errorf("got the warnings %v, want %s", got, reason)
 		}
 	}
+}
+
+func TestALongCallThatLosesARaceLeavesNoChunks(t *testing.T) {
+	t.Parallel()
+	r := calltest.New(t)
+	session := r.Turn("k", "q", "a:r").SessionId
+	commands := 0
+	log := r.Log
+	rival := func() {
+		commands++
+		if commands == 2 {
+			annotate := &logpb.AnnotateSession{SessionId: session, Metadata: map[string]string{"a": "b"}}
+			command := &logpb.Command{Tenant: 1, Operation: &logpb.Command_AnnotateSession{AnnotateSession: annotate}}
+			txntest.Must(log.Propose(t.Context(), txntest.Must(fsm.EncodeCommand(command))(t)))(t)
+		}
+	}
+	r.Log = interleaved{log, rival}
+	r.Turn("k", "q", "a:r", strings.Repeat("x", 5*graph.MaxContentBytes), "a:r2")
+	snap := r.Machine.Store().Snapshot()
+	defer snap.Close()
+	if n, err := snap.View(graph.DefaultTenant).CountNodes(0, pb.NodeType_NODE_TYPE_CHUNK); err != nil || n != 5 || commands < 5 {
+		t.Errorf("%d chunks after %d commands, want 5; %v", n, commands, err)
+	}
+	r.WantCounts(1, 2, 2, 0)
 }
