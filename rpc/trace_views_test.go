@@ -10,53 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	gocmp "github.com/google/go-cmp/cmp"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
-
-// retrievals returns the `retrieved` edges of a walk, each as the texts of its ends and its properties.
-func (r *rig) retrievals(id, direction string) (lines []string) {
-	r.t.Helper()
-	reply, texts := r.provenance(&pb.ProvenanceRequest{NodeId: id, Direction: direction}), map[string]string{}
-	for _, n := range reply.Nodes {
-		texts[n.Id] = strings.TrimSpace(n.Name + " " + n.Text)
-	}
-	for _, e := range reply.Edges {
-		if p := e.Properties; e.Relation == "retrieved" {
-			lines = append(lines, fmt.Sprintf("%s > %s [%s|%s|%v]", texts[e.FromNodeId], texts[e.ToNodeId], p["score"], p["in_context"], p["copy"] != ""))
-		}
-	}
-	return lines
-}
-
-func TestProvenanceFollowsDocuments(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	refunds := obj{"source": "refunds.pdf", "text": "five days", "score": 0.5}
-	first := r.record(obj{"session_key": "a", "input": "Within five days?", "output": "one", "documents": []any{refunds, obj{"text": "unused"}, obj{"id": "kb-7"}}})
-	r.record(obj{"session_key": "a", "input": "other", "output": "without"})
-	r.record(obj{"session_key": "b", "input": "q", "output": "two", "documents": []any{refunds}})
-	r.record(obj{"session_key": "c", "input": "q", "output": "another text", "documents": []any{obj{"source": "refunds.pdf", "text": "six days"}}})
-	r.ingest(spans(chatSpan(0xab, 1, 0, "early", "a:before"), retrieverSpan(0xab, 2, 0, "a file"), chatSpan(0xab, 3, 0, "see a file", "a:after")))
-	got := [][]string{
-		r.retrievals(first.ResponseId, ""), r.retrievals(r.contextOf(first.ResponseId).Documents[0].NodeId, "downstream"),
-		r.retrievals(traceID(0xab), ""), r.retrievals(r.contextOf(traceID(0xab)).Documents[0].NodeId, "downstream"),
-	}
-	want := [][]string{
-		{"one > refunds.pdf five days [0.5|true|false]", "one > unused [|false|false]", "one > kb-7 [||false]"},
-		{"one > refunds.pdf five days [0.5||false]", "two > refunds.pdf five days [0.5||true]"},
-		{"after > a file [|true|false]"}, {"after > a file [||false]"},
-	}
-	if diff := gocmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-	document := r.contextOf(first.ResponseId).Documents[0].NodeId
-	r.wantProvenance(&pb.ProvenanceRequest{NodeId: document, Direction: "downstream", Limit: 2}, true, "retrieved one")
-}
 
 func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -92,5 +94,28 @@ func WantReason(t testing.TB, err error, kind graph.Kind, reason, text string) {
 	t.Helper()
 	if got := Refusal(err); got.Kind != kind || got.Reason != reason || !strings.Contains(got.Message, text) {
 		t.Errorf("got %v (%v, %s), want %v (%s) with %q", err, got.Kind, got.Reason, kind, reason, text)
+	}
+}
+
+// WantProvenance checks the edges of a reply, each as its relation and the text of the node that it leads to.
+func WantProvenance(t testing.TB, reply *pb.ProvenanceResponse, truncated bool, want ...string) {
+	t.Helper()
+	texts := map[string]string{}
+	for _, n := range reply.Nodes {
+		texts[n.Id] = n.Name + n.Text
+		if n.Deleted {
+			texts[n.Id] += "deleted " + n.Type.String()
+		}
+	}
+	var got []string
+	for _, e := range reply.Edges {
+		far := e.ToNodeId
+		if reply.Direction == "downstream" {
+			far = e.FromNodeId
+		}
+		got = append(got, e.Relation+" "+texts[far])
+	}
+	if !slices.Equal(got, want) || reply.Truncated != truncated {
+		t.Errorf("truncated is %v; edges:\n got %q\nwant %q", reply.Truncated, got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package rpc
+package provenance_test
 
 import (
 	"fmt"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 // A dependency is a relation of the model: from depends on to.
@@ -48,9 +50,9 @@ func (m *provenanceModel) time(id string) int64 { return graph.Time(m.nodes[id])
 func newProvenanceModel(r *rig) *provenanceModel {
 	m := &provenanceModel{nodes: map[string]*pb.Node{}, dependencies: map[dependency]bool{}}
 	for _, t := range []pb.NodeType{2, 3, 4, 5, 6, pb.NodeType_NODE_TYPE_MESSAGE} {
-		for _, n := range r.nodesOf(t) {
+		for _, n := range r.NodesOf(t) {
 			m.nodes[n.Id] = n
-			m.edges = append(m.edges, must[*pb.GetEdgesResponse](r.t)(r.GetEdges(r.ctx(), &pb.GetEdgesRequest{NodeId: n.Id})).Edges...)
+			m.edges = append(m.edges, txntest.Must(r.GetEdges(r.T.Context(), &pb.GetEdgesRequest{NodeId: n.Id}))(r.T).Edges...)
 		}
 	}
 	slices.SortStableFunc(m.edges, func(a, b *pb.Edge) int { return int(a.Revision) - int(b.Revision) })
@@ -73,7 +75,7 @@ func newProvenanceModel(r *rig) *provenanceModel {
 	}
 	for id, n := range m.nodes {
 		if len(n.GetRecording().GetCall().GetContext()) > 0 {
-			for _, seen := range r.context(id).NodeIds {
+			for _, seen := range r.Context(id).NodeIds {
 				m.add(id, seen, "saw", false)
 			}
 		} else if n.GetResponse() != nil {
@@ -87,8 +89,8 @@ func newProvenanceModel(r *rig) *provenanceModel {
 func (m *provenanceModel) addHandoff(from, agent string, later []*pb.Edge) {
 	firstAfter := func(session string, after int64) (first string) {
 		for id, n := range m.nodes {
-			if n.SessionId == session && m.time(id) > after && slices.Contains(m.targets(id, pb.EdgeType_EDGE_TYPE_HANDLED_BY), agent) &&
-				(first == "" || m.time(id) < m.time(first)) {
+			candidate := n.SessionId == session && m.time(id) > after && slices.Contains(m.targets(id, pb.EdgeType_EDGE_TYPE_HANDLED_BY), agent)
+			if candidate && (first == "" || m.time(id) < m.time(first)) {
 				first = id
 			}
 		}
@@ -140,13 +142,17 @@ func (m *provenanceModel) depths(start string, downstream, recordedOnly bool) ma
 	for depth, grew := int32(0), true; grew; depth++ {
 		grew = false
 		for d := range m.dependencies {
-			near, far := d.from, d.to
+			near := d.from
+			far := d.to
 			if downstream {
 				near, far = far, near
 			}
 			at, reached := depths[near]
-			if _, known := depths[far]; reached && at == depth && !known && (!d.inferred || !recordedOnly) && (depth == 0 || m.nodes[near].GetAgent() == nil) {
-				depths[far], grew = depth+1, true
+			_, known := depths[far]
+			followed := (!d.inferred || !recordedOnly) && (depth == 0 || m.nodes[near].GetAgent() == nil)
+			if reached && at == depth && !known && followed {
+				depths[far] = depth + 1
+				grew = true
 			}
 		}
 	}
@@ -156,17 +162,24 @@ func (m *provenanceModel) depths(start string, downstream, recordedOnly bool) ma
 // writeRandomHistory mixes recorded calls (trimmed, branched, with tools) with the original calls, edges and deletions.
 func writeRandomHistory(r *rig, rng *rand.Rand) {
 	pick := func(t pb.NodeType) string {
-		nodes := r.nodesOf(t)
+		nodes := r.NodesOf(t)
 		return nodes[len(nodes)-1-rng.IntN(min(len(nodes), 4))].Id
 	}
-	const prompt, response, tool = pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE, pb.NodeType_NODE_TYPE_TOOL_INVOCATION
-	agents, sessions := []*pb.Node{r.agent("a"), r.agent("b")}, []string{r.session().Id, r.session().Id, r.session().Id}
-	r.response(r.prompt(sessions[0], "first").Id, "first")
+	const prompt = pb.NodeType_NODE_TYPE_PROMPT
+	const response = pb.NodeType_NODE_TYPE_RESPONSE
+	const tool = pb.NodeType_NODE_TYPE_TOOL_INVOCATION
+	agents := []*pb.Node{r.Agent("a"), r.Agent("b")}
+	sessions := []string{r.Session().Id, r.Session().Id, r.Session().Id}
+	r.Response(r.Prompt(sessions[0], "first").Id, "first")
 	now := time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
-	tick := func() time.Time { now = now.Add(time.Duration(1+rng.IntN(90)) * time.Second); return now }
+	tick := func() time.Time {
+		now = now.Add(time.Duration(1+rng.IntN(90)) * time.Second)
+		return now
+	}
 	histories := map[string][]any{}
 	for step := range 45 {
-		text, agent := fmt.Sprint("text ", step), agents[rng.IntN(2)]
+		text := fmt.Sprint("text ", step)
+		agent := agents[rng.IntN(2)]
 		switch rng.IntN(10) {
 		case 0, 1, 2:
 			key := fmt.Sprint("key", rng.IntN(2))
@@ -175,28 +188,33 @@ func writeRandomHistory(r *rig, rng *rand.Rand) {
 				history = history[:len(history)-2]
 			}
 			history = append(slices.Clone(history), text)
-			call := obj{"session_key": key, "system": "Be brief.", "input": say(history[rng.IntN(3)/2*len(history)/2:]...), "start_time": tick(), "end_time": tick()}
+			call := obj{"session_key": key, "system": "Be brief.",
+				"input": calltest.Say(history[rng.IntN(3)/2*len(history)/2:]...), "start_time": tick(), "end_time": tick()}
 			history = append(history, "a:"+text)
-			if call["output"] = say("a:" + text); rng.IntN(2) == 0 {
-				history = append(history[:len(history)-1], callsTools(text), toolResult(text, text))
-				call["output"], call["template"], call["memory_ids"] = callsTools(text), obj{"text": "{{x}}"}, []string{pick(response)}
+			call["output"] = calltest.Say("a:" + text)
+			if rng.IntN(2) == 0 {
+				history = append(history[:len(history)-1], calltest.CallsTools(text), calltest.ToolResult(text, text))
+				call["output"] = calltest.CallsTools(text)
+				call["template"] = obj{"text": "{{x}}"}
+				call["memory_ids"] = []string{pick(response)}
 			}
-			if histories[key] = history; step%7 != 6 { // some calls are seen only in a later history
-				r.record(call)
+			histories[key] = history
+			if step%7 != 6 { // some calls are seen only in a later history
+				r.Record(call)
 			}
 		case 3, 4, 5, 6:
-			p := must[*pb.Node](r.t)(r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{
+			p := txntest.Must(r.CreateNode(r.T.Context(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{
 				SessionId: sessions[rng.IntN(3)], Content: text, Timestamp: timestamppb.New(tick()),
-			}}}}))
+			}}}}))(r.T)
 			for range rng.IntN(4) {
-				a := must[*pb.Node](r.t)(r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
+				a := txntest.Must(r.CreateNode(r.T.Context(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Response{Response: &pb.ResponseNode{
 					PromptId: p.Id, TokenUsage: &pb.TokenUsage{}, Timestamp: timestamppb.New(tick()),
-				}}}}))
+				}}}}))(r.T)
 				switch rng.IntN(5) {
 				case 0:
-					must[*pb.Node](r.t)(r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_ToolInvocation{
+					txntest.Must(r.CreateNode(r.T.Context(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_ToolInvocation{
 						ToolInvocation: &pb.ToolInvocationNode{ResponseId: a.Id, ToolName: "find"},
-					}}}))
+					}}}))(r.T)
 				case 1:
 					r.link(a.Id, pb.EdgeType_EDGE_TYPE_TRANSFERS_TO, agent.Id)
 				case 2:
@@ -208,9 +226,9 @@ func writeRandomHistory(r *rig, rng *rand.Rand) {
 		case 8:
 			r.link(pick(prompt), pb.EdgeType_EDGE_TYPE_REFERENCES, pick(response))
 		case 9:
-			if nodes := r.nodesOf(prompt + pb.NodeType(rng.IntN(int(tool-prompt)+1))); len(nodes) > 1 {
-				if _, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: nodes[rng.IntN(len(nodes))].Id}); err != nil {
-					r.t.Fatal(err)
+			if nodes := r.NodesOf(prompt + pb.NodeType(rng.IntN(int(tool-prompt)+1))); len(nodes) > 1 {
+				if _, err := r.DeleteNode(r.T.Context(), &pb.DeleteNodeRequest{NodeId: nodes[rng.IntN(len(nodes))].Id}); err != nil {
+					r.T.Fatal(err)
 				}
 			}
 		}
@@ -218,8 +236,6 @@ func writeRandomHistory(r *rig, rng *rand.Rand) {
 }
 
 // TestProvenanceAgreesWithTheModel holds both directions against one set of dependencies, so they are inverse.
-//
-//test:norace
 func TestProvenanceAgreesWithTheModel(t *testing.T) {
 	t.Parallel()
 	covered := map[string]bool{}
@@ -250,7 +266,9 @@ func TestProvenanceAgreesWithTheModel(t *testing.T) {
 // compare checks the depths of a reply, and that it has all the edges that it promises and no others.
 func (m *provenanceModel) compare(req *pb.ProvenanceRequest, reply *pb.ProvenanceResponse) string {
 	downstream := req.Direction == "downstream"
-	gotDepths, got, want := map[string]int32{}, map[dependency]bool{}, map[dependency]bool{}
+	gotDepths := map[string]int32{}
+	got := map[dependency]bool{}
+	want := map[dependency]bool{}
 	for _, n := range reply.Nodes {
 		if n.Deleted != (m.nodes[n.Id] == nil) || n.Truncated {
 			return fmt.Sprint("wrong marks: ", n)
@@ -271,7 +289,8 @@ func (m *provenanceModel) compare(req *pb.ProvenanceRequest, reply *pb.Provenanc
 			near = d.to
 		}
 		_, reached := depths[near]
-		if reached && (!d.inferred || !req.RecordedOnly) && (near == req.NodeId || m.nodes[near].GetAgent() == nil && (d.relation != "saw" || got[d])) {
+		promised := near == req.NodeId || m.nodes[near].GetAgent() == nil && (d.relation != "saw" || got[d])
+		if reached && (!d.inferred || !req.RecordedOnly) && promised {
 			want[d] = true
 		}
 	}
