@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
@@ -18,6 +17,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi/graphtest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -51,59 +51,9 @@ func (r *rig) searchSessions(req *pb.SearchRequest) (ids []string) {
 	return ids
 }
 
-// wantSnippets compares the snippets of all hits, with their highlights in brackets.
 func (r *rig) wantSnippets(req *pb.SearchRequest, want ...string) {
 	r.t.Helper()
-	var got []string
-	for _, h := range r.searchAll(req) {
-		text := []rune(h.Snippet)
-		for _, at := range slices.Backward(h.Highlights) {
-			text = slices.Insert(slices.Insert(text, int(at.End), ']'), int(at.Start), '[')
-		}
-		got = append(got, string(text))
-	}
-	if !slices.Equal(got, want) {
-		r.t.Errorf("%v:\n got %q\nwant %q", req, got, want)
-	}
-}
-
-func TestSnippetsMarkTheMatches(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for _, text := range []string{"🚀 <b>Cafés</b> are open", "私は東京都に住む", "call get_weather", "to be or not to be", strings.Repeat("one ", 99) + "zebra" + strings.Repeat(" two", 99)} {
-		r.prompt(r.session().Id, text)
-	}
-	r.wantSnippets(&pb.SearchRequest{Q: "the CAFE"}, "🚀 <b>[Cafés]</b> are open")
-	r.wantSnippets(&pb.SearchRequest{Q: "東京都"}, "私は[東京都]に住む")
-	r.wantSnippets(&pb.SearchRequest{Q: "getWeather"}, "call [get_weather]")
-	r.wantSnippets(&pb.SearchRequest{Q: "weather"}, "call get_[weather]")
-	r.wantSnippets(&pb.SearchRequest{Q: `"are open"`}, "🚀 <b>Cafés</b> [are open]")
-	r.wantSnippets(&pb.SearchRequest{Q: "zebras"}, "…"+strings.Repeat("one ", 9)+"[zebra]"+strings.Repeat(" two", 39)+"…")
-	for _, q := range []string{"", "unknown", "get_nothing", `"be not"`, "-zebra", `" ( * AND -`} {
-		r.wantSnippets(&pb.SearchRequest{Q: q})
-	}
-}
-
-func TestRankingUsesNeighborsSpeakersAndDates(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	add := func(session, speaker, text string, month time.Month) {
-		p := &pb.PromptNode{SessionId: session, Content: text, Timestamp: timestamppb.New(time.Date(2025, month, 9, 0, 0, 0, 0, time.UTC))}
-		p.Metadata = &pb.PromptMetadata{Custom: map[string]string{"name": speaker}}
-		must[*pb.Node](t)(r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{NodeData: &pb.Node_Prompt{Prompt: p}}}))
-	}
-	talk := r.session().Id
-	add(talk, "Ada", "Which pet do you have?", time.January)
-	add(talk, "Bob", "A tortoise.", time.January)
-	add(r.session().Id, "Ada Lovelace", "hiking north", time.May)
-	add(r.session().Id, "Bob", "hiking south", time.June)
-	add(r.session().Id, "Eve", "hiking west", time.July)
-	r.wantSnippets(&pb.SearchRequest{Q: "pet"}, "Which [pet] do you have?")
-	r.wantSnippets(&pb.SearchRequest{Q: "pet food"}, "Which [pet] do you have?")
-	r.wantSnippets(&pb.SearchRequest{Q: "What kind of pet does Bob own?"}, "Which [pet] do you have?", "A tortoise.")
-	r.wantSnippets(&pb.SearchRequest{Q: "What kind of pet does Bob own?", MatchesOnly: true}, "Which [pet] do you have?")
-	r.wantSnippets(&pb.SearchRequest{Q: "ada lovelace's hike"}, "[hiking] north", "[hiking] west", "[hiking] south")
-	r.wantSnippets(&pb.SearchRequest{Q: "hike in June 2025"}, "[hiking] south", "[hiking] west", "[hiking] north")
+	graphtest.WantSnippets(r.t, req, r.searchAll(req), want...)
 }
 
 func TestALongTextIsSearchedWholeAlsoIfItsChunksComeLate(t *testing.T) {

@@ -11,52 +11,10 @@ import (
 	"testing"
 
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
-	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
-
-func TestSearchFindsDocumentsAndFiltersByLabels(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	call := func(name, environment string, tags ...string) {
-		tool := obj{"id": name, "type": "function", "function": obj{"name": "find", "arguments": "zebra tool " + name}}
-		r.record(obj{
-			"session_key": "k", "input": "zebra prompt " + name, "environment": environment, "release": "r" + name, "tags": tags,
-			"output":    obj{"role": "assistant", "content": "zebra response " + name, "tool_calls": []any{tool}},
-			"documents": []any{obj{"source": "stripes" + name, "text": "zebra document " + name}},
-		})
-	}
-	call("1", "staging", "a", "b")
-	call("2", "production", "a")
-	documents := []pb.NodeType{stored.DocumentType}
-	for _, c := range []struct {
-		req  *pb.SearchRequest
-		want string
-	}{
-		{&pb.SearchRequest{}, "prompt 1,prompt 2,response 1,response 2,tool 1,tool 2"},
-		{&pb.SearchRequest{Types: documents}, "document 1,document 2"},
-		{&pb.SearchRequest{Environment: "staging"}, "prompt 1,response 1,tool 1"},
-		{&pb.SearchRequest{Release: "r2", Tags: []string{"a"}}, "prompt 2,response 2,tool 2"},
-		{&pb.SearchRequest{Tags: []string{"a", "b"}, Types: documents}, "document 1"},
-		{&pb.SearchRequest{Environment: "production", Tags: []string{"b"}}, ""},
-	} {
-		var got []string
-		c.req.Q = "zebra"
-		for _, h := range r.searchAll(c.req) {
-			got = append(got, strings.TrimPrefix(h.Snippet, "zebra "))
-		}
-		slices.Sort(got)
-		if strings.Join(got, ",") != c.want {
-			t.Errorf("%v: got %q, want %s", c.req, got, c.want)
-		}
-	}
-	r.wantSnippets(&pb.SearchRequest{Q: "stripes2", Types: documents}, "[stripes2]")
-	_, err := r.trySearch(&pb.SearchRequest{Q: "zebra", Tags: slices.Repeat([]string{"a"}, 17)})
-	wantRefusal(t, err, codes.InvalidArgument, "INVALID_ARGUMENT", "at most 16")
-	r.checkState()
-}
 
 func TestSearchTakesATraceID(t *testing.T) {
 	t.Parallel()

@@ -119,3 +119,19 @@ func WantProvenance(t testing.TB, reply *pb.ProvenanceResponse, truncated bool, 
 		t.Errorf("truncated is %v; edges:\n got %q\nwant %q", reply.Truncated, got, want)
 	}
 }
+
+// WantSnippets compares the snippets of all hits, with their highlights in brackets.
+func WantSnippets(t testing.TB, req *pb.SearchRequest, hits []*pb.SearchHit, want ...string) {
+	t.Helper()
+	var got []string
+	for _, h := range hits {
+		text := []rune(h.Snippet)
+		for _, at := range slices.Backward(h.Highlights) {
+			text = slices.Insert(slices.Insert(text, int(at.End), ']'), int(at.Start), '[')
+		}
+		got = append(got, string(text))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("%v:\n got %q\nwant %q", req, got, want)
+	}
+}
