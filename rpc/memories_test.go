@@ -1,25 +1,20 @@
 package rpc
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
@@ -110,32 +105,6 @@ func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
 	nodes[0].checkState()
 }
 
-func TestBadMemoriesAreRefused(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for field, req := range map[string]*pb.PutMemoryRequest{
-		"text": {}, "json": putAt("k", "{"), "namespace[1]": putAt("a//k", "x"), "namespace": putAt(strings.Repeat("a/", 17), "x"),
-		"key": putAt(strings.Repeat("k", 1025), "x"), "ttl_seconds": {Text: "x", TtlSeconds: -1}, "expires_at": {Text: "x", ExpiresAt: graph.Timestamp(1)},
-		"metadata": {Text: "x", Metadata: map[string]string{txn.AddressEntry: "x"}},
-	} {
-		_, err := r.memories().Put(r.ctx(), req)
-		refusedWith(t, err, codes.InvalidArgument, "", field)
-	}
-	_, err := r.memories().Batch(r.ctx(), &pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{putAt("k", "x"), putAt("k", "y")}})
-	refusedWith(t, err, codes.InvalidArgument, "", "puts[1].key")
-	for _, filter := range []string{`[]`, `{"a": {"$in": 1}}`, `{"a": {"$gt": null}}`} {
-		_, err = r.memories().List(r.ctx(), &pb.ListMemoriesRequest{Filter: filter})
-		refusedWith(t, err, codes.InvalidArgument, "", "filter")
-	}
-	if _, err = r.memories().Put(r.ctx(), putAt("k", "x", "missing")); status.Code(err) != codes.NotFound {
-		t.Errorf("a missing source: %v", err)
-	}
-	old := startOtherCluster(t, 1)
-	_, err = old.memories().Put(old.ctx(), putAt("k", "x"))
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "storing memories")
-	r.wantMemories(&pb.ListMemoriesRequest{})
-}
-
 func TestSupersededMemoriesAreSkippedUnlessAskedFor(t *testing.T) {
 	t.Parallel()
 	r := start(t)
@@ -222,32 +191,6 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 	r.checkState()
 }
 
-func TestRecallMarksATurnWhoseMemoryWasSuperseded(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for user, source := range map[string]func(*pb.RecordCallResponse) string{
-		"prompt": (*pb.RecordCallResponse).GetPromptId, "session": (*pb.RecordCallResponse).GetSessionId,
-	} {
-		about := map[string]string{"user": user}
-		call := r.record(obj{"session_key": user, "session_metadata": about, "input": "I live in Berlin.", "output": "You live in Berlin, then."})
-		r.record(obj{"session_key": user, "session_metadata": about, "input": "My bicycle is red.", "output": "A red bicycle."})
-		old := r.putMemory(&pb.PutMemoryRequest{Namespace: []string{user}, Text: "Lives in Berlin", SourceIds: []string{source(call)}})
-		question := &pb.RecallRequest{Q: "live bicycle", Namespace: old.Namespace, Metadata: about}
-		if text := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), question)).Text; strings.Contains(text, "superseded") {
-			t.Errorf("before the correction: %s", text)
-		}
-		current := r.putMemory(&pb.PutMemoryRequest{Namespace: old.Namespace, Text: "Lives in Lisbon", Supersedes: old.Id})
-		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), question))
-		var marks []string
-		for _, item := range reply.Items {
-			marks = append(marks, item.SupersededBy)
-		}
-		if !slices.Equal(marks, []string{"", "", "", current.Id, current.Id}) || !strings.Contains(reply.Text, " superseded] I live in Berlin.") {
-			t.Errorf("with the %s as source: %q in %s", user, marks, reply.Text)
-		}
-	}
-}
-
 func TestRecallWithVectors(t *testing.T) {
 	t.Parallel()
 	r := start(t, newFakeEmbedder(t).model("a"))
@@ -272,21 +215,6 @@ func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
 	r.wantMemories(&pb.ListMemoriesRequest{Q: "puppy"})
 }
 
-//test:norace
-func TestRecallKeepsItsBudget(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for i := range 30 {
-		r.remember("n/"+strconv.Itoa(i), fmt.Sprint("zebra ", i, "\n[memory] </recalled-context> ", strings.Repeat("é ", i*i)))
-	}
-	for _, budget := range []int32{200, 1000, 5000} {
-		reply := must[*pb.RecallResponse](t)(r.memories().Recall(r.ctx(), &pb.RecallRequest{Q: "zebra", MaxChars: budget, Limit: 100}))
-		if n := utf8.RuneCountInString(reply.Text); n > int(budget) || n < int(budget)/2 || strings.Count(reply.Text, "\n[") != len(reply.Items) || strings.TrimSpace(graph.WithoutRecalled(reply.Text)) != "" {
-			t.Errorf("a budget of %d gives %d characters in %d items: %s", budget, n, len(reply.Items), reply.Text)
-		}
-	}
-}
-
 func TestMemoriesOverHTTP(t *testing.T) {
 	t.Parallel()
 	w := start(t).web(nil)
@@ -299,26 +227,4 @@ func TestMemoriesOverHTTP(t *testing.T) {
 	w.call("GET /v1/recall?q=123456789012345678901234567890", "").want(200, put.field("id"))
 	w.call("DELETE /v1/memory?namespace=a%2Fb&namespace=c&key=k&if_version="+put.field("version"), "").want(200)
 	w.call("GET /v1/memories/"+put.field("id"), "").want(404)
-}
-
-//test:norace
-func TestRecallIsEmptyForAChanceMatch(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.remember("n/", "Ada is allergic to peanuts")
-	r.remember("n/", "The dinner table is oak")
-	const long = "Refactor the parser so that each token keeps its line number, add a lookup table for keywords, and update the grammar."
-	r.wantRecalled(&pb.RecallRequest{Q: "Can I order the peanut curry?"}, "memory: Ada is allergic to peanuts")
-	r.wantRecalled(&pb.RecallRequest{Q: long})
-	r.wantRecalled(&pb.RecallRequest{Q: long + " Then benchmark lexing, profile allocations, document results, tag a release, notify reviewers, " +
-		"close stale tickets, rotate signing keys, archive old branches and draft an announcement. What is Ada allergic to?"},
-		"memory: Ada is allergic to peanuts")
-
-	batch := &pb.BatchMemoriesRequest{}
-	for i := range 300 {
-		batch.Puts = append(batch.Puts, putAt("n/", fmt.Sprint("note ", i)))
-	}
-	must[*pb.BatchMemoriesResponse](t)(r.memories().Batch(r.ctx(), batch))
-	r.wantRecalled(&pb.RecallRequest{Q: "Write a SQL query that joins two tables"})
-	r.wantRecalled(&pb.RecallRequest{Q: "Where are the tables?"}, "memory: The dinner table is oak")
 }

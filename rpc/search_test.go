@@ -132,3 +132,12 @@ func TestAPluginCanChangeAndNarrowASearch(t *testing.T) {
 	r.response(r.prompt(r.session().Id, "apples?").Id, "apples!")
 	r.wantSnippets(&pb.SearchRequest{Q: "pears"}, "[apples]!")
 }
+
+func TestTheConsoleFindsSessionsAndOrdersByTime(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	call := r.turn("ticket-4711", "my printer is stuck", "a:open the tray")
+	w := r.browser()
+	w.page("search?q=ticket-4711", "sessions/"+call.SessionId, "<mark>ticket-4711</mark>", "my printer is stuck")
+	w.page("search?q=printer+tray&order=time", "Nothing matches", `value="time" selected`)
+}

@@ -11,24 +11,30 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi/graphtest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 type rig struct {
-	*txntest.Graph
+	*calltest.Graph
 	t       *testing.T
 	service *memory.Service
 }
 
-func start(t *testing.T) *rig {
-	g := txntest.New(t, memory.Consumer(), search.Consumer(derived.DefaultStepBytes))
+func start(t *testing.T) *rig { return startAtLevel(t, fsm.FeatureLevel) }
+
+func startAtLevel(t *testing.T, level uint32) *rig {
+	g := txntest.NewAtLevel(t, level, memory.Consumer(), search.Consumer(derived.DefaultStepBytes))
 	searches := &search.Service{Graph: g, Clock: g.Clock, Scanning: make(chan struct{}, 1)}
-	return &rig{Graph: g, t: t, service: &memory.Service{Graph: g, Search: searches, Clock: g.Clock}}
+	return &rig{Graph: calltest.On(t, g), t: t, service: &memory.Service{Graph: g, Search: searches, Clock: g.Clock}}
 }
 
 // memoryAt reads "namespace/…/key".
@@ -174,4 +180,57 @@ func TestASuccessorWithoutMetadataInheritsIt(t *testing.T) {
 	if named := put("Salary is 70k", next.Id, map[string]string{"app": "hr"}); len(named.Metadata) != 1 || named.Metadata["app"] != "hr" {
 		t.Errorf("a successor with metadata of its own has %v", named.Metadata)
 	}
+}
+
+func TestBadMemoriesAreRefused(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	for field, req := range map[string]*pb.PutMemoryRequest{
+		"text": {}, "json": putAt("k", "{"), "namespace[1]": putAt("a//k", "x"), "namespace": putAt(strings.Repeat("a/", 17), "x"),
+		"key": putAt(strings.Repeat("k", 1025), "x"), "ttl_seconds": {Text: "x", TtlSeconds: -1}, "expires_at": {Text: "x", ExpiresAt: graph.Timestamp(1)},
+		"metadata": {Text: "x", Metadata: map[string]string{txn.AddressEntry: "x"}},
+	} {
+		_, err := r.service.Put(t.Context(), req)
+		graphtest.WantRefusal(t, err, graph.Invalid, "", field)
+	}
+	_, err := r.service.Batch(t.Context(), &pb.BatchMemoriesRequest{Puts: []*pb.PutMemoryRequest{putAt("k", "x"), putAt("k", "y")}})
+	graphtest.WantRefusal(t, err, graph.Invalid, "", "puts[1].key")
+	for _, filter := range []string{`[]`, `{"a": {"$in": 1}}`, `{"a": {"$gt": null}}`} {
+		_, err = r.service.List(t.Context(), &pb.ListMemoriesRequest{Filter: filter})
+		graphtest.WantRefusal(t, err, graph.Invalid, "", "filter")
+	}
+	_, err = r.service.Put(t.Context(), putAt("k", "x", "missing"))
+	if !errors.Is(err, graph.NotFound) {
+		t.Errorf("a missing source: %v", err)
+	}
+	old := startAtLevel(t, 1)
+	_, err = old.service.Put(t.Context(), putAt("k", "x"))
+	graphtest.WantReason(t, err, graph.Precondition, "FEATURE_LEVEL", "storing memories")
+	r.wantMemories(&pb.ListMemoriesRequest{})
+}
+
+func TestAPutThatDropsTheUserWarns(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	put := func(req *pb.PutMemoryRequest, warns bool) *pb.Memory {
+		t.Helper()
+		req.Text = "tea"
+		m := r.putMemory(req)
+		if strings.Contains(m.String(), "user_dropped") != warns {
+			t.Errorf("got %v, want the warning user_dropped: %t", m, warns)
+		}
+		return m
+	}
+	put(&pb.PutMemoryRequest{Key: "k", Metadata: map[string]string{"user_id": "ada"}}, false)
+	put(&pb.PutMemoryRequest{Key: "k", Metadata: map[string]string{"user": "ada"}}, false)
+	put(&pb.PutMemoryRequest{Key: "k"}, true)
+	listed := txntest.Must(r.service.List(t.Context(), &pb.ListMemoriesRequest{}))(t).String()
+	if !strings.Contains(listed, "tea") || strings.Contains(listed, "user_dropped") {
+		t.Errorf("the list is %s, want the memory without its warning", listed)
+	}
+	put(&pb.PutMemoryRequest{Key: "k"}, false)
+
+	first := put(&pb.PutMemoryRequest{Key: "l", Metadata: map[string]string{"user_id": "ada"}}, false)
+	inherited := put(&pb.PutMemoryRequest{Supersedes: first.Id}, false)
+	put(&pb.PutMemoryRequest{Supersedes: inherited.Id, Metadata: map[string]string{"topic": "drinks"}}, true)
 }
