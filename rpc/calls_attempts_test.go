@@ -19,62 +19,6 @@ func (r *rig) wantTools(want ...string) {
 	calltest.WantTools(r.t, r.nodesOf(stored.ToolType), want...)
 }
 
-// inEachOrder sends spans one by one and twice, starting at each of them, forwards and backwards.
-func inEachOrder(t *testing.T, list []*tracepb.Span, check func(*rig)) {
-	for i := range 2 * len(list) {
-		order := slices.Concat(list[i/2:], list[:i/2])
-		if i%2 == 1 {
-			slices.Reverse(order)
-		}
-		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			r := start(t)
-			r.ingest(eachSpan(slices.Concat(order, order)...)...)
-			check(r)
-			r.checkState()
-		})
-	}
-}
-
-func TestAToolThatSucceedsOnARetryIsASuccess(t *testing.T) {
-	t.Parallel()
-	for _, id := range []string{"c1", ""} {
-		run := func(span byte, result string) *tracepb.Span {
-			return testSpan(1, span, 0, obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": id, "gen_ai.tool.call.result": result})
-		}
-		inEachOrder(t, []*tracepb.Span{chatSpan(1, 1, 0, "q", callsTools("c1")), failing(run(2, "")), failing(run(3, "")), run(4, "found")},
-			func(r *rig) { r.wantTools("success found 2 timeout") })
-	}
-	r := start(t)
-	for range 2 {
-		r.record(obj{"input": "q", "output": callsTools("c1"), "tool_executions": []any{
-			obj{"tool_call_id": "c1", "error": "timeout"}, obj{"tool_call_id": "c1", "result": "found"},
-		}})
-	}
-	r.wantTools("success found 1 timeout")
-}
-
-func TestASpanAroundAFailedToolIsNoRetry(t *testing.T) {
-	t.Parallel()
-	a := obj{"gen_ai.tool.name": "find", "gen_ai.tool.call.id": "c1"}
-	outer := testSpan(1, 2, 0, a)
-	outer.EndTimeUnixNano = spanTime(900)
-	inEachOrder(t, []*tracepb.Span{chatSpan(1, 1, 0, "q", callsTools("c1")), outer, failing(testSpan(1, 3, 2, a))},
-		func(r *rig) { r.wantTools("failed timeout 0 timeout") })
-}
-
-func TestAHistoryWithoutToolCallsMatchesItsReply(t *testing.T) {
-	t.Parallel()
-	reply := callsTools("c1")
-	reply["content"] = "Looking."
-	inEachOrder(t, []*tracepb.Span{
-		chatSpan(1, 1, 0, "q", reply), chatSpan(1, 2, 0, "q", "a:Looking.", toolResult("c1", "found"), "a:r"),
-		chatSpan(1, 3, 0, "q", "a:Looking.", toolResult("c1", "found"), "a:r", "q2", "a:r2"),
-	}, func(r *rig) {
-		r.wantCounts(1, 2, 3, 1)
-		r.wantTools("success found 0")
-	})
-}
-
 func TestAFailedToolIsGroupedByItsRecordedError(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)

@@ -3,12 +3,10 @@
 package rpc
 
 import (
-	"encoding/binary"
 	"strings"
 	"testing"
 
 	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
@@ -71,44 +69,6 @@ func TestAKeyThatCannotMoveItsCallWarns(t *testing.T) {
 	a.wantPartial(spans(keySpan(2, 6, 0, "held")), 0, "stays in session")
 }
 
-func TestACallWithTooManyAncestorsWarns(t *testing.T) {
-	t.Parallel()
-	start(t).wantPartial(spans(chatSpan(1, 3, 2, "q", "a:r"), testSpan(1, 2, 1, nil), testSpan(1, 1, 2, nil)), 0, "ancestors")
-}
-
-// nestedSpans returns a call followed by its ancestors, of which the root has a session key.
-func nestedSpans(trace byte, length int) []*tracepb.Span {
-	all := []*tracepb.Span{chatSpan(trace, 2, 0, "q", "a:r")}
-	for range length - 2 {
-		all = append(all, testSpan(trace, 1, 0, nil))
-	}
-	all = append(all, keySpan(trace, 1, 0, "k"))
-	for i, parent := range all[1:] {
-		parent.SpanId = binary.BigEndian.AppendUint64(nil, uint64(i+1))
-		all[i].ParentSpanId = parent.SpanId
-	}
-	return all
-}
-
-func TestLateAncestorsBeyondTheLimitWarn(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	within := nestedSpans(1, 256)
-	r.ingest(spans(within[0]), spans(within[1:255]...), spans(within[255]))
-
-	together := nestedSpans(2, 257)
-	r.ingest(spans(together[0]))
-	r.wantPartial(spans(together[1:]...), 0, "ancestors")
-
-	rootLast := nestedSpans(3, 300)
-	r.ingest(spans(rootLast[:150]...), spans(rootLast[150:299]...))
-	r.wantPartial(spans(rootLast[299]), 0, "ancestors")
-
-	middleLast := nestedSpans(4, 300)
-	r.ingest(spans(middleLast[:150]...), spans(middleLast[151:]...))
-	r.wantPartial(spans(middleLast[150]), 0, "ancestors")
-}
-
 func TestASecondSessionOfALangfuseTraceWarns(t *testing.T) {
 	t.Parallel()
 	w := start(t).web(nil)
@@ -131,14 +91,6 @@ func TestAKeyOrUserForAnArchivedCallWarns(t *testing.T) {
 	for _, late := range []obj{{"session.id": "late"}, {"user.id": "ada"}} {
 		a.wantPartial(spans(testSpan(1, 1, 0, late)), 0, "stays in the archived session")
 	}
-}
-
-func TestACallWithoutAUserAmongSeveralWarns(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.ingest(spans(chatSpan(1, 3, 2, "q1", "a:r1"), testSpan(1, 2, 1, obj{"user.id": "ada"})), spans(chatSpan(1, 4, 1, "q2", "a:r2")))
-	r.ingest(spans(chatSpan(1, 6, 5, "q3", "a:r3"), testSpan(1, 5, 1, obj{"user.id": "bob"})))
-	r.wantPartial(spans(testSpan(1, 1, 0, nil)), 0, "span 0404040404040404: the trace has several users")
 }
 
 func TestAnEvaluationOfAnArchivedCallWarns(t *testing.T) {

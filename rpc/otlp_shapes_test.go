@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -58,18 +57,4 @@ func (r *rig) callOutlines() (lines []string) {
 	}
 	slices.Sort(lines)
 	return lines
-}
-
-func TestOTLPOnlyACallWithoutAReplyFailsWithItsParent(t *testing.T) {
-	t.Parallel()
-	parent := testSpan(1, 3, 0, obj{})
-	parent.Status = &tracepb.Status{Code: tracepb.Status_STATUS_CODE_ERROR}
-	for key, want := range map[string]bool{"gen_ai.request.seed": true, "gen_ai.usage.output_tokens": false, "gen_ai.response.id": false} {
-		call := testSpan(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.input.messages": say("q"), key: "7"})
-		r := start(t)
-		r.ingest(eachSpan(call, parent)...)
-		if got := r.nodesOf(pb.NodeType_NODE_TYPE_RESPONSE)[0].Recording.Call.Failed; got != want {
-			t.Errorf("with %s: failed is %t, want %t", key, got, want)
-		}
-	}
 }

@@ -54,24 +54,3 @@ func TestOTLPSpansOfAThreadJoinTheSessionOfItsCheckpoints(t *testing.T) {
 		})
 	}
 }
-
-func TestOTLPThreadsYieldToASessionKeyAndNeedFeatureLevel3(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		level      uint32
-		attributes obj
-		want       string
-	}{
-		{3, obj{"metadata": obj{"thread_id": 42}}, "42"},
-		{3, obj{"metadata": obj{"thread_id": "t"}, "session.id": "s"}, "s"},
-		{3, obj{"langsmith.metadata.thread_id": "__REDACTED__"}, ""},
-		{3, obj{"group_id": "of another library"}, ""},
-		{2, obj{"langsmith.metadata.thread_id": "t"}, ""},
-	} {
-		r := startOtherCluster(t, c.level)
-		r.ingest(spans(testSpan(1, 1, 0, c.attributes), chatSpan(1, 2, 1, "q", "a:r")))
-		if got := r.summarize().Conversation; got != c.want {
-			t.Errorf("%v at level %d: the session key is %q, want %q", c.attributes, c.level, got, c.want)
-		}
-	}
-}

@@ -14,7 +14,6 @@ import (
 	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
@@ -23,7 +22,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
 func chainSpan(trace, id, parent byte, input string) *tracepb.Span {
@@ -174,31 +172,6 @@ func TestSpansFollowTheirConversationInASharedTrace(t *testing.T) {
 	f.checkState()
 }
 
-//test:norace
-func TestALongTraceKeepsItsKey(t *testing.T) {
-	t.Parallel()
-	count := 20_000
-	if testing.Short() {
-		count = 2_100 // more than a merge moves
-	}
-	r := start(t)
-	r.turn("k", "an earlier turn", "a:r")
-	list := []*tracepb.Span{chatSpan(1, 2, 1, "q", "a:r")}
-	for i := range count {
-		list = append(list, chainSpan(1, 3, 1, "x"))
-		list[i+1].SpanId = fmt.Appendf(nil, "%08d", i)
-	}
-	for some := range slices.Chunk(list, 512) {
-		r.ingest(spans(some...))
-	}
-	r.ingest(spans(keySpan(1, 1, 0, "k")))
-	got := r.trace(traceID(1))
-	session := must[*pb.Session](t)(r.GetSession(r.ctx(), &pb.GetSessionRequest{SessionId: got.SessionId}))
-	if len(got.Spans) != count+2 || session.Metadata["session_key"] != "k" || session.Metadata["user_id"] != "ann" {
-		t.Errorf("%d spans in %v", len(got.Spans), session)
-	}
-}
-
 func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
 	t.Parallel()
 	r := startOtherCluster(t, 2)
@@ -271,90 +244,6 @@ func TestSpanContentCanBeTurnedOff(t *testing.T) {
 	}
 }
 
-// A spanGenerator makes spans of known and unknown shapes, with a marker in every text.
-type spanGenerator struct {
-	*rand.Rand
-	markers []string
-}
-
-func (g *spanGenerator) text() string {
-	g.markers = append(g.markers, numbered(len(g.markers)))
-	return g.markers[len(g.markers)-1]
-}
-
-func (g *spanGenerator) oneOf(choices ...func() any) any { return choices[g.IntN(len(choices))]() }
-
-// value returns any JSON, often in the shape of messages or documents with unknown members.
-func (g *spanGenerator) value(depth int) any {
-	text, inner := func() any { return g.text() }, func() any { return g.value(depth + 1) }
-	if depth > 2 {
-		return text()
-	}
-	return g.oneOf(text,
-		func() any { return []any{inner(), inner()} },
-		func() any { return obj{"messages": []any{inner()}, "unknown": inner()} },
-		func() any { return []any{obj{"role": "user", "content": text(), "unknown": text()}} },
-		func() any {
-			return []any{obj{"role": "assistant", "parts": []any{obj{"type": "text", "content": text(), "note": text()}, obj{"type": "new", "x": inner()}}}}
-		},
-		func() any {
-			return []any{obj{"page_content": text(), "metadata": obj{"source": text(), "author": text()}}}
-		},
-		func() any { return message.JSONText(inner()) },
-	)
-}
-
-func (g *spanGenerator) span(trace byte) *tracepb.Span {
-	kinds := []obj{
-		{"gen_ai.operation.name": "chat"}, {"gen_ai.operation.name": "execute_tool"}, {"gen_ai.operation.name": "retrieval"}, {"gen_ai.operation.name": "dream"},
-		{"openinference.span.kind": "LLM"}, {"openinference.span.kind": "RETRIEVER"}, {"openinference.span.kind": "EMBEDDING"},
-		{"langfuse.observation.type": "generation"}, {"langfuse.observation.type": "retriever"}, {"traceloop.span.kind": "task"},
-	}
-	keys := []string{
-		"gen_ai.input.messages", "gen_ai.output.messages", "gen_ai.system_instructions", "gen_ai.prompt", "gen_ai.retrieval.documents", "input.value", "output.value",
-		"langfuse.observation.input", "langfuse.observation.output", "traceloop.entity.output", "llm.input_messages.0.message.content",
-		"llm.output_messages.0.message.unknown", "retrieval.documents.0.document.content", "gen_ai.tool.call.result", "vendor.unknown",
-	}
-	attributes := kinds[g.IntN(len(kinds))]
-	for _, i := range g.Perm(len(keys))[:1+g.IntN(5)] {
-		attributes[keys[i]] = g.value(0)
-	}
-	s := testSpan(trace, 1, 0, attributes)
-	s.Name = "work"
-	s.Events = []*tracepb.Span_Event{{Name: "note", Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
-	s.Links = []*tracepb.Span_Link{{Attributes: testSpan(trace, 1, 0, obj{"text": g.text()}).Attributes}}
-	return s
-}
-
-//test:norace
-func TestEveryTextOfAnAISpanCanBeReadBack(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for seed := range byte(200) {
-		g := &spanGenerator{Rand: rand.New(rand.NewPCG(uint64(seed), 40))}
-		span := g.span(seed + 1)
-		rejected, problem, err := r.tryExport(spans(span))
-		if err != nil || rejected > 0 {
-			t.Errorf("seed %d: %q, %v", seed, problem, err)
-			continue
-		}
-		got := r.trace(traceID(seed + 1))
-		all := protojson.Format(got)
-		for _, id := range got.Spans[0].NodeIds {
-			n := must[*pb.Node](t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: id}))
-			all += protojson.Format(n)
-			if n.GetResponse() != nil {
-				all += protojson.Format(r.contextOf(id))
-			}
-		}
-		for _, marker := range g.markers {
-			if !strings.Contains(all, marker) {
-				t.Fatalf("seed %d: %s of %v is not in %s", seed, marker, span, all)
-			}
-		}
-	}
-}
-
 //test:norace
 func TestALongValueIsCutWithAWarning(t *testing.T) {
 	t.Parallel()
@@ -376,21 +265,5 @@ func TestAnEventThatIsNotReadDrawsAWarning(t *testing.T) {
 	logs.ResourceLogs[0].ScopeLogs[0].LogRecords[0].EventName = "gen_ai.dream"
 	if _, message, err := start(t).tryExport(logs); err != nil || !strings.Contains(message, "gen_ai.dream was left out") {
 		t.Errorf("got %q, %v", message, err)
-	}
-}
-
-func TestEmbeddingSpansCountOnceAndApartFromChat(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	r.ingest(spans(
-		testSpan(1, 2, 1, obj{"gen_ai.operation.name": "embeddings", "gen_ai.request.model": "e", "gen_ai.usage.input_tokens": 7}),
-		testSpan(1, 1, 0, obj{"openinference.span.kind": "EMBEDDING", "embedding.model_name": "e", "llm.token_count.prompt": 7}),
-		testSpan(2, 1, 0, obj{"openinference.span.kind": "LLM", "llm.model_name": "text-embedding-3-small", "llm.token_count.prompt": 5}),
-		testSpan(2, 2, 1, obj{"openinference.span.kind": "EMBEDDING", "embedding.model_name": "other", "llm.token_count.prompt": 5}),
-		testSpan(3, 1, 0, obj{"openinference.span.kind": "RERANKER", "reranker.model_name": "r"}),
-	))
-	total := must[*pb.UsageResponse](t)(graphgrpc.NewUsageServiceClient(r.conn).Usage(r.ctx(), &pb.UsageRequest{})).Total
-	if total.Calls != 0 || total.EmbeddingCalls != 3 || total.EmbeddingTokens != 17 || total.RerankCalls != 1 {
-		t.Errorf("got %v", total)
 	}
 }

@@ -318,7 +318,7 @@ var (
 		"rpc/internal/feature/prompt":      {"rpc/internal/datapath/record"},
 		callService:                        {"rpc/internal/infra/message"},
 		"rpc/internal/feature/trace":       {"rpc/internal/infra/message"},
-		"rpc/internal/protocol/otlp":       {"rpc/internal/feature/usage"},
+		"rpc/internal/protocol/otlp":       {"rpc/internal/feature/trace", "rpc/internal/feature/usage"},
 		"rpc/internal/feature/promptcache": {"rpc/internal/protocol/otlp", "rpc/internal/feature/usage"},
 		"rpc/internal/feature/score":       {"rpc/internal/feature/memory"},
 		"rpc/importer":                     {"rpc/internal/feature/usage"},
