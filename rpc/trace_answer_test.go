@@ -126,18 +126,6 @@ func TestAFailedTraceAddsTheCallThatErred(t *testing.T) {
 	}
 }
 
-func TestAToolCallIsShownWholeAsTheAnswer(t *testing.T) {
-	t.Parallel()
-	w := start(t).web(nil)
-	arguments := `{"note":"` + strings.Repeat("x", 300) + `"}`
-	w.record(obj{"input": ferryQuestion, "output": obj{"role": "assistant", "tool_calls": []obj{
-		{"id": "c1", "type": "function", "function": obj{"name": "final_result", "arguments": arguments}},
-	}}})
-	if got := w.listTraces(&pb.ListTracesRequest{WholeTexts: true})[0].Answer; got != "final_result("+arguments+")" {
-		t.Errorf("the answer is %q", got)
-	}
-}
-
 func TestTracesAreSortedWithUnknownValuesLast(t *testing.T) {
 	t.Parallel()
 	w := start(t).web(nil)

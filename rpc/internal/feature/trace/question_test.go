@@ -2,6 +2,7 @@ package trace_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/trace"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -54,5 +57,20 @@ func TestTheQuestionIsThatOfTheAnswersTurn(t *testing.T) {
 		if got.Question != c.texts[c.question] || got.Answer != answer {
 			t.Errorf("%s: got %q and %q, want the question %q", name, got.Question, got.Answer, c.texts[c.question])
 		}
+	}
+}
+
+func TestAToolCallIsShownWholeAsTheAnswer(t *testing.T) {
+	t.Parallel()
+	g := calltest.New(t, usage.Consumer(nil))
+	type obj = map[string]any
+	arguments := `{"note":"` + strings.Repeat("x", 300) + `"}`
+	g.Record(obj{"input": "When is the next ferry to Skarvik?", "output": obj{"role": "assistant", "tool_calls": []obj{
+		{"id": "c1", "type": "function", "function": obj{"name": "final_result", "arguments": arguments}},
+	}}})
+	service := &trace.Service{Graph: g, Index: &usage.Service{Graph: g}}
+	listed := txntest.Must(service.ListTraces(t.Context(), &pb.ListTracesRequest{WholeTexts: true}))(t)
+	if got := listed.Traces[0].Answer; got != "final_result("+arguments+")" {
+		t.Errorf("the answer is %q", got)
 	}
 }
