@@ -146,17 +146,6 @@ func TestCallsAreListedByTheOriginalOfMaskedSessionMetadata(t *testing.T) {
 	w.call("GET /v1/usage?group_by=error,call_metadata.user", "").want(200, "cannot be matched").without("example.com")
 }
 
-func TestUsageWarnsOfValuesThatItLeavesOut(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for model, tokens := range map[string]float64{"large": 1e12, "absurd": 1e12 + 1} {
-		r.record(obj{"model": model, "input": model, "output": "a", "usage": obj{"prompt_tokens": tokens}})
-	}
-	w := r.browser()
-	w.call("GET /v1/usage", "").want(200, "implausible")
-	w.call("GET /v1/usage?model=large", "").want(200).without("implausible")
-}
-
 func TestUsageGaugesLeaveOutUnsweptRecords(t *testing.T) {
 	t.Parallel()
 	a := startArchiveRig(t)

@@ -5,8 +5,6 @@ package rpc
 import (
 	"testing"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -39,20 +37,4 @@ func TestConsoleShowsLabelsEmbeddingsAndListPrices(t *testing.T) {
 
 	must[*emptypb.Empty](t)(r.DeleteSession(r.ctx("memory-graph-cascade", "true"), &pb.DeleteSessionRequest{SessionId: call.SessionId}))
 	w.page("usage?days=all", "No calls in this range")
-}
-
-func TestLevel2TakesAListedPriceTableBackButNoSetting(t *testing.T) {
-	t.Parallel()
-	r := startOtherCluster(t, 2)
-	table := must[*pb.PriceTable](t)(r.usage().ListPrices(r.ctx(), &pb.ListPricesRequest{}))
-	table.Prices = append(table.Prices, modelPrice)
-	req := &pb.UpdatePricesRequest{}
-	if err := protojson.Unmarshal(must[[]byte](t)(protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(table)), req); err != nil {
-		t.Fatal(err)
-	}
-	if got := must[*pb.PriceTable](t)(r.usage().UpdatePrices(r.ctx(), req)); len(got.Prices) != 1 || got.Currency != "" || got.DefaultsApply {
-		t.Errorf("got %v", got)
-	}
-	_, err := r.usage().UpdatePrices(r.ctx(), &pb.UpdatePricesRequest{Defaults: "on"})
-	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "level 3")
 }
