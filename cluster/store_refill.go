@@ -44,8 +44,10 @@ type storeRepair struct {
 	// storeOptions is set when the data directory is opened.
 	storeOptions func() store.Options
 
-	// mu serializes suspendStore and resumeStore.
+	// mu serializes onVerifyError, suspendStore and resumeStore.
 	mu sync.Mutex
+	// epoch is the store's epoch after its last replacement. It is guarded by mu.
+	epoch uint64
 	// latent is corruption that verification has found. Reads verify what they use, so the node may keep serving.
 	latent atomic.Pointer[error]
 	// wake starts a refill.
@@ -88,10 +90,16 @@ func (r *storeRepair) integrity() Integrity {
 
 // onVerifyError records corruption that a scrub or an outgoing copy has found in the store of the given epoch.
 func (r *storeRepair) onVerifyError(epoch uint64, err error) {
-	if !errors.Is(err, store.ErrDamaged) || epoch != r.machine.Store().Epoch() {
+	if !errors.Is(err, store.ErrDamaged) {
 		return
 	}
-	if r.latent.Swap(&err) == nil {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if epoch < r.epoch { // that store has been replaced
+		return
+	}
+	known := r.latent.Swap(&err)
+	if known == nil {
 		r.logger.Error("store failed verification", "error", err)
 	}
 	r.signal()
@@ -146,8 +154,10 @@ func (r *storeRepair) suspendStore(corruption error) {
 
 // resumeStore is called once a verified copy has replaced the store and has every entry that Raft has delivered.
 func (r *storeRepair) resumeStore() {
+	epoch := r.machine.Store().Epoch()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.epoch = epoch
 	if !r.integrity().Corrupt {
 		return
 	}

@@ -167,11 +167,22 @@ func TestSnapshotDoesNotSpreadCorruption(t *testing.T) {
 	if err := verifyStore(n.machine.Store()); err != nil || n.Integrity().Refills > 0 {
 		t.Errorf("the follower got a corrupt copy: %v, %+v", err, n.Integrity())
 	}
-	// On a busy machine, another node may have become the sender, so that nothing has read the corrupt table.
-	if got := c.nodes[at].Integrity(); !got.Corrupt && got.Refills == 0 {
-		_ = c.nodes[at].repair.scrub(timeout(t))
-	}
+	_ = c.nodes[at].repair.scrub(timeout(t)) // on a busy machine, another node may have become the sender
 	c.wantRefilled(at, 30)
+}
+
+func TestLateReportsOfAReplacedStoreStartNoSecondRefill(t *testing.T) {
+	c := compactedTrio(t)
+	_, at := c.leader()
+	i := c.followers(at)[0]
+	n := c.nodes[i]
+	epoch := n.machine.Store().Epoch()
+	c.until("the refill", func() bool {
+		refilled := n.Integrity().Refills > 0
+		n.repair.onVerifyError(epoch, store.ErrDamaged)
+		return refilled
+	})
+	c.wantRefilled(i, 20)
 }
 
 // With the third node down, every write needs the log and the vote of the corrupt one.
