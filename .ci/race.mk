@@ -4,7 +4,8 @@
 
 # With cgo, which the detector needs, Pebble would compile a C library for zstd. The tag selects the Go one, which ships.
 # The linker drops DWARF from tests, so the compiler need not write it.
-RACE_FLAGS := -race -tags pebblegozstd -gcflags=all=-dwarf=false
+# -race also turns on checkptr, which finds no races. It checks uses of package unsafe, which only libraries have here.
+RACE_FLAGS := -race -tags pebblegozstd -gcflags='all=-dwarf=false -d=checkptr=0'
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
 # jepsen/internal/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
