@@ -83,8 +83,7 @@ func (p program) serveCopy(t *testing.T, dataDir string, args ...string) server 
 	if !eventually(t, stepTimeout, ready) {
 		t.Fatalf("%s does not become ready", p.path)
 	}
-	client := p.with("GOGC=off", "GOMAXPROCS=1") // halves the CPU time that a command needs to start
-	return server{client.at(node.Address()), node.Address()}
+	return server{p.shortLived().at(node.Address()), node.Address()}
 }
 
 // An answer is an HTTP status and body, or a command's exit code and standard output.

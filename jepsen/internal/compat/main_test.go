@@ -66,6 +66,9 @@ func (p program) with(env ...string) program {
 	return program{p.path, append(env, p.env...)}
 }
 
+// shortLived tunes the runtime for a command that spends most of its CPU time on starting.
+func (p program) shortLived() program { return p.with("GOGC=off", "GOMAXPROCS=1") }
+
 func (p program) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, p.path, args...)
 	inherited := []string{"TMPDIR=" + os.TempDir(), "GOCOVERDIR=" + os.Getenv("GOCOVERDIR"), "GOGC=" + os.Getenv("GOGC")}
@@ -78,7 +81,7 @@ func (p program) try(t *testing.T, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	var stderr bytes.Buffer
-	cmd := p.command(ctx, args...)
+	cmd := p.shortLived().command(ctx, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
