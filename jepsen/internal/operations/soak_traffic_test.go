@@ -107,9 +107,11 @@ func (tr *traffic) feed(ctx context.Context, sender int, input io.WriteCloser) e
 	}
 }
 
-// newSession returns a sender's nth conversation, which has all features of the story if n is even.
+// newSession returns a sender's nth conversation, which has all features that the sender can play if n is even.
 func (tr *traffic) newSession(sender, n int) *story.Session {
-	plan := story.Generate(uint64(n), []story.Way{{Name: senders[sender]}}, []story.Event{{Name: "soak"}})
+	// soak/app.py cannot cancel a call. It would send a second failure, which has the same tokens as the first.
+	way := story.Way{Name: senders[sender], Lacks: story.Features{story.Cancel}}
+	plan := story.Generate(uint64(n), []story.Way{way}, []story.Event{{Name: "soak"}})
 	c := plan.Steps[n%2].Conversations[0]
 	c.ID = 10 * (n*len(senders) + sender)
 	for i := range c.Turns {
