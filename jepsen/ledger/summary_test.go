@@ -103,10 +103,12 @@ func TestANewFullPassReplacesTheLastOne(t *testing.T) {
 }
 
 func TestARunRecordsTheReleaseOfItsCommit(t *testing.T) {
-	if exec.Command("git", "cat-file", "-e", "67b3b85f").Run() != nil {
-		t.Skip("needs the git history")
+	version, err := exec.Command("git", "show", "HEAD:cmd/memory-graph/VERSION").Output()
+	if err != nil {
+		t.Skip("needs a git checkout")
 	}
-	for commit, want := range map[string]string{"67b3b85f": "0.5.0", "67b3b85f-dirty": "0.5.0", "unknown": "", "": ""} {
+	release := strings.TrimSpace(string(version))
+	for commit, want := range map[string]string{"HEAD": release, "HEAD-dirty": release, "unknown": "", "": ""} {
 		l, err := Read(resultsWith(t, Run{Commit: commit, Form: "matrix"}))
 		if err != nil {
 			t.Fatal(err)
