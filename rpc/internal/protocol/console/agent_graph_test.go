@@ -26,7 +26,7 @@ func TestALongCycleOfAgentsFitsAndNamesTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	var page strings.Builder
-	if err := site.pages["graph"].ExecuteTemplate(&page, "agent-graph", g); err != nil {
+	if err := site.templates.ExecuteTemplate(&page, "agent-graph", g); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"limit of 12 agents", "12 of 21 edges", "1 failed", "1.50 USD", "traces?edge=earlier&amp;edge=e19&amp;infer_agents=1&amp;user=ada"} {

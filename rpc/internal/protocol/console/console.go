@@ -8,16 +8,9 @@ package console
 
 import (
 	"context"
-	"crypto/sha256"
-	"embed"
-	"encoding/hex"
-	"html/template"
-	"io/fs"
 	"maps"
 	"net/http"
-	"path"
 	"strings"
-	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
@@ -36,9 +29,6 @@ const (
 	// maxRendering bounds the pages that are built at once, and so their memory. Further requests wait.
 	maxRendering = 16
 )
-
-//go:embed templates static
-var embedded embed.FS
 
 // Config configures a console.
 type Config struct {
@@ -120,39 +110,6 @@ func New(cfg Config) (http.Handler, error) {
 		h.Del("Access-Control-Allow-Origin") // the CORS origins of the API do not extend to pages
 		routes.ServeHTTP(w, r)
 	}), nil
-}
-
-// A site is what the embedded files yield. It does not change, so the consoles of a process share it.
-type site struct {
-	pages map[string]*template.Template
-	// assetVersion changes with the static files, which browsers may therefore cache for ever.
-	assetVersion string
-}
-
-var embeddedSite = sync.OnceValues(loadSite)
-
-// loadSite parses the templates, each with the layout and the shared components, and computes the asset version.
-func loadSite() (*site, error) {
-	shared, err := template.New("").Funcs(templateFuncs()).ParseFS(embedded, "templates/*.tmpl")
-	if err != nil {
-		return nil, err
-	}
-	pages := map[string]*template.Template{}
-	digest := sha256.New()
-	err = fs.WalkDir(embedded, ".", func(name string, entry fs.DirEntry, err error) error {
-		if page, ok := strings.CutSuffix(path.Base(name), ".html"); ok && err == nil {
-			pages[page], err = shared.Clone()
-			if err == nil {
-				_, err = pages[page].ParseFS(embedded, name)
-			}
-		} else if err == nil && path.Dir(name) == "static" && !entry.IsDir() {
-			var text []byte
-			text, err = embedded.ReadFile(name)
-			digest.Write(text)
-		}
-		return err
-	})
-	return &site{pages: pages, assetVersion: hex.EncodeToString(digest.Sum(nil)[:6])}, err
 }
 
 // A routeTable has the pages that need a sign-in, by method and by path under [Path].

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -150,9 +149,7 @@ func (c *console) render(v *visit, page func(*visit) error) ([]byte, error) {
 	if v.template == "" {
 		return nil, nil
 	}
-	var body bytes.Buffer
-	err = c.pages[v.template].ExecuteTemplate(&body, "layout", v)
-	return body.Bytes(), err
+	return c.site.renderPage(v)
 }
 
 // show selects the template and its data. It returns nil, for the page function to return.
