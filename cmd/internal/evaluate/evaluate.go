@@ -109,3 +109,11 @@ func digest(values ...any) string {
 	sum := sha256.Sum256([]byte(render.CompactJSON(values)))
 	return base32.StdEncoding.EncodeToString(sum[:15])
 }
+
+// examples returns the first lines of a list, and a line that counts the others.
+func examples(lines []string) []string {
+	if len(lines) <= maxExamples {
+		return lines
+	}
+	return append(lines[:maxExamples:maxExamples], fmt.Sprintf("and %d more; -o json lists them", len(lines)-maxExamples))
+}

@@ -198,8 +198,12 @@ func (r datasetReport) text() string {
 		}
 		fields = append(fields, "score", fmt.Sprintf("%s: %s over %d results", name, value, s.Count))
 	}
-	for _, bad := range r.Bad[:min(len(r.Bad), maxExamples)] {
-		fields = append(fields, "bad", fmt.Sprintf("%s, %s: %s", bad.ItemID, bad.Judge, cmp.Or(bad.Reason, "no reason")))
+	var reasons []string
+	for _, bad := range r.Bad {
+		reasons = append(reasons, fmt.Sprintf("%s, %s: %s", bad.ItemID, bad.Judge, cmp.Or(bad.Reason, "no reason")))
+	}
+	for _, line := range examples(reasons) {
+		fields = append(fields, "bad", line)
 	}
 	return render.Fields(fields...) + r.Spending.String()
 }

@@ -116,5 +116,5 @@ func (a *agreement) fields() (fields []string) {
 	if a.NotComparable > 0 {
 		fields = append(fields, "not compared", fmt.Sprintf("%d; state which values are bad with score define", a.NotComparable))
 	}
-	return append(fields, "disagrees on", strings.Join(a.Disagreements[:min(len(a.Disagreements), maxExamples)], "\n"))
+	return append(fields, "disagrees on", strings.Join(examples(a.Disagreements), "\n"))
 }
