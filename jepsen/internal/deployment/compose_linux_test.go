@@ -15,7 +15,7 @@ import (
 type composeService struct {
 	Image       string
 	Command     []string
-	Environment map[string]string
+	Environment map[string]*string
 	Volumes     []struct{ Type, Source, Target string }
 	Healthcheck struct{ Test []string }
 	Grace       string `json:"stop_grace_period"`
@@ -27,7 +27,13 @@ func composeProject(t *testing.T, file string) map[string]*container {
 	n, volumes, containers := newNetwork(), t.TempDir(), map[string]*container{}
 	for name, s := range decodeJSON[struct{ Services map[string]composeService }](t, text).Services {
 		c := n.container(t, name)
-		c.command, c.env = append([]string{"/memory-graph"}, s.Command...), s.Environment
+		c.command = append([]string{"/memory-graph"}, s.Command...)
+		c.env = map[string]string{}
+		for variable, value := range s.Environment {
+			if value != nil { // Compose leaves a variable without a value unset
+				c.env[variable] = *value
+			}
+		}
 		if strings.HasPrefix(s.Image, "prom/prometheus:") {
 			c.command[0] = "prometheus"
 		}
