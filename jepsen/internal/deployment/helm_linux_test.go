@@ -198,6 +198,8 @@ func TestAPIServerAcceptsTheObjects(t *testing.T) {
 	}
 	plain := parseObjects(t, readFile(t, manifest))
 	apply([]object{find(t, plain, "Namespace", namespace)})
+	// The pod of `helm test` uses this account. In a real cluster, the controller manager creates it.
+	must(tool(t, "kubectl", kubeconfig, "--namespace", namespace, "create", "serviceaccount", "default"))(t)
 	apply(plain, "--dry-run=server")
 	for _, values := range valuesFiles(t) {
 		apply(parseObjects(t, must(render(t, chart, "--values", values))(t)), "--dry-run=server")
