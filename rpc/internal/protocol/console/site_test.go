@@ -10,17 +10,22 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 )
 
 // A second definition would silently replace the first.
 func TestEachTemplateIsDefinedOnce(t *testing.T) {
 	definition := regexp.MustCompile(`\{\{-? *(?:define|block) "([^"]+)"`)
 	definedIn := map[string]string{}
-	for _, entry := range txntest.Must(embedded.ReadDir("templates"))(t) {
+	entries, err := embedded.ReadDir("templates")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range entries {
 		file := entry.Name()
-		text := txntest.Must(embedded.ReadFile(path.Join("templates", file)))(t)
+		text, err := embedded.ReadFile(path.Join("templates", file))
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, match := range definition.FindAllStringSubmatch(string(text), -1) {
 			if other := definedIn[match[1]]; other != "" {
 				t.Errorf("%s and %s both define %q", other, file, match[1])
@@ -44,7 +49,10 @@ func liveHeapBytes() int64 {
 
 // usedSite returns a new site that has executed every page.
 func usedSite(t *testing.T) *site {
-	site := txntest.Must(loadSite())(t)
+	site, err := loadSite()
+	if err != nil {
+		t.Fatal(err)
+	}
 	var rendering sync.WaitGroup
 	for _, page := range site.templates.Templates() {
 		if !strings.HasPrefix(page.Name(), "page/") {
