@@ -121,7 +121,7 @@ func TestSendersOfNoCallAreToldAndShown(t *testing.T) {
 	t.Parallel()
 	w := start(t).browser()
 	w.page("sessions", "OTEL_EXPORTER_OTLP_ENDPOINT").without("Data has arrived")
-	w.page("senders", "OTEL_EXPORTER_OTLP_ENDPOINT", "Nothing has arrived")
+	w.page("senders", "OTEL_EXPORTER_OTLP_ENDPOINT", "Nothing has arrived", "missing or unknown key")
 	w.wantPartial(spansFrom("web", testSpan(1, 1, 0, obj{"http.route": "/"}), testSpan(0, 0, 0, nil)), 1, "trace id")
 	unknown := &logspb.LogRecord{EventName: "tool.reply", Attributes: testSpan(0, 0, 0, obj{"model": "m", "input_token_count": 1}).Attributes}
 	w.wantPartial(logsOf(&logspb.LogRecord{Body: otlpValue("started")}, unknown), 2, "tool.reply")

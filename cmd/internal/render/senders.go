@@ -8,15 +8,19 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
+const notCounted = "not counted: imports, and requests with a missing or unknown key, which an operator finds in `memory-graph audit list`"
+
 // Senders formats a table of senders, the period that it covers, and the findings of each.
 func Senders(reply *pb.ListSendersResponse) string {
 	if len(reply.Senders) == 0 {
-		return "nothing received since " + Timestamp(reply.Since) + "; point OTEL_EXPORTER_OTLP_ENDPOINT at the API port, or use RecordCall"
+		return "nothing received since " + Timestamp(reply.Since) + "; point OTEL_EXPORTER_OTLP_ENDPOINT at the API port, or use RecordCall\n" +
+			notCounted
 	}
 	var rows [][]string
 	var starts, findings []string
 	for _, s := range reply.Senders {
-		service, instrumentation := cmp.Or(s.Service, "(unnamed)"), cmp.Or(s.Instrumentation, "(unnamed)")
+		service := cmp.Or(s.Service, "(unnamed)")
+		instrumentation := cmp.Or(s.Instrumentation, "(unnamed)")
 		rows = append(rows, []string{
 			service, instrumentation, Timestamp(s.LastSeen), integer(s.Received), integer(s.Recorded), integer(s.Merged),
 			integer(s.NotUnderstood), integer(s.Dropped), integer(s.WithoutUser), integer(s.WithoutTokens), integer(s.WithoutPrice),
@@ -37,7 +41,7 @@ func Senders(reply *pb.ListSendersResponse) string {
 		"service", "instrumentation", "last seen", "received", "recorded", "merged", "not understood", "dropped", "no user",
 		"no tokens", "no price",
 	}, rows)
-	return strings.Join(append([]string{table, "counted since " + strings.Join(starts, ", ")}, findings...), "\n")
+	return strings.Join(append([]string{table, "counted since " + strings.Join(starts, ", "), notCounted}, findings...), "\n")
 }
 
 func findingLines(f *pb.SenderFinding, checked int64) []string {
