@@ -3,6 +3,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -137,4 +138,28 @@ func TestConsoleSaysThatScoresAreCut(t *testing.T) {
 		w.call("POST /v1/scores", fmt.Sprintf(`{"name":"s%d","value":1,"call_id":"call-2"}`, i)).want(200)
 	}
 	w.page(session, "only its newest 10 scores", ">2 more<")
+}
+
+func TestConsoleMarksTheParametersThatAPageIgnores(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordOn("2018-01-10", "old", "walnut")
+	values := map[string]string{
+		"from": "2018-01-01", "to": "2018-01-31", "after": "2018-01-01", "before": "2018-01-31", "session": "walnut",
+		"metadata": "a=b", "call_metadata": "a=b", "score": "x<1", "low_score": "x<1", "low": "<1&name=x",
+		"group_by": "model", "outcome": "failed", "status": "failed", "type": "prompt", "order": "time",
+	}
+	for page := range strings.FieldsSeq("traces graph calls tool-calls sessions scores search health usage cache memories") {
+		reply := w.page(page+"?usr=ada&without=colour", "ignored: usr", "ignored: without")
+		reply.text = reply.matches(`(?s)id="filters"(.*?)type="hidden"`)[0]
+		fields := reply.matches(` name="(\w+)"`)
+		if len(fields) < 5 {
+			t.Errorf("%s has only the fields %v", page, fields)
+		}
+		for _, name := range fields {
+			w.page(page + "?" + name + "=" + cmp.Or(values[name], "1")).without("ignored: ")
+		}
+	}
+	w.page("usage?model=new", "ignored: model")
+	w.page("traces?without=release&trace_id=x&time_zone=UTC").without("ignored: ")
 }

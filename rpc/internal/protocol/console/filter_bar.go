@@ -159,9 +159,22 @@ func (b *filterBar) addActive(v *visit) {
 			if t, err := time.Parse(time.RFC3339, value); err == nil && slices.Contains(timeParameters, name) {
 				value = v.When(timestamppb.New(t)).Short
 			}
-			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: name, Detail: value})
+			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: v.filterLabel(name, value), Detail: value})
 		}
 	}
+}
+
+// filterLabel marks a parameter that the page has not read, such as a misspelled one, because it selects nothing.
+func (v *visit) filterLabel(name, value string) string {
+	filter := name
+	if name == "without" {
+		filter = value
+	}
+	_, wasRead := v.readParams.Load(filter)
+	if wasRead || slices.Contains(neutralParameters, name) {
+		return name
+	}
+	return "ignored: " + name
 }
 
 // maxKnownValues bounds the values that a field suggests.

@@ -101,7 +101,10 @@ func (v *visit) filter(name string) *string {
 }
 
 // filterList returns the values of a parameter that are not empty.
-func (v *visit) filterList(name string) []string { return nonEmpty(v.query[name]) }
+func (v *visit) filterList(name string) []string {
+	v.readParams.Store(name, true)
+	return nonEmpty(v.query[name])
+}
 
 // scoreFilters returns the conditions on scores.
 func (v *visit) scoreFilters() []string {

@@ -55,7 +55,7 @@ func (c *console) sessionsPage(v *visit) error {
 	}
 	filtered := false
 	for name := range v.query {
-		filtered = filtered || v.Param(name) != ""
+		filtered = filtered || hasValue(v.query, name)
 	}
 	var senders sendersView
 	if len(reply.GetSessions()) == 0 && !filtered {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -33,6 +34,8 @@ type visit struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
+	// readParams is the set of parameter names that the page has read. Its parts may load concurrently.
+	readParams sync.Map
 	// ctx carries the credential and the tenant.
 	ctx  context.Context
 	zone *time.Location
@@ -205,7 +208,10 @@ func (v *visit) readLocally() {
 func (v *visit) Root() string { return v.BasePath + Path }
 
 // Param returns a parameter of the query string.
-func (v *visit) Param(name string) string { return v.query.Get(name) }
+func (v *visit) Param(name string) string {
+	v.readParams.Store(name, true)
+	return v.query.Get(name)
+}
 
 // Params returns the whole query string.
 func (v *visit) Params() url.Values { return v.query }
