@@ -97,5 +97,6 @@ func (f filter) helpFor(request proto.Message) string {
 	if records != calls {
 		calls = records + " that have a call"
 	}
-	return strings.NewReplacer("{records}", records, "{calls}", calls).Replace(f.help)
+	help := strings.ReplaceAll(f.help, "{records}", records)
+	return strings.ReplaceAll(help, "{calls}", calls)
 }
