@@ -8,6 +8,7 @@ import (
 	"flag"
 	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -36,6 +37,14 @@ const testMemoryLimit = 2 << 30
 const testDiskReserve = "4MiB"
 
 func TestMain(m *testing.M) {
+	// A server verifies a scheduled backup by starting its own executable. For an in-process server that is this binary,
+	// which must not run the tests again. The verification stays pending until the server kills it.
+	if len(os.Args) > 1 && os.Args[1] == "backup" {
+		interrupted := make(chan os.Signal, 1)
+		signal.Notify(interrupted, os.Interrupt)
+		<-interrupted
+		os.Exit(exitFailed)
+	}
 	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), testMemoryLimit))
 	if err := os.Setenv("DISK_RESERVE", testDiskReserve); err != nil {
 		panic(err)
