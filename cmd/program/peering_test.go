@@ -42,20 +42,20 @@ func findMember(c operate.ClusterStatus, name string) (operate.ClusterMember, bo
 	return c.Members[i], true
 }
 
-// eventually asks until a claim holds.
+// eventually polls until a condition holds. Most conditions run a command, so a shorter interval would occupy a core.
 func eventually(t *testing.T, what string, holds func() bool, logs ...*devServer) {
 	t.Helper()
-	patience := time.After(5 * time.Minute)
-	tick := time.NewTicker(20 * time.Millisecond)
+	timeout := time.After(5 * time.Minute)
+	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for !holds() {
 		select {
 		case <-tick.C:
-		case <-patience:
+		case <-timeout:
 			for _, s := range logs {
 				t.Log(s.err)
 			}
-			t.Fatalf("it never came to be: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -144,6 +145,9 @@ func readEverything(t *testing.T, address string) everything {
 
 func (e everything) wantSame(t *testing.T, when string, got everything) {
 	t.Helper()
+	if cmp.Equal(e, got, cmp.Comparer(proto.Equal)) { // the diff takes seconds
+		return
+	}
 	if diff := cmp.Diff(e, got, protocmp.Transform()); diff != "" {
 		t.Errorf("%s (-before +after):\n%s", when, diff)
 	}
