@@ -2,8 +2,12 @@ module github.com/globalbusinessadvisors/llm-memory-graph
 
 go 1.26.0
 
-// A dependency of eslint includes Go source.
-ignore ./rpc/client/typescript/node_modules
+ignore (
+	// The installed tools have thousands of directories, which every ./... would read.
+	./bin
+	// A dependency of eslint includes Go source.
+	./rpc/client/typescript/node_modules
+)
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.1.2
