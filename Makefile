@@ -139,7 +139,6 @@ check-long: ## run every suite, continuing after a failure: several hours, as ro
 	@echo 'make check-long: passed'
 
 check-modules:
-	$(GO) mod verify
 	$(GO) mod tidy -diff
 	$(GO) -C $(TOOLS) mod tidy -diff
 

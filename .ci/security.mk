@@ -16,6 +16,7 @@ GOSEC_EXCLUDE := G104,G115,G301,G306,G304,G404
 .PHONY: check-security check-gosec check-vulnerabilities
 
 check-security: check-gosec check-vulnerabilities ## run gosec, and govulncheck if its database is reachable (VULNDB=file:///dir)
+	$(GO) mod verify
 
 # The packages of this module that are in the binary.
 SHIPPED = $$($(GO) list -deps -f '{{if .Module}}{{if .Module.Main}}{{.Dir}}{{end}}{{end}}' ./cmd/memory-graph)
