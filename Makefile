@@ -269,7 +269,7 @@ jepsen: jepsen-server ## inject faults into clusters and check the clients' hist
 # A cell mostly waits, so several share the machine, with a longer pause between calls.
 SHARED = -together 3 -pace 15ms
 
-jepsen-short: build ## check the clients' histories while a leader is killed or isolated, without TLS: about a minute
+jepsen-short: build ## check the clients' histories while a leader is killed or isolated, without TLS: about two minutes
 	$(JEPSEN) matrix -binary $(BIN)/memory-graph -dir $(BIN)/jepsen $(SHARED) -faults leader-killed,leader-isolated $(ARGS)
 
 PASSES := 3
