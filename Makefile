@@ -161,9 +161,20 @@ check-python: $(RUFF)
 	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/program/testdata rpc/internal/feature/usage
 	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/console jepsen/internal/otlp/testdata
 
-$(RUFF):
-	python3 -m venv $(BIN)/ruff
-	$(BIN)/ruff/bin/pip install --quiet --disable-pip-version-check ruff==0.17.5
+# One pip fills the environments that CI uses, in half the CPU time of the pip that Python 3.11 includes.
+PIP_VERSION := 26.3.1
+PIP         := $(BIN)/pip-$(PIP_VERSION)
+# Creates an environment in the given directory. The packages to install follow the call.
+new_venv = python3 -m venv --clear --without-pip $(1) && \
+	$(PIP)/bin/pip --python $(1) install --quiet --disable-pip-version-check --no-compile
+
+$(PIP)/installed:
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check pip==$(PIP_VERSION)
+	touch $@
+
+$(RUFF): | $(PIP)/installed
+	$(call new_venv,$(BIN)/ruff) ruff==0.17.5
 
 check-wasm:
 	GOOS=wasip1 GOARCH=wasm $(GO) build $(WASM_PACKAGES)

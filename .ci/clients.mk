@@ -7,10 +7,8 @@ CLIENTS_PYTHON := $(CLIENTS)/python/bin/python
 
 client-tools: $(CLIENTS)/python/installed $(CLIENTS)/js/installed
 
-$(CLIENTS)/python/installed: $(LANGFUSE_TESTS)/langfuse.mk jepsen/internal/mcp/requirements.txt jepsen/internal/console/requirements.txt
-	python3 -m venv --clear $(@D)
-	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile $(LANGFUSE_py5) \
-		$$(grep -hv '^mypy=' $(filter %.txt,$^))
+$(CLIENTS)/python/installed: $(LANGFUSE_TESTS)/langfuse.mk jepsen/internal/mcp/requirements.txt jepsen/internal/console/requirements.txt | $(PIP)/installed
+	$(call new_venv,$(@D)) $(LANGFUSE_py5) $$(grep -hv '^mypy=' $(filter %.txt,$^))
 	touch $@
 
 $(CLIENTS)/js/installed: $(LANGFUSE_TESTS)/langfuse.mk jepsen/internal/mcp/mcp.mk

@@ -14,9 +14,8 @@ SDK_RUN     += PYTHONDONTWRITEBYTECODE=
 # A directory outside the checkout for the rest of a recipe's line.
 SDK_PROJECT  = project=$$(mktemp -d) && trap 'rm -rf "$$project"' EXIT
 
-$(SDK)/%/installed: $(PYTHON_SDK)/requirements-%.txt $(PYTHON_SDK)/requirements-lint.txt
-	python3 -m venv --clear $(@D)
-	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+$(SDK)/%/installed: $(PYTHON_SDK)/requirements-%.txt $(PYTHON_SDK)/requirements-lint.txt | $(PIP)/installed
+	$(call new_venv,$(@D)) pip==$(PIP_VERSION) -r $<
 	touch $@
 
 # One of eslint's dependencies includes Go source, which the Go linters would find.
