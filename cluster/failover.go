@@ -45,6 +45,12 @@ func (f *failover) watchLeaderProcess(ctx context.Context) {
 		}
 		f.checkLeader(ctx)
 		f.deadLeader.Store(nil) // the finding is valid only during the check
+		// A probe closes a stream too, so two nodes that take each other for the leader would probe in a busy loop.
+		select {
+		case <-time.After(probePause):
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 

@@ -151,3 +151,28 @@ func TestAnOrderToStandExpires(t *testing.T) {
 		c.until("the other to lead", func() bool { term, _ := c.nodes[busy].LeadingTerm(); return term > before })
 	})
 }
+
+// A probe closes a stream, which makes its target probe too. Without a pause, virtual time would never advance here.
+func TestNodesThatFollowEachOtherPauseBetweenProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		former, at := c.leader()
+		c.agree()
+		next := c.forge(c.nodes[c.followers(at)[0]])
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: next.header, Term: former.raft.CurrentTerm() + 1}
+		id, address := peerOf(former)
+		if err := next.AppendEntries(id, address, heartbeat, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		before := c.network.streamsTo(addressOf(at))
+		next.CloseStreams()
+		const pauses = 5
+		<-time.After(pauses * probePause)
+		if probes := c.network.streamsTo(addressOf(at)) - before; probes == 0 || probes > 2*pauses {
+			t.Errorf("the former leader got %d probes in %d pauses", probes, pauses)
+		}
+		c.ready()
+		c.agree()
+	})
+}
