@@ -58,7 +58,7 @@ test-answers: build ## compare the answers to reads, writes and imports with tho
 	fi
 
 test-answers-short: ANSWERS_FLAGS := -short
-test-answers-short: test-answers ## like test-answers, but without varying the flags and arguments of commands
+test-answers-short: test-answers ## like test-answers, but try each flag of a command with one value only
 
 upgrade-test: build $(RELEASE_BIN) ## upgrade three nodes of the last release under load, roll back, upgrade and finalize (needs git history)
 	$(GOTEST) -v -run '^TestRollingUpgradeFromRelease$$' $(COMPAT) -released $(RELEASE_BIN)

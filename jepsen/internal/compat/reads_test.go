@@ -248,10 +248,10 @@ func (e examples) vary(t *testing.T, line read, operation string, parameters []p
 	return all
 }
 
-// valuesToTry varies no command under -short, because starting commands takes most of the test's time.
+// valuesToTry keeps only the first value for a command under -short. Starting commands takes most of the test's time.
 func valuesToTry(line read, values []string) []string {
 	if testing.Short() && line.kind == kindCommand {
-		return nil
+		return values[:min(1, len(values))]
 	}
 	return values
 }
