@@ -161,5 +161,10 @@ func TestConsoleMarksTheParametersThatAPageIgnores(t *testing.T) {
 		}
 	}
 	w.page("usage?model=new", "ignored: model")
-	w.page("traces?without=release&trace_id=x&time_zone=UTC").without("ignored: ")
+	w.page("traces?model=a&model=b&user=a&user=b", "ignored: model", "ignored: user")
+	w.page("traces?without=user", "ignored: without")
+	w.page("traces?without=outcome", "ignored: without")
+	w.page("traces?without=model&model=a", "ignored: without")
+	w.page("traces?without=release&without=model&trace_id=x&time_zone=UTC").without("ignored: ")
+	w.page("traces?tag=a&tag=b&metadata=a=b&metadata=c=d&after=2018-01-01T00:00:00Z").without("ignored: ")
 }

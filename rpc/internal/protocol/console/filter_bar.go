@@ -156,21 +156,18 @@ func (b *filterBar) addActive(v *visit) {
 			}
 			rest := maps.Clone(b.Kept)
 			rest[name] = slices.Concat(rest[name][:i], rest[name][i+1:])
+			label := v.filterLabel(name, value)
 			if t, err := time.Parse(time.RFC3339, value); err == nil && slices.Contains(timeParameters, name) {
 				value = v.When(timestamppb.New(t)).Short
 			}
-			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: v.filterLabel(name, value), Detail: value})
+			b.Active = append(b.Active, reference{ID: b.Page + "?" + rest.Encode(), Label: label, Detail: value})
 		}
 	}
 }
 
-// filterLabel marks a parameter that the page has not read, such as a misspelled one, because it selects nothing.
+// filterLabel marks a parameter that the page has not read, such as a misspelled one or a second model, because it has no effect.
 func (v *visit) filterLabel(name, value string) string {
-	filter := name
-	if name == "without" {
-		filter = value
-	}
-	_, wasRead := v.readParams.Load(filter)
+	_, wasRead := v.readParams.Load(parameter{name, value})
 	if wasRead || slices.Contains(neutralParameters, name) {
 		return name
 	}

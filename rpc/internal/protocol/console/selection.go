@@ -49,7 +49,7 @@ func (c *console) selection(v *visit) (*pb.UsageRequest, error) {
 	}
 	v.selected = url.Values{}
 	for _, name := range selectionParameters {
-		if values := v.filterList(name); len(values) > 0 {
+		if values := nonEmpty(v.query[name]); len(values) > 0 {
 			v.selected[name] = values
 		} else if slices.Contains(labelDimensions, name) && v.filter(name) != nil {
 			v.selected.Add("without", name)
@@ -76,6 +76,7 @@ func (v *visit) readFilters(req proto.Message) error {
 			continue
 		}
 		switch text := v.Param(name); {
+		case text == "" && !field.HasPresence(): // `without` needs a field that can be set and empty
 		case field.Kind() == protoreflect.StringKind && v.filter(name) != nil:
 			m.Set(field, protoreflect.ValueOfString(text))
 		case field.Kind() == protoreflect.BoolKind && text != "":
@@ -94,16 +95,24 @@ func (v *visit) readFilters(req proto.Message) error {
 // filter returns nil if a parameter is not set. `without` selects the calls that state no such value, which an empty form
 // field cannot express.
 func (v *visit) filter(name string) *string {
-	if value := v.Param(name); value != "" || slices.Contains(v.query["without"], name) {
+	value := v.Param(name)
+	if value != "" {
 		return &value
 	}
-	return nil
+	if !slices.Contains(v.query["without"], name) {
+		return nil
+	}
+	v.readParams.Store(parameter{"without", name}, true)
+	return &value
 }
 
 // filterList returns the values of a parameter that are not empty.
 func (v *visit) filterList(name string) []string {
-	v.readParams.Store(name, true)
-	return nonEmpty(v.query[name])
+	values := nonEmpty(v.query[name])
+	for _, value := range values {
+		v.readParams.Store(parameter{name, value}, true)
+	}
+	return values
 }
 
 // scoreFilters returns the conditions on scores.

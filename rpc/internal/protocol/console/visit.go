@@ -34,7 +34,7 @@ type visit struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// readParams is the set of parameter names that the page has read. Its parts may load concurrently.
+	// readParams has as its keys each [parameter] that the page has read. Its parts may load concurrently.
 	readParams sync.Map
 	// ctx carries the credential and the tenant.
 	ctx  context.Context
@@ -207,10 +207,14 @@ func (v *visit) readLocally() {
 // Root returns [Path] as the browser sees it.
 func (v *visit) Root() string { return v.BasePath + Path }
 
-// Param returns a parameter of the query string.
+// A parameter is one pair of the query string.
+type parameter struct{ name, value string }
+
+// Param returns the first value of a parameter of the query string.
 func (v *visit) Param(name string) string {
-	v.readParams.Store(name, true)
-	return v.query.Get(name)
+	value := v.query.Get(name)
+	v.readParams.Store(parameter{name, value}, true)
+	return value
 }
 
 // Params returns the whole query string.
