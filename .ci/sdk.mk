@@ -56,7 +56,7 @@ test-sdk: test-sdk-python test-sdk-typescript ## install both packages outside t
 test-sdk-python: build sdk-python $(SDK)/test/installed
 	$(SDK_PROJECT) && $(SDK_PYTHON) -m pip install --quiet --disable-pip-version-check --no-deps --target "$$project" $(SDK)/dist/*.whl && \
 		cp -R $(PYTHON_SDK)/tests "$$project" && cd "$$project" && \
-		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q tests $(ARGS)
+		$(SDK_RUN) MEMORY_GRAPH_CHECKOUT=$(CURDIR) PYTHONPATH="$$project" $(SDK_PYTHON) -m pytest -q -o tmp_path_retention_policy=failed tests $(ARGS)
 
 test-sdk-typescript: build sdk-typescript
 	$(SDK_PROJECT) && cp $(NPM_SDK)/test/* "$$project" && cd "$$project" && echo '{"type": "module"}' >package.json && \
