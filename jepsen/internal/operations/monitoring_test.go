@@ -61,6 +61,7 @@ func TestMonitoringIntegration(t *testing.T) {
 	}
 	m.prometheus.await(t, "count(up == 1) == 3")
 	t.Run("every dashboard expression returns data", m.testDashboards)
+	t.Run("a refused recording raises an alert", m.testRefusal)
 	t.Run("every metric of a rule exists", m.testRuleMetrics)
 	t.Run("a request is in metrics, log and trace", m.testOneRequest)
 	stop() // on a busy machine, verifying a growing backup would soon take longer than the interval
@@ -82,11 +83,15 @@ func startMonitored(t *testing.T) *monitored {
 	m.Cluster = startCluster(t, program, append(append(vault.Args(), peerCertificate(t, dir)...),
 		"--config", m.config, "--log-level", "debug", "--pprof", "--otlp-endpoint", otlp.URL, "--observatory-url", otlp.URL,
 		"--registry-url", "http://"+registry, "--registry-api-key-file", key,
+		"--evaluation-url", otlp.URL, "--evaluation-models", "judge",
 		"--backup-to", "file://"+t.TempDir(), "--backup-interval", "20s")...)
 	m.prometheus = startPrometheus(t, m.Cluster)
 	m.command(t, "tenant", "create", "acme", "--max-bytes", "1GiB")
 	m.command(t, "plugin", "enable", "usage_tagger")
-	m.useExpiringKey(t)
+	// No trace matches, so the rule has its gauges and calls no model.
+	m.command(t, "score", "watch", "relevance", "--model", "judge", "--environment", "unused")
+	// The gauge of key expiry exists only for keys in use.
+	m.command(t, "key", "whoami", "--api-key-file", m.expiringKey(t, "writer"))
 	return m
 }
 
@@ -114,14 +119,14 @@ func (m *monitored) command(t *testing.T, args ...string) {
 	must(m.Command(t.Context(), m.Nodes[0], args...))(t)
 }
 
-// useExpiringKey makes one call with a key that has an expiry, so that the gauge of key expiry exists.
-func (m *monitored) useExpiringKey(t *testing.T) {
+// expiringKey creates a key of the tenant acme, and returns its file.
+func (m *monitored) expiringKey(t *testing.T, role string) string {
 	var created struct{ Key string }
-	reply := must(m.Command(t.Context(), m.Nodes[0], "key", "create", "--tenant", "acme", "--role", "writer", "--expires", "90d", "-o", "json"))(t)
+	reply := must(m.Command(t.Context(), m.Nodes[0], "key", "create", "--tenant", "acme", "--role", role, "--expires", "90d", "-o", "json"))(t)
 	check(t, json.Unmarshal(reply, &created))
 	file := filepath.Join(t.TempDir(), "acme.key")
 	check(t, os.WriteFile(file, []byte(created.Key), 0o600))
-	m.command(t, "key", "whoami", "--api-key-file", file)
+	return file
 }
 
 // collect is an OTLP/HTTP collector. It keeps the names of spans, and discards the observatory's log records.
@@ -199,6 +204,17 @@ func (m *monitored) awaitAll(t *testing.T, queries []string) {
 		})
 		return err
 	})
+}
+
+func (m *monitored) testRefusal(t *testing.T) {
+	m.prometheus.await(t, `absent(ALERTS{alertname="MemoryGraphRecordingIsRefused"})`)
+	call := filepath.Join(t.TempDir(), "call.json")
+	check(t, os.WriteFile(call, []byte(`{"model": "own", "input": "q", "output": "a"}`), 0o600))
+	_, err := m.Command(t.Context(), m.Nodes[0], "record", call, "--api-key-file", m.expiringKey(t, "reader"))
+	if err == nil {
+		t.Fatal("a reader has recorded a call")
+	}
+	m.prometheus.await(t, `ALERTS{alertname="MemoryGraphRecordingIsRefused",alertstate="firing",tenant="acme",reason="ROLE_REQUIRED"}`)
 }
 
 func (m *monitored) testRuleMetrics(t *testing.T) {
