@@ -19,7 +19,7 @@ func notifyListening(socket string) (err error) {
 	if socket == "" {
 		return nil
 	}
-	conn, err := net.Dial("unixgram", socket)
+	conn, err := net.Dial("unixgram", socket) // #nosec G704 -- a local socket, named by the service manager
 	if err != nil {
 		return err
 	}

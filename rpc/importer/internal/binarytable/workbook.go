@@ -97,7 +97,7 @@ func checkArchive(content []byte) error {
 		if err != nil {
 			return err
 		}
-		_, err = io.Copy(io.Discard, in)
+		_, err = io.Copy(io.Discard, in) // #nosec G110 -- archive/zip fails past the declared size, which is checked above
 		if err := errors.Join(err, in.Close()); err != nil {
 			return err
 		}

@@ -61,6 +61,7 @@ func parseForm(w http.ResponseWriter, r *http.Request, limit int64) error {
 	err := r.ParseForm()
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // ParseForm reports a malformed one
 	if err == nil && mediaType == "multipart/form-data" {
+		// #nosec G120 -- MaxBytesReader limits the body
 		err = r.ParseMultipartForm(limit) // all of it stays in memory: a temporary file would not be encrypted
 	}
 	if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {

@@ -26,6 +26,7 @@ func newGuesser() *guesser {
 	return g
 }
 
+// #nosec G101 -- common words, not a credential
 const stopWords = `
 en the of and to in is that it for you with on are this be have not what how can from your please do we was my which there would should
 de der die das und ist nicht ich ein eine zu mit für auf sie es den dem von wie sich auch wir bitte kann wird sind oder wenn was im bei
