@@ -76,7 +76,7 @@ func (v *visit) readFilters(req proto.Message) error {
 			continue
 		}
 		switch text := v.Param(name); {
-		case text == "" && !field.HasPresence(): // `without` needs a field that can be set and empty
+		case text == "" && !field.HasPresence(): // `without` applies only to optional fields
 		case field.Kind() == protoreflect.StringKind && v.filter(name) != nil:
 			m.Set(field, protoreflect.ValueOfString(text))
 		case field.Kind() == protoreflect.BoolKind && text != "":

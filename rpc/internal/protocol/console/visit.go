@@ -34,7 +34,7 @@ type visit struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// readParams has as its keys each [parameter] that the page has read. Its parts may load concurrently.
+	// readParams holds each [parameter] that the page has read. The parts of a page may load concurrently.
 	readParams sync.Map
 	// ctx carries the credential and the tenant.
 	ctx  context.Context
