@@ -6,8 +6,9 @@ VERSION ?= $(shell cat cmd/memory-graph/VERSION)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
 
 # The binary, the tests and the linters use the same flags, so each package is compiled once. The linker stamps the
-# version, so a build does not need git.
-export GOFLAGS     := $(strip $(filter-out -buildvcs=false -trimpath,$(GOFLAGS)) -buildvcs=false -trimpath)
+# version, so a build does not need git. It drops DWARF, so the compiler need not write it.
+OWN_GOFLAGS        := -buildvcs=false -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS     := $(strip $(filter-out $(OWN_GOFLAGS),$(GOFLAGS)) $(OWN_GOFLAGS))
 export CGO_ENABLED=0
 
 BIN      := $(CURDIR)/bin
