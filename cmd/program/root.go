@@ -15,7 +15,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/other"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // Exit codes.
@@ -58,7 +58,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 		RunE:          p.ChooseSubcommand,
 		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
 			if cmd.Name() == cobra.ShellCompRequestCmd {
-				config.RegisterChoices(cmd.Root())
+				setting.RegisterChoices(cmd.Root())
 			}
 		},
 	}

@@ -421,6 +421,6 @@ func TestACommandTreeIsNotRetained(t *testing.T) {
 	retained := weak.Make(p)
 	runtime.GC()
 	if retained.Value() != nil {
-		t.Error("the program is still reachable: use config.SetChoices, not cobra's RegisterFlagCompletionFunc")
+		t.Error("the program is still reachable: use setting.SetChoices, not cobra's RegisterFlagCompletionFunc")
 	}
 }

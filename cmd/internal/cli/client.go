@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -223,7 +223,7 @@ func (c *Connection) addFlags(cmd *cobra.Command, k Kind, formats ...render.Form
 	if k != Download {
 		names, choice := outputFormats(formats)
 		f.StringVarP(&c.output, "output", "o", c.output, choice)
-		config.SetChoices(cmd, "output", names...)
+		setting.SetChoices(cmd, "output", names...)
 	}
 	switch k {
 	case Read, Streaming, Download:

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -58,7 +58,7 @@ func (k *ClientKey) Load(cmd *cobra.Command, getenv func(string) string) (err er
 
 // ReadFile returns the first key in the file, which may be the server's file of static keys.
 func (k *ClientKey) ReadFile() (string, error) {
-	keys, err := config.ReadAPIKeys(k.File)
+	keys, err := setting.ReadAPIKeys(k.File)
 	if err != nil {
 		return "", fmt.Errorf("--%s: %w", APIKeyFileFlag, err)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // NextPageText ends a table with the flag for its next page, if there is one.
@@ -34,7 +34,7 @@ func FormatUint(n uint64) string { return strconv.FormatUint(n, 10) }
 // PrintSecret is a command that prints a new random secret.
 func (p *Program) PrintSecret(*cobra.Command, []string) error {
 	p.Started = true
-	secret, err := config.NewSecret()
+	secret, err := setting.NewSecret()
 	if err != nil {
 		return err
 	}

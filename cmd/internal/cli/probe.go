@@ -7,19 +7,24 @@ import (
 	"net"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
+
+// A LocalServer finds the server beside which `health --probe` runs.
+type LocalServer struct {
+	Flags   func(self string, getenv func(string) string) (flags []string, inContainer bool)
+	Address func(flags []string, getenv func(string) string) (string, error)
+}
 
 // prepareProbe returns the address that `health --probe` checks, given its --address, and selects TLS unless the
 // server there answers in plaintext.
 func (p *Program) prepareProbe(ctx context.Context, address string) (string, error) {
-	flags, inContainer := config.ContainerServerFlags(p.Self, p.Getenv)
+	flags, inContainer := p.LocalServer.Flags(p.Self, p.Getenv)
 	if address == "" && !inContainer { // beside a server, the variable may name other members for client commands
 		address = p.Getenv(AddressVariable)
 	}
 	if address == "" {
-		local, err := config.LocalAddress(flags, p.Getenv)
+		local, err := p.LocalServer.Address(flags, p.Getenv)
 		if err != nil {
 			return "", err
 		}

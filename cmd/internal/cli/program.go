@@ -43,6 +43,8 @@ type Program struct {
 	// TLS holds the TLS settings of a command that connects.
 	TLS  clientTLS
 	zone zoneFlag
+	// LocalServer is set by the command that has --probe.
+	LocalServer LocalServer
 }
 
 // ChooseSubcommand is what a command does that only holds others: it shows its help, and fails, because nothing was done.

@@ -21,6 +21,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/reserve"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -147,7 +148,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	f.Var(&c.diskReserve, "disk-reserve", "refuse writes when the data directory's disk has less free space than this: "+
 		"a size such as 512MiB, auto for "+autoReserve+", or 0 for no reserve (DISK_RESERVE)")
 	_ = cmd.MarkFlagDirname("data-dir")
-	SetChoices(cmd, "log-level", logLevels()...)
+	setting.SetChoices(cmd, "log-level", logLevels()...)
 }
 
 // keyVariables maps each environment variable that holds a key to the field that stores its value.

@@ -3,12 +3,12 @@ package config
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
@@ -50,33 +50,15 @@ func (c *Credentials) hasStaticKeys() bool { return c.keysFile != "" || c.keysFr
 
 // staticKeys returns the keys of API_KEYS and of the file, and the process's own.
 func (c *Credentials) staticKeys() ([]string, error) {
-	keys := splitKeys(strings.TrimPrefix(c.keysFromEnv, textfile.BOM) + "\n" + c.ownKey)
+	keys := setting.SplitKeys(strings.TrimPrefix(c.keysFromEnv, textfile.BOM) + "\n" + c.ownKey)
 	if c.keysFile == "" {
 		return keys, nil
 	}
-	fromFile, err := ReadAPIKeys(c.keysFile)
+	fromFile, err := setting.ReadAPIKeys(c.keysFile)
 	if err != nil {
 		return nil, fmt.Errorf("--api-keys-file: %w", err)
 	}
 	return append(keys, fromFile...), nil
-}
-
-// ReadAPIKeys reads a file of keys that are separated by line breaks or commas. Lines that start with # are comments.
-func ReadAPIKeys(path string) ([]string, error) {
-	text, err := readText(path, maxSecretsBytes)
-	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
-	lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(strings.TrimSpace(line), "#") })
-	return splitKeys(strings.Join(lines, "\n")), err
-}
-
-func splitKeys(text string) (keys []string) {
-	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == ',' }) {
-		key = strings.TrimSpace(key)
-		if key != "" {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }
 
 // validate refuses a source without keys, which is more likely a mistake than a wish to lock everyone out. Package rpc
@@ -108,7 +90,7 @@ func (c *Config) RequiresCredentials() bool { return c.API(nil).Credentials.Requ
 // server starts.
 func (c *Config) GenerateOwnKey() (err error) {
 	if c.Sample && c.RequiresCredentials() {
-		c.credentials.ownKey, err = NewSecret()
+		c.credentials.ownKey, err = setting.NewSecret()
 	}
 	return err
 }

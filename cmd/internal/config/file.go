@@ -4,12 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // maxConfigBytes bounds the size of the configuration file.
@@ -26,7 +25,7 @@ type entry struct {
 
 // readConfigFile returns the entries of a file in order. With an error it still returns those that it could parse.
 func readConfigFile(path string) ([]entry, error) {
-	text, err := readText(path, maxConfigBytes)
+	text, err := setting.ReadText(path, maxConfigBytes)
 	if err != nil {
 		return nil, fmt.Errorf("configuration file: %w", err)
 	}
@@ -85,34 +84,4 @@ func configValues(n *yaml.Node) ([]string, error) {
 		return all, nil
 	}
 	return nil, errors.New("want a value or a list of values")
-}
-
-// readText is readBounded for text, which it converts to UTF-8 without a byte order mark.
-func readText(path string, limit int64) (string, error) {
-	raw, err := readBounded(path, limit)
-	if err != nil {
-		return "", err
-	}
-	text, err := textfile.Decode([]byte(raw))
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	return string(text), nil
-}
-
-// readBounded reads a file, and fails if it is larger than limit bytes.
-func readBounded(path string, limit int64) (string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, limit+1))
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	if int64(len(text)) > limit {
-		return "", fmt.Errorf("%s: has more than %d bytes", path, limit)
-	}
-	return string(text), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
@@ -57,7 +58,7 @@ func (f consoleFlags) config() rpc.ConsoleConfig {
 	cfg := rpc.ConsoleConfig{Off: !f.enabled, OIDCClientID: f.clientID, OIDCScopes: strings.Fields(strings.Join(f.scopes, " "))}
 	if f.secretFile != "" {
 		cfg.OIDCClientSecret = func() (string, error) {
-			text, err := readText(f.secretFile, maxClientSecretBytes)
+			text, err := setting.ReadText(f.secretFile, maxClientSecretBytes)
 			if err != nil {
 				return "", fmt.Errorf("--oidc-client-secret-file: %w", err)
 			}

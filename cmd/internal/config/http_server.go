@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/inbound"
 )
@@ -46,7 +47,7 @@ func (s *HTTPServer) readKeys(getenv func(string) string) (inbound.Keys, error) 
 	if s.keyFile != "" {
 		from = "--api-key-file"
 		var err error
-		if text, err = readText(s.keyFile, maxSecretsBytes); err != nil {
+		if text, err = setting.ReadText(s.keyFile, setting.MaxSecretsBytes); err != nil {
 			return inbound.Keys{}, fmt.Errorf("--api-key-file: %w", err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/observatory"
 )
 
@@ -35,7 +36,7 @@ func (c *Observatory) addFlags(cmd *cobra.Command) {
 		"file with the collector's API key or the webhook's signing key "+
 			"(or set the key in "+ObservatoryKeyVariable+")")
 	_ = cmd.MarkFlagFilename("observatory-api-key-file")
-	SetChoices(cmd, "observatory-format", string(observatory.OTLP), string(observatory.Webhook))
+	setting.SetChoices(cmd, "observatory-format", string(observatory.OTLP), string(observatory.Webhook))
 }
 
 // resolve reads the OTEL_* variables that apply to the observatory. OTEL_EXPORTER_OTLP_HEADERS does not: it holds the

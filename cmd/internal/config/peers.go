@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/membership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // Default ports for traffic between nodes.
@@ -100,7 +101,7 @@ func (c *Peers) AddFlags(cmd *cobra.Command) {
 	for _, file := range []string{"cluster-secret-file", "peer-cert", "peer-key", "peer-ca"} {
 		_ = cmd.MarkFlagFilename(file)
 	}
-	SetChoices(cmd, "raft-timing", timingLAN, timingWAN)
+	setting.SetChoices(cmd, "raft-timing", timingLAN, timingWAN)
 }
 
 // Enabled reports whether the node has peers. Any peer setting enables them, so that none is silently ignored.

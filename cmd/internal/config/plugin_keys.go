@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/module"
 )
 
@@ -26,7 +27,7 @@ func FormatPublicKey(key ed25519.PublicKey) string { return base64.StdEncoding.E
 
 // readPublicKeys reads all Ed25519 public keys in a PEM file.
 func readPublicKeys(file string) (keys []ed25519.PublicKey, err error) {
-	text, err := readText(file, maxSecretsBytes)
+	text, err := setting.ReadText(file, setting.MaxSecretsBytes)
 	if err != nil {
 		return nil, err
 	}

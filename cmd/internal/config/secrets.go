@@ -2,22 +2,15 @@ package config
 
 import (
 	"bytes"
-	"crypto/rand"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/textfile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
-
-// newSecretBytes is the number of random bytes in a new secret.
-const newSecretBytes = 48
-
-// maxSecretsBytes bounds the size of a file of secrets or keys.
-const maxSecretsBytes = 1 << 20
 
 // ClusterSecrets are the contents of a file or variable of cluster secrets.
 type ClusterSecrets struct {
@@ -63,7 +56,7 @@ func ParseSecrets(text string) (ClusterSecrets, error) {
 
 // ReadSecrets reads a file of cluster secrets.
 func ReadSecrets(path string) (ClusterSecrets, error) {
-	text, err := readBounded(path, maxSecretsBytes)
+	text, err := setting.ReadBounded(path, setting.MaxSecretsBytes)
 	if err != nil {
 		return ClusterSecrets{}, fmt.Errorf("cluster secrets: %w", err)
 	}
@@ -74,21 +67,12 @@ func ReadSecrets(path string) (ClusterSecrets, error) {
 	return s, nil
 }
 
-// NewSecret returns a random cluster secret as one line of text.
-func NewSecret() (string, error) {
-	var b [newSecretBytes]byte
-	if _, err := rand.Read(b[:]); err != nil {
-		return "", fmt.Errorf("generate a secret: %w", err)
-	}
-	return base64.RawURLEncoding.EncodeToString(b[:]), nil
-}
-
 // readKey returns the content of file or, if no file is named, fromEnv. flag names the file in errors.
 func readKey(flag, file, fromEnv string) (string, error) {
 	if file == "" {
 		return strings.TrimPrefix(fromEnv, textfile.BOM), nil // KEY=$(cat file) keeps the mark
 	}
-	text, err := readText(file, maxSecretsBytes)
+	text, err := setting.ReadText(file, setting.MaxSecretsBytes)
 	if err != nil {
 		return "", fmt.Errorf("--%s: %w", flag, err)
 	}

@@ -19,11 +19,6 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%.10q: %v, want %q", text, err, want)
 		}
 	}
-	a, err := NewSecret()
-	b, other := NewSecret()
-	if err != nil || other != nil || a == b || len(a) < secret.MinBytes {
-		t.Errorf("%v, %v, %v", err, other, a == b)
-	}
 }
 
 // A file that an earlier release accepted must sign with the same secret, or a rolling upgrade splits the cluster.

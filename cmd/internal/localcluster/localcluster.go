@@ -20,6 +20,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 // Limits and defaults of a local cluster.
@@ -127,7 +128,7 @@ func ensureSecret(path string) error {
 	if _, err := config.ReadSecrets(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	secret, err := config.NewSecret()
+	secret, err := setting.NewSecret()
 	if err != nil {
 		return err
 	}

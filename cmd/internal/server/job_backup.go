@@ -21,6 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render/verification"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -174,7 +175,7 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 	}
 	runErr := cmd.Run()
 	readErr := from.failed.Load()
-	var report render.BackupVerification
+	var report verification.Report
 	switch {
 	case ctx.Err() != nil:
 		return "", context.Cause(ctx)
@@ -183,7 +184,7 @@ func (v backupVerifier) verify(ctx context.Context, in io.Reader) (text string, 
 	case json.Unmarshal(out.Bytes(), &report) != nil:
 		return "", fmt.Errorf("backup verify: %w: %.1000s", cmp.Or(runErr, errNoOutput), strings.TrimSpace(errs.String()))
 	}
-	text = strings.TrimPrefix(render.VerificationText(report), "-: ")
+	text = strings.TrimPrefix(verification.Text(report), "-: ")
 	switch {
 	case report.Good:
 		return text, nil

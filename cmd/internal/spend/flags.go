@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
 )
@@ -119,7 +119,7 @@ func (f *Flags) readKey(p *cli.Program) (outbound.Key, error) {
 	if err != nil {
 		return outbound.Key{}, err
 	}
-	keys, err := config.ReadAPIKeys(file)
+	keys, err := setting.ReadAPIKeys(file)
 	if err != nil {
 		return outbound.Key{}, err
 	}

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -38,7 +38,7 @@ manages its tenant's keys; operator also manages the cluster, backups, plugins a
 			f.StringVar(&req.Description, "description", "", "what the key is for; at most 256 bytes")
 			f.StringVar(&expires, "expires", "", "a lifetime such as 90d, or a time such as 2030-01-31 (default: never)")
 			_ = cmd.MarkFlagRequired("role")
-			config.SetChoices(cmd, "role", "reader", "writer", "admin", "operator")
+			setting.SetChoices(cmd, "role", "reader", "writer", "admin", "operator")
 		},
 		Run: func(ctx context.Context, c *cli.Call, _ []string) (err error) {
 			if req.ExpiresAt, err = cli.ParseExpiry(expires, p.Now()); err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
@@ -125,7 +125,7 @@ func (s *pluginSettings) flags(cmd *cobra.Command) {
 	f.StringVar(&s.onError, "on-error", "", "what happens to a call when the plugin fails: refuse or allow")
 	f.StringVar(&s.config, "config", "", configUsage)
 	_ = cmd.MarkFlagFilename("config", "json")
-	config.SetChoices(cmd, "on-error", "refuse", "allow")
+	setting.SetChoices(cmd, "on-error", "refuse", "allow")
 }
 
 const configUsage = "configuration, as a JSON object or the name of a file; - is standard input"

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
@@ -74,7 +74,7 @@ func (q *queryFlags) add(p *cli.Program, cmd *cobra.Command) {
 	f.BoolVar(&q.request.SkipTotal, "skip-total", false, "do not count all matches")
 	f.BoolVar(&q.stream, "stream", false, "stream all matches from one consistent snapshot")
 	f.BoolVar(&q.all, "all", false, "fetch and print all pages")
-	config.SetChoices(cmd, "type", "session", "prompt", "response", "tool", "agent", "template")
+	setting.SetChoices(cmd, "type", "session", "prompt", "response", "tool", "agent", "template")
 }
 
 // complete fills in the fields of the request that need conversion.

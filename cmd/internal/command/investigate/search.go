@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -79,8 +79,8 @@ func (s *searchFlags) add(p *cli.Program, cmd *cobra.Command) {
 	f.StringVar(&r.PageToken, "page-token", "", "continue from the token that the previous page returned")
 	f.BoolVar(&s.explain, "explain", false, "show each signal's share of the score")
 	f.BoolVar(&s.index, "index", false, "show the state of the node's index instead of searching")
-	config.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "document", "session", "message")
-	config.SetChoices(cmd, "order-by", "relevance", "time", "time_asc")
+	setting.SetChoices(cmd, "type", "prompt", "response", "tool", "template", "memory", "document", "session", "message")
+	setting.SetChoices(cmd, "order-by", "relevance", "time", "time_asc")
 }
 
 // complete fills in the fields of the request that need conversion.

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/process"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render/verification"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
@@ -94,7 +95,7 @@ func verify(ctx context.Context, p *cli.Program, paths []string, f verifyFlags, 
 		} else if !v.Good {
 			unverified++
 		}
-		if err := out.Item(func() ([]byte, error) { return render.MarshalValue(v) }, func() string { return render.VerificationText(v) }); err != nil {
+		if err := out.Item(func() ([]byte, error) { return render.MarshalValue(v) }, func() string { return verification.Text(v) }); err != nil {
 			return err
 		}
 	}
@@ -154,7 +155,7 @@ func filesOf(ctx context.Context, paths []string) (names, gaps []string, err err
 }
 
 // verifyFile reads one file. What it says is kept also when something is wrong with it.
-func verifyFile(ctx context.Context, p *cli.Program, name string, f verifyFlags) (v render.BackupVerification, err error) {
+func verifyFile(ctx context.Context, p *cli.Program, name string, f verifyFlags) (v verification.Report, err error) {
 	file, size, err := openBackup(ctx, p, name)
 	if err != nil {
 		return v, err
@@ -198,7 +199,7 @@ func describeRead(name string, in *backup.Reader) render.BackupFile {
 }
 
 // verifyFull verifies a full backup in a store that is thrown away.
-func verifyFull(v *render.BackupVerification, in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
+func verifyFull(v *verification.Report, in *backup.Reader, f verifyFlags, progress func(int64) error) (err error) {
 	dir, err := os.MkdirTemp(f.scratch, "memory-graph-verify-")
 	if err != nil {
 		return fmt.Errorf("create the scratch directory (set --scratch or TMPDIR to choose another): %w", err)

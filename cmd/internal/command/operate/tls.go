@@ -12,8 +12,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/certgen"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 )
 
 const (
@@ -116,7 +116,7 @@ the CA in --tls-ca accepts it as a credential with that name, tenant and role.`,
 	cmd.Flags().StringVar(&tenant, "tenant", "default", "tenant of the credential")
 	cmd.Flags().StringVar(&role, "role", "", "role of the credential: "+strings.Join(certgen.Roles(), ", "))
 	_ = cmd.MarkFlagRequired("role")
-	config.SetChoices(cmd, "role", certgen.Roles()...)
+	setting.SetChoices(cmd, "role", certgen.Roles()...)
 	return cmd
 }
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/bench"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/load"
 )
@@ -99,7 +99,7 @@ func addBenchFlags(cmd *cobra.Command, f *bench.WorkloadOptions) {
 	flags.StringVar(&f.CPUProfile, "cpu-profile", "", "write a CPU profile of this client to this file")
 	_ = cmd.MarkFlagFilename("cpu-profile")
 	_ = cmd.MarkFlagDirname("data-dir")
-	config.SetChoices(cmd, "output", "table", "json", "yaml")
+	setting.SetChoices(cmd, "output", "table", "json", "yaml")
 }
 
 func newBenchGrowCommand(p *cli.Program) *cobra.Command {

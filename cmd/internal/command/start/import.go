@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -75,7 +75,7 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().BoolVar(&f.strict, "strict", false, "fail at the first record that is unreadable or refused, and at the first warning")
 			cmd.Flags().BoolVar(&f.withoutPlugins, "without-plugins", false, "bypass the server's plugins; meant for exports, whose records have already passed them")
 			cli.AddNamespaceFlag(cmd, &f.namespace, "prefix for the namespaces of a file of memories")
-			config.SetChoices(cmd, "format", names...)
+			setting.SetChoices(cmd, "format", names...)
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error { return importPaths(ctx, c, f, args) },
 	})

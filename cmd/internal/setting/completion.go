@@ -1,4 +1,4 @@
-package config
+package setting
 
 import (
 	"github.com/spf13/cobra"

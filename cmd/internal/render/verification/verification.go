@@ -1,0 +1,45 @@
+// Package verification holds the report of `backup verify`, so that package render does not depend on the store.
+package verification
+
+import (
+	"fmt"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
+)
+
+// Report is the result of `backup verify` for one file. The leader parses it from its child process.
+type Report struct {
+	render.BackupFile
+	Good    bool   `json:"good"`
+	Problem string `json:"problem,omitempty"`
+	// Damaged is true if the file is corrupt, and false if the problem was in reading it.
+	Damaged  bool            `json:"damaged,omitempty"`
+	Rows     *store.Checked  `json:"rows,omitempty"`
+	Total    int             `json:"total_findings"`
+	Findings []store.Finding `json:"findings,omitempty"`
+}
+
+// Text formats the result of a verification: the findings, then a summary line.
+func Text(v Report) string {
+	if v.Problem != "" && !v.Damaged {
+		return fmt.Sprintf("%s: could not verify: %s", render.Sanitize(v.File), render.Sanitize(v.Problem))
+	}
+	if v.Problem != "" {
+		return fmt.Sprintf("%s: NOT GOOD: %s", render.Sanitize(v.File), render.Sanitize(v.Problem))
+	}
+	text := ""
+	for _, found := range v.Findings {
+		text += render.Sanitize(fmt.Sprintf("%s: %s: %s: %s", found.Fault, found.Space, found.Key, found.Problem)) + "\n"
+	}
+	word := "good"
+	if !v.Good {
+		word = fmt.Sprintf("NOT GOOD: %d findings", v.Total)
+	}
+	if v.Kind == "increment" {
+		return text + fmt.Sprintf("%s: %s: increment, revisions %d to %d, up to %s, %d commands",
+			render.Sanitize(v.File), word, v.After+1, v.Revision, v.Instant, v.Commands)
+	}
+	return text + fmt.Sprintf("%s: %s: full backup of revision %d, at %s: %d nodes, %d edges, %d events, %d idempotency records",
+		render.Sanitize(v.File), word, v.Revision, v.Instant, v.Rows.Nodes, v.Rows.Edges, v.Rows.Events, v.Rows.Outcomes)
+}
