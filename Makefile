@@ -159,7 +159,7 @@ check-gen:
 # The Python in jepsen is test code. make test-openapi, which installs their imports, also type-checks its scripts.
 RUFF := $(BIN)/ruff/bin/ruff
 check-python: $(RUFF)
-	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/program/testdata rpc/internal/feature/usage
+	$(RUFF) check --no-cache --select E,F,W,I,B,UP --line-length 120 docs jepsen cmd/internal/clitest/testdata rpc/internal/feature/usage
 	$(RUFF) format --no-cache --check --line-length 120 jepsen/openapi jepsen/internal/console jepsen/internal/otlp/testdata
 
 # One pip fills the environments that CI uses, in half the CPU time of the pip that Python 3.11 includes.
@@ -248,7 +248,7 @@ bench-archives: build ## measure backup, restore and archival of many sessions, 
 		$(GO) test -count=1 -timeout 4h -v -run '^(TestManySessions|TestALargeSession)$$' ./jepsen/workflow
 
 bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/program
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest
 
 bench-go: ## run the Go benchmarks, briefly
 	$(GO) test -run '^$$' -bench . -benchtime 200ms -benchmem $(UNIT_PACKAGES)
@@ -339,7 +339,7 @@ metamorphic: ## compare the state machine with a model and across batch sizes, s
 gen: ## regenerate code and the command reference, after changing a .proto file or a command
 	find proto -name '*.pb.go' -delete
 	$(GO) -C $(TOOLS) run ./protogen -root ../../proto -descriptor ../../$(CONTRACT)
-	$(GO) test -vet=off -run '^TestCommandReference$$' ./cmd/program -update
+	$(GO) test -vet=off -run '^TestCommandReference$$' ./cmd/internal/clitest -update
 
 clean: ## remove build output and installed tools
 	rm -rf $(BIN) cover.out cover.html

@@ -8,7 +8,7 @@ CACHE := 1
 RACE :=
 
 # The process suites, which make test-e2e runs.
-E2E := cmd/program jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
+E2E := cmd/program cmd/internal/clitest jepsen jepsen/(cluster|cmd/.*|composite|crash|disk|faultfs|faults|hostile|internal/.*|npm|seeded|workflow|workload)
 # The checks of the repository itself. They match E2E, but start no server, so make test runs them.
 RULES := jepsen/internal/rules
 # The one test of those suites that make test runs instead: the API's contract on three server processes.
@@ -21,7 +21,7 @@ only   = grep -xE $(foreach p,$(1),-e '$(MODULE)/$(p)')
 except = $(call only,$(1)) -v
 # go test starts packages in this order, so the slowest come first and do not end up running alone.
 LIST_TEST = { $(GO) list ./rpc ./cluster ./fsm/store ./... | $(call except,$(E2E)); echo $(MODULE)/$(RULES); }
-LIST_E2E  = $(GO) list ./cmd/program ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E)) | $(call except,$(RULES))
+LIST_E2E  = $(GO) list ./cmd/internal/clitest ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E)) | $(call except,$(RULES))
 
 DURATIONS = $(BIN)/$@.durations
 SHORTTEST = $(WITH_TMPFS) $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)
@@ -56,7 +56,7 @@ endif
 	@$(REPORT_FAILURE)
 	@$(SLOWEST)
 	@echo 'make test: passed. It left out:'
-	@echo '  make test-e2e    the process suites of cmd/program and jepsen, except one test on three nodes'
+	@echo '  make test-e2e    the process suites of cmd/internal/clitest and jepsen, except one test on three nodes'
 	@echo '  make test-long   the slow tests'
 	@echo '  make check-long  the suites that need other programs'
 

@@ -28,6 +28,8 @@ func (p *Program) Clock() time.Time {
 // A Program is one run of memory-graph with its surroundings.
 type Program struct {
 	Version string
+	// Commit is the source revision, or "" if it is unknown.
+	Commit string
 	// CompiledIn are the plugins that come with the program.
 	CompiledIn []func() sdk.Plugin
 

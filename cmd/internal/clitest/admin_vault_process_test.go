@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"bytes"
@@ -156,7 +156,7 @@ func vaultPage(t *testing.T, binary string) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/operate/vault.md")
+	page, err := os.ReadFile("../../../docs/operate/vault.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -38,7 +38,7 @@ func TestAPersonChoosesAmongGraphs(t *testing.T) {
 
 // TestABackupInABucketIsFetchedIntoTheNewFolder: beside it nothing is written, where a container may have a file system that is read-only and a machine a small disk.
 func TestABackupInABucketIsFetchedIntoTheNewFolder(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "fsm", "backup", "testdata", "full-1.mgb"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "fsm", "backup", "testdata", "full-1.mgb"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestABackupInABucketIsFetchedIntoTheNewFolder(t *testing.T) {
 }
 
 func TestABucketListsWhatADirectoryDoes(t *testing.T) {
-	file := filepath.Join("..", "..", "fsm", "backup", "testdata", "full-1.mgb")
+	file := filepath.Join("..", "..", "..", "fsm", "backup", "testdata", "full-1.mgb")
 	whole, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ import (
 // which keys are known and places of the old history are told apart.
 func backupsMakeANewCluster(t *testing.T, binary string) {
 	from := startProcess(t, server.Options{Binary: binary, DataDir: t.TempDir()})
-	mustAt(t, from.Address(), "import", filepath.Join("..", "..", "rpc", "importer", "testdata", "shapes"))
+	mustAt(t, from.Address(), "import", filepath.Join("..", "..", "..", "rpc", "importer", "testdata", "shapes"))
 	dir := filepath.Join(t.TempDir(), "backups")
 	killWhileFollowing(t, binary, from.Address(), dir)
 	key := []string{"session", "create", "--idempotency-key", "once", "-o", "json"}

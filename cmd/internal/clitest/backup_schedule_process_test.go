@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"encoding/json"
@@ -80,7 +80,7 @@ func (b *backedUp) serve(data string) {
 func leaderTakesBackups(t *testing.T, binary string) {
 	data := t.TempDir()
 	from := startProcess(t, server.Options{Binary: binary, DataDir: data})
-	mustAt(t, from.Address(), "import", filepath.Join("..", "..", "rpc", "importer", "testdata", "shapes"))
+	mustAt(t, from.Address(), "import", filepath.Join("..", "..", "..", "rpc", "importer", "testdata", "shapes"))
 	want := readEverything(t, from.Address())
 	stopProcess(t, from)
 

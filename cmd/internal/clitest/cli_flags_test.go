@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"io"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 // A new flag whose name says that it is a path fails here until it is marked as one.
@@ -46,7 +48,7 @@ func TestEveryPathFlagExpandsHomeAndEveryDurationTakesDays(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(newRoot(surroundings(map[string]string{"HOME": "/home/ada"}, io.Discard, io.Discard)))
+	walk(root.New(surroundings(map[string]string{"HOME": "/home/ada"}, io.Discard, io.Discard)))
 	if paths < 40 || durations < 40 {
 		t.Errorf("checked only %d paths and %d durations", paths, durations)
 	}

@@ -1,117 +1,33 @@
-package program
+package clitest
 
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"flag"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
 	"weak"
 
-	"github.com/google/go-cmp/cmp"
-	"go.uber.org/goleak"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files")
-
-// testMemoryLimit is the Go memory limit of the test process. Without one, the first in-process server would set a limit
-// that is sized for a single node, and the garbage collector would run continuously while several tests share it.
-const testMemoryLimit = 2 << 30
-
-// testDiskReserve is the servers' default in these tests. With the real one, each writes and syncs a 64 MiB ballast file.
-const testDiskReserve = "4MiB"
-
-func TestMain(m *testing.M) {
-	// A server verifies a scheduled backup by starting its own executable. For an in-process server that is this binary,
-	// which must not run the tests again. The verification stays pending until the server kills it.
-	if len(os.Args) > 1 && os.Args[1] == "backup" {
-		interrupted := make(chan os.Signal, 1)
-		signal.Notify(interrupted, os.Interrupt)
-		<-interrupted
-		os.Exit(exitFailed)
-	}
-	debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), testMemoryLimit))
-	if err := os.Setenv("DISK_RESERVE", testDiskReserve); err != nil {
-		panic(err)
-	}
-	// memberlist does not wait for its last probe at shutdown; the probe ends by itself.
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
-}
-
-// result is what one command line gave.
-type result struct {
-	code     int
-	out, err string
-}
-
-// execute runs a command line with text on standard input.
-func execute(t *testing.T, stdin string, args ...string) result {
-	t.Helper()
-	var out, errs bytes.Buffer
-	code := run(t.Context(), args, strings.NewReader(stdin), &out, &errs)
-	return result{code, out.String(), errs.String()}
-}
-
-// must runs a command line that has to succeed, against the fake.
-func (f *fakeServer) must(t *testing.T, args ...string) string {
-	t.Helper()
-	return f.mustRead(t, "", args...)
-}
-
-func (f *fakeServer) mustRead(t *testing.T, stdin string, args ...string) string {
-	t.Helper()
-	t.Setenv("MEMORY_GRAPH_ADDRESS", f.address)
-	r := execute(t, stdin, args...)
-	if r.code != exitOK {
-		t.Fatalf("%q: exit code %d\n%s%s", args, r.code, r.out, r.err)
-	}
-	return r.out
-}
-
-// golden compares a text with a file in testdata.
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	goldenFile(t, filepath.Join("testdata", name), got)
-}
-
-// goldenFile compares a text with a file, which -update rewrites.
-func goldenFile(t *testing.T, path, got string) {
-	t.Helper()
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(want), got); diff != "" {
-		t.Errorf("%s: run with -update to accept (-want +got):\n%s", path, diff)
-	}
-}
 
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
 	p := &cli.Program{Getenv: os.Getenv}
 	var walk func(path []string)
 	seen := 0
 	walk = func(path []string) {
-		cmd, _, err := newRoot(p).Find(path)
+		cmd, _, err := root.New(p).Find(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -381,17 +297,6 @@ func TestATimeoutWithoutALeaderAdvisesClusterHealth(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
-	r := execute(t, "", "version", "-o", "json")
-	var v versionInfo
-	if err := json.Unmarshal([]byte(r.out), &v); err != nil || v.Version == "" || v.Go == "" || v.Commit == "" {
-		t.Errorf("%v: %s", err, r.out)
-	}
-	if r := execute(t, "", "version"); !strings.Contains(r.out, "memory-graph  "+version) {
-		t.Errorf("got %q", r.out)
-	}
-}
-
 func TestCompletion(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		if r := execute(t, "", "completion", shell); r.code != exitOK || len(r.out) < 1000 {
@@ -415,7 +320,7 @@ func TestCompletion(t *testing.T) {
 // The tests run thousands of command lines in one process, so a retained command tree adds up to gigabytes.
 func TestACommandTreeIsNotRetained(t *testing.T) {
 	p := surroundings(nil, io.Discard, io.Discard)
-	if code := runProgram(t.Context(), p, []string{"version"}); code != exitOK {
+	if code := root.Run(t.Context(), p, []string{"version"}); code != exitOK {
 		t.Fatalf("exit code %d", code)
 	}
 	retained := weak.Make(p)

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"encoding/json"
@@ -17,11 +17,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
-
-// asUTF16 encodes ASCII text as Windows PowerShell redirects it to a file.
-func asUTF16(text string) string {
-	return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
-}
 
 func TestConditionsThatCannotMatchAreRefused(t *testing.T) {
 	f := startFake(t)

@@ -1,32 +1,25 @@
-package program
+package clitest
 
 import (
-	"runtime/debug"
+	"encoding/json"
+	"strings"
 	"testing"
 )
 
 func TestVersionFlag(t *testing.T) {
 	r := execute(t, "", "--version")
-	if want := "memory-graph " + currentVersion().Version + "\n"; r.code != exitOK || r.out != want {
+	if want := "memory-graph " + testVersion + "\n"; r.code != exitOK || r.out != want {
 		t.Errorf("exit code %d, output %q, want %q", r.code, r.out, want)
 	}
 }
 
-func TestCommitFromBuildInfo(t *testing.T) {
-	for _, c := range []struct{ module, revision, want string }{
-		{"v0.0.0-20261226132221-0123456789ab", "", "0123456789ab"},
-		{"v1.2.1-0.20261226132221-0123456789ab", "", "0123456789ab"},
-		{"v1.2.1-0.20261226132221-0123456789ab+dirty", "", "0123456789ab"},
-		{"(devel)", "0123abcd", "0123abcd"},
-		{"(devel)", "", ""},
-		{"v1.2.0", "", ""},
-	} {
-		info := &debug.BuildInfo{Main: debug.Module{Version: c.module}}
-		if c.revision != "" {
-			info.Settings = []debug.BuildSetting{{Key: "vcs.revision", Value: c.revision}}
-		}
-		if got := commitOf(info); got != c.want {
-			t.Errorf("module %s, revision %q: got %q, want %q", c.module, c.revision, got, c.want)
-		}
+func TestVersion(t *testing.T) {
+	r := execute(t, "", "version", "-o", "json")
+	var v struct{ Version, Commit, Go string }
+	if err := json.Unmarshal([]byte(r.out), &v); err != nil || v.Version == "" || v.Go == "" || v.Commit == "" {
+		t.Errorf("%v: %s", err, r.out)
+	}
+	if r := execute(t, "", "version"); !strings.Contains(r.out, "memory-graph  "+testVersion) {
+		t.Errorf("got %q", r.out)
 	}
 }

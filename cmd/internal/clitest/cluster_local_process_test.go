@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"fmt"
@@ -71,14 +71,14 @@ func (c *localCluster) logs() string {
 func clusterOnThisMachine(t *testing.T, binary string) {
 	c := startLocal(t, binary)
 	all := strings.Join(c.addresses, ",")
-	out := c.runPage(t, binary, "../../docs/operate/cluster.md", "Try a failover")
+	out := c.runPage(t, binary, "../../../docs/operate/cluster.md", "Try a failover")
 	for _, want := range []string{"user_id=ada", "after=crash", "voters", "SESSION_CREATED", "leader"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the failover commands do not print %q but\n%s", want, out)
 		}
 	}
 	c.await(t, " is back")
-	if out := c.runPage(t, binary, "../../docs/operate/cluster.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
+	if out := c.runPage(t, binary, "../../../docs/operate/cluster.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
 		t.Errorf("the commands of docs/operate/cluster.md print\n%s", out)
 	}
 	for i := range 3 {

@@ -1,64 +1,14 @@
-package program
+package clitest
 
 import (
 	"context"
-	"encoding/json"
 	"net"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
-
-// nodeFlags are those of a node with peers on ports that are free.
-func nodeFlags(t *testing.T, name, secret string, more ...string) []string {
-	t.Helper()
-	return on(filepath.Join(t.TempDir(), "data"), append([]string{
-		"--node-id", name, "--peer-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0", "--cluster-secret-file", secret,
-		"--raft-timing", "wan", // on a busy machine leaders are silent for a while
-	}, more...)...)
-}
-
-// statusOf is what a node tells of its cluster.
-func statusOf(t *testing.T, s *devServer) operate.ClusterStatus {
-	t.Helper()
-	var told operate.ClusterStatus
-	if err := json.Unmarshal([]byte(s.must(t, "cluster", "status", "-o", "json")), &told); err != nil {
-		t.Fatal(err)
-	}
-	return told
-}
-
-// findMember is a member by the name that it was started with.
-func findMember(c operate.ClusterStatus, name string) (operate.ClusterMember, bool) {
-	i := slices.IndexFunc(c.Members, func(m operate.ClusterMember) bool { return strings.HasPrefix(m.ID, name+"-") })
-	if i < 0 {
-		return operate.ClusterMember{}, false
-	}
-	return c.Members[i], true
-}
-
-// eventually polls until a condition holds. Most conditions run a command, so a shorter interval would occupy a core.
-func eventually(t *testing.T, what string, holds func() bool, logs ...*devServer) {
-	t.Helper()
-	timeout := time.After(5 * time.Minute)
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			for _, s := range logs {
-				t.Log(s.err)
-			}
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-	}
-}
 
 // TestAServerGrowsIntoACluster: what dev has stored becomes the first node of a cluster; another joins; each of them takes every
 // call; the secret is replaced while they run.
@@ -198,7 +148,7 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	code := make(chan int)
 	go func() {
-		code <- runProgram(ctx, surroundings(nil, newWatchedBuffer(), newWatchedBuffer()), args)
+		code <- root.Run(ctx, surroundings(nil, newWatchedBuffer(), newWatchedBuffer()), args)
 	}()
 	eventually(t, "the node says for whom it waits", func() bool {
 		r := execute(t, "", "cluster", "health", "--address", api)
@@ -214,18 +164,4 @@ func TestANodeThatWaitsForOthersSaysSo(t *testing.T) {
 	if code := <-code; code != exitOK {
 		t.Errorf("exit code %d", code)
 	}
-}
-
-// freePorts returns n distinct loopback ports that were free a moment ago.
-func freePorts(t *testing.T, n int) (ports []string) {
-	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp4", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
-	}
-	return ports
 }

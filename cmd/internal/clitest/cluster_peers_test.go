@@ -1,15 +1,12 @@
-package program
+package clitest
 
 import (
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer/secret"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
-
-var goodSecret = strings.Repeat("s", secret.MinBytes)
 
 // withPeers are the flags of a node that has peers and lacks nothing.
 func withPeers(t *testing.T, more ...string) []string {

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 // recovering runs `cluster recover` with an answer on standard input.
@@ -18,7 +19,7 @@ func recovering(t *testing.T, answer string, args ...string) result {
 	var out, errs bytes.Buffer
 	p := surroundings(nil, &out, &errs)
 	p.Stdin, p.Now = strings.NewReader(answer), func() time.Time { return time.Date(2026, 3, 1, 9, 0, 0, 0, time.UTC) }
-	code := runProgram(t.Context(), p, append([]string{"cluster", "recover"}, args...))
+	code := root.Run(t.Context(), p, append([]string{"cluster", "recover"}, args...))
 	return result{code, out.String(), errs.String()}
 }
 

@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"bytes"
@@ -23,7 +23,7 @@ import (
 
 // exportsMakeTheSameGraph imports everything that there is to import, and then moves it from server to server.
 func exportsMakeTheSameGraph(t *testing.T, binary string) {
-	shapes := filepath.Join("..", "..", "rpc", "importer", "testdata", "shapes")
+	shapes := filepath.Join("..", "..", "..", "rpc", "importer", "testdata", "shapes")
 	for _, tt := range []struct {
 		name, folder string
 	}{

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples"
 )
 
 // devServer is `memory-graph dev` running in this process.
@@ -79,7 +81,7 @@ func readyFields(line string) map[string]string {
 // surroundings makes a program whose environment is a map.
 func surroundings(env map[string]string, stdout, stderr io.Writer) *cli.Program {
 	return &cli.Program{
-		Version: version, CompiledIn: compiledIn,
+		Version: testVersion, CompiledIn: examples.All(),
 		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Self: "bin/memory-graph",
 		Getenv: func(name string) string { return env[name] },
 	}
@@ -89,7 +91,7 @@ func surroundings(env map[string]string, stdout, stderr io.Writer) *cli.Program 
 func dev(t *testing.T, env map[string]string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"dev"}, args...))
+	code := root.Run(t.Context(), surroundings(env, &out, &errs), append([]string{"dev"}, args...))
 	return result{code, out.String(), errs.String()}
 }
 
@@ -121,7 +123,7 @@ func startHere(t *testing.T, env map[string]string, name string, args ...string)
 	maps.Copy(withReserve, env)
 	p := surroundings(withReserve, s.out, s.err)
 	go func() {
-		s.code <- runProgram(ctx, p, append([]string{name}, args...))
+		s.code <- root.Run(ctx, p, append([]string{name}, args...))
 		close(s.code)
 	}()
 	t.Cleanup(func() { s.stop(t) })

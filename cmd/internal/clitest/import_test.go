@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"encoding/json"
@@ -166,7 +166,7 @@ func TestSampleIsCleanAndRich(t *testing.T) {
 	if err != nil || !json.Valid(raw) {
 		t.Fatalf("the sample is no JSON: %v", err)
 	}
-	sources, done, err := importer.Sources([]string{"../internal/command/start/sample"}, nil)
+	sources, done, err := importer.Sources([]string{"../command/start/sample"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestSampleIsCleanAndRich(t *testing.T) {
 
 func TestNamesOfFormatsAreInTheHelp(t *testing.T) {
 	r := execute(t, "", "import", "--help")
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "record", "import.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "record", "import.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"fmt"
@@ -50,7 +50,7 @@ func TestImportedChatsAreJudged(t *testing.T) {
 
 func TestARunOfAWorkbookKeepsTheReasonOfEachJudge(t *testing.T) {
 	e := newEvaluation(t, nil, nil)
-	e.expect("dataset import d ../../rpc/importer/testdata/tables/chats.xlsx --column Response=expected_output", exitOK, 0, "items 1", "such as D2")
+	e.expect("dataset import d ../../../rpc/importer/testdata/tables/chats.xlsx --column Response=expected_output", exitOK, 0, "items 1", "such as D2")
 	e.expect("dataset run d r --model m --judge correctness --judge relevance --judge-model judge", exitOK, 3)
 	e.expect("dataset compare d r r -o json", exitOK, 0, `"correctness": "supported"`, `"relevance": "supported"`)
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"fmt"
@@ -129,7 +129,7 @@ func registrySurvives(t *testing.T, binary string) {
 // integrationsSection returns the text under a second-level heading of docs/operate/integrations.md.
 func integrationsSection(t *testing.T, heading string) []byte {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operate/integrations.md")
+	page, err := os.ReadFile("../../../docs/operate/integrations.md")
 	if err != nil {
 		t.Fatal(err)
 	}

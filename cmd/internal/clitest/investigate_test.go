@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"fmt"
@@ -71,7 +71,7 @@ func TestEachQuestionTakesOneCommandAndOnePage(t *testing.T) {
 		{`T09:15:00Z 1 1 .*T09:16:00Z 2 2 `, "T09:02"},
 		{`read_file.*/ETC/hosts`, "list_files"},
 	}
-	guide, err := os.ReadFile("../../docs/investigate/what-changed.md")
+	guide, err := os.ReadFile("../../../docs/investigate/what-changed.md")
 	questions := regexp.MustCompile("\\? \\| `(.+)` \\| `(.+)` \\|").FindAllStringSubmatch(string(guide), -1)
 	if err != nil || len(questions) != len(answers) {
 		t.Fatalf("the guide has %d questions: %v", len(questions), err)

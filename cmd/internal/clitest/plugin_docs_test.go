@@ -1,6 +1,6 @@
 //go:build unix
 
-package program
+package clitest
 
 import (
 	"os"
@@ -23,7 +23,7 @@ func pluginInTenMinutes(t *testing.T, binary string) {
 	if err != nil {
 		t.Skip(err)
 	}
-	page, err := os.ReadFile("../../docs/operate/plugins.md")
+	page, err := os.ReadFile("../../../docs/operate/plugins.md")
 	if err != nil {
 		t.Fatal(err)
 	}

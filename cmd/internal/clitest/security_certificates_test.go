@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"crypto/ed25519"

@@ -1,7 +1,6 @@
-package program
+package clitest
 
 import (
-	"bytes"
 	"crypto/ecdsa"
 	"crypto/rand"
 	"crypto/tls"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/peer"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
 )
 
@@ -81,22 +81,6 @@ func (p pki) reissue(t *testing.T, name string, change func(*x509.Certificate)) 
 	}
 	writeFile(t, p.path(name+".pem"), string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
 	writeFile(t, p.path(name+".key"), p.text(t, "server.key"))
-}
-
-// runWith runs a command line in an environment. It repeats a failure that took as long as the handshake deadline, which
-// an overloaded machine can miss.
-func runWith(t *testing.T, env map[string]string, args ...[]string) result {
-	t.Helper()
-	for attempt := 1; ; attempt++ {
-		var out, errs bytes.Buffer
-		p, start := surroundings(env, &out, &errs), time.Now()
-		p.Now = time.Now
-		code := runProgram(t.Context(), p, slices.Concat(args...))
-		if code != exitFailed || time.Since(start) < client.DefaultConnectTimeout || attempt == 3 {
-			return result{code, out.String(), errs.String()}
-		}
-		t.Logf("repeating %q, which timed out: %s", args, &errs)
-	}
 }
 
 func healthAt(address string) []string { return []string{"health", "--address", address} }
@@ -176,7 +160,7 @@ func TestEveryCommandThatConnectsHasTheTLSFlags(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(newRoot(&cli.Program{}))
+	walk(root.New(&cli.Program{}))
 	if seen < 50 {
 		t.Errorf("found only %d commands that connect", seen)
 	}

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 // listCommands has the command of each request that selects records, and the fields that have no flag of their name:
@@ -37,14 +39,14 @@ var listCommands = map[protoreflect.Name]struct{ command, exceptions string }{
 }
 
 func TestEveryFieldOfAListRequestHasAFlag(t *testing.T) {
-	root := newRoot(surroundings(nil, io.Discard, io.Discard))
+	tree := root.New(surroundings(nil, io.Discard, io.Discard))
 	requests := listRequests()
 	if len(requests) != len(listCommands) {
 		t.Errorf("the API has %d list requests, and listCommands %d", len(requests), len(listCommands))
 	}
 	for _, request := range requests {
 		list, ok := listCommands[request.Name()]
-		cmd, _, err := root.Find(strings.Fields(list.command))
+		cmd, _, err := tree.Find(strings.Fields(list.command))
 		if !ok || err != nil {
 			t.Errorf("%s needs a command in listCommands: %v", request.Name(), err)
 			continue

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"encoding/json"
@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 // idFlagsOfReads returns each flag of a read whose name or help says that it takes an id, as `COMMAND --FLAG`.
@@ -78,7 +79,7 @@ func TestEveryIDFlagOfAReadTakesTheApplicationsID(t *testing.T) {
 		"export": "--table traces", "audit list": "--method Export",
 	}
 	times := regexp.MustCompile(`\d{4}-\d\d-\d\d[T ][\d:.]+`)
-	flags := idFlagsOfReads(newRoot(&cli.Program{}))
+	flags := idFlagsOfReads(root.New(&cli.Program{}))
 	for _, line := range flags {
 		command, flag, _ := strings.Cut(line, " --")
 		if slices.Contains(exempt, line) {

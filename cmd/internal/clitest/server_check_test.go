@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
@@ -59,7 +60,7 @@ func TestSalvageOfAWholeFolderLosesNothing(t *testing.T) {
 func TestCheckTakesTheFolderFromTheEnvironment(t *testing.T) {
 	var out, errs bytes.Buffer
 	p := surroundings(map[string]string{"DB_PATH": sampleFolder(t)}, &out, &errs)
-	if code := runProgram(t.Context(), p, []string{"check"}); code != exitOK {
+	if code := root.Run(t.Context(), p, []string{"check"}); code != exitOK {
 		t.Errorf("exit code %d: %s%s", code, &out, &errs)
 	}
 }

@@ -1,7 +1,6 @@
-package program
+package clitest
 
 import (
-	"bytes"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -15,14 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/operate"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
-
-// serverRun runs `memory-graph server` to its end, which must come by itself.
-func serverRun(t *testing.T, env map[string]string, args ...string) result {
-	t.Helper()
-	var out, errs bytes.Buffer
-	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"server"}, args...))
-	return result{code, out.String(), errs.String()}
-}
 
 // settled are the settings that --print-config shows, and where each comes from.
 func settled(t *testing.T, env map[string]string, args ...string) (values, from map[string]string) {

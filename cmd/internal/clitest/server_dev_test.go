@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 func TestDevServes(t *testing.T) {
@@ -139,7 +140,7 @@ func TestStopBeforeReady(t *testing.T) {
 	cancel()
 	for range 2 {
 		var out, errs bytes.Buffer
-		if code := runProgram(ctx, surroundings(nil, &out, &errs), append([]string{"dev", "--sample"}, on(folder)...)); code != exitOK {
+		if code := root.Run(ctx, surroundings(nil, &out, &errs), append([]string{"dev", "--sample"}, on(folder)...)); code != exitOK {
 			t.Errorf("exit code %d\n%s", code, errs.String())
 		}
 		if strings.Contains(out.String(), "ready") {

@@ -1,4 +1,4 @@
-package program
+package clitest
 
 import (
 	"bytes"
@@ -13,13 +13,14 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/doctor"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/root"
 )
 
 // diagnose runs doctor, and returns its exit code and its findings as lines of "status check: detail".
 func diagnose(t *testing.T, env map[string]string, args ...string) (int, string) {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := runProgram(t.Context(), surroundings(env, &out, &errs), append([]string{"doctor", "-o", "json"}, args...))
+	code := root.Run(t.Context(), surroundings(env, &out, &errs), append([]string{"doctor", "-o", "json"}, args...))
 	var report struct{ Findings []doctor.Finding }
 	if err := json.Unmarshal(out.Bytes(), &report); err != nil {
 		t.Fatalf("%v\n%s%s", err, &out, &errs)
@@ -32,15 +33,6 @@ func diagnose(t *testing.T, env map[string]string, args ...string) (int, string)
 		}
 	}
 	return code, text
-}
-
-func wantAll(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			t.Errorf("no %q in\n%s", part, text)
-		}
-	}
 }
 
 func TestDoctorFindsProblemsBeforeTheFirstStart(t *testing.T) {

@@ -1,4 +1,4 @@
-package program
+package root
 
 import (
 	"fmt"
@@ -11,15 +11,15 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 )
 
-// A commandGroup is a section of the top-level help.
-type commandGroup struct {
-	title    string
-	commands []*cobra.Command
+// A Group is a section of the top-level help.
+type Group struct {
+	Title    string
+	Commands []*cobra.Command
 }
 
 // usageText returns the part of the help that follows the description. Unlike cobra's, it keeps the order of the
 // commands within a group, and lists the connection flags separately.
-func usageText(cmd *cobra.Command, groups []commandGroup) string {
+func usageText(cmd *cobra.Command, groups []Group) string {
 	var sections []string
 	add := func(title, body string) {
 		if body != "" {
@@ -35,8 +35,8 @@ func usageText(cmd *cobra.Command, groups []commandGroup) string {
 		add("Aliases", "  "+cmd.NameAndAliases())
 	}
 	add("Examples", cmd.Example)
-	for _, group := range subcommands(cmd, groups) {
-		add(group.title, commandList(group.commands))
+	for _, group := range Subcommands(cmd, groups) {
+		add(group.Title, commandList(group.Commands))
 	}
 	own, connection := splitFlags(cmd)
 	add("Flags", own.FlagUsages())
@@ -48,16 +48,16 @@ func usageText(cmd *cobra.Command, groups []commandGroup) string {
 	return strings.Join(sections, "\n\n") + "\n"
 }
 
-// subcommands returns the sections of cmd's subcommands. Only the root has several.
-func subcommands(cmd *cobra.Command, groups []commandGroup) []commandGroup {
+// Subcommands returns the sections of cmd's subcommands. Only the root has several.
+func Subcommands(cmd *cobra.Command, groups []Group) []Group {
 	if cmd.HasParent() {
-		return []commandGroup{{"Available Commands", cmd.Commands()}}
+		return []Group{{"Available Commands", cmd.Commands()}}
 	}
 	rest := slices.Clone(cmd.Commands())
 	for _, group := range groups {
-		rest = slices.DeleteFunc(rest, func(c *cobra.Command) bool { return slices.Contains(group.commands, c) })
+		rest = slices.DeleteFunc(rest, func(c *cobra.Command) bool { return slices.Contains(group.Commands, c) })
 	}
-	return slices.Concat(groups, []commandGroup{{"Other", rest}})
+	return slices.Concat(groups, []Group{{"Other", rest}})
 }
 
 func commandList(commands []*cobra.Command) string {

@@ -1,9 +1,17 @@
-package program
+// Package root is the command tree of memory-graph.
+//
+// It assembles the command groups of cmd/internal/command. Every command has help with an example. Results go to
+// standard output and everything else to standard error. Stored text is escaped, so it cannot control the terminal. The
+// exit code is 0 for success, 1 for failure and 2 for a usage error. The package contains no graph logic.
+package root
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +24,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/other"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/command/start"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples"
 )
 
 // Exit codes.
@@ -25,9 +34,9 @@ const (
 	exitUsage  = 2
 )
 
-// commandGroups returns the top-level commands by task.
-func commandGroups(p *cli.Program) []commandGroup {
-	return []commandGroup{
+// Groups returns the top-level commands by task.
+func Groups(p *cli.Program) []Group {
+	return []Group{
 		{"Start", start.Commands(p)},
 		{"Investigate", investigate.Commands(p)},
 		{"Improve", improve.Commands(p)},
@@ -37,7 +46,16 @@ func commandGroups(p *cli.Program) []commandGroup {
 	}
 }
 
-func newRoot(p *cli.Program) *cobra.Command {
+// NewProgram returns a program with the given streams, the environment of this process and the bundled plugins.
+func NewProgram(version string, stdin io.Reader, stdout, stderr io.Writer) *cli.Program {
+	return &cli.Program{
+		Version: version, CompiledIn: examples.All(),
+		Stdin: stdin, Stdout: stdout, Stderr: stderr, Getenv: os.Getenv, Self: os.Args[0], Now: time.Now,
+	}
+}
+
+// New returns the root command with all its subcommands.
+func New(p *cli.Program) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "memory-graph",
 		Short: "A durable graph of what LLM applications said, saw and did",
@@ -51,7 +69,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
   memory-graph import chats/*.jsonl
   memory-graph session list
   memory-graph usage --by model --after 7d`,
-		Version:       version,
+		Version:       p.Version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cobra.NoArgs,
@@ -67,9 +85,9 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 	root.SetIn(p.Stdin)
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
-	groups := commandGroups(p)
+	groups := Groups(p)
 	for _, group := range groups {
-		root.AddCommand(group.commands...)
+		root.AddCommand(group.Commands...)
 	}
 	root.AddCommand(other.Commands(p)...)
 	root.AddCommand(newVersionCommand(p))
@@ -81,8 +99,9 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 	return root
 }
 
-func runProgram(ctx context.Context, p *cli.Program, args []string) int {
-	root := newRoot(p)
+// Run executes one command line and returns its exit code.
+func Run(ctx context.Context, p *cli.Program, args []string) int {
+	root := New(p)
 	root.SetArgs(append([]string{}, args...)) // cobra takes nil for the arguments of the process
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
