@@ -4,6 +4,9 @@
 // It is a client of the public API. Every read and write is a call with the credential of the signed-in user, so a page
 // can do nothing that the API would refuse. It loads nothing from other hosts. Its only state between requests is the work
 // of the pages that call a model (work.go).
+//
+// This file lists the routes. The files page_*.go have the pages and their forms. The others have parts of pages, such
+// as the filter bar, and the code that pages share.
 package console
 
 import (

@@ -21,8 +21,8 @@ const (
 	signInLifetime = 12 * time.Hour
 )
 
-// signIn authenticates the console's users: by key (this file) or by single sign-on (oidc.go). It keeps the credential in
-// an encrypted cookie (cookie.go), and leaves its verification to the API.
+// signIn authenticates the console's users: by key (this file) or by single sign-on (page_oidc.go). It keeps the
+// credential in an encrypted cookie (cookie.go), and leaves its verification to the API.
 type signIn struct {
 	cfg    Config
 	keys   graphgrpc.KeyServiceClient
