@@ -18,126 +18,128 @@ import (
 	"time"
 )
 
-// MaxName is how long a name may be, in bytes.
+// MaxName is the maximum length of a name, in bytes.
 const MaxName = 128
 
-// staleAfter is the age at which what never became whole is removed. It is larger than any transfer takes, for others may use the
-// folder too.
+// staleAfter is the age at which an incomplete write is removed. It exceeds the duration of any transfer, because other
+// processes may share the directory.
 const staleAfter = 48 * time.Hour
 
 const (
-	drawers = 256
-	gone    = "gone-"
+	shardCount    = 256
+	removedPrefix = "gone-"
 )
 
-// ErrName says that a thing cannot be called that.
+// ErrName means that an item's name is empty or too long.
 var ErrName = errors.New("name must be 1 to 128 bytes")
 
-// A Shelf is a folder:
+// A Shelf is a blob store with this directory layout:
 //
-//	things/<2 digits>/<name>/record   what can be replaced
-//	things/<2 digits>/<name>/body     what cannot
-//	incoming/<random>                 what is not whole yet, or not gone yet
+//	things/<2 digits>/<name>/record   an item's replaceable record
+//	things/<2 digits>/<name>/body     its immutable body
+//	incoming/<random>                 writes and removals in progress
 type Shelf struct{ root string }
 
-// Open makes the folder where it is missing, private to its owner, and removes what was left unfinished long ago.
+// Open creates the directory if it is missing, accessible only to its owner, and removes stale incomplete writes.
 func Open(root string, now time.Time) (*Shelf, error) {
 	return open(root, func(e fs.FileInfo) bool { return now.Sub(e.ModTime()) >= staleAfter })
 }
 
-// OpenAlone is Open for the only process that uses the folder: all that is unfinished was left by one that has ended, and is removed.
+// OpenAlone is Open for a process with exclusive use of the directory. It removes incomplete writes of any age.
 func OpenAlone(root string) (*Shelf, error) {
 	return open(root, func(fs.FileInfo) bool { return true })
 }
 
-func open(root string, isLeft func(fs.FileInfo) bool) (*Shelf, error) {
+func open(root string, isAbandoned func(fs.FileInfo) bool) (*Shelf, error) {
 	s := &Shelf{root}
-	for _, dir := range []string{s.things(), s.incoming()} {
+	for _, dir := range []string{s.itemsDir(), s.incomingDir()} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}
-	// All drawers are there from the beginning: so no thing can lie in one that is not durable itself.
-	for i := range drawers {
-		if err := os.Mkdir(filepath.Join(s.things(), fmt.Sprintf("%02x", i)), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	// Create and sync all shards now, so that an item's parent directory is always durable.
+	for i := range shardCount {
+		if err := os.Mkdir(filepath.Join(s.itemsDir(), fmt.Sprintf("%02x", i)), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
 	}
-	return s, errors.Join(syncFolder(filepath.Dir(root)), syncFolder(root), syncFolder(s.things()), s.tidy(isLeft))
+	return s, errors.Join(syncDir(filepath.Dir(root)), syncDir(root), syncDir(s.itemsDir()), s.cleanIncoming(isAbandoned))
 }
 
-// tidy removes what never became whole, and the rest of what has been removed.
-func (s *Shelf) tidy(isLeft func(fs.FileInfo) bool) error {
-	left, err := os.ReadDir(s.incoming())
+// cleanIncoming deletes abandoned writes and the remaining files of removed items.
+func (s *Shelf) cleanIncoming(isAbandoned func(fs.FileInfo) bool) error {
+	entries, err := os.ReadDir(s.incomingDir())
 	if err != nil {
 		return err
 	}
-	for _, e := range left {
+	for _, e := range entries {
 		info, err := e.Info()
-		if err != nil || !isLeft(info) && !strings.HasPrefix(e.Name(), gone) {
-			continue // gone meanwhile, or somebody is at it
+		if err != nil || !isAbandoned(info) && !strings.HasPrefix(e.Name(), removedPrefix) {
+			continue // already deleted, or possibly in use by another process
 		}
-		if err := os.RemoveAll(filepath.Join(s.incoming(), e.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(s.incomingDir(), e.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Shelf) things() string   { return filepath.Join(s.root, "things") }
-func (s *Shelf) incoming() string { return filepath.Join(s.root, "incoming") }
+// itemsDir returns the parent of the shards. Its name is part of the stored format.
+func (s *Shelf) itemsDir() string { return filepath.Join(s.root, "things") }
 
-// plain names are their own file names, on every file system.
-var plain = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]*$`)
+func (s *Shelf) incomingDir() string { return filepath.Join(s.root, "incoming") }
+
+// plainName matches the names that are used as file names without encoding.
+var plainName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]*$`)
 
 // encoding has no letters that differ by case alone, and no character that means something to a file system.
 var encoding = base32.HexEncoding.WithPadding(base32.NoPadding)
 
-// place is the folder of a thing, below that of its first digits: folders of millions of entries are slow to list.
-func (s *Shelf) place(name string) (string, error) {
+// itemDir returns the directory of an item. Items are sharded, because a directory with millions of entries lists slowly.
+func (s *Shelf) itemDir(name string) (string, error) {
 	if name == "" || len(name) > MaxName {
 		return "", fmt.Errorf("%.200q: %w", name, ErrName)
 	}
-	return filepath.Join(s.things(), drawer(name), FileName(name)), nil
+	return filepath.Join(s.itemsDir(), shardOf(name), FileName(name)), nil
 }
 
-// FileName makes a name one that every file system and object store takes.
+// FileName encodes a name so that file systems and object stores accept it.
 func FileName(name string) string {
-	if plain.MatchString(name) && !strings.HasSuffix(name, ".") {
+	if plainName.MatchString(name) && !strings.HasSuffix(name, ".") {
 		return name
 	}
 	return "=" + strings.ToLower(encoding.EncodeToString([]byte(name)))
 }
 
-// drawer spreads names over 256 folders.
-func drawer(name string) string {
+// shardOf hashes a name to one of the shard directories.
+func shardOf(name string) string {
 	sum := uint32(2166136261) // FNV-1a
 	for _, c := range []byte(name) {
 		sum = (sum ^ uint32(c)) * 16777619
 	}
-	return fmt.Sprintf("%02x", (sum^sum>>8^sum>>16^sum>>24)%drawers)
+	return fmt.Sprintf("%02x", (sum^sum>>8^sum>>16^sum>>24)%shardCount)
 }
 
-// NameOf reads a FileName back.
+// NameOf decodes a result of FileName, and reports whether the file name is valid.
 func NameOf(file string) (string, bool) {
 	code, coded := strings.CutPrefix(file, "=")
 	if !coded {
-		return file, plain.MatchString(file)
+		return file, plainName.MatchString(file)
 	}
 	name, err := encoding.DecodeString(strings.ToUpper(code))
 	return string(name), err == nil
 }
 
-// A Draft is a thing that is not on the shelf yet. Close removes what has not been put there.
+// A Draft is an item that is being written. Put commits it; otherwise Close discards it.
 type Draft struct {
 	shelf *Shelf
 	dir   string
 	body  *os.File
 }
 
-// Draft begins a thing.
+// Draft starts a new item.
 func (s *Shelf) Draft() (*Draft, error) {
-	dir, err := os.MkdirTemp(s.incoming(), "new-*")
+	dir, err := os.MkdirTemp(s.incomingDir(), "new-*")
 	if err != nil {
 		return nil, err
 	}
@@ -153,25 +155,26 @@ func (d *Draft) Write(p []byte) (int, error) { return d.body.Write(p) }
 // ReadAt reads what has been written.
 func (d *Draft) ReadAt(p []byte, at int64) (int, error) { return d.body.ReadAt(p, at) }
 
-// Put makes it appear under a name, durably. A name that is taken is an fs.ErrExist. Afterwards only Close may be called.
+// Put durably commits the draft under a name, or returns fs.ErrExist if the name is taken. Afterwards only Close may be
+// called.
 func (d *Draft) Put(name string, record []byte) error {
-	place, err := d.shelf.place(name)
+	itemDir, err := d.shelf.itemDir(name)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(d.body.Sync(), d.body.Close(), writeSynced(filepath.Join(d.dir, "record"), record), syncFolder(d.dir))
+	err = errors.Join(d.body.Sync(), d.body.Close(), writeSynced(filepath.Join(d.dir, "record"), record), syncDir(d.dir))
 	d.body = nil
 	if err != nil {
 		return err
 	}
-	if err = os.Rename(d.dir, place); err == nil {
+	if err = os.Rename(d.dir, itemDir); err == nil {
 		d.dir = ""
 	}
-	// Also when the name is taken: who has put it there may have ended before this.
-	return errors.Join(err, syncFolder(filepath.Dir(place)))
+	// Sync even if the name is taken: the process that stored that item may have crashed before its own sync.
+	return errors.Join(err, syncDir(filepath.Dir(itemDir)))
 }
 
-// Close lets go of the draft.
+// Close releases the draft, and deletes it unless it was committed.
 func (d *Draft) Close() (err error) {
 	if d.body != nil {
 		err = d.body.Close()
@@ -182,89 +185,89 @@ func (d *Draft) Close() (err error) {
 	return err
 }
 
-// Record reads the record of a thing; fs.ErrNotExist when there is none of that name.
+// Record returns the record of an item, or fs.ErrNotExist if there is no such item.
 func (s *Shelf) Record(name string) ([]byte, error) {
-	place, err := s.place(name)
+	itemDir, err := s.itemDir(name)
 	if err != nil {
 		return nil, err
 	}
-	return os.ReadFile(filepath.Join(place, "record"))
+	return os.ReadFile(filepath.Join(itemDir, "record"))
 }
 
-// SetRecord replaces the record of a thing.
+// SetRecord replaces the record of an item.
 func (s *Shelf) SetRecord(name string, record []byte) error {
-	place, err := s.place(name)
+	itemDir, err := s.itemDir(name)
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(s.incoming(), "record-*")
+	f, err := os.CreateTemp(s.incomingDir(), "record-*")
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(f.Close(), writeSynced(f.Name(), record)); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	if err := os.Rename(f.Name(), filepath.Join(place, "record")); err != nil {
+	if err := os.Rename(f.Name(), filepath.Join(itemDir, "record")); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return syncFolder(place)
+	return syncDir(itemDir)
 }
 
-// Body opens the body of a thing.
+// Body opens the body of an item.
 func (s *Shelf) Body(name string) (*os.File, error) {
-	place, err := s.place(name)
+	itemDir, err := s.itemDir(name)
 	if err != nil {
 		return nil, err
 	}
-	return os.Open(filepath.Join(place, "body"))
+	return os.Open(filepath.Join(itemDir, "body"))
 }
 
-// Remove takes a thing away, durably. Its name is free at once; who reads its body may go on.
+// Remove durably deletes an item. Its name can be reused at once, and a body that is already open stays readable.
 func (s *Shelf) Remove(name string) error {
-	place, err := s.place(name)
+	itemDir, err := s.itemDir(name)
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp(s.incoming(), gone+"*")
+	dir, err := os.MkdirTemp(s.incomingDir(), removedPrefix+"*")
 	if err != nil {
 		return err
 	}
-	if err := os.Rename(place, filepath.Join(dir, "thing")); err != nil {
+	if err := os.Rename(itemDir, filepath.Join(dir, "thing")); err != nil {
 		return errors.Join(err, os.Remove(dir))
 	}
-	return errors.Join(syncFolder(filepath.Dir(place)), os.RemoveAll(dir))
+	return errors.Join(syncDir(filepath.Dir(itemDir)), os.RemoveAll(dir))
 }
 
-// Names walks the names of all things that come after one, or all for "", in an order that does not change. What comes or goes
-// meanwhile may be missing.
+// Names iterates in a stable order over the names that follow after, or over all names if after is empty. Items that are
+// added or removed concurrently may be omitted.
 func (s *Shelf) Names(after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		var from, last string
 		if after != "" {
-			place, err := s.place(after)
+			itemDir, err := s.itemDir(after)
 			if err != nil {
 				yield("", err)
 				return
 			}
-			from, last = drawer(after), filepath.Base(place)
+			from, last = shardOf(after), filepath.Base(itemDir)
 		}
-		drawers, err := os.ReadDir(s.things())
+		shards, err := os.ReadDir(s.itemsDir())
 		if err != nil {
 			yield("", err)
 			return
 		}
-		for _, d := range drawers {
+		for _, d := range shards {
 			if d.Name() < from {
 				continue
 			}
-			files, err := os.ReadDir(filepath.Join(s.things(), d.Name()))
+			files, err := os.ReadDir(filepath.Join(s.itemsDir(), d.Name()))
 			if err != nil {
 				yield("", err)
 				return
 			}
 			for _, f := range files {
-				name, ours := NameOf(f.Name())
-				if !ours || d.Name() == from && f.Name() <= last {
+				name, valid := NameOf(f.Name())
+				if !valid || d.Name() == from && f.Name() <= last {
 					continue
 				}
 				if !yield(name, nil) {
@@ -284,8 +287,8 @@ func writeSynced(path string, text []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// syncFolder makes names in a folder durable.
-func syncFolder(path string) error {
+// syncDir makes the entries of a directory durable.
+func syncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
@@ -293,7 +296,7 @@ func syncFolder(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// SetOrPut replaces the record of a thing, or makes the thing where it is missing, without a body.
+// SetOrPut replaces the record of an item, or creates the item with an empty body if it is missing.
 func (s *Shelf) SetOrPut(name string, record []byte) error {
 	err := s.SetRecord(name, record)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -304,7 +307,7 @@ func (s *Shelf) SetOrPut(name string, record []byte) error {
 		return err
 	}
 	if err = errors.Join(d.Put(name, record), d.Close()); errors.Is(err, fs.ErrExist) {
-		return s.SetRecord(name, record) // somebody was faster
+		return s.SetRecord(name, record) // a concurrent writer created the item first
 	}
 	return err
 }

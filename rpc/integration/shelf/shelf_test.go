@@ -65,7 +65,7 @@ func names(t *testing.T, s *Shelf, after string) []string {
 	return all
 }
 
-var odd = []string{
+var unusualNames = []string{
 	"a", "A", "0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11.42", "../../escape", "/etc/passwd", "..", ".", "a/b", "a.", "é\x00\n", "=a", "con", strings.Repeat("W", MaxName),
 	strings.Repeat("w", MaxName),
 }
@@ -74,17 +74,17 @@ func TestEveryNameIsAThingOfItsOwnInTheFolder(t *testing.T) {
 	outside := t.TempDir()
 	root := filepath.Join(outside, "a", "shelf")
 	s := openAt(t, root, time.Now())
-	for _, name := range odd {
+	for _, name := range unusualNames {
 		if err := put(s, name, "record "+name, "body "+name); err != nil {
 			t.Fatalf("%q: %v", name, err)
 		}
 	}
 	s = openAt(t, root, time.Now())
 	all := names(t, s, "")
-	if len(all) != len(odd) {
-		t.Errorf("%d names are %q", len(odd), all)
+	if len(all) != len(unusualNames) {
+		t.Errorf("%d names are %q", len(unusualNames), all)
 	}
-	for _, name := range odd {
+	for _, name := range unusualNames {
 		if record, body := read(t, s, name); record != "record "+name || body != "body "+name || !slices.Contains(all, name) {
 			t.Errorf("%q holds %q and %q", name, record, body)
 		}
@@ -175,14 +175,14 @@ func TestWhatIsRemovedIsGone(t *testing.T) {
 
 func leftovers(t *testing.T, s *Shelf) []fs.DirEntry {
 	t.Helper()
-	left, err := os.ReadDir(s.incoming())
+	left, err := os.ReadDir(s.incomingDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return left
 }
 
-// TestWhatNeverBecameWholeGoes, but not while others may be at it; what was removed must not wait for that.
+// An incomplete write is deleted only when it is stale. The files of a removed item are deleted at once.
 func TestWhatNeverBecameWholeGoes(t *testing.T) {
 	root := t.TempDir()
 	s := openAt(t, root, time.Now())
@@ -190,7 +190,7 @@ func TestWhatNeverBecameWholeGoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(filepath.Join(s.incoming(), gone+"1"), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(s.incomingDir(), removedPrefix+"1"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	openAt(t, root, time.Now())
