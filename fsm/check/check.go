@@ -73,11 +73,11 @@ func State(sn *store.Snapshot, o Options) (store.Checked, error) {
 	if o.Room == 0 {
 		o.Room = ledger.DefaultRoom
 	}
-	r := &rules{sn: sn, sys: sn.System(), tell: o.Report, books: ledger.New(o.Room)}
+	r := &rules{sn: sn, sys: sn.System(), report: o.Report, references: ledger.New(o.Room)}
 	r.begin()
 	done, err := sn.Check(store.CheckOptions{Report: o.Report, Visit: r.visit, Next: r.next, Progress: o.Progress, Room: o.Room})
 	if done.Whole {
-		done.Unnamed += r.books.Unseen()
+		done.Unnamed += r.references.Unseen()
 	}
 	if err == nil && done.Whole {
 		r.auditLog()
@@ -89,41 +89,42 @@ func State(sn *store.Snapshot, o Options) (store.Checked, error) {
 func (r *rules) auditLog() {
 	breaks, err := fsm.VerifyAudit(r.sn, func(*pb.AuditRecord) error { return nil })
 	if err != nil {
-		r.tell(store.Finding{Fault: faultAudit, Space: "system", Key: "audit log", Problem: err.Error()})
+		r.report(store.Finding{Fault: faultAudit, Space: "system", Key: "audit log", Problem: err.Error()})
 	}
 	for _, b := range breaks {
-		r.tell(store.NewFinding(faultAudit, store.AuditKey(b.Chain, b.Sequence), "%s", b.Problem))
+		r.report(store.NewFinding(faultAudit, store.AuditKey(b.Chain, b.Sequence), "%s", b.Problem))
 	}
 }
 
 // rules checks rows as the store's scan delivers them.
 type rules struct {
-	sn    *store.Snapshot
-	sys   store.System
-	tell  func(store.Finding)
-	books *ledger.Ledger
-	// later is set after the first pass. Later passes only feed the ledger; other findings are already reported.
-	later bool
+	sn     *store.Snapshot
+	sys    store.System
+	report func(store.Finding)
+	// references compares the stored and expected counts of references between rows, in bounded memory.
+	references *ledger.Ledger
+	// laterPass is set after the first pass. Later passes only count references; other findings are already reported.
+	laterPass bool
 
-	doomed  map[mark]bool
-	feed    feed
-	index   feedIndex
-	edges   bundle
-	members family
+	tombstones map[tombstoneKey]bool
+	feed       feed
+	index      feedIndex
+	edges      edgeGroup
+	members    memberGroup
 	// newest is the creation event of the last node seen, which belongs to tenant.
 	tenant graph.Tenant
 	newest store.EventKey
 }
 
-// mark identifies a tombstone.
-type mark struct {
+// tombstoneKey identifies a tombstone.
+type tombstoneKey struct {
 	tenant  graph.Tenant
 	at      graph.Position
 	session bool
 }
 
 func (r *rules) begin() {
-	r.doomed, r.feed, r.edges, r.members = map[mark]bool{}, feed{}, bundle{}, family{}
+	r.tombstones, r.feed, r.edges, r.members = map[tombstoneKey]bool{}, feed{}, edgeGroup{}, memberGroup{}
 	r.tenant, r.newest = 0, store.EventKey{}
 }
 
@@ -133,15 +134,15 @@ func (r *rules) next() bool {
 	r.endOfMembers()
 	r.endOfFeed()
 	r.index.end()
-	r.books.Differences(r.differs)
-	r.later = true
+	r.references.Differences(r.reportMismatch)
+	r.laterPass = true
 	r.begin()
-	return r.books.Next()
+	return r.references.Next()
 }
 
 func (r *rules) fault(fault store.Fault, key []byte, format string, args ...any) {
-	if !r.later {
-		r.tell(store.NewFinding(fault, key, format, args...))
+	if !r.laterPass {
+		r.report(store.NewFinding(fault, key, format, args...))
 	}
 }
 
@@ -157,7 +158,7 @@ func (r *rules) visit(row store.Row) {
 	case store.OutcomeRow:
 		r.outcome(row)
 	case store.DoomedRow:
-		r.doom(row)
+		r.tombstone(row)
 	case store.NodeRow:
 		r.node(row)
 	case store.EdgeRow:
@@ -187,9 +188,9 @@ func (r *rules) visit(row store.Row) {
 }
 
 // setting reports a system row's validation error, if any, and checks the number of the command that wrote it.
-func (r *rules) setting(fault store.Fault, key []byte, wrong error, change uint64) {
-	if wrong != nil {
-		r.fault(fault, key, "%v", wrong)
+func (r *rules) setting(fault store.Fault, key []byte, invalid error, change uint64) {
+	if invalid != nil {
+		r.fault(fault, key, "%v", invalid)
 	}
 	if change == 0 || change > r.sys.Commands {
 		r.fault(fault, key, "was created by command %d, but only %d were applied", change, r.sys.Commands)
@@ -198,35 +199,35 @@ func (r *rules) setting(fault store.Fault, key []byte, wrong error, change uint6
 
 // Kinds of ledger keys, with field sizes in bytes. Each is a reference from one row that other rows must confirm.
 const (
-	claimSession = 's' // position (8) and id of a session, referenced by each member
-	claimEnd     = 'e' // position (8), session (8) and id of a node, referenced by each of its edges
-	claimDetail  = 'd' // revision (8), ordinal (4) and id of a record whose creation event holds detail
+	refSession  = 's' // position (8) and id of a session, referenced by each member
+	refEndpoint = 'e' // position (8), session (8) and id of a node, referenced by each of its edges
+	refDetail   = 'd' // revision (8), ordinal (4) and id of a record whose creation event holds detail
 )
 
-func claim(kind byte, t graph.Tenant, a, b uint64, id string) []byte {
+func referenceKey(kind byte, t graph.Tenant, a, b uint64, id string) []byte {
 	k := make([]byte, 0, 21+len(id))
 	k = binary.BigEndian.AppendUint32(append(k, kind), uint32(t))
 	k = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(k, a), b)
 	return append(k, id...)
 }
 
-// differs reports a ledger key whose stored and expected counts differ.
-func (r *rules) differs(key []byte, n ledger.Entry) {
+// reportMismatch reports a ledger key whose stored and expected counts differ.
+func (r *rules) reportMismatch(key []byte, n ledger.Entry) {
 	t := graph.Tenant(binary.BigEndian.Uint32(key[1:]))
 	a, b, id := binary.BigEndian.Uint64(key[5:]), binary.BigEndian.Uint64(key[13:]), string(key[21:])
 	at := graph.Position(a)
 	switch key[0] {
-	case claimSession:
-		r.tell(store.NewFinding(FaultMember, store.NodeKey(t, at), "is session %q and has %d members in its index, but %d nodes refer to it", id, n.Stored, n.Due))
-	case claimEnd:
-		r.tell(store.NewFinding(FaultEnds, store.NodeKey(t, at), "is %q of session %d and has %d adjacency entries, but %d edges refer to it", id, b, n.Stored, n.Due))
-	case claimDetail:
+	case refSession:
+		r.report(store.NewFinding(FaultMember, store.NodeKey(t, at), "is session %q and has %d members in its index, but %d nodes refer to it", id, n.Stored, n.Due))
+	case refEndpoint:
+		r.report(store.NewFinding(FaultEnds, store.NodeKey(t, at), "is %q of session %d and has %d adjacency entries, but %d edges refer to it", id, b, n.Stored, n.Due))
+	case refDetail:
 		k := store.EventKey{Revision: graph.Revision(a), Ordinal: uint32(b)}
 		if n.Stored > n.Due {
-			r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "holds the detail of %q, which does not exist", id))
+			r.report(store.NewFinding(FaultEvent, store.FeedKey(k), "holds the detail of %q, which does not exist", id))
 			return
 		}
-		r.tell(store.NewFinding(FaultEvent, store.FeedKey(k), "should be the creation event of %q, with its detail", id))
+		r.report(store.NewFinding(FaultEvent, store.FeedKey(k), "should be the creation event of %q, with its detail", id))
 	}
 }
 
@@ -234,7 +235,7 @@ func (r *rules) differs(key []byte, n ledger.Entry) {
 func (r *rules) node(row store.NodeRow) {
 	t, rec, n := row.Tenant, row.Record, row.Node
 	key := store.NodeKey(t, rec.Position)
-	if !r.later {
+	if !r.laterPass {
 		if n.Type == pb.NodeType_NODE_TYPE_PENDING { // it is never imported, so the checks of an import do not apply
 			if len(n.GetRecording().GetPending()) == 0 || len(n.Recording.Keys) == 0 || n.NodeData != nil || n.CreatedAt == nil {
 				r.fault(FaultRecord, key, "is a pending node, which must have parts, a key and created_at, and no node_data")
@@ -255,14 +256,14 @@ func (r *rules) node(row store.NodeRow) {
 		r.revisions(key, rec.Created, rec.Modified)
 		r.inOrder(t, key, store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal})
 	}
-	r.belongs(key, row)
-	born := store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal}
+	r.membership(key, row)
+	creation := store.EventKey{Revision: rec.Created, Ordinal: rec.Ordinal}
 	switch {
-	case rec.Ordinal == graph.Untold, !r.sys.Trimmed.Less(born):
+	case rec.Ordinal == graph.Untold, !r.sys.Trimmed.Less(creation):
 	case graph.TellsDetail(n.Type):
-		r.books.Due(claim(claimDetail, t, uint64(born.Revision), uint64(born.Ordinal), n.Id), 1)
-	case !r.later:
-		r.told(key, row, born)
+		r.references.Due(referenceKey(refDetail, t, uint64(creation.Revision), uint64(creation.Ordinal), n.Id), 1)
+	case !r.laterPass:
+		r.creationEvent(key, row, creation)
 	}
 }
 
@@ -274,18 +275,18 @@ func (r *rules) revisions(key []byte, created, modified graph.Revision) {
 
 // inOrder checks that creation events are in position order, since both are allocated together. Restored nodes have no
 // event.
-func (r *rules) inOrder(t graph.Tenant, key []byte, born store.EventKey) {
-	if born.Ordinal == graph.Untold {
+func (r *rules) inOrder(t graph.Tenant, key []byte, creation store.EventKey) {
+	if creation.Ordinal == graph.Untold {
 		return
 	}
-	if t == r.tenant && !r.newest.Less(born) {
-		r.fault(FaultRevision, key, "has the creation event %v, but the previous node has %v", born, r.newest)
+	if t == r.tenant && !r.newest.Less(creation) {
+		r.fault(FaultRevision, key, "has the creation event %v, but the previous node has %v", creation, r.newest)
 	}
-	r.tenant, r.newest = t, born
+	r.tenant, r.newest = t, creation
 }
 
-// belongs checks a node's session membership.
-func (r *rules) belongs(key []byte, row store.NodeRow) {
+// membership checks a node's session membership.
+func (r *rules) membership(key []byte, row store.NodeRow) {
 	rec, n := row.Record, row.Node
 	switch {
 	case n.Type == pb.NodeType_NODE_TYPE_SESSION:
@@ -302,7 +303,7 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 		}
 	}
 	if rec.Session != 0 {
-		r.books.Due(claim(claimSession, row.Tenant, uint64(rec.Session), 0, n.SessionId), 1)
+		r.references.Due(referenceKey(refSession, row.Tenant, uint64(rec.Session), 0, n.SessionId), 1)
 	}
 }
 
@@ -310,7 +311,7 @@ func (r *rules) belongs(key []byte, row store.NodeRow) {
 func (r *rules) edge(row store.EdgeRow) {
 	t, rec, e := row.Tenant, row.Record, row.Edge
 	key := store.EdgeKey(t, rec.Position)
-	if !r.later {
+	if !r.laterPass {
 		err := graph.VerifyEdge(e)
 		if err == nil && rec.Automatic {
 			err = graph.VerifyAutomatic(rec)
@@ -320,6 +321,6 @@ func (r *rules) edge(row store.EdgeRow) {
 		}
 		r.revisions(key, rec.Created, rec.Modified)
 	}
-	r.books.Due(claim(claimEnd, t, uint64(rec.From), uint64(rec.FromSession), e.FromNodeId), 1)
-	r.books.Due(claim(claimEnd, t, uint64(rec.To), uint64(rec.ToSession), e.ToNodeId), 1)
+	r.references.Due(referenceKey(refEndpoint, t, uint64(rec.From), uint64(rec.FromSession), e.FromNodeId), 1)
+	r.references.Due(referenceKey(refEndpoint, t, uint64(rec.To), uint64(rec.ToSession), e.ToNodeId), 1)
 }

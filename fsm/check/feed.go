@@ -16,10 +16,10 @@ import (
 
 // feed is the progress of a pass through the global event feed.
 type feed struct {
-	any     bool
-	last    store.EventKey
-	chain   []byte
-	instant int64
+	any       bool
+	last      store.EventKey
+	chain     []byte
+	timestamp int64
 }
 
 // event checks an event's digest and order, and that its record exists if it still holds detail.
@@ -31,9 +31,9 @@ func (r *rules) event(row store.TellingRow) {
 		return
 	}
 	if e.Detail != nil {
-		r.books.Stored(claim(claimDetail, row.Tenant, uint64(row.Key.Revision), uint64(row.Key.Ordinal), about(e)), 1)
+		r.references.Stored(referenceKey(refDetail, row.Tenant, uint64(row.Key.Revision), uint64(row.Key.Ordinal), recordID(e)), 1)
 	}
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	f := &r.feed
@@ -44,29 +44,29 @@ func (r *rules) event(row store.TellingRow) {
 		r.fault(FaultEvent, key, "belongs to tenant %d, but its row says %d", e.Tenant, row.Tenant)
 	case row.Key.Revision > now:
 		r.fault(FaultRevision, key, "has revision %d, but the state is at %d", row.Key.Revision, now)
-	case e.Instant < f.instant || e.Instant > r.sys.Instant:
-		r.fault(FaultEvent, key, "has commit timestamp %d; the previous event has %d and the state %d", e.Instant, f.instant, r.sys.Instant)
-	case !r.sealed(e):
+	case e.Instant < f.timestamp || e.Instant > r.sys.Instant:
+		r.fault(FaultEvent, key, "has commit timestamp %d; the previous event has %d and the state %d", e.Instant, f.timestamp, r.sys.Instant)
+	case !r.matchesDigest(e):
 		r.fault(FaultEvent, key, "does not match its digest")
 	}
-	r.chained(key, e)
-	f.any, f.last, f.instant, f.chain = true, row.Key, e.Instant, e.Chain
+	r.checkChain(key, e)
+	f.any, f.last, f.timestamp, f.chain = true, row.Key, e.Instant, e.Chain
 }
 
-// about returns the id of the record that a creation event refers to.
-func about(e *logpb.StoredEvent) string {
+// recordID returns the id of the record that a creation event refers to.
+func recordID(e *logpb.StoredEvent) string {
 	if e.NodeId != "" {
 		return e.NodeId
 	}
 	return e.SessionId
 }
 
-// sealed reports whether an event matches its digest. The digest covers the original event, so for a redacted or erased
-// one only its length can be checked.
-func (r *rules) sealed(e *logpb.StoredEvent) bool {
-	born := e.Type == pb.EventType_EVENT_TYPE_NODE_CREATED && graph.TellsDetail(e.NodeType) ||
+// matchesDigest reports whether an event matches its digest. The digest covers the original event, so for a redacted
+// or erased one only its length can be checked.
+func (r *rules) matchesDigest(e *logpb.StoredEvent) bool {
+	hadDetail := e.Type == pb.EventType_EVENT_TYPE_NODE_CREATED && graph.TellsDetail(e.NodeType) ||
 		e.Type == pb.EventType_EVENT_TYPE_SESSION_CREATED
-	if born && e.Detail == nil || fsm.IsHusk(e) {
+	if hadDetail && e.Detail == nil || fsm.IsHusk(e) {
 		return len(e.Digest) == sha256.Size
 	}
 	bare := &logpb.StoredEvent{
@@ -76,8 +76,8 @@ func (r *rules) sealed(e *logpb.StoredEvent) bool {
 	return bytes.Equal(e.Digest, fsm.EventDigest(r.sys.Key, graph.Encode(bare)))
 }
 
-// chained checks an event's chain hash against its predecessor. It skips the oldest event if the feed was trimmed.
-func (r *rules) chained(key []byte, e *logpb.StoredEvent) {
+// checkChain checks an event's chain hash against its predecessor. It skips the oldest event if the feed was trimmed.
+func (r *rules) checkChain(key []byte, e *logpb.StoredEvent) {
 	before := r.feed.chain
 	if !r.feed.any {
 		if r.sys.Trimmed != (store.EventKey{}) {
@@ -97,16 +97,16 @@ func (r *rules) endOfFeed() {
 	}
 }
 
-// told checks the creation event of a node whose type has no event detail.
-func (r *rules) told(key []byte, row store.NodeRow, born store.EventKey) {
-	event, ok, err := r.sn.Event(born)
+// creationEvent checks the creation event of a node whose type has no event detail.
+func (r *rules) creationEvent(key []byte, row store.NodeRow, creation store.EventKey) {
+	event, ok, err := r.sn.Event(creation)
 	if err != nil {
 		return // reported when the scan reads the event
 	}
 	e := &logpb.StoredEvent{}
 	if !ok || proto.Unmarshal(event.Body, e) != nil || event.Tenant != row.Tenant ||
 		e.Type != pb.EventType_EVENT_TYPE_NODE_CREATED || e.NodeId != row.Node.Id {
-		r.fault(FaultEvent, key, "has creation event %v, which does not refer to it", born)
+		r.fault(FaultEvent, key, "has creation event %v, which does not refer to it", creation)
 	}
 }
 
@@ -117,9 +117,9 @@ type feedIndex struct {
 	stop   func()
 	row    store.FeedRow
 	ok     bool
-	// at and named cache the position and id of the last session looked up.
-	at    graph.Position
-	named string
+	// at and sessionID cache the position and id of the last session looked up.
+	at        graph.Position
+	sessionID string
 }
 
 func (x *feedIndex) end() {
@@ -131,7 +131,7 @@ func (x *feedIndex) end() {
 
 // indexed checks an event's entry in its tenant's feed. Package store checks that every event has one.
 func (r *rules) indexed(row store.IndexedRow) {
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	x := &r.index
@@ -156,7 +156,7 @@ func (r *rules) indexed(row store.IndexedRow) {
 	case (session == 0) != (e.SessionId == ""):
 		r.fault(FaultEvent, key, "belongs to the session at position %d, but the event to %q", session, e.SessionId)
 	case session != 0:
-		if id, there := r.sessionAt(row.Tenant, session); there && id != e.SessionId {
+		if id, exists := r.sessionAt(row.Tenant, session); exists && id != e.SessionId {
 			r.fault(FaultEvent, key, "belongs to session %q at position %d, but the event to %q", id, session, e.SessionId)
 		}
 	}
@@ -171,21 +171,21 @@ func (x *feedIndex) step() {
 func (r *rules) sessionAt(t graph.Tenant, at graph.Position) (string, bool) {
 	x := &r.index
 	if x.at == at {
-		return x.named, x.named != ""
+		return x.sessionID, x.sessionID != ""
 	}
-	x.at, x.named = at, ""
+	x.at, x.sessionID = at, ""
 	rec, ok, err := r.sn.Whole(t).NodeAt(at)
 	if err == nil && ok {
 		if n, err := rec.Node(); err == nil {
-			x.named = n.Id
+			x.sessionID = n.Id
 		}
 	}
-	return x.named, x.named != ""
+	return x.sessionID, x.sessionID != ""
 }
 
 // outcome checks an idempotency record.
 func (r *rules) outcome(row store.OutcomeRow) {
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	key := store.OutcomeKey(row.Tenant, row.ID)

@@ -9,8 +9,8 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// A bundle accumulates the outgoing or the incoming edges of one node, which are consecutive in the index.
-type bundle struct {
+// An edgeGroup accumulates the outgoing or the incoming edges of one node, which are consecutive in the index.
+type edgeGroup struct {
 	open     bool
 	tenant   graph.Tenant
 	incoming bool
@@ -24,29 +24,29 @@ type bundle struct {
 	orders uint64
 }
 
-// adjacent adds an adjacency entry to the bundle. If the entry starts a new bundle, it first checks the previous one.
+// adjacent adds an adjacency entry to the group. If the entry starts a new group, it first checks the previous one.
 func (r *rules) adjacent(row store.AdjacentRow) {
 	b := &r.edges
 	if !b.open || b.tenant != row.Tenant || b.incoming != row.Incoming || b.node != row.Node {
 		r.endOfEdges()
-		*b = bundle{open: true, tenant: row.Tenant, incoming: row.Incoming, node: row.Node, types: b.types[:0]}
+		*b = edgeGroup{open: true, tenant: row.Tenant, incoming: row.Incoming, node: row.Node, types: b.types[:0]}
 	}
 	b.edges++
 	if len(b.types) == 0 || b.types[len(b.types)-1] != row.Type {
 		b.types = append(b.types, row.Type)
 	}
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	used := row.Incoming && row.Type == pb.EdgeType_EDGE_TYPE_INSTANTIATES
 	called := !row.Incoming && row.Type == pb.EdgeType_EDGE_TYPE_INVOKES
 	if used || called {
-		r.counted(row, used)
+		r.countEdge(row, used)
 	}
 }
 
-// counted tallies an edge that must be reflected in its node's usage count or invocation counter.
-func (r *rules) counted(row store.AdjacentRow, used bool) {
+// countEdge tallies an edge that must be reflected in its node's usage count or invocation counter.
+func (r *rules) countEdge(row store.AdjacentRow, used bool) {
 	rec, ok, err := r.sn.Whole(row.Tenant).EdgeAt(row.Edge)
 	if err != nil || !ok || !rec.Automatic {
 		return // a missing or unreadable edge is reported elsewhere
@@ -64,7 +64,7 @@ func (r *rules) counted(row store.AdjacentRow, used bool) {
 	}
 }
 
-// endOfEdges checks the bundle against its node.
+// endOfEdges checks the group against its node.
 func (r *rules) endOfEdges() {
 	b := r.edges
 	r.edges.open = false
@@ -84,16 +84,16 @@ func (r *rules) endOfEdges() {
 		r.fault(FaultEnds, key, "does not exist, but has %d edges", b.edges)
 		return
 	}
-	r.books.Stored(claim(claimEnd, b.tenant, uint64(b.node), uint64(rec.Session), n.Id), b.edges)
-	if r.later {
+	r.references.Stored(referenceKey(refEndpoint, b.tenant, uint64(b.node), uint64(rec.Session), n.Id), b.edges)
+	if r.laterPass {
 		return
 	}
-	fits, verb := graph.StartsAt, "starts"
+	allowed, verb := graph.StartsAt, "starts"
 	if b.incoming {
-		fits, verb = graph.LeadsTo, "ends"
+		allowed, verb = graph.LeadsTo, "ends"
 	}
 	for _, t := range b.types {
-		if !fits(t, n.Type) {
+		if !allowed(t, n.Type) {
 			r.fault(FaultEnds, key, "is %v, but %v %s there", n.Type, t, verb)
 		}
 	}
@@ -108,8 +108,8 @@ func (r *rules) endOfEdges() {
 	}
 }
 
-// A family accumulates the members of one session, which are consecutive in the session index.
-type family struct {
+// A memberGroup accumulates the members of one session, which are consecutive in the session index.
+type memberGroup struct {
 	open    bool
 	tenant  graph.Tenant
 	session graph.Position
@@ -120,12 +120,12 @@ func (r *rules) member(row store.MemberRow) {
 	f := &r.members
 	if !f.open || f.tenant != row.Tenant || f.session != row.Session {
 		r.endOfMembers()
-		*f = family{open: true, tenant: row.Tenant, session: row.Session}
+		*f = memberGroup{open: true, tenant: row.Tenant, session: row.Session}
 	}
 	f.members++
 }
 
-// endOfMembers checks the family against its session.
+// endOfMembers checks the group against its session.
 func (r *rules) endOfMembers() {
 	f := r.members
 	r.members.open = false
@@ -145,14 +145,14 @@ func (r *rules) endOfMembers() {
 	case n.Type != pb.NodeType_NODE_TYPE_SESSION:
 		r.fault(FaultMember, key, "is %v, not a session, but has %d members", n.Type, f.members)
 	default:
-		r.books.Stored(claim(claimSession, f.tenant, uint64(f.session), 0, n.Id), f.members)
+		r.references.Stored(referenceKey(refSession, f.tenant, uint64(f.session), 0, n.Id), f.members)
 	}
 }
 
 // session checks the state of a session.
 func (r *rules) session(row store.SessionRow) {
 	t, s := row.Tenant, row.Record
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	key := store.SessionKey(t, s.Position)
@@ -165,7 +165,7 @@ func (r *rules) session(row store.SessionRow) {
 		}
 	}
 	// A sweep removes a session's prompts before its state, so Tail may dangle under a tombstone.
-	if s.Tail == 0 || r.doomed[mark{t, s.Position, true}] {
+	if s.Tail == 0 || r.tombstones[tombstoneKey{t, s.Position, true}] {
 		return
 	}
 	rec, ok, err := r.sn.View(t).NodeAt(s.Tail)
@@ -186,7 +186,7 @@ func (r *rules) session(row store.SessionRow) {
 func (r *rules) facts(key []byte, row store.NodeRow) {
 	v, id := r.sn.Whole(row.Tenant), row.Node.GetRecording().GetArchivedFacts().GetSessionId()
 	session, _, err := v.NodeByID(id)
-	if err != nil || r.doomed[mark{row.Tenant, row.Record.Position, false}] {
+	if err != nil || r.tombstones[tombstoneKey{row.Tenant, row.Record.Position, false}] {
 		return
 	}
 	if state, _, err := v.Session(session.Position); err == nil && state.State != graph.SessionArchived {
@@ -196,7 +196,7 @@ func (r *rules) facts(key []byte, row store.NodeRow) {
 
 // archive checks the archival state of a session.
 func (r *rules) archive(row store.ArchiveRow) {
-	if r.later {
+	if r.laterPass {
 		return
 	}
 	key, v, a := store.ArchiveKey(row.Tenant, row.Session), r.sn.Whole(row.Tenant), row.State
@@ -223,17 +223,17 @@ func (r *rules) archive(row store.ArchiveRow) {
 		return
 	}
 	state, ok, err := v.Session(row.Session)
-	away := a.Step == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.Step == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
-	if err == nil && ok && !deleting && away != (state.State == graph.SessionArchived) {
+	evicted := a.Step == logpb.ArchiveStep_ARCHIVE_STEP_REMOVED || a.Step == logpb.ArchiveStep_ARCHIVE_STEP_RESTORING
+	if err == nil && ok && !deleting && evicted != (state.State == graph.SessionArchived) {
 		r.fault(FaultArchive, key, "is at %v, but the session has the state %d", a.Step, state.State)
 	}
 }
 
-// doom checks a tombstone: its record must exist, and the rows that it records as swept must be gone.
-func (r *rules) doom(row store.DoomedRow) {
+// tombstone checks a tombstone: its record must exist, and the rows that it records as swept must be gone.
+func (r *rules) tombstone(row store.DoomedRow) {
 	t, d := row.Tenant, row.Doomed
-	r.doomed[mark{t, d.Position, d.Session}] = true
-	if r.later {
+	r.tombstones[tombstoneKey{t, d.Position, d.Session}] = true
+	if r.laterPass {
 		return
 	}
 	key := store.NodeKey(t, d.Position)
@@ -264,20 +264,20 @@ func (r *rules) doom(row store.DoomedRow) {
 
 // sweptSession checks the progress of a session's sweep, which removes members type by type, oldest first.
 func (r *rules) sweptSession(key []byte, v graph.View, d graph.Doomed) error {
-	gone, now := graph.SweptPhases(d)
-	for _, typ := range gone {
-		if err := r.left(key, v, graph.Walk{Session: d.Position, Type: typ}, d); err != nil {
+	swept, current := graph.SweptPhases(d)
+	for _, typ := range swept {
+		if err := r.reportUnswept(key, v, graph.Walk{Session: d.Position, Type: typ}, d); err != nil {
 			return err
 		}
 	}
-	if now == 0 || d.Reached.Position == 0 {
+	if current == 0 || d.Reached.Position == 0 {
 		return nil
 	}
-	return r.left(key, v, graph.Walk{Session: d.Position, Type: now, OldestFirst: true}, d)
+	return r.reportUnswept(key, v, graph.Walk{Session: d.Position, Type: current, OldestFirst: true}, d)
 }
 
-// left reports the first member that the sweep should have removed.
-func (r *rules) left(key []byte, v graph.View, w graph.Walk, d graph.Doomed) error {
+// reportUnswept reports the first member that the sweep should have removed.
+func (r *rules) reportUnswept(key []byte, v graph.View, w graph.Walk, d graph.Doomed) error {
 	for e, err := range v.Walk(w) {
 		if err != nil {
 			return err
