@@ -20,8 +20,8 @@ import (
 
 const modulePath = "github.com/globalbusinessadvisors/llm-memory-graph"
 
-// TestAServerHasNoBugUnlessOneIsAskedFor builds the server without the tag, and looks for what is left of the bugs in it: the name of the package
-// that has the switches, and code for any line that only a bug would run.
+// TestAServerHasNoBugUnlessOneIsAskedFor builds the server without the tag. The binary must contain neither the name of
+// package graph/seeded nor code for any line that only a bug would run.
 func TestAServerHasNoBugUnlessOneIsAskedFor(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the program is read as Linux has it")
@@ -42,29 +42,29 @@ func TestAServerHasNoBugUnlessOneIsAskedFor(t *testing.T) {
 	if bytes.Contains(program, []byte(modulePath+"/graph/seeded")) {
 		t.Error("the program names package graph/seeded")
 	}
-	code := lines(t, program)
+	code := lineTable(t, program)
 	for _, b := range branches {
-		if has(code, b.file, b.inside) {
-			t.Errorf("%s:%d: a bug is in the program", b.file, b.inside)
+		if hasCode(code, b.file, b.bodyLine) {
+			t.Errorf("%s:%d: a bug is in the program", b.file, b.bodyLine)
 		}
 		seen := false
-		for line := b.from; line <= b.to && !seen; line++ {
-			seen = has(code, b.file, line)
+		for line := b.funcStart; line <= b.funcEnd && !seen; line++ {
+			seen = hasCode(code, b.file, line)
 		}
 		if !seen {
-			t.Errorf("%s:%d: no code was found for the function either: this test sees nothing", b.file, b.from)
+			t.Errorf("%s:%d: no code was found for the function either: this test sees nothing", b.file, b.funcStart)
 		}
 	}
 }
 
-// has reports code for a line.
-func has(code *gosym.Table, file string, line int) bool {
+// hasCode reports whether the binary contains instructions for a source line.
+func hasCode(code *gosym.Table, file string, line int) bool {
 	_, _, err := code.LineToPC(file, line)
 	return err == nil
 }
 
-// lines is the table of a program that tells which line an instruction is of.
-func lines(t *testing.T, program []byte) *gosym.Table {
+// lineTable returns a binary's mapping between instructions and source lines.
+func lineTable(t *testing.T, program []byte) *gosym.Table {
 	t.Helper()
 	file, err := elf.NewFile(bytes.NewReader(program))
 	if err != nil {
@@ -81,17 +81,17 @@ func lines(t *testing.T, program []byte) *gosym.Table {
 	return code
 }
 
-// A branch is one that is taken only with a bug: its first line, and the lines from and to which the function goes that it is in.
+// A branch runs only with a seeded bug. bodyLine is its first line; funcStart and funcEnd bound the enclosing function.
 type branch struct {
-	file             string
-	inside, from, to int
+	file                         string
+	bodyLine, funcStart, funcEnd int
 }
 
-// branches finds them in the sources.
+// branches finds the seeded branches in the server's source files.
 func branches(t *testing.T) (all []branch) {
 	t.Helper()
-	for _, room := range []string{"graph", "fsm", "cluster", "rpc"} {
-		err := filepath.WalkDir(filepath.Join("..", "..", room), func(path string, entry fs.DirEntry, err error) error {
+	for _, layer := range []string{"graph", "fsm", "cluster", "rpc"} {
+		err := filepath.WalkDir(filepath.Join("..", "..", layer), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") {
 				return err
 			}
@@ -116,13 +116,13 @@ func branchesOf(t *testing.T, path string) (all []branch) {
 	name := modulePath + strings.TrimPrefix(path, "../..") // as -trimpath records it
 	for _, declared := range syntax.Decls {
 		ast.Inspect(declared, func(n ast.Node) bool {
-			choice, ok := n.(*ast.IfStmt)
+			ifStmt, ok := n.(*ast.IfStmt)
 			if !ok {
 				return true
 			}
-			if s, ok := choice.Cond.(*ast.SelectorExpr); ok {
+			if s, ok := ifStmt.Cond.(*ast.SelectorExpr); ok {
 				if x, ok := s.X.(*ast.Ident); ok && x.Name == "seeded" {
-					all = append(all, branch{name, line(choice.Body.List[0].Pos()), line(declared.Pos()), line(declared.End())})
+					all = append(all, branch{name, line(ifStmt.Body.List[0].Pos()), line(declared.Pos()), line(declared.End())})
 				}
 			}
 			return true

@@ -16,17 +16,17 @@ import (
 type Bug struct {
 	// ID is its name, S1 and so on.
 	ID string
-	// What is wrong, for people.
+	// What describes the bug.
 	What string
-	// Faults are the names of those under which it shows, the likeliest first; none where no fault is needed.
+	// Faults names the faults that expose the bug, the likeliest first. It is empty if no fault is needed.
 	Faults []string
-	// Hold is how long the fault has to be in force, 0 for as long as others.
+	// Hold is how long the fault must last; 0 means the default.
 	Hold time.Duration
 }
 
 const module = "github.com/globalbusinessadvisors/llm-memory-graph"
 
-// All are all bugs.
+// All returns every seeded bug.
 func All() []Bug {
 	return []Bug{
 		{ID: "S1", What: "the leader serves reads without confirming its leadership with a majority", Faults: names("leader-paused", "leader-isolated")},
@@ -57,7 +57,7 @@ func All() []Bug {
 
 func names(all ...string) []string { return all }
 
-// Build makes a server with a bug, at a path. The sources are those of the module that the working folder lies in.
+// Build compiles a server with a bug to path, from the module that contains the working directory.
 func Build(ctx context.Context, bug Bug, path string) error {
 	build := exec.CommandContext(ctx, "go", append([]string{"build", "-o", path}, append(Flags(bug), module+"/cmd/memory-graph")...)...)
 	if out, err := build.CombinedOutput(); err != nil {
@@ -66,7 +66,7 @@ func Build(ctx context.Context, bug Bug, path string) error {
 	return nil
 }
 
-// Flags are what go build and go test need to make a program with a bug.
+// Flags returns the flags with which go build and go test enable a bug.
 func Flags(bug Bug) []string {
 	return []string{"-buildvcs=false", "-tags=seeded", "-ldflags=-s -w -X " + module + "/graph/seeded.Bug=" + bug.ID}
 }

@@ -12,35 +12,35 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/seeded"
 )
 
-// bugsVariable says which bugs are built in and tried, such as S8,S9; or all.
+// bugsVariable selects the bugs to test: a list such as S8,S9, or all.
 const bugsVariable = "MEMORY_GRAPH_SEEDED"
 
-// nearest is, for each bug, the test of this repository that is nearest to where it is made. It fails when the bug is there.
-var nearest = map[string]struct{ folder, test string }{
+// nearest maps a bug to the lowest-level test that fails when the bug is enabled.
+var nearest = map[string]struct{ dir, test string }{
 	"S5":  {"fsm", "TestInstallAtEveryIndex"},
 	"S6":  {"fsm", "TestInstallAtEveryIndex"},
 	"S7":  {"fsm", "TestInstallAtEveryIndex"},
-	"S8":  {"rpc", "TestEventsResumeAndReplay"},
+	"S8":  {"rpc/internal/apitest", "TestEventsResumeAndReplay"},
 	"S9":  {"fsm", "TestRecall"},
 	"S10": {"fsm/store", "TestCheckpointMovesEverything"},
 	"S11": {"fsm", "TestEveryWayEndsAlike"},
 	"S12": {"fsm", "TestStories"},
-	"S13": {"rpc", "TestAVaultThatLiesRemovesNothing"},
+	"S13": {"rpc/internal/apitest", "TestAVaultThatLiesRemovesNothing"},
 	"S16": {"fsm", "TestAnExpiredRowIsAbsentSweptOrNot"},
 	"S17": {"fsm", "TestStories"},
 	"S19": {"cluster/raftlog", "TestFullDiskIsNoFaultAndOtherFailedWritesAre"},
-	"S20": {"rpc", "TestEdges"},
+	"S20": {"rpc/internal/apitest", "TestEdges"},
 	"S23": {"jepsen/sim", "TestEveryShapeAnswersAlike"},
 }
 
-// TestTheNearestTestNotices builds tests with bugs, and wants them to fail. Each takes as long as building a server.
+// TestTheNearestTestNotices builds tests with bugs, and expects them to fail. Each takes as long as building a server.
 func TestTheNearestTestNotices(t *testing.T) {
-	asked := os.Getenv(bugsVariable)
-	if asked == "" {
+	selected := os.Getenv(bugsVariable)
+	if selected == "" {
 		t.Skipf("%s names no bugs", bugsVariable)
 	}
 	for _, bug := range seeded.All() {
-		if asked != "all" && !slices.Contains(strings.Split(asked, ","), bug.ID) {
+		if selected != "all" && !slices.Contains(strings.Split(selected, ","), bug.ID) {
 			continue
 		}
 		t.Run(bug.ID, func(t *testing.T) {
@@ -49,21 +49,21 @@ func TestTheNearestTestNotices(t *testing.T) {
 				t.Skip("no test is known yet that notices this one")
 			}
 			arguments := append([]string{"test", "-count=1", "-run=^" + near.test + "$"}, seeded.Flags(bug)...)
-			arguments = append(arguments, "./"+near.folder)
-			if near.folder == "fsm" { // its random tests would keep what they found, and begin with it ever after
+			arguments = append(arguments, "./"+near.dir)
+			if near.dir == "fsm" { // its property tests would otherwise save the failure and replay it in later runs
 				arguments = append(arguments, "-rapid.nofailfile")
 			}
 			test := exec.CommandContext(t.Context(), "go", arguments...)
 			test.Dir = "../.."
 			out, err := test.CombinedOutput()
 			if !strings.Contains(string(out), "--- FAIL: "+near.test) && !strings.Contains(string(out), "panic: ") {
-				t.Errorf("%s: %s of %s does not notice (%v):\n%s", bug.What, near.test, near.folder, err, out)
+				t.Errorf("%s: %s of %s does not notice (%v):\n%s", bug.What, near.test, near.dir, err, out)
 			}
 		})
 	}
 }
 
-// TestTheFaultsOfBugsAreKnown: a bug that names a fault which is not there would never be looked for.
+// TestTheFaultsOfBugsAreKnown checks the names of faults: a bug that names an unknown fault would never be tested.
 func TestTheFaultsOfBugsAreKnown(t *testing.T) {
 	for _, b := range seeded.All() {
 		if _, err := faults.Named(b.Faults...); err != nil {
@@ -72,19 +72,19 @@ func TestTheFaultsOfBugsAreKnown(t *testing.T) {
 	}
 }
 
-// TestTheSwitchesAreTheBugs holds the list against the names that package graph/seeded has with and without them.
+// TestTheSwitchesAreTheBugs compares the list with the switches in package graph/seeded, with and without the tag.
 func TestTheSwitchesAreTheBugs(t *testing.T) {
 	var want []string
 	for _, b := range seeded.All() {
 		want = append(want, b.ID)
 	}
-	for file, is := range map[string]string{"with.go": "", "without.go": "false\n"} { // with any other value the bug would be in every server
+	for file, value := range map[string]string{"with.go": "", "without.go": "false\n"} { // with any other value the bug would be in every server
 		text, err := os.ReadFile("../../graph/seeded/" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, m := range regexp.MustCompile(`(?m)^\t(S\d+) += `+is).FindAllSubmatch(text, -1) {
+		for _, m := range regexp.MustCompile(`(?m)^\t(S\d+) += `+value).FindAllSubmatch(text, -1) {
 			got = append(got, string(m[1]))
 		}
 		if !slices.Equal(got, want) {
