@@ -16,7 +16,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 )
 
-// starter is the folder of a new plugin. Its files end in .txt, so that they are no program here, and call the plugin NAME.
+// starter is the template of a new plugin. Its files end in .txt so that Go does not build them here, and NAME stands
+// for the plugin's name.
 //
 //go:embed starter
 var starter embed.FS
@@ -24,9 +25,9 @@ var starter embed.FS
 const (
 	starterSuffix = ".txt"
 	starterName   = "NAME"
-	// sdkModule is what a plugin imports the SDK from.
+	// sdkModule is the module from which a plugin imports the SDK.
 	sdkModule = "github.com/globalbusinessadvisors/llm-memory-graph"
-	sdkFolder = "rpc/plugin"
+	sdkDir    = "rpc/plugin"
 )
 
 // pluginNames matches the valid names of a plugin.
@@ -53,23 +54,23 @@ it needs only Go 1.24 or later, and no network access.`,
 	}
 }
 
-// WriteStarter writes the folder of a new plugin, and the SDK where go build looks for it.
-func WriteStarter(folder, name string) error {
-	if err := os.Mkdir(folder, 0o755); err != nil {
+// WriteStarter creates the directory of a new plugin, with a vendored copy of the SDK.
+func WriteStarter(dir, name string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
 	files, err := fs.Sub(starter, "starter")
 	if err != nil {
 		return err
 	}
-	err = writeFiles(files, folder, func(file, text string) (string, string) {
-		file = strings.Replace(file, "vendored/", "vendor/", 1) // go embeds no folder vendor
+	err = writeFiles(files, dir, func(file, text string) (string, string) {
+		file = strings.Replace(file, "vendored/", "vendor/", 1) // the template avoids the name vendor, which Go treats specially
 		return strings.TrimSuffix(file, starterSuffix), strings.ReplaceAll(text, starterName, name)
 	})
 	if err != nil {
 		return err
 	}
-	return writeFiles(plugin.SDK, filepath.Join(folder, "vendor", filepath.FromSlash(path.Join(sdkModule, sdkFolder))), func(file, text string) (string, string) {
+	return writeFiles(plugin.SDK, filepath.Join(dir, "vendor", filepath.FromSlash(path.Join(sdkModule, sdkDir))), func(file, text string) (string, string) {
 		if strings.HasSuffix(file, "_test.go") {
 			return "", ""
 		}
@@ -77,8 +78,8 @@ func WriteStarter(folder, name string) error {
 	})
 }
 
-// writeFiles writes files below a folder as change makes them; one without a name is left out.
-func writeFiles(from fs.FS, folder string, change func(file, text string) (string, string)) error {
+// writeFiles copies files into dir. transform returns each file's new name and content, or an empty name to skip it.
+func writeFiles(from fs.FS, dir string, transform func(file, text string) (string, string)) error {
 	return fs.WalkDir(from, ".", func(file string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -87,11 +88,11 @@ func writeFiles(from fs.FS, folder string, change func(file, text string) (strin
 		if err != nil {
 			return err
 		}
-		to, content := change(file, string(text))
+		to, content := transform(file, string(text))
 		if to == "" {
 			return nil
 		}
-		to = filepath.Join(folder, filepath.FromSlash(to))
+		to = filepath.Join(dir, filepath.FromSlash(to))
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			return err
 		}

@@ -14,16 +14,16 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// DigestTries is how often members are asked anew when one does not know its digest at the revision of the others: a snapshot has come in
-// there, or its release is too old to be asked for one.
+// DigestTries is the maximum number of attempts to get all digests at one revision. A member may lack that digest because
+// it has installed a snapshot, or because its release cannot return the digest of a given revision.
 const DigestTries = 5
 
-// digestColumns has room for a digest in hex, and for a problem.
+// digestColumns is the maximum width of a table cell. It fits a hexadecimal digest or an error message.
 const digestColumns = 100
 
 // ClusterDigest is what `cluster digest` prints.
 type ClusterDigest struct {
-	// Equal: all members have the same digest at Revision, which is 0 when they never stood at the same.
+	// Equal means that all members have the same digest at Revision, which is 0 if no common revision was found.
 	Equal    bool           `json:"equal"`
 	Revision uint64         `json:"revision"`
 	Members  []memberDigest `json:"members"`
@@ -33,7 +33,7 @@ type memberDigest struct {
 	ID       string `json:"id"`
 	Revision uint64 `json:"revision"`
 	Digest   string `json:"digest"`
-	// Problem is why there is none.
+	// Problem explains why the digest is missing.
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -60,11 +60,11 @@ quarantined and stops serving; see docs/operate/disk.md.`,
 	})
 }
 
-// digests takes those of all members until they are of one revision, or often enough.
+// digests requests every member's digest until all are at one revision, at most DigestTries times.
 func digests(ctx context.Context, c *cli.Call, members []*pb.ClusterMember) (ClusterDigest, error) {
 	var result ClusterDigest
 	for range DigestTries {
-		mark, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{Mark: true})
+		checkpoint, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{Mark: true})
 		if err != nil {
 			return result, err
 		}
@@ -73,37 +73,37 @@ func digests(ctx context.Context, c *cli.Call, members []*pb.ClusterMember) (Clu
 			if m.GetState() == pb.ClusterMember_STATE_JOINING {
 				continue
 			}
-			one, err := digestOf(ctx, c, m, mark.GetRevision())
+			digest, err := digestOf(ctx, c, m, checkpoint.GetRevision())
 			if ctx.Err() != nil {
 				return result, err
 			}
-			result.Members = append(result.Members, one)
+			result.Members = append(result.Members, digest)
 		}
-		if result.compare(mark.GetRevision()) {
+		if result.compare(checkpoint.GetRevision()) {
 			return result, nil
 		}
 	}
 	return result, nil
 }
 
-// digestOf is that of one member at a revision. The error is also told as its problem.
+// digestOf returns a member's digest at a revision. An error is also recorded in the result's Problem.
 func digestOf(ctx context.Context, c *cli.Call, m *pb.ClusterMember, revision uint64) (memberDigest, error) {
 	if m.GetState() == pb.ClusterMember_STATE_UNREACHABLE {
 		return memberDigest{ID: m.GetId(), Problem: m.GetProblem()}, nil
 	}
-	// A member of a release before this one does not know about a revision, but waits for one at least.
+	// A member of an older release ignores Revision, but waits for MinRevision.
 	d, err := c.Cluster.Digest(ctx, &pb.ClusterDigestRequest{NodeId: m.GetId(), Revision: revision, MinRevision: revision})
 	if s, _ := status.FromError(err); err != nil && cli.ReasonOf(s) == "MEMBER_STATE" {
-		return memberDigest{ID: m.GetId()}, nil // it is asked again, for another
+		return memberDigest{ID: m.GetId()}, nil // the caller retries at a new checkpoint
 	}
-	one := memberDigest{ID: m.GetId(), Revision: d.GetRevision(), Digest: d.GetDigest()}
+	digest := memberDigest{ID: m.GetId(), Revision: d.GetRevision(), Digest: d.GetDigest()}
 	if err != nil {
-		one.Problem = cli.Explain(err)
+		digest.Problem = cli.Explain(err)
 	}
-	return one, err
+	return digest, err
 }
 
-// compare reports whether all that have a digest are at the revision, and notes whether they are equal.
+// compare reports whether all members that replied are at the revision, and records whether their digests are equal.
 func (r *ClusterDigest) compare(revision uint64) bool {
 	digest := ""
 	r.Equal = true
@@ -124,19 +124,19 @@ func (r *ClusterDigest) compare(revision uint64) bool {
 	return true
 }
 
-// silent says whether a member has told none.
-func (r *ClusterDigest) silent() bool {
+// incomplete reports whether a member failed to return its digest.
+func (r *ClusterDigest) incomplete() bool {
 	return slices.ContainsFunc(r.Members, func(m memberDigest) bool { return m.Problem != "" })
 }
 
-// problem is why the digests are no proof that all have the same state.
+// problem returns an error unless the digests prove that all members have the same state.
 func (r *ClusterDigest) problem() error {
 	switch {
 	case r.Equal:
 		return nil
 	case r.Revision == 0:
 		return fmt.Errorf("no revision with a digest from every member after %d attempts: a member is installing a snapshot or runs an older release; try again", DigestTries)
-	case r.silent():
+	case r.incomplete():
 		return errors.New("not every member returned its digest")
 	}
 	return fmt.Errorf("members have different states at revision %d: a member that differs from the majority quarantines itself; see docs/operate/disk.md", r.Revision)
@@ -147,14 +147,14 @@ func digestText(r ClusterDigest) string {
 	for _, m := range r.Members {
 		rows = append(rows, []string{m.ID, cli.FormatUint(m.Revision), m.Digest, m.Problem})
 	}
-	verdict := "differ"
+	summary := "differ"
 	switch {
 	case r.Equal:
-		verdict = "equal"
+		summary = "equal"
 	case r.Revision == 0:
-		verdict = "not comparable"
-	case r.silent():
-		verdict = "incomplete"
+		summary = "not comparable"
+	case r.incomplete():
+		summary = "incomplete"
 	}
-	return render.Fields("digests", verdict) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
+	return render.Fields("digests", summary) + "\n" + render.TableWithCellWidth([]string{"id", "revision", "digest", "problem"}, rows, digestColumns)
 }
