@@ -165,7 +165,7 @@ func (p *commandsPage) addTable(rows []string, columns ...string) {
 func sharedFlagRows(commands ...*cobra.Command) []string {
 	var rows []string
 	for _, cmd := range commands {
-		_, shared := splitFlags(cmd)
+		_, shared := root.SplitFlags(cmd)
 		shared.AddFlag(cmd.Flag("output"))
 		shared.VisitAll(func(f *pflag.Flag) { rows = append(rows, flagRow(f)) })
 	}

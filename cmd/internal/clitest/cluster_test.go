@@ -312,7 +312,7 @@ func TestAClusterOfOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(told.Members) != 1 || told.Leader != told.Members[0].ID || told.Members[0].Role != "voter" || told.Members[0].State != "leader" ||
-		told.Members[0].Lag != 0 || told.Members[0].Version != version || told.Term == 0 || told.Revision == 0 || told.ClusterID == "" {
+		told.Members[0].Lag != 0 || told.Members[0].Version != testVersion || told.Term == 0 || told.Revision == 0 || told.ClusterID == "" {
 		t.Errorf("%+v", told)
 	}
 	_, page := get(t, s.metrics, "/metrics")

@@ -38,7 +38,7 @@ func usageText(cmd *cobra.Command, groups []Group) string {
 	for _, group := range Subcommands(cmd, groups) {
 		add(group.Title, commandList(group.Commands))
 	}
-	own, connection := splitFlags(cmd)
+	own, connection := SplitFlags(cmd)
 	add("Flags", own.FlagUsages())
 	add("Connection Flags", connection.FlagUsages())
 	add("Global Flags", cmd.InheritedFlags().FlagUsages())
@@ -70,7 +70,8 @@ func commandList(commands []*cobra.Command) string {
 	return b.String()
 }
 
-func splitFlags(cmd *cobra.Command) (own, connection *pflag.FlagSet) {
+// SplitFlags separates the flags of cmd itself from those of its connection.
+func SplitFlags(cmd *cobra.Command) (own, connection *pflag.FlagSet) {
 	own = pflag.NewFlagSet("own", pflag.ContinueOnError)
 	connection = pflag.NewFlagSet("connection", pflag.ContinueOnError)
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
