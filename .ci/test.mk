@@ -20,17 +20,14 @@ UNCACHED := rpc/plugin/(examples|module) rpc/internal/protocol/mcp rpc/internal/
 only   = grep -xE $(foreach p,$(1),-e '$(MODULE)/$(p)')
 except = $(call only,$(1)) -v
 # go test starts packages in this order, so the slowest come first and do not end up running alone.
-LIST_TEST = { $(GO) list ./rpc ./cluster ./fsm/store ./... | $(call except,$(E2E)); echo $(MODULE)/$(RULES); }
+LIST_TEST = { $(GO) list ./rpc/internal/apitest ./cluster ./fsm/store ./... | $(call except,$(E2E)); echo $(MODULE)/$(RULES); }
 LIST_E2E  = $(GO) list ./cmd/internal/clitest ./jepsen ./jepsen/hostile ./... | $(call only,$(E2E)) | $(call except,$(RULES))
 
 DURATIONS = $(BIN)/$@.durations
 SHORTTEST = $(WITH_TMPFS) $(WITH_SERVER) $(BIN)/testreport $(DURATIONS) $(GO) test -json -short $(TEST_FLAGS)
 SLOWEST   = printf '\nThe 20 slowest tests:\n'; LC_ALL=C sort -rn $(DURATIONS) | sed -n '1,20s,$(MODULE),.,p'; echo
 
-# Tests create and sync many small files, which costs less in memory. .ci/run has the same rule.
-LARGE_TMPFS = $(shell test -w /dev/shm && findmnt -nb -o AVAIL,OPTIONS /dev/shm 2>/dev/null | tail -n 1 | \
-	awk '$$1 >= 10 * 2^30 && $$2 !~ /noexec/ { print "TMPDIR=/dev/shm" }')
-WITH_TMPFS  = $(if $(TMPDIR),,$(LARGE_TMPFS))
+WITH_TMPFS = $(if $(TMPDIR),,$(shell sh .ci/large-tmpfs && echo TMPDIR=/dev/shm))
 
 # A target runs go test several times. It continues after a failure, so that one run shows every failed test.
 FAILED         = $(BIN)/$@.failed
