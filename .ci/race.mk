@@ -9,9 +9,9 @@ RACE_FLAGS := -race -tags pebblegozstd -gcflags='all=-dwarf=false -d=checkptr=0'
 
 # The packages whose own goroutines share state. The race detector does not see into the processes that a test starts.
 # jepsen/internal/rules requires every package of rpc/internal and rpc/integration that starts goroutines. The others, such as
-# record and otlp, run concurrently only in the tests of rpc, where the detector sees them too.
+# record and otlp, run concurrently only in rpc/internal/apitest, where the detector sees them too.
 CONCURRENT := cluster cluster/(gossip|internal/.*|jobs|membership|peer|peer/memnet|raftlog|reserve) fsm/store \
-	rpc rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
+	rpc rpc/internal/apitest rpc/(backups|client|load|nodeapi|plugin|plugin/fleet|telemetry) \
 	rpc/internal/infra/(admission|auth|derived|portmux|tenancy|tlsconfig) rpc/internal/datapath/(audit|txn|txn/txntest) \
 	rpc/internal/feature/(archives|auditlog|embedding|erase|evaluation|extract|scorerule|search|senders|transfer) rpc/internal/protocol/(console|gateway|langfuse|mcp) \
 	rpc/integration/(archival|depot|erasure|inbound|observatory|outbound|registry|vaultserver) cmd/internal/server jepsen/(client|workload)

@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -322,4 +323,20 @@ func withoutDigests(message any) (any, error) {
 	}
 	subject.RemoveDigests(message)
 	return message, nil
+}
+
+// intercept, which only tests call, adds a stage once, after the named one or else before the handler.
+func (s *Server) intercept(name, after string, run probe.Stage) {
+	at := len(s.chain) - 1
+	for i, st := range s.chain {
+		switch st.name {
+		case name:
+			return
+		case after:
+			at = i + 1
+		}
+	}
+	s.chain = slices.Insert(s.chain, at, stage{name, func(ctx context.Context, c *call, next chain) error {
+		return run(ctx, &c.Call, func() error { return next.run(ctx, c) })
+	}})
 }

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -10,19 +11,47 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	protobuf "google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
+
+func TestARequestThatFindsCorruptionIsSentToAnotherMember(t *testing.T) {
+	t.Parallel()
+	r := newUnconnected(t)
+	failing := chain{{"handler", func(context.Context, *call, chain) error { return fixture.ErrDisk }}}
+	if err := r.server.mapErrors(t.Context(), &call{}, failing); status.Code(err) != codes.DataLoss {
+		t.Errorf("a node that cannot refill its store returns %v", err)
+	}
+	r.log.Set(func() { r.log.NotReady = &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("refilling")} })
+	err := r.server.mapErrors(t.Context(), &call{}, failing)
+	if status.Code(err) != codes.Unavailable || fixture.InfoOf(err).Metadata["not_proposed"] != "false" {
+		t.Errorf("a member that refills its store returns %v with %v", err, fixture.InfoOf(err))
+	}
+}
+
+// TestABackupHoldsASnapshot: it is one of the calls that are bounded and cut off when they are read too slowly.
+func TestABackupHoldsASnapshot(t *testing.T) {
+	t.Parallel()
+	for method, want := range map[string]bool{"Create": true, "Follow": false} {
+		c := newCall("/" + graphgrpc.BackupService_ServiceDesc.ServiceName + "/" + method)
+		if got := c.holdsSnapshot(); got != want {
+			t.Errorf("%s: %v, want %v", c.Method, got, want)
+		}
+	}
+}
 
 // The order decides which error a caller gets and which stages see it. rpc/DESIGN.md gives the reasons.
 func TestChainOrder(t *testing.T) {
 	t.Parallel()
 	var got []string
-	for _, st := range start(t).server.chain {
+	for _, st := range newUnconnected(t).server.chain {
 		got = append(got, st.name)
 	}
 	want := []string{
@@ -32,40 +61,6 @@ func TestChainOrder(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got stages %v, want %v", got, want)
-	}
-}
-
-// newUnconnected returns a rig whose server has no listener and no client.
-func newUnconnected(t *testing.T, configure ...func(*Config)) *rig {
-	t.Helper()
-	cfg, log := DefaultConfig(), newMemoryLog(t)
-	for _, f := range configure {
-		f(&cfg)
-	}
-	server := must[*Server](t)(New(cfg, log, log.machine))
-	cleanUp(t, func() { _ = server.Close() })
-	return &rig{t: t, log: log, server: server}
-}
-
-// enter passes a unary call of MemoryGraphService through the chain, as a protocol other than gRPC would.
-func enter[Req, Reply any](ctx context.Context, s *Server, method string, handler func(context.Context, Req) (Reply, error), req Req) (Reply, metadata.MD, error) {
-	reply, header, err := s.serveUnary(ctx, ownServices+"MemoryGraphService/"+method, req,
-		func(ctx context.Context, req any) (any, error) { return handler(ctx, req.(Req)) })
-	typed, _ := reply.(Reply)
-	return typed, header, err
-}
-
-func (r *rig) wantCalls(method, status string, want float64) {
-	r.t.Helper()
-	if got := r.metric("memory_graph_grpc_requests_total", "method", method, "status", status); got != want {
-		r.t.Errorf("%v calls of %s with status %s are counted, want %v", got, method, status, want)
-	}
-}
-
-func (r *rig) wantIdle() {
-	r.t.Helper()
-	if got := r.server.admission.Usage(); got != (admission.Usage{}) {
-		r.t.Errorf("usage is %+v, want none", got)
 	}
 }
 
@@ -81,7 +76,7 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 	if again, _, err := enter(keyed, s, "CreateSession", s.CreateSession, &pb.CreateSessionRequest{}); err != nil || again.Id != session.Id {
 		t.Errorf("a retry with the same idempotency key: %v, %v", again, err)
 	}
-	r.wantCalls("CreateSession", "OK", 2)
+	fixture.WantCalls(r.t, r.server.Metrics(), "CreateSession", "OK", 2)
 
 	text := strings.Repeat("x", 100_000) // over gRPC, a reply of this size is wrapped for the codec
 	if _, _, err := enter(ctx, s, "AddPrompt", s.AddPrompt, &pb.AddPromptRequest{SessionId: session.Id, Content: text}); err != nil {
@@ -92,22 +87,22 @@ func TestUnaryCallsEnterTheChainWithoutGRPC(t *testing.T) {
 	}
 
 	_, header, err = enter(ctx, s, "GetNode", s.GetNode, &pb.GetNodeRequest{NodeId: "missing"})
-	refusedWith(t, err, codes.NotFound, "Node not found: missing", "")
-	if infoOf(err).Reason != "NOT_FOUND" || len(header[headerRevision]) != 1 {
-		t.Errorf("the error has info %v and headers %v", infoOf(err), header)
+	fixture.RefusedWith(t, err, codes.NotFound, "Node not found: missing", "")
+	if fixture.InfoOf(err).Reason != "NOT_FOUND" || len(header[headerRevision]) != 1 {
+		t.Errorf("the error has info %v and headers %v", fixture.InfoOf(err), header)
 	}
-	r.wantCalls("GetNode", "NotFound", 1)
+	fixture.WantCalls(r.t, r.server.Metrics(), "GetNode", "NotFound", 1)
 
 	bad := metadata.NewIncomingContext(ctx, metadata.Pairs(keyConsistency, "eventual"))
 	_, _, err = enter(bad, s, "GetNode", s.GetNode, &pb.GetNodeRequest{NodeId: session.Id})
-	refusedWith(t, err, codes.InvalidArgument, "", keyConsistency)
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyConsistency)
 
 	_, header, err = enter(ctx, s, "GetNode", func(context.Context, *pb.GetNodeRequest) (*pb.Node, error) { panic("boom") }, nil)
-	refusedWith(t, err, codes.Internal, "", "")
+	fixture.RefusedWith(t, err, codes.Internal, "", "")
 	if len(header[headerRevision]) != 1 {
 		t.Errorf("the reply to a panic has headers %v", header)
 	}
-	r.wantCalls("GetNode", "Internal", 1)
+	fixture.WantCalls(r.t, r.server.Metrics(), "GetNode", "Internal", 1)
 	r.wantIdle()
 }
 
@@ -117,9 +112,9 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 	s, get := r.server, &pb.GetNodeRequest{NodeId: "n"}
 	wantOverloaded := func(err, want error) {
 		t.Helper()
-		refusedWith(t, err, codes.ResourceExhausted, want.Error(), "")
-		if infoOf(err).Reason != "OVERLOADED" || retryOf(err) != time.Second {
-			t.Errorf("refused with %v, retry after %v", infoOf(err), retryOf(err))
+		fixture.RefusedWith(t, err, codes.ResourceExhausted, want.Error(), "")
+		if fixture.InfoOf(err).Reason != "OVERLOADED" || fixture.RetryOf(err) != time.Second {
+			t.Errorf("refused with %v, retry after %v", fixture.InfoOf(err), fixture.RetryOf(err))
 		}
 	}
 	// The outer call holds the only slot. The inner one inherits its context, but not its ticket.
@@ -137,12 +132,12 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.wantCalls("GetNode", "ResourceExhausted", 1)
+	fixture.WantCalls(r.t, r.server.Metrics(), "GetNode", "ResourceExhausted", 1)
 
 	wantTooLarge := func(err error) {
 		t.Helper()
-		if infoOf(err).GetReason() != "REQUEST_TOO_LARGE" || retryOf(err) != 0 {
-			t.Errorf("refused with %v, retry after %v", infoOf(err), retryOf(err))
+		if fixture.InfoOf(err).GetReason() != "REQUEST_TOO_LARGE" || fixture.RetryOf(err) != 0 {
+			t.Errorf("refused with %v, retry after %v", fixture.InfoOf(err), fixture.RetryOf(err))
 		}
 	}
 	overBudget := strings.Repeat("x", graph.MaxRequestBytes+1)
@@ -159,7 +154,7 @@ func TestLimitsApplyWithoutGRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, err = enter(ctx, s, "GetNode", s.GetNode, get)
-	refusedWith(t, err, codes.NotFound, "", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "", "")
 	ticket.End()
 	r.wantIdle()
 }
@@ -172,11 +167,16 @@ type memoryStream struct {
 	onSend  func(m any) error
 }
 
-func (m *memoryStream) Context() context.Context        { return m.ctx }
-func (m *memoryStream) SetHeader(md metadata.MD) error  { m.header = md; return nil }
+func (m *memoryStream) Context() context.Context { return m.ctx }
+
+func (m *memoryStream) SetHeader(md metadata.MD) error { m.header = md; return nil }
+
 func (m *memoryStream) SendHeader(md metadata.MD) error { return m.SetHeader(md) }
-func (m *memoryStream) SetTrailer(metadata.MD)          {}
-func (m *memoryStream) SendMsg(v any) error             { return m.onSend(v) }
+
+func (m *memoryStream) SetTrailer(metadata.MD) {}
+
+func (m *memoryStream) SendMsg(v any) error { return m.onSend(v) }
+
 func (m *memoryStream) RecvMsg(v any) error {
 	protobuf.Merge(v.(protobuf.Message), m.request)
 	return nil
@@ -186,8 +186,8 @@ func TestStreamsEnterTheChainWithoutGRPC(t *testing.T) {
 	t.Parallel()
 	r := newUnconnected(t, func(c *Config) { c.MaxSnapshots = 1 })
 	s, ctx := r.server, t.Context()
-	session := must[*pb.Session](t)(s.CreateSession(ctx, &pb.CreateSessionRequest{}))
-	must[*pb.PromptNode](t)(s.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: strings.Repeat("x", 100_000)}))
+	session := txntest.Must(s.CreateSession(ctx, &pb.CreateSessionRequest{}))(t)
+	txntest.Must(s.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: session.Id, Content: strings.Repeat("x", 100_000)}))(t)
 	streams := graphgrpc.MemoryGraphService_ServiceDesc.Streams
 	desc := streams[slices.IndexFunc(streams, func(d grpc.StreamDesc) bool { return d.StreamName == "StreamQuery" })]
 	query := func(onSend func(any) error) (metadata.MD, error) {
@@ -206,9 +206,9 @@ func TestStreamsEnterTheChainWithoutGRPC(t *testing.T) {
 	if err != nil || nodes != 2 || len(header[headerRevision]) != 1 {
 		t.Errorf("got %d nodes, headers %v, error %v", nodes, header, err)
 	}
-	refusedWith(t, second, codes.ResourceExhausted, admission.ErrTooManySnapshots.Error(), "")
-	r.wantCalls("StreamQuery", "OK", 1)
-	r.wantCalls("StreamQuery", "ResourceExhausted", 1)
+	fixture.RefusedWith(t, second, codes.ResourceExhausted, admission.ErrTooManySnapshots.Error(), "")
+	fixture.WantCalls(r.t, r.server.Metrics(), "StreamQuery", "OK", 1)
+	fixture.WantCalls(r.t, r.server.Metrics(), "StreamQuery", "ResourceExhausted", 1)
 	r.wantIdle()
 }
 

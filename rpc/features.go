@@ -113,7 +113,8 @@ func (s *Server) registerFeatures(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterDatasetServiceServer(services, &dataset.Service{Graph: e, Lists: totals})
 	graphgrpc.RegisterPromptCacheServiceServer(services, &promptcache.Service{Graph: e, Usage: totals})
 	graphgrpc.RegisterUsageServiceServer(services, totals)
-	s.metrics.Registry().MustRegister(&usage.Collector{Engine: e, Service: totals})
+	s.usageGauges = &usage.Collector{Engine: e, Service: totals}
+	s.metrics.Registry().MustRegister(s.usageGauges)
 	s.sessionIndex = totals.OpenSessions
 	s.erasures.CallsWithValue = totals.CallsWithValue
 	s.scoreRules = s.newScoreRules()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/probe"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ingest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -32,6 +33,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/retention"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/tenants"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/portmux"
@@ -89,6 +91,7 @@ type Server struct {
 	memories     *memory.Service
 	erasures     *erase.Service
 	sessionIndex selection.Index
+	usageGauges  *usage.Collector
 	// embedding is nil unless an embedding endpoint is configured.
 	embedding  *embedding.Job
 	extractor  *extract.Extractor
@@ -185,6 +188,7 @@ func New(cfg Config, log Log, machine *fsm.Machine) (*Server, error) {
 	s.tls.start(s.stop)
 	s.startTenantJob("expiry", s.expire)
 	s.startTenantJob("quarantine-refresh", s.refreshQuarantines)
+	s.offerParts()
 	s.logger.Debug("serving", "compression", admission.Compression)
 	return s, nil
 }
@@ -291,4 +295,41 @@ func (s *Server) Close() error {
 func (s *Server) cache() telemetry.Cache {
 	c := s.machine.Store().Cache()
 	return telemetry.Cache{Hits: c.Hits, Requests: c.Hits + c.Misses, Bytes: c.Bytes}
+}
+
+// offerParts gives the server's private parts to the tests of internal/apitest. No other log can ask for them.
+func (s *Server) offerParts() {
+	receiver, ok := s.log.(probe.Receiver)
+	if !ok {
+		return
+	}
+	receiver.ReceiveParts(probe.Parts{
+		Config:             &s.cfg,
+		Engine:             s.engine,
+		Tenants:            s.tenants,
+		Admission:          s.admission,
+		Memories:           s.memories,
+		Pipeline:           &s.pipeline,
+		Embedding:          s.embedding,
+		Audit:              s.audit,
+		GRPC:               s.grpc,
+		Gateway:            s.gateway,
+		SessionIndex:       s.sessionIndex,
+		Scanning:           s.scanning,
+		Refusals:           s.cfg.Senders.refusals,
+		WorkClasses:        workClasses,
+		Expire:             s.expire,
+		RefreshQuarantines: s.refreshQuarantines,
+		Serving:            s.serving,
+		TicketKeys:         s.ticketKeys,
+		UsageGauges:        s.usageGauges,
+		Roles:              methodRoles,
+		Methods:            methods(),
+		ShortName:          shortName,
+		IsSubscription:     isSubscription,
+		IsAdministrative:   func(method string) bool { return isAdminMode(auditModes[method]) },
+		AuditOutcome:       auditOutcome,
+		ClientCertificate:  clientCertificate,
+		Intercept:          s.intercept,
+	})
 }

@@ -99,7 +99,7 @@ func startCluster(t *testing.T) *cluster.Cluster {
 }
 
 // capturesDir holds the captures, one directory each.
-const capturesDir = "../../../rpc/testdata/otlp-instrumentations"
+const capturesDir = "../../../rpc/internal/apitest/testdata/otlp-instrumentations"
 
 // story is what one conversation of the tests leaves.
 var story = totals{sessions: 1, keyed: 1, prompts: 2, responses: 3, tools: 1, executed: 1, tokens: 33}

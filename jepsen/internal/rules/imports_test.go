@@ -454,7 +454,7 @@ func TestDeterministicLayersReadNoClockOrFile(t *testing.T) {
 func TestOneTableMapsErrorsToCodes(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.test || f.generated || !f.inside("rpc") || f.inside("rpc/importer") || f.inside("rpc/client") || f.inside("rpc/backups") || f.name == "rpc/status.go" ||
-			f.name == "rpc/nodeapi/forwarding_admin.go" {
+			f.name == "rpc/nodeapi/forwarding_admin.go" || f.inside("rpc/internal/apitest/fixture") {
 			continue
 		}
 		if slices.Contains(f.imports, grpcModule+"/codes") {

@@ -50,7 +50,7 @@ func spans(s *Session) (all []span) {
 }
 
 // otlp makes a way in of a convention, which returns the attributes of a span. The conventions in this file follow
-// captures of the real libraries, most of which are in rpc/testdata.
+// captures of the real libraries, most of which are in rpc/internal/apitest/testdata.
 func otlp(convention func(span) object) func(*Session) []part {
 	return func(s *Session) []part {
 		return each(spans(s), func(sp span) part { return sp.export(convention(sp)) })

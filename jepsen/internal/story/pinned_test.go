@@ -45,13 +45,13 @@ func TestPinnedGraphsOfCaptures(t *testing.T) {
 		send := func(s *server) { s.sendCapture(files) }
 		recordings = append(recordings, recording{fixtureName(path), send})
 	}
-	for _, expected := range glob("testdata/otlp*/*/expected.json") {
+	for _, expected := range glob("internal/apitest/testdata/otlp*/*/expected.json") {
 		dir := filepath.Dir(expected)
 		files := must(filepath.Glob(filepath.Join(dir, "[0-9]*")))
 		add(dir, files)
 		add(dir+"-reversed", reversed(files))
 	}
-	for _, file := range glob("testdata/otlp*/*.pb") {
+	for _, file := range glob("internal/apitest/testdata/otlp*/*.pb") {
 		add(file, []string{file})
 	}
 	checkPins(t, "captures", recordings)
@@ -59,7 +59,8 @@ func TestPinnedGraphsOfCaptures(t *testing.T) {
 
 func TestPinnedGraphsOfImports(t *testing.T) {
 	files := glob(
-		"testdata/import/langfuse.json", "testdata/import/traffic.jsonl", "importer/testdata/shapes/langfuse.json",
+		"internal/apitest/testdata/import/langfuse.json", "internal/apitest/testdata/import/traffic.jsonl",
+		"importer/testdata/shapes/langfuse.json",
 		"importer/testdata/shapes/langfuse-observations.jsonl", "importer/testdata/shapes/langsmith.jsonl",
 		"importer/testdata/tools/otlp-*.jsonl", "importer/testdata/tools/proxy-log-*.jsonl",
 		"importer/testdata/tools/responses-api-log.jsonl", "importer/testdata/misread/responses-chain*.jsonl",

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -22,7 +22,9 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
@@ -37,10 +39,10 @@ type auditRig struct {
 }
 
 // startAuditRig starts a server that requires credentials, and returns its operator.
-func startAuditRig(t *testing.T, configure ...func(*Config)) *auditRig {
+func startAuditRig(t *testing.T, configure ...func(*rpc.Config)) *auditRig {
 	t.Helper()
-	r := start(t, append(configure, func(c *Config) {
-		c.Credentials = Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{auditOperatorKey}, nil }}
+	r := start(t, append(configure, func(c *rpc.Config) {
+		c.Credentials = rpc.Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{auditOperatorKey}, nil }}
 	})...)
 	a := (&auditRig{rig: r}).withKey(auditOperatorKey)
 	a.id = must[*pb.WhoAmIResponse](t)(graphgrpc.NewKeyServiceClient(a.conn).WhoAmI(a.ctx(), &pb.WhoAmIRequest{})).CredentialId
@@ -64,7 +66,7 @@ func (a *auditRig) withKey(key string) *auditRig {
 // caller creates a key, and its tenant if necessary.
 func (a *auditRig) caller(tenant, role string) *auditRig {
 	a.t.Helper()
-	if _, err := a.server.tenants.RowByName(tenant); err != nil {
+	if _, err := a.server.Tenants.RowByName(tenant); err != nil {
 		must[*pb.Tenant](a.t)(graphgrpc.NewTenantServiceClient(a.conn).Create(a.ctx(), &pb.CreateTenantRequest{Name: tenant}))
 	}
 	key := must[*pb.CreateKeyResponse](a.t)(graphgrpc.NewKeyServiceClient(a.conn).Create(a.ctx(), &pb.CreateKeyRequest{Tenant: tenant, Role: role}))
@@ -114,86 +116,6 @@ func (a *auditRig) send(fullMethod string, req protobuf.Message, pairs ...string
 	return replies, err
 }
 
-// requestWithText returns a request of a method with text in every top-level text field that is not a name or a choice.
-func requestWithText(t *testing.T, fullMethod, text string) protobuf.Message {
-	name := protoreflect.FullName(strings.ReplaceAll(fullMethod[1:], "/", "."))
-	method := must[protoreflect.Descriptor](t)(protoregistry.GlobalFiles.FindDescriptorByName(name)).(protoreflect.MethodDescriptor)
-	m := must[protoreflect.MessageType](t)(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())).New()
-	for i := range m.Descriptor().Fields().Len() {
-		f := m.Descriptor().Fields().Get(i)
-		if f.Kind() == protoreflect.StringKind && !f.IsList() && !slices.Contains([]protoreflect.Name{"name", "tenant", "node_id"}, f.Name()) {
-			m.Set(f, protoreflect.ValueOfString(text))
-		}
-	}
-	return m.Interface()
-}
-
-// Every call is tried without a valid key, with too low a role, and by an operator.
-func TestEveryRefusalAndAdministrativeCallIsAuditedWithoutSecrets(t *testing.T) {
-	t.Parallel()
-	// Each service gets its own server: there are more methods than refusals that one records in a minute.
-	for service, info := range startAuditRig(t, func(c *Config) { c.Cluster = &fakeCluster{} }).server.grpc.GetServiceInfo() {
-		t.Run(service, func(t *testing.T) { checkServiceIsAudited(t, service, info) })
-	}
-}
-
-func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) {
-	const secret = "canary-5f0c1d9e7b3a-canary"
-	operator := startAuditRig(t, func(c *Config) { c.Cluster = &fakeCluster{} })
-	reader, stranger := operator.caller("default", "reader"), operator.withKey(secret)
-	want := map[string]bool{}
-	for _, m := range info.Methods {
-		name := "/" + service + "/" + m.Name
-		role := methodRoles[name]
-		if !strings.HasPrefix(name, ownServices) || role == auth.None {
-			continue
-		}
-		req := requestWithText(t, name, secret)
-		_, _ = stranger.send(name, req)
-		want[" none "+shortName(name)+" UNAUTHENTICATED"] = true
-		if role > auth.Reader {
-			_, _ = reader.send(name, req)
-			want[reader.id+" reader "+shortName(name)+" PERMISSION_DENIED"] = true
-		}
-		if isAdminMode(auditModes[name]) {
-			_, err := operator.send(name, req)
-			outcome, _, _ := auditOutcome(err)
-			want[operator.id+" operator "+shortName(name)+" STARTED"] = true
-			want[operator.id+" operator "+shortName(name)+" "+outcome] = true
-		}
-	}
-	for _, r := range operator.records(&pb.ListAuditRecordsRequest{}) {
-		delete(want, strings.Join([]string{r.CredentialId, r.Role, r.Method, r.Outcome}, " "))
-		if text := r.String(); strings.Contains(text, "canary") || strings.Contains(text, reader.key) || strings.Contains(text, operator.key) {
-			t.Errorf("a record has a secret: %s", text)
-		}
-	}
-	if len(want) > 0 {
-		t.Errorf("not recorded: %v", want)
-	}
-	if r := must[*pb.VerifyAuditResponse](t)(operator.Verify(operator.ctx(), &pb.VerifyAuditRequest{})); !r.Intact {
-		t.Error(r.Problem)
-	}
-}
-
-func TestOnlyStatusCallsAreExemptFromAudit(t *testing.T) {
-	t.Parallel()
-	reports := []string{"List", "Show", "Status", "Members", "Health", "Debug", "Digest", "Jobs", "Key", "Model", "Usage", "Verify"}
-	readerReports := []string{"MemoryGraphService/GetMetrics", "KeyService/WhoAmI", "UsageService/ListPrices", "SearchService/Status"}
-	for name, role := range methodRoles {
-		own, isOwn := strings.CutPrefix(name, ownServices)
-		_, method, _ := strings.Cut(own, "/")
-		isReport := slices.ContainsFunc(reports, func(prefix string) bool { return strings.HasPrefix(method, prefix) })
-		switch mode := auditModes[name]; {
-		case !isOwn:
-		case role == auth.Reader && mode != auditRead && !slices.Contains(readerReports, own):
-			t.Errorf("%s is not audited as a read", name)
-		case role >= auth.Admin && mode == auditNever && !isReport:
-			t.Errorf("%s is not audited", name)
-		}
-	}
-}
-
 func TestAdminSeesOnlyTheAuditRecordsOfItsTenant(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)
@@ -221,18 +143,20 @@ func TestAdminSeesOnlyTheAuditRecordsOfItsTenant(t *testing.T) {
 		"page_token": {PageToken: token}, "limit": {Limit: -1}, "chain": {Chain: "x"}, "outcome": {Outcome: "denied"}, "id": {Id: strings.Repeat("x", 257)},
 	} {
 		_, err := own.List(own.ctx(), req)
-		refusedWith(t, err, codes.InvalidArgument, "", field)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", field)
 	}
 }
 
 func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
 	t.Parallel()
-	cluster := &fakeCluster{}
-	a := startAuditRig(t, func(c *Config) { c.Cluster = cluster })
+	cluster := &fixture.Cluster{}
+	a := startAuditRig(t, func(c *rpc.Config) { c.Cluster = cluster })
 	session := a.session().Id
 	must[*pb.ReadAuditing](t)(a.SetReadAuditing(a.ctx(), &pb.SetReadAuditingRequest{Enabled: protobuf.Bool(true)}))
-	a.log.set(func() {
-		a.log.fault = func() error { return &LogError{Kind: DiskReserve, NotProposed: true, Err: errors.New("disk is full")} }
+	a.log.Set(func() {
+		a.log.Fault = func() error {
+			return &rpc.LogError{Kind: rpc.DiskReserve, NotProposed: true, Err: errors.New("disk is full")}
+		}
 	})
 	for method, req := range map[string]protobuf.Message{
 		graphgrpc.GraphTransferService_Export_FullMethodName:    &pb.ExportRequest{},
@@ -240,11 +164,11 @@ func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
 		graphgrpc.MemoryGraphService_StreamQuery_FullMethodName: &pb.QueryRequest{},
 	} {
 		replies, err := a.send(method, req)
-		if replies > 0 || infoOf(err).Reason != "DISK_RESERVE" || !strings.Contains(err.Error(), "cannot write the audit record") {
+		if replies > 0 || fixture.InfoOf(err).Reason != "DISK_RESERVE" || !strings.Contains(err.Error(), "cannot write the audit record") {
 			t.Errorf("%s: %d replies, %v", method, replies, err)
 		}
 	}
-	if s, err := a.GetSession(a.ctx(keyConsistency, "local"), &pb.GetSessionRequest{SessionId: session}); infoOf(err).Reason != "DISK_RESERVE" {
+	if s, err := a.GetSession(a.ctx(keyConsistency, "local"), &pb.GetSessionRequest{SessionId: session}); fixture.InfoOf(err).Reason != "DISK_RESERVE" {
 		t.Errorf("an audited read: %v, %v", s, err)
 	}
 	if replies, err := a.send(graphgrpc.GraphTransferService_Export_FullMethodName, &pb.ExportRequest{}, keyConsistency, "local"); replies > 0 || err == nil {
@@ -253,10 +177,10 @@ func TestWithoutDiskSpaceNothingLeavesUnrecordedButRepairsRun(t *testing.T) {
 	must[int](t)(a.send(graphgrpc.BackupService_Create_FullMethodName, &pb.CreateBackupRequest{}, keyConsistency, "local"))
 	must[int](t)(a.send(graphgrpc.ClusterService_Remove_FullMethodName, &pb.ClusterRemoveRequest{NodeId: "n3"}))
 	must[*pb.ListAuditRecordsResponse](t)(a.List(a.ctx(keyConsistency, "local"), &pb.ListAuditRecordsRequest{}))
-	if a.metric("memory_graph_audit_pending_records") < 2 || !slices.Equal(cluster.asked, []string{"remove n3"}) {
-		t.Errorf("the cluster was asked %q, with %d records pending", cluster.asked, a.server.audit.Pending())
+	if a.metric("memory_graph_audit_pending_records") < 2 || !slices.Equal(cluster.Asked, []string{"remove n3"}) {
+		t.Errorf("the cluster was asked %q, with %d records pending", cluster.Asked, a.server.Audit.Pending())
 	}
-	a.log.set(func() { a.log.fault = nil })
+	a.log.Set(func() { a.log.Fault = nil })
 	a.want(&pb.ListAuditRecordsRequest{Id: "n3"}, "ClusterRemove STARTED node_id=n3", "ClusterRemove OK node_id=n3")
 	a.want(&pb.ListAuditRecordsRequest{Method: "BackupCreate"}, "BackupCreate RESOURCE_EXHAUSTED", "BackupCreate STARTED", "BackupCreate OK")
 }
@@ -265,8 +189,8 @@ func TestAuditRecordsOfATenantDoNotPassToItsSuccessor(t *testing.T) {
 	t.Parallel()
 	operator := startAuditRig(t)
 	admin := operator.caller("acme", "admin")
-	old := must[*logpb.Tenant](t)(operator.server.tenants.RowByName("acme"))
-	if err := operator.server.audit.Commit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
+	old := must[*logpb.Tenant](t)(operator.server.Tenants.RowByName("acme"))
+	if err := operator.server.Audit.Commit(t.Context(), []*pb.AuditRecord{{Chain: fsm.AuditAdmin, Method: "Export", Tenant: "acme", TenantId: old.Id + 1}}); err != nil {
 		t.Fatal(err)
 	}
 	admin.want(&pb.ListAuditRecordsRequest{Tenant: "acme", Method: "Export"})
@@ -297,11 +221,11 @@ func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
 	r.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true})
 	live, archived := r.under("short"), r.under("short")
 	r.archiveNow(archived)
-	before := a.log.machine.Applied()
-	if text := strings.Join(r.lines(), ""); strings.Contains(text, "written_by") || a.log.machine.Applied() != before {
-		t.Errorf("the export took %d log entries:\n%s", a.log.machine.Applied()-before, text)
+	before := a.log.Machine.Applied()
+	if text := strings.Join(r.lines(), ""); strings.Contains(text, "written_by") || a.log.Machine.Applied() != before {
+		t.Errorf("the export took %d log entries:\n%s", a.log.Machine.Applied()-before, text)
 	}
-	a.log.set(func() { a.log.stamp += int64(25 * time.Hour) })
+	a.log.Set(func() { a.log.Stamp += int64(25 * time.Hour) })
 	retention := &archival.Retention{Sessions: a.server.Archives(), Archiver: archival.New(r.config), Logger: r.config.Logger}
 	if deleted, _, err := retention.Sweep(t.Context()); deleted != 2 || err != nil {
 		t.Fatal(deleted, err)
@@ -315,12 +239,12 @@ func TestOpenServerAuditsOnlyNewCallsAndJobs(t *testing.T) {
 
 func TestNothingIsAuditedAtLevel1(t *testing.T) {
 	t.Parallel()
-	log := newBlankLog(t)
-	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
-		ClusterId: "6f1a6c6e-0000-4000-8000-000000000001", Lineage: testLineage, Key: make([]byte, 32), FeatureLevel: 1,
+	log := fixture.NewBlankLog(t)
+	log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
+		ClusterId: "6f1a6c6e-0000-4000-8000-000000000001", Lineage: fixture.Lineage, Key: make([]byte, 32), FeatureLevel: 1,
 	}}})))
-	r := startOn(t, log, func(c *Config) {
-		c.Credentials = Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{auditOperatorKey}, nil }}
+	r := startOn(t, log, func(c *rpc.Config) {
+		c.Credentials = rpc.Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{auditOperatorKey}, nil }}
 	})
 	a := (&auditRig{rig: r}).withKey(auditOperatorKey)
 	if s := a.session(); s.WrittenBy != "" {
@@ -329,8 +253,8 @@ func TestNothingIsAuditedAtLevel1(t *testing.T) {
 	_, _ = r.ListSessions(r.ctx(), &pb.ListSessionsRequest{})
 	a.lines()
 	_, err := a.List(a.ctx(), &pb.ListAuditRecordsRequest{})
-	if infoOf(err).Reason != "FEATURE_LEVEL" || log.machine.Applied() != 2 || a.server.audit.Pending() != 0 {
-		t.Errorf("%d log entries, %d queued records, List: %v", log.machine.Applied(), a.server.audit.Pending(), err)
+	if fixture.InfoOf(err).Reason != "FEATURE_LEVEL" || log.Machine.Applied() != 2 || a.server.Audit.Pending() != 0 {
+		t.Errorf("%d log entries, %d queued records, List: %v", log.Machine.Applied(), a.server.Audit.Pending(), err)
 	}
 }
 
@@ -366,7 +290,7 @@ func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ audited, encrypted bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		for _, tenant := range []string{"default", "acme"} {
-			operator := startAuditRig(t, func(cfg *Config) { cfg.EncryptedAtRest = c.encrypted })
+			operator := startAuditRig(t, func(cfg *rpc.Config) { cfg.EncryptedAtRest = c.encrypted })
 			admin := operator.caller(tenant, "admin")
 			set := func(on bool) error {
 				_, err := operator.SetReadAuditing(operator.ctx(keyTenant, tenant), &pb.SetReadAuditingRequest{Enabled: &on})
@@ -384,7 +308,7 @@ func TestHIPAANeedsReadAuditingAndEncryption(t *testing.T) {
 				continue
 			}
 			must[*pb.Session](t)(admin.CreateSession(admin.ctx(), &pb.CreateSessionRequest{Metadata: map[string]string{"retention_policy": "health"}}))
-			if err := set(false); infoOf(err).Reason != txn.ReasonLevelUnmet {
+			if err := set(false); fixture.InfoOf(err).Reason != txn.ReasonLevelUnmet {
 				t.Errorf("%s: switching off under the policy: %v", tenant, err)
 			}
 			must[int](t)(admin.send(graphgrpc.ArchiveService_RemovePolicy_FullMethodName, &pb.RemoveRetentionPolicyRequest{Name: "health"}))
@@ -402,4 +326,66 @@ func TestTheRecordOfUsageListsItsSessions(t *testing.T) {
 	must[*pb.ReadAuditing](t)(operator.SetReadAuditing(operator.ctx(), &pb.SetReadAuditingRequest{Enabled: new(true)}))
 	must[*pb.UsageResponse](t)(operator.usage().Usage(operator.ctx(), &pb.UsageRequest{GroupBy: []string{"model,session"}}))
 	operator.want(&pb.ListAuditRecordsRequest{Method: "Usage"}, "default Usage OK session_id="+session)
+}
+
+// requestWithText returns a request of a method with text in every top-level text field that is not a name or a choice.
+func requestWithText(t *testing.T, fullMethod, text string) protobuf.Message {
+	name := protoreflect.FullName(strings.ReplaceAll(fullMethod[1:], "/", "."))
+	method := must[protoreflect.Descriptor](t)(protoregistry.GlobalFiles.FindDescriptorByName(name)).(protoreflect.MethodDescriptor)
+	m := must[protoreflect.MessageType](t)(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())).New()
+	for i := range m.Descriptor().Fields().Len() {
+		f := m.Descriptor().Fields().Get(i)
+		if f.Kind() == protoreflect.StringKind && !f.IsList() && !slices.Contains([]protoreflect.Name{"name", "tenant", "node_id"}, f.Name()) {
+			m.Set(f, protoreflect.ValueOfString(text))
+		}
+	}
+	return m.Interface()
+}
+
+// Every call is tried without a valid key, with too low a role, and by an operator.
+func TestEveryRefusalAndAdministrativeCallIsAuditedWithoutSecrets(t *testing.T) {
+	t.Parallel()
+	// Each service gets its own server: there are more methods than refusals that one records in a minute.
+	for service, info := range startAuditRig(t, func(c *rpc.Config) { c.Cluster = &fixture.Cluster{} }).server.GRPC.GetServiceInfo() {
+		t.Run(service, func(t *testing.T) { checkServiceIsAudited(t, service, info) })
+	}
+}
+
+func checkServiceIsAudited(t *testing.T, service string, info grpc.ServiceInfo) {
+	const secret = "canary-5f0c1d9e7b3a-canary"
+	operator := startAuditRig(t, func(c *rpc.Config) { c.Cluster = &fixture.Cluster{} })
+	reader, stranger := operator.caller("default", "reader"), operator.withKey(secret)
+	want := map[string]bool{}
+	for _, m := range info.Methods {
+		name := "/" + service + "/" + m.Name
+		role := operator.server.Roles[name]
+		if !strings.HasPrefix(name, ownServices) || role == auth.None {
+			continue
+		}
+		req := requestWithText(t, name, secret)
+		_, _ = stranger.send(name, req)
+		want[" none "+operator.server.ShortName(name)+" UNAUTHENTICATED"] = true
+		if role > auth.Reader {
+			_, _ = reader.send(name, req)
+			want[reader.id+" reader "+operator.server.ShortName(name)+" PERMISSION_DENIED"] = true
+		}
+		if operator.server.IsAdministrative(name) {
+			_, err := operator.send(name, req)
+			outcome, _, _ := operator.server.AuditOutcome(err)
+			want[operator.id+" operator "+operator.server.ShortName(name)+" STARTED"] = true
+			want[operator.id+" operator "+operator.server.ShortName(name)+" "+outcome] = true
+		}
+	}
+	for _, r := range operator.records(&pb.ListAuditRecordsRequest{}) {
+		delete(want, strings.Join([]string{r.CredentialId, r.Role, r.Method, r.Outcome}, " "))
+		if text := r.String(); strings.Contains(text, "canary") || strings.Contains(text, reader.key) || strings.Contains(text, operator.key) {
+			t.Errorf("a record has a secret: %s", text)
+		}
+	}
+	if len(want) > 0 {
+		t.Errorf("not recorded: %v", want)
+	}
+	if r := must[*pb.VerifyAuditResponse](t)(operator.Verify(operator.ctx(), &pb.VerifyAuditRequest{})); !r.Intact {
+		t.Error(r.Problem)
+	}
 }

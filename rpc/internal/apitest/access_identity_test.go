@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func TestAnUnauthenticatedCallIsRefusedBeforeItsMessageIsRead(t *testing.T) {
 			t.Errorf("key %q: %v, after %d bytes", key, err, sent.Load())
 		}
 	}
-	if err := operator.server.audit.Flush(t.Context()); err != nil {
+	if err := operator.server.Audit.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	operator.want(&pb.ListAuditRecordsRequest{CredentialId: revoked.id}, "acme RecordCall UNAUTHENTICATED")

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
@@ -29,15 +30,15 @@ func TestKeyIsShownOnceAndStoredAsAHash(t *testing.T) {
 		t.Errorf("got %v", list)
 	}
 	secret := key.Key[len(key.Key)-32:]
-	r.log.set(func() {
-		for _, e := range r.log.entries {
+	r.log.Set(func() {
+		for _, e := range r.log.Applied {
 			if bytes.Contains(e.Data, []byte(secret)) || bytes.Contains(e.Data, []byte(staticKey)) {
 				t.Errorf("log entry %d holds a key", e.Index)
 			}
 		}
 	})
 	_, err := r.keys().Revoke(ctx, &pb.RevokeKeyRequest{Id: key.Key})
-	if refusedWith(t, err, codes.InvalidArgument, "", "id"); strings.Contains(err.Error(), secret) {
+	if fixture.RefusedWith(t, err, codes.InvalidArgument, "", "id"); strings.Contains(err.Error(), secret) {
 		t.Error("the error repeats a key that was given in place of its id")
 	}
 }
@@ -47,9 +48,9 @@ func TestAdminCannotReachOperatorKeys(t *testing.T) {
 	r := start(t, requireKeys)
 	operator, admin := r.newKey("", "operator"), r.withKey(r.newKey("", "admin").Key)
 	_, err := r.keys().Create(admin, &pb.CreateKeyRequest{Role: "operator"})
-	refusedWith(t, err, codes.PermissionDenied, "", "")
+	fixture.RefusedWith(t, err, codes.PermissionDenied, "", "")
 	_, err = r.keys().Revoke(admin, &pb.RevokeKeyRequest{Id: operator.Id})
-	refusedWith(t, err, codes.NotFound, "API key not found: "+operator.Id, "")
+	fixture.RefusedWith(t, err, codes.NotFound, "API key not found: "+operator.Id, "")
 	if list := must[*pb.ListKeysResponse](t)(r.keys().List(admin, &pb.ListKeysRequest{})); len(list.Keys) != 1 || list.Keys[0].Role != "admin" {
 		t.Errorf("an admin sees %v", list)
 	}
@@ -84,7 +85,7 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 				t.Errorf("an event from after the revocation was delivered: %v", e)
 			}
 		}
-		if status.Code(err) != codes.Unauthenticated || !strings.Contains(infoOf(err).Metadata["cause"], "revoked") {
+		if status.Code(err) != codes.Unauthenticated || !strings.Contains(fixture.InfoOf(err).Metadata["cause"], "revoked") {
 			t.Errorf("the stream ended with %v", err)
 		}
 	}
@@ -101,5 +102,5 @@ func TestRevocationEndsAnImport(t *testing.T) {
 	must[*pb.ApiKey](t)(r.keys().Revoke(r.withKey(staticKey), &pb.RevokeKeyRequest{Id: key.Id}))
 	_ = stream.Send(&pb.ImportRequest{Nodes: []*pb.Node{{NodeData: &pb.Node_Agent{Agent: &pb.AgentNode{Name: "a"}}}}})
 	_, err = stream.CloseAndRecv()
-	refusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
+	fixture.RefusedWith(t, err, codes.Unauthenticated, "Invalid API key", "")
 }

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -20,34 +20,14 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
-
-const staticKey = "static-operator-key-for-tests"
-
-// requireKeys configures a server that has every service and requires credentials.
-func requireKeys(c *Config) {
-	c.Cluster, c.Fleet = &fakeCluster{}, &fakeFleet{}
-	c.Credentials = Credentials{Required: true, StaticKeys: func() ([]string, error) { return []string{staticKey}, nil }}
-}
-
-// withKey returns a context that sends a key, and more metadata.
-func (r *rig) withKey(key string, pairs ...string) context.Context {
-	return r.ctx(append(pairs, "authorization", "Bearer "+key)...)
-}
-
-func (r *rig) keys() graphgrpc.KeyServiceClient { return graphgrpc.NewKeyServiceClient(r.conn) }
-
-func (r *rig) newKey(tenant, role string) *pb.CreateKeyResponse {
-	r.t.Helper()
-	return must[*pb.CreateKeyResponse](r.t)(r.keys().Create(r.withKey(staticKey), &pb.CreateKeyRequest{Tenant: tenant, Role: role}))
-}
 
 // servedMethods returns the descriptor of every method that the server has registered, by full name.
 func (r *rig) servedMethods() map[string]protoreflect.MethodDescriptor {
 	all := map[string]protoreflect.MethodDescriptor{}
-	for name := range r.server.grpc.GetServiceInfo() {
+	for name := range r.server.GRPC.GetServiceInfo() {
 		service := must[protoreflect.Descriptor](r.t)(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name)))
 		methods := service.(protoreflect.ServiceDescriptor).Methods()
 		for i := range methods.Len() {
@@ -107,6 +87,19 @@ func specifiedRole(method string) auth.Role {
 	return auth.Operator
 }
 
+func TestEveryServiceOfTheAPIIsServed(t *testing.T) {
+	t.Parallel()
+	served := start(t, requireKeys).server.GRPC.GetServiceInfo()
+	protoregistry.GlobalFiles.RangeFilesByPackage("llm.memory.graph.v1", func(f protoreflect.FileDescriptor) bool {
+		for i := range f.Services().Len() {
+			if name := string(f.Services().Get(i).FullName()); served[name].Methods == nil {
+				t.Errorf("%s is not registered, so the access tests do not try it", name)
+			}
+		}
+		return true
+	})
+}
+
 func TestEveryCallWithEveryCredential(t *testing.T) {
 	t.Parallel()
 	r := start(t, requireKeys)
@@ -114,7 +107,7 @@ func TestEveryCallWithEveryCredential(t *testing.T) {
 	must[*pb.ApiKey](t)(r.keys().Revoke(r.withKey(staticKey), &pb.RevokeKeyRequest{Id: revoked.Id}))
 	expired := must[*pb.CreateKeyResponse](t)(r.keys().Create(r.withKey(staticKey),
 		&pb.CreateKeyRequest{Role: "operator", ExpiresAt: timestamppb.New(r.server.cfg.Clock().Add(time.Hour))}))
-	r.log.set(func() { r.log.stamp += int64(time.Hour) })
+	r.log.Set(func() { r.log.Stamp += int64(time.Hour) })
 	unknown, _, _ := auth.NewKey()
 	valid := map[string]auth.Role{staticKey: auth.Operator}
 	for role := auth.Reader; role <= auth.Operator; role++ {
@@ -124,9 +117,9 @@ func TestEveryCallWithEveryCredential(t *testing.T) {
 	// A second server on the same state stops each call where its handler would begin.
 	r = startOn(t, r.log, requireKeys)
 	reached := status.Error(codes.Aborted, "reached the handler")
-	r.server.chain[len(r.server.chain)-1].run = func(context.Context, *call, chain) error { return reached }
+	r.server.Intercept("stop", "", func(context.Context, *txn.Call, func() error) error { return reached })
 	methods := r.servedMethods()
-	if got, want := slices.Sorted(maps.Keys(methodRoles)), slices.Sorted(maps.Keys(methods)); !slices.Equal(got, want) {
+	if got, want := slices.Sorted(maps.Keys(r.server.Roles)), slices.Sorted(maps.Keys(methods)); !slices.Equal(got, want) {
 		t.Errorf("the role table has\n%v\nbut the server has\n%v", got, want)
 	}
 	for name, m := range methods {
@@ -151,30 +144,5 @@ func TestEveryCallWithEveryCredential(t *testing.T) {
 				expect(role.String(), r.withKey(key), codes.PermissionDenied, "needs the role "+need.String())
 			}
 		}
-	}
-}
-
-func TestEveryServiceOfTheAPIIsServed(t *testing.T) {
-	t.Parallel()
-	served := start(t, requireKeys).server.grpc.GetServiceInfo()
-	protoregistry.GlobalFiles.RangeFilesByPackage("llm.memory.graph.v1", func(f protoreflect.FileDescriptor) bool {
-		for i := range f.Services().Len() {
-			if name := string(f.Services().Get(i).FullName()); served[name].Methods == nil {
-				t.Errorf("%s is not registered, so the access tests do not try it", name)
-			}
-		}
-		return true
-	})
-}
-
-// It changes the role table, so it must not be parallel.
-func TestServerDoesNotStartWithAMethodWithoutARole(t *testing.T) {
-	const method = graphgrpc.BackupService_Create_FullMethodName
-	log := newMemoryLog(t)
-	row := methodRoles[method]
-	delete(methodRoles, method)
-	defer func() { methodRoles[method] = row }()
-	if _, err := New(DefaultConfig(), log, log.machine); err == nil || !strings.Contains(err.Error(), method) {
-		t.Errorf("got %v, want an error that names %s", err, method)
 	}
 }

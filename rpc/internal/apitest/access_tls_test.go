@@ -1,11 +1,10 @@
-package rpc
+package apitest
 
 import (
 	"context"
 	"crypto/tls"
 	"io"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,20 +20,23 @@ import (
 	harness "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/hostile"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
 // withTLS generates a certificate, and returns it with the setting that makes a server use it.
-func withTLS(t *testing.T) (*harness.Security, func(*Config)) {
+func withTLS(t *testing.T) (*harness.Security, func(*rpc.Config)) {
 	t.Helper()
 	s := must[*harness.Security](t)(harness.NewSecurity(t.TempDir()))
-	return s, func(c *Config) { c.TLS = TLSConfig{CertFile: s.CertFile, KeyFile: s.KeyFile} }
+	return s, func(c *rpc.Config) { c.TLS = rpc.TLSConfig{CertFile: s.CertFile, KeyFile: s.KeyFile} }
 }
 
 // dialTLS completes a handshake with the rig's server.
 func (r *rig) dialTLS(config *tls.Config) (*tls.Conn, error) {
 	c := tls.Client(must[net.Conn](r.t)(r.lis.DialContext(r.ctx())), config)
-	cleanUp(r.t, func() { _ = c.Close() })
+	fixture.CleanUp(r.t, func() { _ = c.Close() })
 	if err := c.SetDeadline(time.Now().Add(callTimeout)); err != nil {
 		return nil, err
 	}
@@ -49,40 +51,6 @@ func (r *rig) dialHTTP2(s *harness.Security) *http2.Framer {
 	framer := http2.NewFramer(c, c)
 	framer.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	return framer
-}
-
-func TestHandlersSeeTheVerifiedClientCertificate(t *testing.T) {
-	t.Parallel()
-	security, secure := withTLS(t)
-	r := start(t, secure, func(c *Config) { c.TLS.ClientCAFile = security.CertFile })
-	seen := make(chan credentials.AuthInfo, 1)
-	r.server.chain = slices.Insert(r.server.chain, 0, stage{"spy", func(ctx context.Context, c *call, next chain) error {
-		p, _ := peer.FromContext(ctx)
-		seen <- p.AuthInfo
-		return next.run(ctx, c)
-	}})
-	health := func(files *harness.Security) error {
-		config := security.ClientTLS()
-		if files != nil {
-			config.Certificates = []tls.Certificate{must[tls.Certificate](t)(tls.LoadX509KeyPair(files.CertFile, files.KeyFile))}
-		}
-		conn := r.dial(grpc.WithTransportCredentials(credentials.NewTLS(config)))
-		_, err := graphgrpc.NewMemoryGraphServiceClient(conn).Health(r.ctx(), &emptypb.Empty{})
-		return err
-	}
-	for files, chains := range map[*harness.Security]int{nil: 0, security: 1} {
-		if err := health(files); err != nil {
-			t.Fatal(err)
-		}
-		info, ok := (<-seen).(credentials.TLSInfo)
-		if !ok || info.State.Version != tls.VersionTLS13 || len(info.State.VerifiedChains) != chains {
-			t.Errorf("got %+v, want TLS 1.3 and %d verified chains", info, chains)
-		}
-	}
-	other, _ := withTLS(t) // the same subject, but another key
-	if err := health(other); err == nil || len(seen) > 0 {
-		t.Errorf("a certificate of another CA: got %v, and %d calls reached the chain", err, len(seen))
-	}
 }
 
 func TestOnlyTLS13IsServed(t *testing.T) {
@@ -135,7 +103,7 @@ func TestOtherSpellingsOfAPathReachNoHandler(t *testing.T) {
 		}
 	}
 	applied := func() (index uint64) {
-		r.log.set(func() { index = r.log.index })
+		r.log.Set(func() { index = r.log.Index })
 		return index
 	}
 	before := applied()
@@ -156,7 +124,7 @@ func TestOtherSpellingsOfAPathReachNoHandler(t *testing.T) {
 func TestPartialRequestsAreBoundedUnderTLS(t *testing.T) {
 	t.Parallel()
 	security, secure := withTLS(t)
-	r := start(t, secure, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })
+	r := start(t, secure, func(c *rpc.Config) { c.PartialBudget = graph.MaxRequestBytes })
 	framer := r.dialHTTP2(security)
 	// Each stream sends what its initial window allows of a larger message. 100 of them exceed the budget.
 	part := hostile.Message(1<<20, make([]byte, 16_000))
@@ -177,5 +145,39 @@ func TestPartialRequestsAreBoundedUnderTLS(t *testing.T) {
 	<-closed
 	if got := r.metric("memory_graph_grpc_connections_closed_total", "reason", telemetry.PartialRequests); got != 1 {
 		t.Errorf("%v connections were closed for their partial requests, want 1", got)
+	}
+}
+
+func TestHandlersSeeTheVerifiedClientCertificate(t *testing.T) {
+	t.Parallel()
+	security, secure := withTLS(t)
+	r := start(t, secure, func(c *rpc.Config) { c.TLS.ClientCAFile = security.CertFile })
+	seen := make(chan credentials.AuthInfo, 1)
+	r.server.Intercept("spy", "metrics", func(ctx context.Context, _ *txn.Call, next func() error) error {
+		p, _ := peer.FromContext(ctx)
+		seen <- p.AuthInfo
+		return next()
+	})
+	health := func(files *harness.Security) error {
+		config := security.ClientTLS()
+		if files != nil {
+			config.Certificates = []tls.Certificate{must[tls.Certificate](t)(tls.LoadX509KeyPair(files.CertFile, files.KeyFile))}
+		}
+		conn := r.dial(grpc.WithTransportCredentials(credentials.NewTLS(config)))
+		_, err := graphgrpc.NewMemoryGraphServiceClient(conn).Health(r.ctx(), &emptypb.Empty{})
+		return err
+	}
+	for files, chains := range map[*harness.Security]int{nil: 0, security: 1} {
+		if err := health(files); err != nil {
+			t.Fatal(err)
+		}
+		info, ok := (<-seen).(credentials.TLSInfo)
+		if !ok || info.State.Version != tls.VersionTLS13 || len(info.State.VerifiedChains) != chains {
+			t.Errorf("got %+v, want TLS 1.3 and %d verified chains", info, chains)
+		}
+	}
+	other, _ := withTLS(t) // the same subject, but another key
+	if err := health(other); err == nil || len(seen) > 0 {
+		t.Errorf("a certificate of another CA: got %v, and %d calls reached the chain", err, len(seen))
 	}
 }

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"math"
@@ -14,6 +14,7 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/jsonl"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // exported returns the tenant's graph as an import request, after a round trip through the file format.
@@ -105,7 +106,7 @@ func TestOnlyAnOperatorImportsWrittenBy(t *testing.T) {
 		}
 	}
 	file.Edges[0].WrittenBy = strings.Repeat("x", 257)
-	if _, err := target.send(graphgrpc.GraphTransferService_Import_FullMethodName, file); fieldOf(err) != "edges[0].written_by" {
+	if _, err := target.send(graphgrpc.GraphTransferService_Import_FullMethodName, file); fixture.FieldOf(err) != "edges[0].written_by" {
 		t.Errorf("a long value: %v", err)
 	}
 }

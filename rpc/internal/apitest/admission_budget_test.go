@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -17,14 +17,16 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // tight sets the budget to two of the largest requests.
-func tight(c *Config) { c.RequestBudget = 2 * graph.MaxRequestBytes }
+func tight(c *rpc.Config) { c.RequestBudget = 2 * graph.MaxRequestBytes }
 
 func (r *rig) wantNothingTaken() {
 	r.t.Helper()
-	r.await(func() bool { return r.server.admission.Usage().Bytes == 0 })
+	r.await(func() bool { return r.server.Admission.Usage().Bytes == 0 })
 }
 
 // huge is a valid request of nearly 4 MiB.
@@ -42,7 +44,7 @@ func huge(session string) *pb.BatchCreateNodesRequest {
 func (r *rig) blocked(call func(context.Context) error) (release func()) {
 	r.t.Helper()
 	held, arrived, done := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	r.log.set(func() { r.log.meddle = func(*logpb.Command) { close(arrived); <-held } })
+	r.log.Set(func() { r.log.Meddle = func(*logpb.Command) { close(arrived); <-held } })
 	go func() { done <- call(r.ctx()) }()
 	<-arrived
 	return func() {
@@ -50,7 +52,7 @@ func (r *rig) blocked(call func(context.Context) error) (release func()) {
 		if err := <-done; err != nil {
 			r.t.Errorf("a call that was let in: %v", err)
 		}
-		r.log.set(func() { r.log.meddle = nil })
+		r.log.Set(func() { r.log.Meddle = nil })
 	}
 }
 
@@ -60,7 +62,7 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 	r := start(t, tight)
 	s := r.session()
 	release := r.blocked(calling(r.BatchCreateNodes, huge(s.Id)))
-	_, second, err := r.server.admission.Admit(t.Context(), false)
+	_, second, err := r.server.Admission.Admit(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,16 +70,16 @@ func TestRequestsThatAreTooManyBytesAreRefused(t *testing.T) {
 		t.Fatalf("a second request: %v", err)
 	}
 	err = calling(r.BatchCreateNodes, huge(s.Id))(r.ctx())
-	refusedWith(t, err, codes.ResourceExhausted, "", "")
-	if infoOf(err).Reason != "OVERLOADED" || retryOf(err) <= 0 {
-		t.Errorf("refused with %v, retry after %v", infoOf(err), retryOf(err))
+	fixture.RefusedWith(t, err, codes.ResourceExhausted, "", "")
+	if fixture.InfoOf(err).Reason != "OVERLOADED" || fixture.RetryOf(err) <= 0 {
+		t.Errorf("refused with %v, retry after %v", fixture.InfoOf(err), fixture.RetryOf(err))
 	}
 	stream := must[grpc.ClientStreamingClient[pb.ImportRequest, pb.ImportResponse]](t)(r.transfer.Import(r.ctx()))
 	if err := stream.Send(&pb.ImportRequest{Nodes: huge(s.Id).Nodes}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = stream.CloseAndRecv()
-	refusedWith(t, err, codes.ResourceExhausted, "", "")
+	fixture.RefusedWith(t, err, codes.ResourceExhausted, "", "")
 	if err := calling(r.GetNode, &pb.GetNodeRequest{NodeId: s.Id})(r.ctx(keyConsistency, "local")); err != nil {
 		t.Errorf("a small request: %v", err)
 	}
@@ -168,7 +170,7 @@ func TestOnlyTheLastMessageOfAStreamIsHeld(t *testing.T) {
 	}
 	r.wantNothingTaken()
 	_, err := r.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{{Id: strings.Repeat("x", 1_000_000)}}})
-	refusedWith(t, err, codes.InvalidArgument, "", "nodes[0].node_data")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "nodes[0].node_data")
 	r.wantNothingTaken()
 }
 
@@ -188,22 +190,22 @@ func TestRequestsOfManySmallPartsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	err := calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 300_000)})(r.ctx())
-	refusedWith(t, err, codes.ResourceExhausted, "", "")
-	if got := infoOf(err).Reason; got != "REQUEST_TOO_LARGE" {
+	fixture.RefusedWith(t, err, codes.ResourceExhausted, "", "")
+	if got := fixture.InfoOf(err).Reason; got != "REQUEST_TOO_LARGE" {
 		t.Errorf("reason is %s", got)
 	}
 	err = calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: make([]*pb.Node, 20_000)})(r.ctx())
-	refusedWith(t, err, codes.InvalidArgument, "", "nodes")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "nodes")
 	r.wantNothingTaken()
 }
 
 func TestAnExportAboveTheWholeBudgetIsNotRetried(t *testing.T) {
 	t.Parallel()
-	for _, partial := range []int64{graph.MaxRequestBytes, DefaultPartialBudget} {
-		r := start(t, func(c *Config) { c.RequestBudget, c.PartialBudget = graph.MaxRequestBytes, partial })
+	for _, partial := range []int64{graph.MaxRequestBytes, rpc.DefaultPartialBudget} {
+		r := start(t, func(c *rpc.Config) { c.RequestBudget, c.PartialBudget = graph.MaxRequestBytes, partial })
 		_, _, err := r.tryExport(spans(chatSpan(1, 1, 0, strings.Repeat("x", graph.MaxRequestBytes+1<<20), "a:r")))
-		if status.Code(err) != codes.ResourceExhausted || retryOf(err) != 0 {
-			t.Errorf("with %d bytes for uploads: got %v, retry after %v; want a final refusal", partial, err, retryOf(err))
+		if status.Code(err) != codes.ResourceExhausted || fixture.RetryOf(err) != 0 {
+			t.Errorf("with %d bytes for uploads: got %v, retry after %v; want a final refusal", partial, err, fixture.RetryOf(err))
 		}
 	}
 }
@@ -211,7 +213,7 @@ func TestAnExportAboveTheWholeBudgetIsNotRetried(t *testing.T) {
 //test:norace
 func TestAnExportBetweenTheTwoBudgetsIsStored(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })
+	r := start(t, func(c *rpc.Config) { c.PartialBudget = graph.MaxRequestBytes })
 	r.ingest(spans(chatSpan(1, 1, 0, strings.Repeat("x", graph.MaxRequestBytes+1<<20), "a:r")))
 	r.wantCounts(1, 1, 1, 0)
 }

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 )
 
@@ -22,7 +24,7 @@ import (
 func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(c *Config) { c.StallTimeout = 30 * time.Millisecond })
+		r := start(t, func(c *rpc.Config) { c.StallTimeout = 30 * time.Millisecond })
 		s := r.session()
 		want := map[string]bool{s.Id: true}
 		for range 12 {
@@ -46,7 +48,7 @@ func TestAReaderThatWasCutOffGoesOn(t *testing.T) {
 		if len(want) != 0 {
 			t.Errorf("missed %v", want)
 		}
-		r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
+		r.await(func() bool { return r.server.Admission.Usage().Snapshots == 0 })
 	})
 }
 
@@ -77,7 +79,7 @@ func readOn(t *testing.T, stream grpc.ServerStreamingClient[pb.Node], want map[s
 // A reader over the limit is refused with a retry hint.
 func TestSnapshotsAreLimited(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.MaxSnapshots = 1 })
+	r := start(t, func(c *rpc.Config) { c.MaxSnapshots = 1 })
 	s := r.session()
 	for range 6 {
 		r.prompt(s.Id, strings.Repeat("x", 500_000))
@@ -87,12 +89,12 @@ func TestSnapshotsAreLimited(t *testing.T) {
 	must[metadata.MD](t)(first.Header())
 	second := must[grpc.ServerStreamingClient[pb.ExportResponse]](t)(r.transfer.Export(r.ctx(), &pb.ExportRequest{}))
 	_, err := second.Recv()
-	refusedWith(t, err, codes.ResourceExhausted, admission.ErrTooManySnapshots.Error(), "")
+	fixture.RefusedWith(t, err, codes.ResourceExhausted, admission.ErrTooManySnapshots.Error(), "")
 	for err = nil; err == nil; _, err = first.Recv() {
 	}
 	if !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
-	r.await(func() bool { return r.server.admission.Usage().Snapshots == 0 })
+	r.await(func() bool { return r.server.Admission.Usage().Snapshots == 0 })
 	r.export()
 }

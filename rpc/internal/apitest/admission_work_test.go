@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -18,16 +18,18 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-func oneBatch(c *Config) { c.MaxBatches = 1 }
+func oneBatch(c *rpc.Config) { c.MaxBatches = 1 }
 
 // takeTurn holds a turn of the default tenant, or a place in its queue, until release is called.
 func (r *rig) takeTurn(bytes int) (release func()) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Hour)
-	ctx, ticket, err := r.server.admission.Admit(ctx, false)
+	ctx, ticket, err := r.server.Admission.Admit(ctx, false)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -50,15 +52,15 @@ func TestAFullQueueRefusesBatchesBeforeDecoding(t *testing.T) {
 	r.createTenant("acme", nil)
 	w := r.web(nil)
 	defer r.takeTurn(1 << 20)()
-	defer r.takeTurn(DefaultRequestBudget / 4)()
+	defer r.takeTurn(rpc.DefaultRequestBudget / 4)()
 	malformed := strings.Repeat("\xff", 2<<20)
 	served := r.servedMethods()
-	for method := range workClasses {
+	for method := range r.server.WorkClasses {
 		if m := served[method]; m != nil && !m.IsStreamingClient() {
 			err := rawCall(t, r, method, []byte(malformed))
 			wantRefusal(t, err, codes.ResourceExhausted, "OVERLOADED", "its turn")
-			if retryOf(err) != time.Second {
-				t.Errorf("%s: retry after %v", method, retryOf(err))
+			if fixture.RetryOf(err) != time.Second {
+				t.Errorf("%s: retry after %v", method, fixture.RetryOf(err))
 			}
 		}
 	}
@@ -90,11 +92,11 @@ func TestASaturatedNodeCommitsInSmallerSteps(t *testing.T) {
 		t.Error("an idle node needs more than one commit after that of the session keys")
 	}
 	defer r.takeTurn(1 << 20)()
-	defer r.takeTurn(DefaultRequestBudget / 4)()
+	defer r.takeTurn(rpc.DefaultRequestBudget / 4)()
 	largest := 0
-	r.log.set(func() { r.log.meddle = func(c *logpb.Command) { largest = max(largest, proto.Size(c)) } })
+	r.log.Set(func() { r.log.Meddle = func(c *logpb.Command) { largest = max(largest, proto.Size(c)) } })
 	r.sending(keyTenant, "acme").ingest(spans(all...))
-	r.log.set(func() {
+	r.log.Set(func() {
 		if largest > 400_000 {
 			t.Errorf("a command has %d bytes, want about 256 KiB", largest)
 		}
@@ -106,14 +108,14 @@ func TestAnImportWaitsForItsTurn(t *testing.T) {
 	source := start(t)
 	source.prompt(source.session().Id, strings.Repeat("x", 600_000))
 	chunks, _, _ := source.export()
-	r := start(t, oneBatch, func(c *Config) { c.RequestTimeout = time.Hour })
+	r := start(t, oneBatch, func(c *rpc.Config) { c.RequestTimeout = time.Hour })
 	release := r.takeTurn(1 << 20)
 	imported := make(chan error, 1)
 	go func() {
 		_, err := r.importChunks(append(chunks, chunks...)...)
 		imported <- err
 	}()
-	r.await(func() bool { return r.server.admission.Usage().Bytes > 1<<20+600_000 })
+	r.await(func() bool { return r.server.Admission.Usage().Bytes > 1<<20+600_000 })
 	if got := r.nodesOf(pb.NodeType_NODE_TYPE_PROMPT); len(got) > 0 {
 		t.Error("the import ran without a turn")
 	}
@@ -165,7 +167,7 @@ func TestAQuotaCountsATranslatedRequestOnce(t *testing.T) {
 	for err == nil {
 		err = r.listError(keyTenant, "t0")
 	}
-	if got := retryOf(err); got != time.Second {
+	if got := fixture.RetryOf(err); got != time.Second {
 		t.Errorf("%v asks for a retry after %v, but the quota admits one call a second", err, got)
 	}
 }
@@ -173,16 +175,16 @@ func TestAQuotaCountsATranslatedRequestOnce(t *testing.T) {
 func TestASlowWriteIsNotRefusedWhileItIsInTheLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
+		r := start(t, func(c *rpc.Config) { c.LeaderTimeout = time.Millisecond })
 		attempts := 0
-		err := r.server.engine.RetryUntilLeader(r.ctx(), func(ctx context.Context) error {
+		err := r.server.Engine.RetryUntilLeader(r.ctx(), func(ctx context.Context) error {
 			attempts++
 			switch attempts {
 			case 1:
 				<-ctx.Done()
-				return &LogError{Kind: Interrupted, Err: ctx.Err()}
+				return &rpc.LogError{Kind: rpc.Interrupted, Err: ctx.Err()}
 			case 2:
-				return &LogError{Kind: Overloaded, NotProposed: true, Err: errors.New("proposal queue is full")}
+				return &rpc.LogError{Kind: rpc.Overloaded, NotProposed: true, Err: errors.New("proposal queue is full")}
 			}
 			return nil
 		})

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -28,18 +28,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// startArchiveRigAt starts at a feature level, with a clock that is after the captures.
-func startArchiveRigAt(t *testing.T, level uint32) *archiveRig {
-	log := newBlankLog(t)
-	log.set(func() { log.stamp = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano() })
-	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
-	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
-	return startArchiveRigOn(t, log)
-}
-
 func (a *archiveRig) raiseToFactsLevel() {
 	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.FactsLevel}}
-	must[fsm.Result](a.t)(a.server.engine.ProposeInternal(a.t.Context(), 0, &logpb.Command{Operation: raise}))
+	must[fsm.Result](a.t)(a.server.Engine.ProposeInternal(a.t.Context(), 0, &logpb.Command{Operation: raise}))
 }
 
 func (a *archiveRig) archiveEverySession() (ids []string) {
@@ -134,22 +125,6 @@ func TestArchivalChangesNoAnswerAboutACapture(t *testing.T) {
 	}
 }
 
-// recordScoredCalls records calls with a document into one session, and scores every 50th.
-func (r *rig) recordScoredCalls(key string, count int) (last *pb.RecordCallResponse) {
-	for i := range count {
-		id := fmt.Sprint(key, i)
-		last = r.record(obj{
-			"session_key": key, "call_id": id, "model": "gpt-4o", "input": "zebra stripes " + id, "output": "zebra " + id, "agent": "guide",
-			"usage": obj{"prompt_tokens": 2000 + i, "completion_tokens": 5}, "metadata": obj{"team": "blue"}, "tags": []string{"ada"},
-			"session_metadata": obj{"user_id": "ada"}, "documents": []obj{{"source": "zoo.md", "text": "zebra stripes"}},
-		})
-		if i%50 == 0 {
-			must[*pb.Score](r.t)(r.tryScore(&pb.Score{Id: id, CallId: id, Comment: "zebra"}))
-		}
-	}
-	return last
-}
-
 //test:norace
 func TestALargeSessionCountsOnceWhileItIsSweptAndRestored(t *testing.T) {
 	t.Parallel()
@@ -187,7 +162,7 @@ func TestFactsThatExceedOneCommandAreStoredAndRemovedInSteps(t *testing.T) {
 	a.sweep()
 	a.wantUsageTotal("archived", total)
 	a.restoreNow(id)
-	if chore := must[[]byte](t)(a.log.machine.Chore(fsm.Retention{})); chore == nil {
+	if chore := must[[]byte](t)(a.log.Machine.Chore(fsm.Retention{})); chore == nil {
 		t.Error("no block has a tombstone")
 	}
 	a.wantUsageTotal("restored", total)
@@ -201,7 +176,7 @@ func TestFactsHaveNoTextAndAreErasedWithTheirSession(t *testing.T) {
 	f := startForgetful(t)
 	call := f.recordScoredCalls("k", 2)
 	f.archiveNow(call.SessionId)
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	view := recorded.WithFacts(snap.View(graph.DefaultTenant))
 	session := must[stored.Node](t)(stored.Decode(view.NodeByID(call.SessionId)))
 	var kept string
@@ -240,7 +215,7 @@ func TestScorePagesMergeLiveAndArchivedSessions(t *testing.T) {
 	for i := range 6 {
 		id := a.recordScoredCalls(fmt.Sprint("k", i), 1).SessionId
 		want = slices.Insert(want, 0, id)
-		a.log.set(func() { a.log.stamp += int64(3 * time.Second) })
+		a.log.Set(func() { a.log.Stamp += int64(3 * time.Second) })
 	}
 	for _, i := range []int{3, 0, 5, 2} {
 		a.archiveNow(want[i])
@@ -326,7 +301,7 @@ func TestAQuarantineReachesTheFactsThatABackfillAdds(t *testing.T) {
 	a.archiveNow(call.SessionId)
 	a.quarantineSource("forum")
 	a.raiseToFactsLevel()
-	must[int](t)(0, a.server.memories.Quarantines.Refresh(t.Context()))
+	must[int](t)(0, a.server.Memories.Quarantines.Refresh(t.Context()))
 	if got := recall(); !strings.Contains(got, "zebra") {
 		t.Fatalf("before the backfill, recall gives %q", got)
 	}
@@ -335,14 +310,14 @@ func TestAQuarantineReachesTheFactsThatABackfillAdds(t *testing.T) {
 		if got := recall(); strings.Contains(got, "zebra") {
 			t.Errorf("after %d refreshes, recall gives %q", refreshes, got)
 		}
-		must[int](t)(0, a.server.memories.Quarantines.Refresh(t.Context()))
+		must[int](t)(0, a.server.Memories.Quarantines.Refresh(t.Context()))
 	}
 }
 
 func (a *archiveRig) expireEverySession() {
 	a.t.Helper()
 	a.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true, IsDefault: true})
-	a.log.set(func() { a.log.stamp += int64(25 * time.Hour) })
+	a.log.Set(func() { a.log.Stamp += int64(25 * time.Hour) })
 	retention := &archival.Retention{Sessions: a.server.Archives(), Archiver: archival.New(a.config), Logger: a.config.Logger}
 	if _, failed, err := retention.Sweep(a.t.Context()); failed != 0 || err != nil || len(a.nodesOf(stored.SessionType)) > 0 {
 		a.t.Fatalf("%d sessions did not expire: %v", failed, err)

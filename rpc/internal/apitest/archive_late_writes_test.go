@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -181,13 +181,13 @@ func TestALateScoreIsKeptAsLongAsTheArchive(t *testing.T) {
 		}
 	}
 	must[*pb.Score](t)(a.tryScore(&pb.Score{CallId: "unknown"}))
-	a.log.set(func() { a.log.stamp += int64(48 * time.Hour) })
-	must[int](t)(0, a.server.expire(t.Context()))
+	a.log.Set(func() { a.log.Stamp += int64(48 * time.Hour) })
+	must[int](t)(0, a.server.Expire(t.Context()))
 	a.wantScores(&pb.ListScoresRequest{}, "deleted", "restored")
 	a.restoreNow(sessions["restored"])
 	a.wantScores(&pb.ListScoresRequest{SessionId: sessions["restored"]}, "restored")
 	must[*pb.DeleteArchiveResponse](t)(a.Delete(a.ctx(), &pb.DeleteArchiveRequest{SessionId: sessions["deleted"]}))
-	must[int](t)(0, a.server.expire(t.Context()))
+	must[int](t)(0, a.server.Expire(t.Context()))
 	a.wantScores(&pb.ListScoresRequest{}, "restored")
 }
 

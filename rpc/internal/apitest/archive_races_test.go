@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -10,7 +10,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -43,14 +45,14 @@ func TestALaterSessionIsNotDeleted(t *testing.T) {
 			t.Fatalf("due are %v, %v", due, err)
 		}
 		again := &pb.Session{Id: id, Metadata: map[string]string{"retention_policy": "person"}}
-		f.log.set(func() {
-			f.log.meddle = func(c *logpb.Command) {
+		f.log.Set(func() {
+			f.log.Meddle = func(c *logpb.Command) {
 				if c.GetDeleteSession() == nil {
 					return
 				}
-				f.log.meddle = nil
-				f.log.commit(t, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: id}}})
-				f.log.commit(t, &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: []*pb.Node{{Id: id, Type: sessionType, NodeData: &pb.Node_Session{Session: again}}}}}})
+				f.log.Meddle = nil
+				commitLocked(t, f.log, &logpb.Command{Operation: &logpb.Command_DeleteSession{DeleteSession: &logpb.DeleteSession{SessionId: id}}})
+				commitLocked(t, f.log, &logpb.Command{Operation: &logpb.Command_Import{Import: &logpb.Import{Nodes: []*pb.Node{{Id: id, Type: sessionType, NodeData: &pb.Node_Session{Session: again}}}}}})
 			}
 		})
 		if err := remove(due[len(due)-1]); !errors.Is(err, graph.NotFound) {
@@ -60,22 +62,22 @@ func TestALaterSessionIsNotDeleted(t *testing.T) {
 	}
 }
 
-// commit applies a command while the log is locked.
-func (l *memoryLog) commit(t *testing.T, c *logpb.Command) {
+// commitLocked applies a command while the log is locked.
+func commitLocked(t *testing.T, l *fixture.Log, c *logpb.Command) {
 	t.Helper()
 	c.Tenant = uint32(txn.TenantOf(t.Context()))
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := l.applyLocked(encoded); r.Err != nil {
+	if r := l.ApplyLocked(encoded); r.Err != nil {
 		t.Fatal(r.Err)
 	}
 }
 
 // overtakenArchiver lets another operation run first.
 type overtakenArchiver struct {
-	Archiver
+	rpc.Archiver
 	happens func()
 }
 

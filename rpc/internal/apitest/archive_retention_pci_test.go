@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"encoding/base64"
@@ -22,7 +22,7 @@ func startPCI(t *testing.T) *archiveRig {
 	set, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: &logpb.PluginSetting{
 		Name: "pii_redactor", Digest: "1.0.0", Enabled: true, OnError: "refuse", Config: []byte("{}"),
 	}}}})
-	if err = errors.Join(err, a.log.apply(set).Err); err != nil {
+	if err = errors.Join(err, a.log.Apply(set).Err); err != nil {
 		t.Fatal(err)
 	}
 	a.policy(&pb.RetentionPolicy{Name: "cards", Level: "pci"})

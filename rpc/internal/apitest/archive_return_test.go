@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"slices"
@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -42,7 +43,7 @@ func TestOnlyAWriterRestoresAThreadAndThatIsAudited(t *testing.T) {
 	reader.wantCheckpoints("t", "4 x", "3 x", "2 x", "1 one")
 	_, err := reader.checkpoints().List(reader.ctx(), &pb.ListCheckpointsRequest{Thread: "other"})
 	wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ARCHIVED", "archive restore "+other)
-	method := "acme " + shortName(graphgrpc.ArchiveService_Restore_FullMethodName)
+	method := "acme " + operator.server.ShortName(graphgrpc.ArchiveService_Restore_FullMethodName)
 	operator.want(&pb.ListAuditRecordsRequest{CredentialId: writer.id}, method+" STARTED session_id="+id, method+" OK session_id="+id)
 }
 
@@ -109,7 +110,9 @@ func TestResentHistoryKeepsItsDatesThroughArchivals(t *testing.T) {
 
 func TestRecallAnswersWhatWasSaidAtATime(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Date(2025, 3, 12, 12, 0, 0, 0, time.UTC) } })
+	r := start(t, func(c *rpc.Config) {
+		c.Clock = func() time.Time { return time.Date(2025, 3, 12, 12, 0, 0, 0, time.UTC) }
+	})
 	r.chatAt("old", "2025-03-04", "Let us talk about yesterday", "a:Gladly")
 	r.chatAt("trip", "2025-03-11", "Oslo", "a:Cold")
 	r.chatAt("trip", "2025-03-11", "Oslo", "a:Cold", "Bergen", "a:Wet")

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -16,9 +16,11 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/archives/vaulttest"
 )
 
@@ -30,12 +32,7 @@ type archiveRig struct {
 	config archival.Config
 }
 
-func startArchiveRig(t *testing.T, configure ...func(*Config)) *archiveRig {
-	t.Helper()
-	return startArchiveRigOn(t, newMemoryLog(t), configure...)
-}
-
-func startArchiveRigOn(t *testing.T, log *memoryLog, configure ...func(*Config)) *archiveRig {
+func startArchiveRigOn(t *testing.T, log *fixture.Log, configure ...func(*rpc.Config)) *archiveRig {
 	t.Helper()
 	r := startOn(t, log, configure...)
 	keys, err := archive.ParseKeyring([]byte(archive.NewKey()))
@@ -189,14 +186,14 @@ func TestAVaultThatLiesRemovesNothing(t *testing.T) {
 // sweep garbage-collects tombstoned rows, as the leader does.
 func (a *archiveRig) sweep() {
 	for {
-		chore, err := a.log.machine.Chore(fsm.Retention{})
+		chore, err := a.log.Machine.Chore(fsm.Retention{})
 		if err != nil {
 			a.t.Fatal(err)
 		}
 		if chore == nil {
 			return
 		}
-		a.log.apply(chore)
+		a.log.Apply(chore)
 	}
 }
 

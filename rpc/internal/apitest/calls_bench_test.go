@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -12,6 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -19,22 +21,22 @@ import (
 )
 
 // onPebble returns a recorder whose store is on disk. Its log is in memory, and is applied without a sync.
-func onPebble(b *testing.B) (recorder, *memoryLog) { return onPebbleAt(b, fsm.FeatureLevel) }
+func onPebble(b *testing.B) (recorder, *fixture.Log) { return onPebbleAt(b, fsm.FeatureLevel) }
 
-func onPebbleAt(b *testing.B, level uint32) (recorder, *memoryLog) {
+func onPebbleAt(b *testing.B, level uint32) (recorder, *fixture.Log) {
 	rows, err := store.OpenPebble(b.TempDir(), store.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
-	log := &memoryLog{machine: fsm.New(rows), stamp: time.Now().UnixNano()}
+	log := &fixture.Log{Machine: fsm.New(rows), Stamp: time.Now().UnixNano()}
 	boot, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{
 		ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level,
 	}}})
 	if err != nil {
 		b.Fatal(err)
 	}
-	log.apply(boot)
-	server, err := New(DefaultConfig(), log, log.machine)
+	log.Apply(boot)
+	server, err := newProbedServer(rpc.DefaultConfig(), log)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -42,7 +44,7 @@ func onPebbleAt(b *testing.B, level uint32) (recorder, *memoryLog) {
 		if err := server.Close(); err != nil {
 			b.Error(err)
 		}
-		if err := log.machine.Close(); err != nil {
+		if err := log.Machine.Close(); err != nil {
 			b.Error(err)
 		}
 	})
@@ -101,8 +103,8 @@ func BenchmarkResentConversation(b *testing.B) {
 	}
 }
 
-func reportDisk(b *testing.B, log *memoryLog, distinct float64) {
-	rows := log.machine.Store()
+func reportDisk(b *testing.B, log *fixture.Log, distinct float64) {
+	rows := log.Machine.Store()
 	measure := func() (all, inGraph float64) {
 		err := rows.CompactAll(b.Context())
 		spaces, usageErr := rows.DiskUsage(graph.DefaultTenant)
@@ -123,7 +125,7 @@ func reportDisk(b *testing.B, log *memoryLog, distinct float64) {
 	}
 	all, inGraph := measure()
 	var logged float64
-	for _, e := range log.entries {
+	for _, e := range log.Applied {
 		logged += float64(len(e.Data))
 	}
 	b.ReportMetric(flushed/distinct, "flushed/text")

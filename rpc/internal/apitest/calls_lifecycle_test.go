@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
@@ -76,7 +77,7 @@ func TestRecordedCallsSurviveBackup(t *testing.T) {
 
 // recordedRows lists the rows of nodes and of the lookup index.
 func (r *rig) recordedRows() (found []string) {
-	snap := r.log.machine.Store().Snapshot()
+	snap := r.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	err := snap.WalkRows(func(key, _ []byte) error {
 		if space := store.Space(key); space == "node" || space == "lookup index" {
@@ -107,8 +108,8 @@ func TestDeletingARecordedSessionLeavesNothing(t *testing.T) {
 		t.Fatalf("the key of a deleted session leads to %s; %v", again.SessionId, err)
 	}
 	for sweeps, chore := 0, []byte{}; chore != nil; sweeps++ {
-		if chore = must[[]byte](t)(f.log.machine.Chore(fsm.Retention{})); chore != nil {
-			f.log.apply(chore)
+		if chore = must[[]byte](t)(f.log.Machine.Chore(fsm.Retention{})); chore != nil {
+			f.log.Apply(chore)
 		}
 		if sweeps%5 == 0 || chore == nil {
 			f.checkState()
@@ -134,7 +135,7 @@ func TestAnErasedKeyRefusesEarlierCallsForADay(t *testing.T) {
 		t.Errorf("left: %v", found)
 	}
 	f.turn("zebra key", "a new conversation", "a:r")
-	f.log.set(func() { f.log.stamp += int64(24 * time.Hour) })
+	f.log.Set(func() { f.log.Stamp += int64(24 * time.Hour) })
 	f.record(late)
 	f.wantCounts(1, 2, 2, 0)
 }
@@ -150,7 +151,7 @@ func TestRecordedCallsBelongToTheirTenant(t *testing.T) {
 	if wantRefusal(t, err, codes.NotFound, "NOT_FOUND", "not found"); own.SessionId == theirs.SessionId {
 		t.Error("two tenants share a session")
 	}
-	id := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme")).Id
+	id := must[*logpb.Tenant](t)(f.server.Tenants.RowByName("acme")).Id
 	e := must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"}))
 	f.receiptOf(e)
 	if found := append(f.rowsOfTenant(id), f.remains("zebra")...); len(found) > 0 {
@@ -222,7 +223,7 @@ func TestARefusedMessageDoesNotBlockLaterCalls(t *testing.T) {
 		t.Errorf("refused again: %v", second.Refused)
 	}
 	_, err := r.tryRecord(obj{"input": "q", "session_metadata": obj{"user": "secret"}})
-	wantRefusal(t, err, codes.InvalidArgument, infoOf(err).Reason, "holds a secret")
+	wantRefusal(t, err, codes.InvalidArgument, fixture.InfoOf(err).Reason, "holds a secret")
 	if _, err := r.tryRecord(obj{"session_key": "k", "input": "crash"}); err == nil {
 		t.Error("a message that a plugin could not check was stored")
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // randomCalls returns the calls of an untrimmed conversation with repeated words, tools and changing system prompts.
@@ -98,7 +99,7 @@ func TestOrderNodeAndRepetitionDoNotChangeTheGraph(t *testing.T) {
 				shuffled = append(shuffled, pick(rnd, calls))
 			}
 			rnd.Shuffle(len(shuffled), func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
-			log := newMemoryLog(t)
+			log := fixture.NewLog(t)
 			nodes := []*rig{startOn(t, log), startOn(t, log), startOn(t, log)}
 			var all sync.WaitGroup
 			for i, call := range shuffled {

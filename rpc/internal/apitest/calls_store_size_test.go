@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/json"
@@ -31,7 +31,7 @@ func BenchmarkStoreSize(b *testing.B) {
 				r, log := onPebbleAt(b, level)
 				importFile(b, r.server, path)
 				reportDisk(b, log, content)
-				spaces, err := log.machine.Store().DiskUsage(graph.DefaultTenant)
+				spaces, err := log.Machine.Store().DiskUsage(graph.DefaultTenant)
 				if err != nil {
 					b.Fatal(err)
 				}
@@ -70,7 +70,7 @@ func tauBenchContent(b *testing.B, path string) (bytes float64) {
 }
 
 // importFile imports a file as `memory-graph import` does.
-func importFile(b *testing.B, server *Server, path string) {
+func importFile(b *testing.B, server *probedServer, path string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"slices"
@@ -11,15 +11,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
@@ -44,77 +39,9 @@ var (
 	traceID      = calltest.TraceID
 )
 
-func (r *rig) calls() graphgrpc.CallServiceClient { return graphgrpc.NewCallServiceClient(r.conn) }
-
-func (r *rig) tryRecord(call obj, headers ...string) (*pb.RecordCallResponse, error) {
-	return r.calls().RecordCall(r.ctx(headers...), callRequest(r.t, call))
-}
-
-func (r *rig) record(call obj) *pb.RecordCallResponse {
-	r.t.Helper()
-	return must[*pb.RecordCallResponse](r.t)(r.tryRecord(call))
-}
-
-// turn records a call of a session whose last message is the output, and checks its context.
-func (r *rig) turn(key string, messages ...any) *pb.RecordCallResponse {
-	r.t.Helper()
-	all := say(messages...)
-	reply := r.record(obj{"session_key": key, "input": all[:len(all)-1], "output": all[len(all)-1:]})
-	r.wantContext(reply.ResponseId, all[:len(all)-1]...)
-	return reply
-}
-
 func (r *rig) context(id string) *pb.GetContextResponse {
 	r.t.Helper()
 	return must[*pb.GetContextResponse](r.t)(r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: id}, grpc.MaxCallRecvMsgSize(graph.MaxContextBytes)))
-}
-
-func (r *rig) contextMessages(id string) (got []any) {
-	r.t.Helper()
-	for _, m := range r.context(id).Messages {
-		got = append(got, m.AsMap())
-	}
-	return got
-}
-
-func (r *rig) wantContext(id string, want ...any) {
-	r.t.Helper()
-	if got := r.contextMessages(id); !cmp.Equal(say(want...), got) {
-		r.t.Errorf("context (-want +got):\n%.3000s", cmp.Diff(say(want...), got))
-	}
-}
-
-// nodesOf returns the nodes of a type, oldest first.
-func (r *rig) nodesOf(t pb.NodeType) []*pb.Node {
-	r.t.Helper()
-	nodes := must[*pb.QueryResponse](r.t)(r.Query(r.ctx(), &pb.QueryRequest{NodeType: &t, Limit: graph.MaxQueryLimit})).Nodes
-	slices.Reverse(nodes)
-	return nodes
-}
-
-func (r *rig) nodeByID(id string) *pb.Node {
-	r.t.Helper()
-	return must[*pb.Node](r.t)(r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: id}))
-}
-
-// wantCounts checks the number of sessions, prompts, responses and tool invocations, and the state's consistency.
-func (r *rig) wantCounts(want ...int) {
-	r.t.Helper()
-	var got []int
-	for t := pb.NodeType_NODE_TYPE_SESSION; t <= pb.NodeType_NODE_TYPE_TOOL_INVOCATION; t++ {
-		got = append(got, len(r.nodesOf(t)))
-	}
-	if !slices.Equal(got, want) {
-		r.t.Errorf("sessions, prompts, responses and tool invocations: got %v, want %v", got, want)
-	}
-	r.checkState()
-}
-
-func (r *rig) checkState() {
-	r.t.Helper()
-	snap := r.log.machine.Store().Snapshot()
-	defer snap.Close()
-	must[store.Checked](r.t)(check.State(snap, check.Options{Report: func(f store.Finding) { r.t.Errorf("check: %v", f) }}))
 }
 
 func (r *rig) linked(from string, t pb.EdgeType) (to []string) {
@@ -123,16 +50,6 @@ func (r *rig) linked(from string, t pb.EdgeType) (to []string) {
 		to = append(to, e.ToNodeId)
 	}
 	return to
-}
-
-// logged counts a text in all log entries.
-func (r *rig) logged(text string) (n int) {
-	r.log.set(func() {
-		for _, e := range r.log.entries {
-			n += strings.Count(string(e.Data), text)
-		}
-	})
-	return n
 }
 
 func TestRecordedCallBecomesNodesAndAContext(t *testing.T) {
@@ -265,7 +182,7 @@ func TestLongPartsAreKeptWhole(t *testing.T) {
 		t.Errorf("%d chunks outlive their texts", len(left))
 	}
 	_, err := r.tryRecord(obj{"input": long + "x"})
-	refusedWith(t, err, codes.InvalidArgument, "", "input[0].content")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "input[0].content")
 }
 
 func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
@@ -284,10 +201,10 @@ func TestOriginalCallsSeeNoNewTypes(t *testing.T) {
 		t.Errorf("messages by type: %v", asked)
 	}
 	_, err := r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK)[0]})
-	refusedWith(t, err, codes.InvalidArgument, "", "node.node_data")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "node.node_data")
 	chunk := r.nodesOf(pb.NodeType_NODE_TYPE_CHUNK)[0].Id
 	_, err = r.CreateEdge(r.ctx(), &pb.CreateEdgeRequest{Edge: &pb.Edge{FromNodeId: reply.PromptId, ToNodeId: chunk, Type: pb.EdgeType_EDGE_TYPE_REFERENCES}})
-	refusedWith(t, err, codes.InvalidArgument, "", "edge.to_node_id")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "edge.to_node_id")
 	if _, err := r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: reply.SessionId}); err != nil {
 		t.Fatal(err)
 	}
@@ -321,20 +238,13 @@ func TestBadCallsAreRefusedWithTheirField(t *testing.T) {
 		"session_metadata.retention_policy": {"input": "q", "session_metadata": obj{"retention_policy": "none"}},
 	} {
 		_, err := r.tryRecord(call)
-		refusedWith(t, err, codes.InvalidArgument, "", field)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", field)
 	}
 	_, err := r.tryRecord(obj{"input": slices.Repeat(say("q"), recorded.MaxMessages+1)})
-	refusedWith(t, err, codes.InvalidArgument, "input: has 10001 entries, at most 10000", "input")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "input: has 10001 entries, at most 10000", "input")
 	_, err = r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: "none"})
-	refusedWith(t, err, codes.NotFound, "Response not found: none", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Response not found: none", "")
 	r.wantCounts(0, 0, 0, 0)
-}
-
-// startOtherCluster starts a server whose cluster has another key than that of start.
-func startOtherCluster(t *testing.T, level uint32, configure ...func(*Config)) *rig {
-	log, boot := newBlankLog(t), &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: level}
-	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
-	return startOn(t, log, configure...)
 }
 
 func TestRecordingNeedsFeatureLevel2(t *testing.T) {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"cmp"

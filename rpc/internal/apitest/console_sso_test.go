@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/json"
@@ -12,11 +12,14 @@ import (
 	"time"
 
 	"github.com/oauth2-proxy/mockoidc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // ssoIssuer starts an issuer that authenticates no user and checks no PKCE. It returns the settings of a server that
 // trusts it. claims override those of a valid ID token, and reply the fields of the token endpoint's reply.
-func ssoIssuer(t *testing.T, claims, reply obj) func(*Config) {
+func ssoIssuer(t *testing.T, claims, reply obj) func(*rpc.Config) {
 	mock, mux := must[*mockoidc.MockOIDC](t)(mockoidc.NewServer(nil)), http.NewServeMux()
 	server := httptest.NewUnstartedServer(mux)
 	mock.Server = &http.Server{Addr: server.Listener.Addr().String()}
@@ -38,11 +41,11 @@ func ssoIssuer(t *testing.T, claims, reply obj) func(*Config) {
 		must[int](t)(0, json.NewEncoder(w).Encode(body))
 	})
 	server.Start()
-	cleanUp(t, server.Close)
-	return func(c *Config) {
-		c.Clock, c.Console = time.Now, ConsoleConfig{OIDCClientID: "console"}
+	fixture.CleanUp(t, server.Close)
+	return func(c *rpc.Config) {
+		c.Clock, c.Console = time.Now, rpc.ConsoleConfig{OIDCClientID: "console"}
 		c.Console.SignInSecrets = func() [][]byte { return [][]byte{[]byte("shared by the nodes")} }
-		c.Credentials = Credentials{
+		c.Credentials = rpc.Credentials{
 			Required: true, OIDCIssuer: mock.Issuer(), OIDCAudience: "console", OIDCRoleMap: []string{"staff=writer"},
 		}
 	}
@@ -98,9 +101,9 @@ func TestSSOHeadersFitNginxAndEveryNodeAcceptsTheCookie(t *testing.T) {
 func TestWithoutSignInSecretsCookiesHoldTheWholeToken(t *testing.T) {
 	t.Parallel()
 	settings := ssoIssuer(t, obj{"groups": []string{strings.Repeat("g", 3000), "staff"}}, nil)
-	r := start(t, settings, func(c *Config) { c.Console.SignInSecrets = nil })
+	r := start(t, settings, func(c *rpc.Config) { c.Console.SignInSecrets = nil })
 	r.browser().page("oidc/start", "Signed in as writer")
-	if r.server.ticketKeys() != nil {
+	if r.server.TicketKeys() != nil {
 		t.Error("the server accepts tickets that the holder of a backup could sign")
 	}
 }

@@ -1,13 +1,12 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"fmt"
 	"html"
 	"net"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
 	"regexp"
 	"slices"
@@ -19,15 +18,9 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-// browser returns a client that keeps cookies and follows redirects, also to other loopback servers.
-func (r *rig) browser() *webClient {
-	transport := &http.Transport{}
-	cleanUp(r.t, transport.CloseIdleConnections)
-	jar := must[*cookiejar.Jar](r.t)(cookiejar.New(nil))
-	return &webClient{r, &http.Client{Transport: transport, Jar: jar}, "http://" + r.listenTCP()}
-}
 
 func (w *webClient) page(path string, parts ...string) webReply {
 	w.t.Helper()
@@ -117,7 +110,7 @@ func TestConsoleKeepsTenantsApart(t *testing.T) {
 
 func TestConsoleRefusesCrossSiteFormsFromCORSOrigins(t *testing.T) {
 	t.Parallel()
-	w := start(t, requireKeys, func(c *Config) { c.HTTP.CORSOrigins = []string{"*"} }).browser()
+	w := start(t, requireKeys, func(c *rpc.Config) { c.HTTP.CORSOrigins = []string{"*"} }).browser()
 	if got := w.signIn(staticKey, "", "Origin", "http://localhost:1").want(403).Header; got.Get("Access-Control-Allow-Origin") != "" {
 		t.Errorf("got the headers %v", got)
 	}
@@ -125,7 +118,7 @@ func TestConsoleRefusesCrossSiteFormsFromCORSOrigins(t *testing.T) {
 
 func TestConsoleCanBeSwitchedOff(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.Console.Off = true }).browser()
+	w := start(t, func(c *rpc.Config) { c.Console.Off = true }).browser()
 	w.call("GET /ui/", "").want(404)
 	w.call("GET /", "").want(200, "swagger")
 }
@@ -147,14 +140,14 @@ func TestConsoleSignInWithOIDC(t *testing.T) {
 		})
 	}))
 	must[int](t)(0, mock.Start(must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0")), nil))
-	cleanUp(t, func() { must[int](t)(0, mock.Shutdown()) })
-	browser := func(console ConsoleConfig) *webClient {
-		return start(t, func(c *Config) {
+	fixture.CleanUp(t, func() { must[int](t)(0, mock.Shutdown()) })
+	browser := func(console rpc.ConsoleConfig) *webClient {
+		return start(t, func(c *rpc.Config) {
 			c.Clock, c.Console = time.Now, console
-			c.Credentials = Credentials{Required: true, OIDCIssuer: mock.Issuer(), OIDCAudience: mock.ClientID, OIDCRoleClaim: "groups"}
+			c.Credentials = rpc.Credentials{Required: true, OIDCIssuer: mock.Issuer(), OIDCAudience: mock.ClientID, OIDCRoleClaim: "groups"}
 		}).browser()
 	}
-	w := browser(ConsoleConfig{
+	w := browser(rpc.ConsoleConfig{
 		OIDCClientID: mock.ClientID, OIDCScopes: []string{"groups"}, OIDCClientSecret: func() (string, error) { return mock.ClientSecret, nil },
 	})
 	w.page("", "single sign-on")
@@ -166,7 +159,7 @@ func TestConsoleSignInWithOIDC(t *testing.T) {
 
 	// With another audience the credential is the access token, to which the mock gives no role.
 	mock.QueueUser(&mockoidc.MockUser{Subject: "ada", Groups: []string{"reader"}})
-	browser(ConsoleConfig{OIDCClientID: "console", OIDCScopes: []string{"groups"}}).call("GET /ui/oidc/start", "").want(403, "has the role none")
+	browser(rpc.ConsoleConfig{OIDCClientID: "console", OIDCScopes: []string{"groups"}}).call("GET /ui/oidc/start", "").want(403, "has the role none")
 }
 
 func TestConsoleShowsRecordedTextAsText(t *testing.T) {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -19,6 +19,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
@@ -45,7 +47,7 @@ func searchSubject(t *testing.T, st *txn.Snapshot, source *ownership.Source, key
 // compareWithScan requires that the subject index, in whatever state it is, finds what a scan finds.
 func (r *rig) compareWithScan(key, value string) (found subjectSearch, indexed bool) {
 	r.t.Helper()
-	st := txn.NewSnapshot(r.t.Context(), r.log.machine.Store().Snapshot(), graph.DefaultTenant)
+	st := txn.NewSnapshot(r.t.Context(), r.log.Machine.Store().Snapshot(), graph.DefaultTenant)
 	defer st.Close()
 	source := must[*ownership.Source](r.t)(ownership.Open(st))
 	found = searchSubject(r.t, st, source, key, value)
@@ -57,12 +59,12 @@ func (r *rig) compareWithScan(key, value string) (found subjectSearch, indexed b
 
 func (r *rig) updateIndexes() {
 	r.t.Helper()
-	must[int](r.t)(0, r.server.engine.Indexer.CatchUp())
+	must[int](r.t)(0, r.server.Engine.Indexer.CatchUp())
 }
 
 func (r *rig) subjectIndexRows() (rows int) {
 	r.updateIndexes()
-	snap := r.log.machine.Store().Snapshot()
+	snap := r.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	batch := must[*store.DerivedBatch](r.t)(snap.Derived())
 	for kind := ownership.Consumer().FirstKind; kind <= ownership.Consumer().LastKind; kind++ {
@@ -85,7 +87,7 @@ func TestALaggingSubjectIndexMissesNothing(t *testing.T) {
 	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: deleted}))
 	f.updateIndexes()
 
-	resume := sync.OnceFunc(f.log.machine.Store().LockDerived())
+	resume := sync.OnceFunc(f.log.Machine.Store().LockDerived())
 	defer resume()
 	for _, key := range []string{"shared", "unnamed", "new"} { // the first gains only a digest
 		f.record(obj{"session_key": key, "session_metadata": asUser(erasedUser), "input": "more", "output": "a"})
@@ -161,7 +163,7 @@ func TestTheIndexFindsTheDaysBeforeAGapInAConversationWithoutAKey(t *testing.T) 
 
 func TestAnOlderSessionThatGainsTheSubjectDuringItsErasureIsErased(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t, func(c *Config) { c.Clock = time.Now })
+	f := startForgetful(t, func(c *rpc.Config) { c.Clock = time.Now })
 	f.usePlugins(maskingHost(t))
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(obj{"session_key": lateText, "input": "q", "output": "a", "session_metadata": obj{"user": otherUser}})
@@ -179,10 +181,10 @@ func TestAnOlderSessionThatGainsTheSubjectDuringItsErasureIsErased(t *testing.T)
 func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
 	t.Parallel()
 	rows := must[*store.Store](t)(store.OpenPebble(t.TempDir(), store.Options{CacheBytes: 1 << 20, MemTableBytes: 4 << 20}))
-	log := &memoryLog{machine: fsm.New(rows), stamp: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC).UnixNano()}
-	t.Cleanup(func() { must[int](t)(0, log.machine.Close()) })
+	log := &fixture.Log{Machine: fsm.New(rows), Stamp: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC).UnixNano()}
+	t.Cleanup(func() { must[int](t)(0, log.Machine.Close()) })
 	boot := &logpb.Bootstrap{ClusterId: txn.NewID(), Lineage: 1, Key: make([]byte, 32), FeatureLevel: txn.FactsLevel}
-	log.apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
+	log.Apply(must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_Bootstrap{Bootstrap: boot}})))
 	f := &forgetful{archiveRig: startArchiveRigOn(t, log)}
 	f.usePlugins(maskingHost(t))
 	var users byte
@@ -214,7 +216,7 @@ func TestFindingASubjectTakesTheSameReadsAtTenTimesTheSessions(t *testing.T) {
 
 // readsToFind counts the point reads and seeks of the searches for a user, with the index and with a scan.
 func (r *rig) readsToFind(user string) (indexed, scanned uint64) {
-	rows := r.log.machine.Store()
+	rows := r.log.Machine.Store()
 	defer rows.LockDerived()() // the indexer's reads would count too
 	count := func(open func(*txn.Snapshot) *ownership.Source) uint64 {
 		st := txn.NewSnapshot(r.t.Context(), rows.Snapshot(), graph.DefaultTenant)

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -44,7 +44,7 @@ func TestErasedCallsAndSubjectsAreRefusedForADay(t *testing.T) {
 	f.record(obj{"session_key": "reuses the id", "call_id": "c1", "input": "q", "output": "a"})
 	f.record(obj{"session_key": "shares the trace", "trace_id": "ab", "input": "q", "output": "a"})
 	f.record(obj{"input": "comes back later", "start_time": f.server.cfg.Clock(), "session_metadata": obj{"user": dave}})
-	f.log.set(func() { f.log.stamp += int64(24 * time.Hour) })
+	f.log.Set(func() { f.log.Stamp += int64(24 * time.Hour) })
 	for _, call := range retries {
 		f.record(call)
 	}
@@ -74,7 +74,7 @@ func TestAReceiptListsTheBackupsOfAMergedTrace(t *testing.T) {
 	}
 	f.session()
 	take("long before")
-	f.log.set(func() { f.log.stamp += int64(2 * pending.TTL) })
+	f.log.Set(func() { f.log.Stamp += int64(2 * pending.TTL) })
 	f.ingest(spans(chatSpan(1, 2, 1, "zebra", "a:r")))
 	take("before the merge")
 	f.ingest(spans(chatSpan(2, 2, 1, "q", "a:r"), keySpan(2, 1, 0, "k")), spans(keySpan(1, 1, 0, "k")))
@@ -175,8 +175,8 @@ func testUserOfTrace(t *testing.T, attributes obj) {
 		must[*pb.Media](f.t)(graphgrpc.NewTraceServiceClient(f.conn).PutMedia(f.ctx(), req))
 	}
 	expire := func(f *forgetful) {
-		f.log.set(func() { f.log.stamp += int64(2 * pending.TTL) })
-		if err := f.server.expire(f.t.Context()); err != nil {
+		f.log.Set(func() { f.log.Stamp += int64(2 * pending.TTL) })
+		if err := f.server.Expire(f.t.Context()); err != nil {
 			f.t.Fatal(err)
 		}
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -331,10 +331,10 @@ func (f *forgetful) markersIn() map[string]bool {
 			found[string(marker)] = true
 		}
 	}
-	st := must[*txn.Snapshot](f.t)(f.server.engine.OpenSnapshot(f.t.Context()))
-	err := errors.Join(f.server.engine.Indexer.CatchUp(), pending.Each(st, pending.All(st.Graph), func(p *pending.Entry) { search(p.Data) }))
+	st := must[*txn.Snapshot](f.t)(f.server.Engine.OpenSnapshot(f.t.Context()))
+	err := errors.Join(f.server.Engine.Indexer.CatchUp(), pending.Each(st, pending.All(st.Graph), func(p *pending.Entry) { search(p.Data) }))
 	st.Close()
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	err = errors.Join(err, snap.WalkRows(func(key, value []byte) error {
 		search(key)
@@ -377,7 +377,7 @@ func (f *forgetful) finishErasures() (receipts []erasure.Receipt) {
 
 func (f *forgetful) countKinds() map[pb.NodeType]int {
 	counts := map[pb.NodeType]int{}
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	for _, k := range stored.Kinds() {
 		counts[k.Type] = int(must[int64](f.t)(snap.View(graph.DefaultTenant).CountNodes(0, k.Type)))
@@ -510,8 +510,8 @@ func (h *privacyHistory) checkLog() {
 	for _, e := range must[[]*logpb.Erasure](h.t)(h.server.Erasures().All()) {
 		purged = max(purged, e.Index)
 	}
-	h.log.set(func() {
-		for _, e := range h.log.entries {
+	h.log.Set(func() {
+		for _, e := range h.log.Applied {
 			for _, o := range h.all {
 				if e.Index > purged && o.isOf(erasedUser) && slices.ContainsFunc(o.markers, func(m string) bool { return bytes.Contains(e.Data, []byte(m)) }) {
 					h.t.Errorf("entry %d has text of %s, and the log is purged up to %d", e.Index, o.key, purged)

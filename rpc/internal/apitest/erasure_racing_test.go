@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"testing"
@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 func datedCallOf(user, text string, start time.Time) obj {
@@ -15,7 +16,7 @@ func datedCallOf(user, text string, start time.Time) obj {
 
 func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t, func(c *Config) { c.Clock = time.Now }) // an erasure starts by the wall clock
+	f := startForgetful(t, func(c *rpc.Config) { c.Clock = time.Now }) // an erasure starts by the wall clock
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(datedCallOf(dave, "first", before))
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), eraseUser(dave)))
@@ -41,7 +42,7 @@ func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
 	f.record(datedCallOf(dave, "first", before))
 	proposing := make(chan struct{})
 	resume := make(chan struct{})
-	f.server.engine.Log = &delayedLog{Log: f.log, before: func() {
+	f.server.Engine.Log = &delayedLog{Log: f.log, before: func() {
 		close(proposing)
 		<-resume
 	}}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -17,40 +17,22 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/check"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func (f *forgetful) backUp() []byte {
 	f.t.Helper()
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	var file bytes.Buffer
 	must[*pb.BackupTrailer](f.t)(backup.Full(&file, snap, backup.About{}))
 	return file.Bytes()
-}
-
-// restoreWith loads a backup, replays erasures on it offline, checks the result and serves it.
-func restoreWith(t *testing.T, file []byte, receipts []erasure.Receipt, configure ...func(*Config)) (*forgetful, ErasureReplay) {
-	t.Helper()
-	log := newBlankLog(t)
-	rows, reader := log.machine.Store(), must[*backup.Reader](t)(backup.NewReader(bytes.NewReader(file)))
-	defer reader.Close()
-	must[store.System](t)(backup.Load(reader, rows, func(int64) error { return nil }))
-	done := must[ErasureReplay](t)(ReplayErasures(t.Context(), rows, receipts))
-	snap := rows.Snapshot()
-	defer snap.Close()
-	if _, err := check.State(snap, check.Options{Report: func(f store.Finding) { t.Errorf("after the replay: %v", f) }}); err != nil {
-		t.Error(err)
-	}
-	log.index = rows.System().Applied
-	log.machine.Apply(nil) // publishes the applied index
-	return &forgetful{archiveRig: &archiveRig{rig: startOn(t, log, configure...)}}, done
 }
 
 //test:norace
@@ -150,20 +132,20 @@ func TestARestoredServerHoldsCallsUntilTheReplayEnds(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	id := f.session().Id
-	restored, _ := restoreWith(t, f.backUp(), nil, func(c *Config) { c.AwaitErasureReplay, c.LeaderTimeout = true, time.Millisecond })
+	restored, _ := restoreWith(t, f.backUp(), nil, func(c *rpc.Config) { c.AwaitErasureReplay, c.LeaderTimeout = true, time.Millisecond })
 	_, read := restored.GetSession(restored.ctx(keyConsistency, "local"), &pb.GetSessionRequest{SessionId: id})
 	_, write := restored.CloseSession(restored.ctx(), &pb.CloseSessionRequest{SessionId: id})
 	_, feed := must[grpc.ServerStreamingClient[pb.Event]](t)(restored.StreamEvents(restored.ctx(), &pb.StreamEventsRequest{FromBeginning: true})).Recv()
 	_, full := must[grpc.ServerStreamingClient[pb.CreateBackupResponse]](t)(graphgrpc.NewBackupServiceClient(restored.conn).Create(restored.ctx(), &pb.CreateBackupRequest{})).Recv()
 	for name, err := range map[string]error{"read": read, "write": write, "feed": feed, "backup": full} {
-		if status.Code(err) != codes.Unavailable || infoOf(err).GetReason() != "ERASURE_REPLAY" {
+		if status.Code(err) != codes.Unavailable || fixture.InfoOf(err).GetReason() != "ERASURE_REPLAY" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	if h := must[*pb.HealthResponse](t)(restored.Health(restored.ctx(), &emptypb.Empty{})); h.Status != pb.HealthResponse_NOT_SERVING {
 		t.Errorf("health: %v", h)
 	}
-	runner := jobs.New(jobs.Config{Machine: restored.log.machine, Log: restored.log})
+	runner := jobs.New(jobs.Config{Machine: restored.log.Machine, Log: restored.log})
 	if err := runner.SetMode(t.Context(), jobs.ErasureReplay, logpb.JobMode_JOB_MODE_OFF, false); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +187,7 @@ func TestAReceiptListsOnlyBackupsThatCanHoldTheData(t *testing.T) {
 	restored, _ := restoreWith(t, file, []erasure.Receipt{receipt})
 	restored.ErasureServiceClient = graphgrpc.NewErasureServiceClient(restored.conn)
 	restored.worker, repository.stored = f.worker, nil
-	batch := restored.log.machine.Store().Begin()
+	batch := restored.log.Machine.Store().Begin()
 	batch.System().Lineage, batch.System().Base = 2, fsm.RevisionLeap
 	if err := batch.Commit(); err != nil {
 		t.Fatal(err)

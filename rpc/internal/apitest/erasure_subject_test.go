@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -25,7 +26,7 @@ const dave = "dave@example.com"
 
 // changeUser enables a plugin that changes the metadata entry `user` of new sessions. Call it before the first request.
 func (f *forgetful) changeUser(change func(c *sdk.Call, value string)) {
-	f.server.engine.Plugins = plugged(f.t, on("changer", func(_ context.Context, c *sdk.Call) error {
+	f.server.Engine.Plugins = plugged(f.t, on("changer", func(_ context.Context, c *sdk.Call) error {
 		if value := c.Value("metadata.user"); c.Hook == sdk.BeforeCreateSession && value != "" {
 			change(c, value)
 		}
@@ -67,7 +68,7 @@ func (f *forgetful) exportSubject(key, value string) (ids []string, unmatched in
 // eraseNow runs an erasure to its end and returns the receipt.
 func (f *forgetful) eraseNow(req *pb.EraseRequest) erasure.Receipt {
 	f.t.Helper()
-	if must[float64](f.t)(f.server.engine.Indexer.Progress(ownership.Consumer().Name)) == 0 {
+	if must[float64](f.t)(f.server.Engine.Indexer.Progress(ownership.Consumer().Name)) == 0 {
 		f.updateIndexes()
 	}
 	if req.User != "" {
@@ -81,10 +82,6 @@ func (f *forgetful) eraseNow(req *pb.EraseRequest) erasure.Receipt {
 		f.t.Fatal(err)
 	}
 	return r
-}
-
-func eraseUser(user string) *pb.EraseRequest {
-	return &pb.EraseRequest{MetadataKey: "user", MetadataValue: user}
 }
 
 func TestASubjectIsFoundWhateverAPluginDid(t *testing.T) {
@@ -110,7 +107,7 @@ func TestASubjectIsFoundWhateverAPluginDid(t *testing.T) {
 			f.restoreNow(own[1])
 			f.archiveNow(own[2])
 			must[*pb.Session](t)(f.CloseSession(f.ctx(), &pb.CloseSessionRequest{SessionId: own[3]}))
-			digest := subject.Digester{Key: f.log.machine.Store().System().Key, Tenant: 1}.Digest("user", dave)
+			digest := subject.Digester{Key: f.log.Machine.Store().System().Key, Tenant: 1}.Digest("user", dave)
 			replicated := slices.DeleteFunc(f.remains(digest), func(row string) bool { return strings.Contains(row, "derived row") })
 			if len(f.remains(dave)) > 0 || len(replicated) != len(own) {
 				t.Fatalf("the value is in %q, its digest in %q", f.remains(dave), f.remains(digest))
@@ -143,7 +140,7 @@ func TestMaskedValuesWithoutADigestAreReported(t *testing.T) {
 	f.importAbout("[mail:kbhdoafepjglcmni]", true)
 	f.about("[admin]")
 	_, err := f.Erase(f.ctx(), eraseUser(dave))
-	if status.Code(err) != codes.NotFound || infoOf(err).GetReason() != "SUBJECT_MASKED" || !strings.Contains(err.Error(), `key "user"`) {
+	if status.Code(err) != codes.NotFound || fixture.InfoOf(err).GetReason() != "SUBJECT_MASKED" || !strings.Contains(err.Error(), `key "user"`) {
 		t.Errorf("with no match: %v", err)
 	}
 	if _, unmatched := f.exportSubject("team", "search"); unmatched != 0 {
@@ -165,7 +162,7 @@ func TestMaskedValuesWithoutADigestAreReported(t *testing.T) {
 func TestLevel1StoresNoSubjectDigests(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
-	batch := f.log.machine.Store().Begin()
+	batch := f.log.Machine.Store().Begin()
 	batch.System().FeatureLevel = 1
 	if err := batch.Commit(); err != nil {
 		t.Fatal(err)
@@ -175,8 +172,8 @@ func TestLevel1StoresNoSubjectDigests(t *testing.T) {
 			maskUser(c, value)
 		}
 	})
-	f.log.set(func() {
-		f.log.meddle = func(c *logpb.Command) {
+	f.log.Set(func() {
+		f.log.Meddle = func(c *logpb.Command) {
 			if len(c.GetCreateSession().GetSubjectDigests())+len(c.GetImport().GetSubjectDigests()) > 0 {
 				t.Errorf("proposed %v", c)
 			}
@@ -194,7 +191,7 @@ func TestLevel1StoresNoSubjectDigests(t *testing.T) {
 	set, err := fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_SetPlugin{SetPlugin: &logpb.SetPlugin{Setting: &logpb.PluginSetting{
 		Name: "module", Digest: strings.Repeat("a", 64), OnError: "refuse", Config: []byte("{}"), Hooks: []string{string(sdk.BeforeCreateSession)},
 	}}}})
-	if err = errors.Join(err, f.log.apply(set).Err); err != nil {
+	if err = errors.Join(err, f.log.Apply(set).Err); err != nil {
 		t.Fatal(err)
 	}
 	if _, unmatched := f.exportSubject("user", dave); unmatched != 3 {

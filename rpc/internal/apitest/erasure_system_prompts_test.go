@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -117,11 +117,11 @@ func TestARefusedChatDoesNotBringItsSystemPromptBack(t *testing.T) {
 func (r *rig) commitBefore(matches func(*logpb.Command) bool, racing *logpb.Command) {
 	racing.Tenant = uint32(graph.DefaultTenant)
 	encoded := must[[]byte](r.t)(fsm.EncodeCommand(racing))
-	r.log.set(func() {
-		r.log.meddle = func(c *logpb.Command) {
+	r.log.Set(func() {
+		r.log.Meddle = func(c *logpb.Command) {
 			if matches(c) {
-				r.log.meddle = nil
-				r.log.applyLocked(encoded)
+				r.log.Meddle = nil
+				r.log.ApplyLocked(encoded)
 			}
 		}
 	})

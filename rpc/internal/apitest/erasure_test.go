@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -26,6 +26,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/vault"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // company are members that say what a test wants.
@@ -70,14 +71,6 @@ type forgetful struct {
 	worker  *erasure.Worker
 }
 
-func startForgetful(t *testing.T, configure ...func(*Config)) *forgetful {
-	a := startArchiveRig(t, configure...)
-	f := &forgetful{archiveRig: a, ErasureServiceClient: graphgrpc.NewErasureServiceClient(a.conn), company: &company{ids: []string{"n1", "n2", "n3"}, leader: "n1", down: map[string]bool{}}}
-	f.company.catchUp = a.server.engine.Indexer.CatchUp
-	f.worker = &erasure.Worker{Graph: a.server.Erasures(), Members: f.company, Interval: time.Millisecond, Now: time.Now, Logger: a.config.Logger}
-	return f
-}
-
 // work has the leader work until an erasure is at a state, or something is wrong with it.
 func (f *forgetful) work(id string, graph erasure.Graph, enough func(*pb.Erasure) bool) *pb.Erasure {
 	f.t.Helper()
@@ -103,15 +96,13 @@ func (f *forgetful) lead(graph erasure.Graph, enough func() bool) {
 	})
 }
 
-func isDone(e *pb.Erasure) bool { return e.State == "done" }
-
 // remains are the rows of the store that have one of the texts.
 func (f *forgetful) remains(texts ...string) (found []string) {
 	f.t.Helper()
-	if err := f.server.engine.Indexer.CatchUp(); err != nil { // until then the journal has the previous rows
+	if err := f.server.Engine.Indexer.CatchUp(); err != nil { // until then the journal has the previous rows
 		f.t.Fatal(err)
 	}
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	err := snap.WalkRows(func(key, value []byte) error {
 		for _, text := range texts {
@@ -174,10 +165,10 @@ func TestASubjectIsForgotten(t *testing.T) {
 	f.checkReceipt(e, own)
 
 	_, err := f.CreateSession(f.ctx("idempotency-key", "a"), &pb.CreateSessionRequest{Metadata: map[string]string{"user": "ada@example.com"}})
-	if infoOf(err).GetReason() != graph.ReasonResultDeleted {
+	if fixture.InfoOf(err).GetReason() != graph.ReasonResultDeleted {
 		t.Errorf("a retry of what was erased: %v", err)
 	}
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	if _, err := check.State(snap, check.Options{Report: func(found store.Finding) { t.Errorf("the state is not whole: %v", found) }}); err != nil {
 		t.Error(err)
@@ -238,7 +229,7 @@ func TestARestoredGraphForgetsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := restored.log.machine.Store().System().Key
+	key := restored.log.Machine.Store().System().Key
 	r.BeganAt, r.Erasure = 1<<40+5, "of-a-drill" // of another graph that was restored from the same backup
 	r.Sessions = []string{restored.session().Id}
 	drill, err := json.Marshal(r)
@@ -326,7 +317,7 @@ func (f *forgetful) checkReceipt(e *pb.Erasure, own []string) {
 		f.t.Errorf("the receipt says %+v", r)
 	}
 	signed.Receipt[len(signed.Receipt)/2] ^= 1
-	if key := f.log.machine.Store().System().Key; !bytes.Equal(signed.PublicKey, erasure.PublicKey(key[:])) {
+	if key := f.log.Machine.Store().System().Key; !bytes.Equal(signed.PublicKey, erasure.PublicKey(key[:])) {
 		f.t.Error("the receipt has another key than the cluster")
 	}
 	forged := bytes.Replace(e.Receipt, []byte(own[0]), []byte("00000000-0000-4000-8000-000000000000"), 1)
@@ -361,9 +352,9 @@ func TestAnErasureSurvivesItsLeaders(t *testing.T) {
 	e := must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: own[0]}))
 	for done := false; !done; {
 		m := &mortal{Graph: f.worker.Graph, left: 1}
-		before := f.log.machine.Store().ErasuresVersion()
+		before := f.log.Machine.Store().ErasuresVersion()
 		now := f.work(e.ErasureId, m, func(e *pb.Erasure) bool {
-			return e.State == "done" || f.log.machine.Store().ErasuresVersion() != before
+			return e.State == "done" || f.log.Machine.Store().ErasuresVersion() != before
 		})
 		done = now.State == "done"
 	}
@@ -495,7 +486,7 @@ func (a *archiveRig) late() (*lateVault, *archival.Archiver) {
 	v := &lateVault{Vault: a.vault.Vault}
 	a.config.Vault = v
 	a.config.Now = func() (now time.Time) {
-		a.log.set(func() { now = time.Unix(0, a.log.stamp) })
+		a.log.Set(func() { now = time.Unix(0, a.log.Stamp) })
 		return now
 	}
 	archiver := archival.New(a.config)
@@ -532,7 +523,7 @@ func TestNoArchiveComesAfterTheReceipt(t *testing.T) {
 		t.Errorf("archived: %v; the erasure is %v", err, e)
 	}
 	v.dead = false
-	f.log.set(func() { f.log.stamp += int64(time.Minute) })
+	f.log.Set(func() { f.log.Stamp += int64(time.Minute) })
 	if f.work(e.ErasureId, f.worker.Graph, isDone); f.archives() != 0 {
 		t.Errorf("there is a receipt, and %d archives", f.archives())
 	}

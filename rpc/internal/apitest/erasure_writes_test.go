@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -20,6 +20,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -27,8 +29,8 @@ const lateText = "late-canary"
 
 // lastEntryWith returns the index of the last log entry that contains a text, or 0.
 func (f *forgetful) lastEntryWith(text string) (index uint64) {
-	f.log.set(func() {
-		for _, e := range f.log.entries {
+	f.log.Set(func() {
+		for _, e := range f.log.Applied {
 			if bytes.Contains(e.Data, []byte(text)) {
 				index = e.Index
 			}
@@ -90,7 +92,7 @@ func TestAWriteToAnErasedSessionStaysOutOfTheLog(t *testing.T) {
 		t.Fatal("refused writes were not logged before the first erasure: this test shows nothing")
 	}
 	f.eraseNow(&pb.EraseRequest{SessionId: id, DeletedBefore: true})
-	f.log.set(func() { f.log.stamp += int64(48 * time.Hour) }) // the idempotency key has expired
+	f.log.Set(func() { f.log.Stamp += int64(48 * time.Hour) }) // the idempotency key has expired
 	for name, write := range writes {
 		got := status.Convert(write())
 		if diff := cmp.Diff(byApply[name].Proto(), got.Proto(), protocmp.Transform(), protocmp.IgnoreFields(got.Proto(), "details")); diff != "" || got.Code() != codes.NotFound {
@@ -122,7 +124,7 @@ func TestWritesSucceedAfterAnErasure(t *testing.T) {
 
 // delayedLog calls a function before it proposes the first command that contains lateText.
 type delayedLog struct {
-	Log
+	rpc.Log
 	once   sync.Once
 	before func()
 }
@@ -144,7 +146,7 @@ func TestAWriteInFlightExtendsThePurge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := startForgetful(t)
 			proposing, resume, refused := make(chan struct{}), make(chan struct{}), make(chan error)
-			f.server.engine.Log = &delayedLog{Log: f.log, before: func() { close(proposing); <-resume }}
+			f.server.Engine.Log = &delayedLog{Log: f.log, before: func() { close(proposing); <-resume }}
 			id := f.session().Id
 			go func() {
 				_, err := f.AddPrompt(f.ctx(), &pb.AddPromptRequest{SessionId: id, Content: lateText})
@@ -173,8 +175,8 @@ func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
 	f := startForgetful(t)
 	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: f.session().Id}))
 	chosen := must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
-	chosen.Step, chosen.Index = logpb.ErasureStep_ERASURE_STEP_PURGING, f.log.machine.Applied()
-	if err := f.server.engine.ExtendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
+	chosen.Step, chosen.Index = logpb.ErasureStep_ERASURE_STEP_PURGING, f.log.Machine.Applied()
+	if err := f.server.Engine.ExtendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := f.worker.Graph.Save(t.Context(), chosen); !errors.Is(err, graph.Stale) {
@@ -191,11 +193,11 @@ func TestARefusalBeforeTheLogIsStoredUnderItsIdempotencyKey(t *testing.T) {
 		_, err := f.AddPrompt(f.ctx("idempotency-key", key), &pb.AddPromptRequest{SessionId: id, Content: lateText})
 		return err
 	}
-	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
+	fixture.RefusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
 	must[*pb.ImportResponse](t)(f.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{
 		{Id: id, NodeData: &pb.Node_Session{Session: &pb.Session{Id: id, IsActive: true}}},
 	}}))
-	refusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
+	fixture.RefusedWith(t, write("first"), codes.NotFound, "Session not found: "+id, "")
 	if at := f.lastEntryWith(lateText); at != 0 {
 		t.Errorf("the refused text is in log entry %d", at)
 	}
@@ -206,7 +208,7 @@ func TestARefusalBeforeTheLogIsStoredUnderItsIdempotencyKey(t *testing.T) {
 
 // abandoningLog commits a command that contains lateText, but its caller disconnects before the result.
 type abandoningLog struct {
-	Log
+	rpc.Log
 	disconnect context.CancelFunc
 }
 
@@ -226,7 +228,7 @@ func TestAnAbandonedWriteExtendsThePurge(t *testing.T) {
 	ctx, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	var e *pb.Erasure
-	f.server.engine.Log = &delayedLog{Log: abandoningLog{f.log, disconnect}, before: func() {
+	f.server.Engine.Log = &delayedLog{Log: abandoningLog{f.log, disconnect}, before: func() {
 		e = must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
 		f.work(e.ErasureId, f.worker.Graph, isDone)
 	}}

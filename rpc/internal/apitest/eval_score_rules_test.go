@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -12,14 +12,15 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 // withScoreRules lets a server store rules for the model m and any judge. It does not run them.
-func withScoreRules(t *testing.T) func(*Config) {
+func withScoreRules(t *testing.T) func(*rpc.Config) {
 	endpoint := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(endpoint.Close)
-	return func(c *Config) {
-		c.Evaluation = EvaluationConfig{URL: endpoint.URL, Models: []string{"m"}, Timeout: time.Minute, DailyTokens: 1}
+	return func(c *rpc.Config) {
+		c.Evaluation = rpc.EvaluationConfig{URL: endpoint.URL, Models: []string{"m"}, Timeout: time.Minute, DailyTokens: 1}
 		c.ScoreRules.Check = func(context.Context, grpc.ClientConnInterface, *pb.ScoreRule) error { return nil }
 	}
 }

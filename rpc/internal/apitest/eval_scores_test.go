@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"slices"
@@ -80,7 +80,7 @@ func TestAVoteThatChangesWhileItsSessionIsArchivedCountsOnce(t *testing.T) {
 	wantRefusal(t, err, codes.FailedPrecondition, graph.ReasonSessionArchived, "restore")
 	must[*pb.Score](t)(a.tryScore(&pb.Score{Id: "vote", CallId: "c", Comment: "second"}))
 	a.restoreNow(id)
-	must[int](t)(0, a.server.expire(t.Context()))
+	must[int](t)(0, a.server.Expire(t.Context()))
 	a.wantScores(&pb.ListScoresRequest{SessionId: id}, "second")
 	a.hold(id, "lawsuit")
 	_, err = a.tryScore(&pb.Score{Id: "vote", CallId: "c"})

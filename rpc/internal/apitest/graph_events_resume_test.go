@@ -1,7 +1,6 @@
-package rpc
+package apitest
 
 import (
-	"io"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -12,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // subscribe opens a subscription, and waits for its headers.
@@ -20,28 +20,6 @@ func (r *rig) subscribe(req *pb.SubscribeRequest) grpc.ServerStreamingClient[pb.
 	stream := must[grpc.ServerStreamingClient[pb.SessionEvent]](r.t)(r.SubscribeToSession(r.ctx(), req))
 	must[metadata.MD](r.t)(stream.Header())
 	return stream
-}
-
-// rest reads a stream of events to its clean end.
-func rest(t *testing.T, stream grpc.ServerStreamingClient[pb.Event]) (got []*pb.Event) {
-	t.Helper()
-	for {
-		e, err := stream.Recv()
-		if err == io.EOF {
-			return got
-		}
-		if err != nil {
-			t.Fatalf("after %d events: %v", len(got), err)
-		}
-		got = append(got, e)
-	}
-}
-
-func ids(events []*pb.Event) (list []string) {
-	for _, e := range events {
-		list = append(list, e.Id)
-	}
-	return list
 }
 
 // same compares ids only, because a deletion redacts the payloads.
@@ -54,13 +32,6 @@ func same(t *testing.T, what string, want, got []*pb.Event) {
 		if got[i].Id != id {
 			t.Fatalf("%s: event %d is %s, want %s", what, i, got[i].Id, id)
 		}
-	}
-}
-
-func (r *rig) deleted(session string) {
-	r.t.Helper()
-	if _, err := r.DeleteSession(r.ctx(), &pb.DeleteSessionRequest{SessionId: session}); err != nil {
-		r.t.Fatal(err)
 	}
 }
 
@@ -93,7 +64,7 @@ func TestAStreamResumesInADeletedSession(t *testing.T) {
 		t.Helper()
 		stream := must[grpc.ServerStreamingClient[pb.SessionEvent]](t)(r.SubscribeToSession(r.ctx(), req))
 		_, err := stream.Recv()
-		refusedWith(t, err, code, "", "")
+		fixture.RefusedWith(t, err, code, "", "")
 	}
 	for _, e := range take(t, feed, 3) {
 		refused(&pb.SubscribeRequest{SessionId: s.Id, AfterEventId: e.Id}, codes.NotFound)
@@ -124,10 +95,10 @@ func TestAStreamResumesWhileItsSessionIsSwept(t *testing.T) {
 		command := must[[]byte](t)(fsm.EncodeCommand(&logpb.Command{Tenant: uint32(graph.DefaultTenant), Operation: &logpb.Command_Sweep{
 			Sweep: &logpb.Sweep{Limit: 2000},
 		}}))
-		if res := r.log.apply(command); res.Err != nil {
+		if res := r.log.Apply(command); res.Err != nil {
 			t.Fatal(res.Err)
 		}
-		snap := r.log.machine.Store().Snapshot()
+		snap := r.log.Machine.Store().Snapshot()
 		defer snap.Close()
 		_, more, err := snap.DoomedTenant()
 		return err == nil && more

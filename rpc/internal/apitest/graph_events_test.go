@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -17,29 +17,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 )
-
-// events opens a stream and waits for its headers: what happens from then on comes through it.
-func (r *rig) events(req *pb.StreamEventsRequest) (grpc.ServerStreamingClient[pb.Event], metadata.MD) {
-	r.t.Helper()
-	stream := must[grpc.ServerStreamingClient[pb.Event]](r.t)(r.StreamEvents(r.ctx(), req))
-	header := must[metadata.MD](r.t)(stream.Header())
-	return stream, header
-}
-
-func take(t *testing.T, stream grpc.ServerStreamingClient[pb.Event], n int) []*pb.Event {
-	t.Helper()
-	var got []*pb.Event
-	for range n {
-		e, err := stream.Recv()
-		if err != nil {
-			t.Fatalf("after %d events: %v", len(got), err)
-		}
-		got = append(got, e)
-	}
-	return got
-}
 
 func types(events []*pb.Event) []string {
 	var names []string
@@ -120,7 +100,7 @@ func (r *rig) trim(below uint64) {
 	command := must[[]byte](r.t)(fsm.EncodeCommand(&logpb.Command{Operation: &logpb.Command_TrimEvents{
 		TrimEvents: &logpb.TrimEvents{BelowRevision: below, Limit: 1000},
 	}}))
-	if res := r.log.apply(command); res.Err != nil {
+	if res := r.log.Apply(command); res.Err != nil {
 		r.t.Fatal(res.Err)
 	}
 }
@@ -136,8 +116,8 @@ func TestTrimmedEvents(t *testing.T) {
 	r.trim(4)
 	stream = must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{AfterEventId: firstEvent.Id}))
 	_, err := stream.Recv()
-	refusedWith(t, err, codes.OutOfRange, "", "")
-	oldest := infoOf(err).Metadata["oldest_event_id"]
+	fixture.RefusedWith(t, err, codes.OutOfRange, "", "")
+	oldest := fixture.InfoOf(err).Metadata["oldest_event_id"]
 	if oldest != "abcdef01-0000000000000004-00000000" || !strings.Contains(status.Convert(err).Message(), oldest) {
 		t.Errorf("the oldest event is %q: %v", oldest, err)
 	}
@@ -152,7 +132,7 @@ func TestTrimmedEvents(t *testing.T) {
 	r.trim(1000)
 	stream = must[grpc.ServerStreamingClient[pb.Event]](t)(r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{AfterEventId: firstEvent.Id}))
 	_, err = stream.Recv()
-	refusedWith(t, err, codes.OutOfRange, "", "")
+	fixture.RefusedWith(t, err, codes.OutOfRange, "", "")
 }
 
 func TestASubscriptionEndsWithItsSession(t *testing.T) {

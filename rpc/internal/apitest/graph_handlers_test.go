@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"io"
@@ -11,6 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func unmarshal(b []byte, m proto.Message) error { return proto.Unmarshal(b, m) }
@@ -37,7 +38,7 @@ func TestTheConversation(t *testing.T) {
 	n.GetToolInvocation().Status, n.GetToolInvocation().Result = "SUCCESS", proto.String(`{"hits":3}`)
 	stale := n.Revision - 1
 	_, err := r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: proto.CloneOf(n), ExpectedRevision: &stale})
-	refusedWith(t, err, codes.Aborted, "", "")
+	fixture.RefusedWith(t, err, codes.Aborted, "", "")
 	updated := must[*pb.Node](t)(r.UpdateNode(r.ctx(), &pb.UpdateNodeRequest{Node: n, ExpectedRevision: &n.Revision}))
 	if got := updated.GetToolInvocation(); got.Status != "success" || got.GetResult() != `{"hits":3}` {
 		t.Errorf("updated to %v", got)
@@ -49,12 +50,12 @@ func TestTheConversation(t *testing.T) {
 		t.Errorf("edges of the prompt: %v", edges.Edges)
 	}
 	_, err = r.DeleteEdge(r.ctx(), &pb.DeleteEdgeRequest{EdgeId: edges.Edges[0].Id})
-	refusedWith(t, err, codes.FailedPrecondition, "", "")
+	fixture.RefusedWith(t, err, codes.FailedPrecondition, "", "")
 	if _, err := r.DeleteNode(r.ctx(keyCascade, "true"), &pb.DeleteNodeRequest{NodeId: p.Id}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: tool.Id})
-	refusedWith(t, err, codes.NotFound, "Node not found: "+tool.Id, "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Node not found: "+tool.Id, "")
 }
 
 func TestDeleteNodeWithoutCascadeKeepsWhatHangsBelow(t *testing.T) {
@@ -134,15 +135,6 @@ func (r *rig) streamQuery(req *pb.QueryRequest) []string {
 		}
 		ids = append(ids, n.Id)
 	}
-}
-
-func (r *rig) template() *pb.TemplateNode {
-	r.t.Helper()
-	return must[*pb.TemplateNode](r.t)(r.CreateTemplate(r.ctx(), &pb.CreateTemplateRequest{Template: &pb.TemplateNode{
-		Name: "greeting", TemplateText: "Hey {{name}}, {{what}}", Variables: []*pb.VariableSpec{
-			{Name: "name", Required: true}, {Name: "what", DefaultValue: proto.String("welcome")},
-		},
-	}}))
 }
 
 func encodeUpdate(n *pb.Node) ([]byte, error) {

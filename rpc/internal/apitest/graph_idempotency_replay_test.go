@@ -1,15 +1,17 @@
-package rpc
+package apitest
 
 import (
 	"strconv"
 	"sync"
 	"testing"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // This also holds on a node that has not yet applied a write acknowledged by another. The log's barrier simulates
@@ -23,10 +25,10 @@ func TestARetryReturnsTheCurrentRecord(t *testing.T) {
 	changed := proto.CloneOf(p)
 	changed.Content = "other words"
 	elsewhere := must[[]byte](t)(encodeUpdate(&pb.Node{Id: p.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: changed}}))
-	r.log.set(func() {
-		r.log.fault = func() error {
-			r.log.fault = nil
-			return r.log.applyLocked(elsewhere).Err
+	r.log.Set(func() {
+		r.log.Fault = func() error {
+			r.log.Fault = nil
+			return r.log.ApplyLocked(elsewhere).Err
 		}
 	})
 	again := must[*pb.PromptNode](t)(r.AddPrompt(r.ctx(keyIdempotency, "k"), req))
@@ -34,7 +36,7 @@ func TestARetryReturnsTheCurrentRecord(t *testing.T) {
 		t.Errorf("retry is told %v, want %v", again, changed)
 	}
 	_, err := r.AddPrompt(r.ctx(keyIdempotency, "k"), &pb.AddPromptRequest{SessionId: s.Id, Content: "another request"})
-	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
 }
 
 // A recorded history does not show which calls were retries, so its checker accepts a later revision from all of them.

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -30,8 +32,8 @@ func TestAKeyTakesEffectOnce(t *testing.T) {
 		t.Errorf("the retry made another session:\n%s", diff)
 	}
 	_, err := r.CreateSession(r.ctx(keyIdempotency, "k"), &pb.CreateSessionRequest{})
-	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
-	if got := infoOf(err).Reason; got != graph.ReasonKeyReused {
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
+	if got := fixture.InfoOf(err).Reason; got != graph.ReasonKeyReused {
 		t.Errorf("reason is %q", got)
 	}
 	other := must[*pb.Session](t)(r.CreateSession(r.ctx(keyIdempotency, "l"), req))
@@ -42,8 +44,8 @@ func TestAKeyTakesEffectOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = r.CreateSession(r.ctx(keyIdempotency, "k"), req)
-	refusedWith(t, err, codes.NotFound, "", "")
-	if got := infoOf(err).Reason; got != graph.ReasonResultDeleted {
+	fixture.RefusedWith(t, err, codes.NotFound, "", "")
+	if got := fixture.InfoOf(err).Reason; got != graph.ReasonResultDeleted {
 		t.Errorf("reason is %q", got)
 	}
 }
@@ -61,7 +63,7 @@ func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
 	if create("retry") != short || create("day") != long {
 		t.Error("a retry made another session")
 	}
-	r.log.set(func() { r.log.stamp += int64(16 * time.Minute) }) // without any write
+	r.log.Set(func() { r.log.Stamp += int64(16 * time.Minute) }) // without any write
 	if create("retry") == short {
 		t.Error("a key for retries is remembered for more than 15 minutes")
 	}
@@ -69,7 +71,7 @@ func TestAKeyForRetriesIsForgottenSoon(t *testing.T) {
 		t.Error("a key is forgotten after 16 minutes")
 	}
 	_, err := r.CreateSession(r.ctx(keyIdempotency, "k", keyLife, "week"), req)
-	refusedWith(t, err, codes.InvalidArgument, "", keyLife)
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyLife)
 }
 
 func TestRefusalsAreRemembered(t *testing.T) {
@@ -77,13 +79,13 @@ func TestRefusalsAreRemembered(t *testing.T) {
 	r := start(t)
 	req := &pb.AddResponseRequest{PromptId: "p", TokenUsage: &pb.TokenUsage{}}
 	_, err := r.AddResponse(r.ctx(keyIdempotency, "k"), req)
-	refusedWith(t, err, codes.NotFound, "Prompt not found: p", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Prompt not found: p", "")
 	s := r.session()
 	must[*pb.Node](t)(r.CreateNode(r.ctx(), &pb.CreateNodeRequest{Node: &pb.Node{
 		Id: "p", NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: s.Id, Content: "x"}},
 	}}))
 	_, err = r.AddResponse(r.ctx(keyIdempotency, "k"), req)
-	refusedWith(t, err, codes.NotFound, "Prompt not found: p", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Prompt not found: p", "")
 }
 
 // The retry is looked up before the template, which has changed.
@@ -113,7 +115,7 @@ func TestCascadeBelongsToTheRequest(t *testing.T) {
 		t.Errorf("the retry: %v", err)
 	}
 	_, err := r.DeleteNode(r.ctx(keyIdempotency, "k", keyCascade, "true"), &pb.DeleteNodeRequest{NodeId: p.Id})
-	refusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyIdempotency)
 }
 
 func TestEveryReplyCarriesRevisionAndLineage(t *testing.T) {
@@ -138,16 +140,16 @@ func TestEveryReplyCarriesRevisionAndLineage(t *testing.T) {
 	}
 	_, err = r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: "00000000-0000-4000-8000-000000000000", Content: "x"}, grpc.Header(&header))
 	check("refusal", "3")
-	refusedWith(t, err, codes.NotFound, "", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "", "")
 	_, err = r.GetNode(r.ctx(), &pb.GetNodeRequest{}, grpc.Header(&header))
 	check("bad input", "3")
-	refusedWith(t, err, codes.InvalidArgument, "", "node_id")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "node_id")
 	_, err = r.CreateSession(r.ctx(keyConsistency, "x"), &pb.CreateSessionRequest{}, grpc.Header(&header))
 	check("bad metadata", "3")
-	refusedWith(t, err, codes.InvalidArgument, "", keyConsistency)
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", keyConsistency)
 	stream := must[grpc.ServerStreamingClient[pb.Node]](t)(r.StreamQuery(r.ctx(), &pb.QueryRequest{Limit: -1}))
 	_, err = stream.Recv()
-	refusedWith(t, err, codes.InvalidArgument, "", "limit")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "limit")
 	header = must[metadata.MD](t)(stream.Header())
 	check("bad stream", "3")
 	stream = must[grpc.ServerStreamingClient[pb.Node]](t)(r.StreamQuery(r.ctx(), &pb.QueryRequest{}))
@@ -166,8 +168,8 @@ func TestReadsAskForWhatTheCallerWants(t *testing.T) {
 	list(keyConsistency, "bounded")
 	list(keyConsistency, "bounded", keyMaxStaleness, "250ms")
 	list(keyConsistency, "local")
-	want := []time.Duration{0, 0, DefaultStaleness, 250 * time.Millisecond}
-	if diff := cmp.Diff(want, r.log.stale); diff != "" {
+	want := []time.Duration{0, 0, rpc.DefaultStaleness, 250 * time.Millisecond}
+	if diff := cmp.Diff(want, r.log.Stale); diff != "" {
 		t.Errorf("barriers (-want +got):\n%s", diff)
 	}
 }
@@ -209,13 +211,13 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 		edited[i] ^= 1
 		_, err := r.Query(r.ctx(), &pb.QueryRequest{Limit: 1, PageToken: base64.RawURLEncoding.EncodeToString(edited)})
 		if i >= 1 && i < 5 { // the lineage
-			refusedWith(t, err, codes.FailedPrecondition, "", "")
-			if info := infoOf(err); info.Reason != graph.ReasonLineage || info.Metadata["lineage"] != "abcdef01" {
+			fixture.RefusedWith(t, err, codes.FailedPrecondition, "", "")
+			if info := fixture.InfoOf(err); info.Reason != graph.ReasonLineage || info.Metadata["lineage"] != "abcdef01" {
 				t.Errorf("another lineage: %v", info)
 			}
 			continue
 		}
-		refusedWith(t, err, codes.InvalidArgument, "", "page_token")
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", "page_token")
 	}
 	for _, other := range []*pb.QueryRequest{
 		{SessionId: &s.Id}, {Filters: map[string]string{"model": "x"}}, {NodeType: pb.NodeType_NODE_TYPE_PROMPT.Enum()},
@@ -223,14 +225,14 @@ func TestTokensNameNothingThatTheServerDidNot(t *testing.T) {
 	} {
 		other.PageToken = token
 		_, err := r.Query(r.ctx(), other)
-		refusedWith(t, err, codes.InvalidArgument, "page_token: belongs to another request", "page_token")
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "page_token: belongs to another request", "page_token")
 	}
 	if rest := must[*pb.QueryResponse](t)(r.Query(r.ctx(), &pb.QueryRequest{After: graph.Timestamp(1), PageToken: token})); len(rest.Nodes) != 3 {
 		t.Errorf("with another time the token continues with %v, want the 3 other nodes", rest.Nodes)
 	}
 	_, err := r.ListSessions(r.ctx(), &pb.ListSessionsRequest{PageToken: token})
-	refusedWith(t, err, codes.InvalidArgument, "", "page_token")
-	tenant := txn.Tokens{System: r.log.machine.Store().System(), Tenant: 2, Field: "page_token"}
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "page_token")
+	tenant := txn.Tokens{System: r.log.Machine.Store().System(), Tenant: 2, Field: "page_token"}
 	mine := tenant
 	mine.Tenant = graph.DefaultTenant
 	if _, _, err := mine.Verify(tenant.Sign(1, 2)); err == nil {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/base64"
@@ -7,11 +7,12 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func FuzzPlaces(f *testing.F) {
-	system := store.System{Lineage: testLineage}
+	system := store.System{Lineage: fixture.Lineage}
 	page := txn.Tokens{System: system, Tenant: graph.DefaultTenant, Field: "page_token"}
 	f.Add(page.Sign(1, 2))
 	f.Add("abcdef01-0000000000000002-00000000")

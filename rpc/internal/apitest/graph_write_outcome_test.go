@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -12,6 +12,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func TestAPartlyCommittedRequestIsNoDefiniteFailure(t *testing.T) {
@@ -21,22 +23,22 @@ func TestAPartlyCommittedRequestIsNoDefiniteFailure(t *testing.T) {
 	batch := &pb.BatchScoresRequest{Scores: []*pb.Score{vote, vote}} // a repeated id needs a second command
 	for accepted, stored := range [][]string{nil, {"kept"}} {
 		proposed := -1 // the read barrier comes first
-		r.log.set(func() {
-			r.log.fault = func() error {
+		r.log.Set(func() {
+			r.log.Fault = func() error {
 				proposed++
 				if proposed <= accepted {
 					return nil
 				}
-				return &LogError{Kind: DiskReserve, NotProposed: true, Err: errors.New("disk is full")}
+				return &rpc.LogError{Kind: rpc.DiskReserve, NotProposed: true, Err: errors.New("disk is full")}
 			}
 		})
 		_, err := graphgrpc.NewScoreServiceClient(r.conn).Batch(r.ctx(), batch)
 		wantRefusal(t, err, codes.ResourceExhausted, "DISK_RESERVE", "disk is full")
-		got := infoOf(err).GetMetadata()["not_proposed"]
+		got := fixture.InfoOf(err).GetMetadata()["not_proposed"]
 		if want := strconv.FormatBool(accepted == 0); got != want {
 			t.Errorf("after %d commands: not_proposed is %q, want %q", accepted, got, want)
 		}
-		r.log.set(func() { r.log.fault = nil })
+		r.log.Set(func() { r.log.Fault = nil })
 		r.wantScores(&pb.ListScoresRequest{}, stored...)
 	}
 }

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -19,16 +19,19 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 const testBasePath = "/tools/graph"
 
 // behindEachProxy runs a test behind a proxy that strips the base path, and behind one that does not. A request outside the
 // base path fails the test.
-func behindEachProxy(t *testing.T, test func(*testing.T, *webClient), configure ...func(*Config)) {
+func behindEachProxy(t *testing.T, test func(*testing.T, *webClient), configure ...func(*rpc.Config)) {
 	for name, stripped := range map[string]string{"stripped": testBasePath, "kept": ""} {
 		t.Run(name, func(t *testing.T) {
-			w := start(t, append(configure, func(c *Config) { c.HTTP.BasePath = testBasePath + "/" })...).browser()
+			w := start(t, append(configure, func(c *rpc.Config) { c.HTTP.BasePath = testBasePath + "/" })...).browser()
 			forward := httputil.NewSingleHostReverseProxy(must[*url.URL](t)(url.Parse(w.base)))
 			forward.Transport = w.client.Transport
 			proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -37,7 +40,7 @@ func behindEachProxy(t *testing.T, test func(*testing.T, *webClient), configure 
 				}
 				http.StripPrefix(stripped, forward).ServeHTTP(w, r)
 			}))
-			cleanUp(t, proxy.Close)
+			fixture.CleanUp(t, proxy.Close)
 			w.base = proxy.URL + testBasePath
 			test(t, w)
 		})
@@ -58,7 +61,7 @@ func TestAPIsBelowABasePath(t *testing.T) {
 		id, upload := w.announce("trace", "text/plain", "a file")
 		w.call(upload, "a file", "Content-Type", "text/plain").want(200)
 		w.download(id).want(200, "a file")
-	}, func(c *Config) { c.Console.Off = true })
+	}, func(c *rpc.Config) { c.Console.Off = true })
 }
 
 func TestConsoleBelowABasePath(t *testing.T) {
@@ -75,7 +78,7 @@ func TestConsoleBelowABasePath(t *testing.T) {
 
 		visited := w.crawl("", "/ui", "/ui//usage", "/ui/signin", "/ui/missing", "/ui/search?q=see", "/project/default/traces/t",
 			"/ui/download/traces")
-		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("internal/protocol/console/console.go")), -1)
+		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("../protocol/console/console.go")), -1)
 		if len(routes) < 25 {
 			t.Fatalf("found only %d routes", len(routes))
 		}
@@ -90,8 +93,8 @@ func TestConsoleBelowABasePath(t *testing.T) {
 	}, requireKeys, offerFiles)
 }
 
-// offerFiles makes the console show its uploads and downloads. The tests of cmd/program run the real commands.
-func offerFiles(c *Config) {
+// offerFiles makes the console show its uploads and downloads. The tests of cmd/internal/clitest run the real commands.
+func offerFiles(c *rpc.Config) {
 	c.Commands.ImportItems = func(context.Context, grpc.ClientConnInterface, string, *multipart.FileHeader, string, []string) (int, []string, error) {
 		return 0, nil, nil
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"compress/gzip"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/admission"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
@@ -25,7 +27,7 @@ func gzipped(text string) string {
 // awaitIdle waits until no call holds anything. An HTTP call ends only after its reply has been written.
 func (r *rig) awaitIdle() {
 	r.t.Helper()
-	r.await(func() bool { return r.server.admission.Usage() == admission.Usage{} })
+	r.await(func() bool { return r.server.Admission.Usage() == admission.Usage{} })
 }
 
 // stalledBody returns a request body that sends text, and then nothing until the test ends or the client closes it.
@@ -62,7 +64,7 @@ func TestSlowHTTPRequestsEnd(t *testing.T) {
 		w.read(w.open("POST /v1/import", stalledBody(t, "{"))).want(408, "REQUEST_TIMEOUT")
 		w.awaitIdle()
 		w.call("GET /v1/health", "").want(200)
-	}, func(c *Config) { c.StallTimeout = 500 * time.Millisecond })
+	}, func(c *rpc.Config) { c.StallTimeout = 500 * time.Millisecond })
 }
 
 func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
@@ -72,7 +74,7 @@ func TestHTTPRefusalsDoNotWaitForTheBody(t *testing.T) {
 		chunk := `{"nodes":[{"id":"a"}]}`
 		w.read(w.open("POST /v1/import", stalledBody(t, chunk+chunk), "Authorization", staticKey)).want(400, "nodes[0]")
 		w.awaitIdle()
-	}, requireKeys, func(c *Config) { c.RequestTimeout, c.StallTimeout = time.Hour, time.Hour })
+	}, requireKeys, func(c *rpc.Config) { c.RequestTimeout, c.StallTimeout = time.Hour, time.Hour })
 }
 
 func TestPartialHTTPBodiesAreBounded(t *testing.T) {
@@ -84,19 +86,19 @@ func TestPartialHTTPBodiesAreBounded(t *testing.T) {
 			t.Errorf("%v requests were evicted, want 1", got)
 		}
 		w.call("POST /v1/sessions", strings.Repeat(" ", graph.MaxRequestBytes/2)).want(200) // the bytes were released
-	}, func(c *Config) { c.PartialBudget = graph.MaxRequestBytes })
+	}, func(c *rpc.Config) { c.PartialBudget = graph.MaxRequestBytes })
 }
 
 func TestHTTPSharesTheLimitsOnCallsAndMemory(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.MaxCalls, c.RequestBudget = 1, graph.MaxRequestBytes }).web(nil)
+	w := start(t, func(c *rpc.Config) { c.MaxCalls, c.RequestBudget = 1, graph.MaxRequestBytes }).web(nil)
 	w.call("POST /v1/nodes:batchCreate", `{"nodes":[`+strings.Repeat("{},", 50_000)+"{}]}").want(413, "memory budget")
 	w.awaitIdle()
 	events := w.open("GET /v1/events", nil)
 	if got := w.call("GET /v1/health", "").want(429, "too many calls").Header.Get("Retry-After"); got != "1" {
 		t.Errorf("Retry-After is %q, want 1", got)
 	}
-	w.wantCalls("Health", "ResourceExhausted", 1)
+	fixture.WantCalls(w.t, w.server.Metrics(), "Health", "ResourceExhausted", 1)
 	if err := events.Body.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -110,11 +112,11 @@ func TestHTTPClientsThatDoNotReadAreCutOff(t *testing.T) {
 	for range 4 { // more than the connection buffers
 		writer.prompt(session, strings.Repeat("x", graph.MaxContentBytes))
 	}
-	r := startOn(t, writer.log, func(c *Config) { c.StallTimeout = 50 * time.Millisecond })
+	r := startOn(t, writer.log, func(c *rpc.Config) { c.StallTimeout = 50 * time.Millisecond })
 	c := must[io.ReadWriteCloser](t)(r.lis.DialContext(r.ctx()))
 	defer c.Close()
 	must[int](t)(fmt.Fprint(c, "GET /v1/nodes:stream HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 	must[int](t)(c.Read(make([]byte, 1)))
 	r.awaitIdle()
-	r.wantCalls("StreamQuery", "ResourceExhausted", 1)
+	fixture.WantCalls(r.t, r.server.Metrics(), "StreamQuery", "ResourceExhausted", 1)
 }

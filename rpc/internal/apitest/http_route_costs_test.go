@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -26,15 +27,15 @@ const auditedWrite = 3
 // A costMeter counts what a request asks of the leader: commits and read indexes.
 type costMeter struct {
 	*webClient
-	log *memoryLog
+	log *fixture.Log
 	// lines are the requests that have been measured.
 	lines []string
 }
 
 func (m *costMeter) counts() (commits, readIndexes int) {
-	m.log.set(func() {
-		commits = len(m.log.entries)
-		readIndexes = len(m.log.stale)
+	m.log.Set(func() {
+		commits = len(m.log.Applied)
+		readIndexes = len(m.log.Stale)
 	})
 	return commits, readIndexes
 }
@@ -115,7 +116,7 @@ var (
 )
 
 func publishedRoutes(t *testing.T) (routes []string) {
-	rules := string(must[[]byte](t)(os.ReadFile("../proto/openapi/gateway.yaml")))
+	rules := string(must[[]byte](t)(os.ReadFile("../../../proto/openapi/gateway.yaml")))
 	// Additional bindings reach the same handler.
 	for _, rule := range regexp.MustCompile(`selector: \S+\s+(get|post|put|patch|delete): "?([^", \n]+)`).FindAllStringSubmatch(rules, -1) {
 		routes = append(routes, strings.ToUpper(rule[1])+" "+rule[2])

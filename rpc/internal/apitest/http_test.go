@@ -1,14 +1,12 @@
-package rpc
+package apitest
 
 import (
 	"bufio"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -27,45 +25,14 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
 
-// A webClient calls the rig's server over HTTP.
-type webClient struct {
-	*rig
-	client *http.Client
-	base   string
-}
-
-// listenTCP also serves on a socket. net/http needs one: on the rig's listener a read deadline can fire after it was cleared.
-func (r *rig) listenTCP() (address string) {
-	lis, served := must[net.Listener](r.t)(net.Listen("tcp", "127.0.0.1:0")), make(chan error)
-	go func() { served <- r.server.Serve(lis) }()
-	cleanUp(r.t, func() {
-		if err := errors.Join(r.server.Close(), <-served); err != nil {
-			r.t.Error(err)
-		}
-	})
-	return lis.Addr().String()
-}
-
-// web returns a client that uses HTTP/1.1 in plaintext, or HTTP/2 if it has a TLS configuration.
-func (r *rig) web(config *tls.Config) *webClient {
-	address := r.listenTCP()
-	transport := &http.Transport{
-		DialContext:     func(context.Context, string, string) (net.Conn, error) { return net.Dial("tcp", address) },
-		TLSClientConfig: config, ForceAttemptHTTP2: true,
-	}
-	cleanUp(r.t, transport.CloseIdleConnections)
-	w := &webClient{r, &http.Client{Transport: transport}, "http://localhost"}
-	if config != nil {
-		w.base = "https://localhost"
-	}
-	return w
-}
-
 // overEachHTTPVersion runs a test over HTTP/1.1, and over HTTP/2 with TLS. The rig's gRPC client works in both.
-func overEachHTTPVersion(t *testing.T, test func(t *testing.T, w *webClient), configure ...func(*Config)) {
+func overEachHTTPVersion(t *testing.T, test func(t *testing.T, w *webClient), configure ...func(*rpc.Config)) {
 	t.Run("HTTP/1.1", func(t *testing.T) { test(t, start(t, configure...).web(nil)) })
 	t.Run("HTTP/2", func(t *testing.T) {
 		security, secure := withTLS(t)
@@ -79,65 +46,12 @@ func overEachHTTPVersion(t *testing.T, test func(t *testing.T, w *webClient), co
 	})
 }
 
-// open sends a request, given as "METHOD /path", and returns when the headers of the reply have arrived.
-func (w *webClient) open(line string, body io.Reader, headers ...string) *http.Response {
-	w.t.Helper()
-	method, target, _ := strings.Cut(line, " ")
-	req := must[*http.Request](w.t)(http.NewRequestWithContext(w.ctx(), method, w.base+target, body))
-	for pair := range slices.Chunk(headers, 2) {
-		if req.Header.Set(pair[0], pair[1]); pair[0] == "Host" {
-			req.Host = pair[1]
-		}
-	}
-	reply := must[*http.Response](w.t)(w.client.Do(req))
-	cleanUp(w.t, func() { _ = reply.Body.Close() })
-	return reply
-}
-
-type webReply struct {
-	*http.Response
-	t    *testing.T
-	text string
-}
-
-func (w *webClient) read(reply *http.Response) webReply {
-	w.t.Helper()
-	return webReply{reply, w.t, string(must[[]byte](w.t)(io.ReadAll(reply.Body)))}
-}
-
-func (w *webClient) call(line, body string, headers ...string) webReply {
-	w.t.Helper()
-	return w.read(w.open(line, strings.NewReader(body), headers...))
-}
-
-// want checks the status, and that the body contains each part. protojson varies its spaces, so they are ignored.
-func (r webReply) want(code int, parts ...string) webReply {
-	r.t.Helper()
-	missing := func(part string) bool {
-		return !strings.Contains(strings.ReplaceAll(r.text, " ", ""), strings.ReplaceAll(part, " ", ""))
-	}
-	if r.StatusCode != code || slices.ContainsFunc(parts, missing) {
-		r.t.Errorf("%s %.100s: got %d %.600s, want %d with %q", r.Request.Method, r.Request.URL, r.StatusCode, r.text, code, parts)
-	}
-	return r
-}
-
-func (r webReply) field(name string) string {
-	r.t.Helper()
-	var fields map[string]any
-	if err := json.Unmarshal([]byte(r.text), &fields); err != nil {
-		r.t.Fatalf("%v in %q", err, r.text)
-	}
-	text, _ := fields[name].(string)
-	return text
-}
-
 func TestEveryMethodHasAnHTTPRoute(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.Cluster, c.Fleet = struct{ Cluster }{}, struct{ Fleet }{} })
-	for service, info := range r.server.grpc.GetServiceInfo() {
+	r := start(t, func(c *rpc.Config) { c.Cluster, c.Fleet = struct{ rpc.Cluster }{}, struct{ rpc.Fleet }{} })
+	for service, info := range r.server.GRPC.GetServiceInfo() {
 		for _, m := range info.Methods {
-			if name := "/" + service + "/" + m.Name; !strings.HasPrefix(service, "grpc.") && !r.server.gateway.HasRoute(name) {
+			if name := "/" + service + "/" + m.Name; !strings.HasPrefix(service, "grpc.") && !r.server.Gateway.HasRoute(name) {
 				t.Errorf("%s has no route: add a row to proto/openapi/gateway.yaml and run make gen", name)
 			}
 		}
@@ -255,7 +169,7 @@ func TestHTTPCallsPassTheChain(t *testing.T) {
 	w.call("GET /v1/sessions/"+again.Id, "", "Authorization", reader).want(404)
 	w.call("GET /v1/sessions/"+again.Id, "", "Authorization", operator, keyTenant, "acme").want(404)
 	w.call("POST /v1/sessions/"+again.Id+"/prompts", `{"content":"x"}`, "Authorization", operator).want(400, "PLUGIN_FAILED")
-	r.wantCalls("GetSession", "NotFound", 2)
+	fixture.WantCalls(r.t, r.server.Metrics(), "GetSession", "NotFound", 2)
 	w.call("POST /v1/keys", `{"role":"reader"}`, "Authorization", operator).want(200)
 	w.call("GET /v1/audit/records?method=TenantCreate", "", "Authorization", operator).want(200, `"outcome":"OK"`, "acme")
 
@@ -264,26 +178,6 @@ func TestHTTPCallsPassTheChain(t *testing.T) {
 	}
 	w.call("GET /swagger/swagger-ui.css", "", "Accept-Encoding", "identity").want(200, ".swagger-ui")
 	w.call("GET /redoc", "").want(200, "redoc@2.5.4", `integrity="sha384-`)
-}
-
-func TestHTTPUsesTheClientCertificate(t *testing.T) {
-	t.Parallel()
-	security, secure := withTLS(t)
-	r := start(t, secure, func(c *Config) { c.TLS.ClientCAFile = security.CertFile })
-	seen := make(chan bool, 1)
-	r.server.chain = slices.Insert(r.server.chain, 0, stage{"spy", func(ctx context.Context, c *call, next chain) error {
-		seen <- clientCertificate(ctx) != nil
-		return next.run(ctx, c)
-	}})
-	config := security.ClientTLS()
-	config.Certificates = []tls.Certificate{must[tls.Certificate](t)(tls.LoadX509KeyPair(security.CertFile, security.KeyFile))}
-	for _, http2 := range []bool{false, true} {
-		w := r.web(config.Clone())
-		w.client.Transport.(*http.Transport).ForceAttemptHTTP2 = http2
-		if reply := w.call("GET /v1/health", "").want(200); !<-seen || (reply.ProtoMajor == 2) != http2 {
-			t.Errorf("%s, want HTTP/2 %v and a certificate in the chain", reply.Proto, http2)
-		}
-	}
 }
 
 func TestGRPCClientsThatAlsoOfferHTTP1ReachGRPC(t *testing.T) {
@@ -307,7 +201,7 @@ func TestGRPCClientsThatAlsoOfferHTTP1ReachGRPC(t *testing.T) {
 func TestCORSPreflightNeedsNoCredential(t *testing.T) {
 	t.Parallel()
 	const origin = "https://app.example"
-	w := start(t, requireKeys, func(c *Config) { c.HTTP.CORSOrigins = []string{origin} }).web(nil)
+	w := start(t, requireKeys, func(c *rpc.Config) { c.HTTP.CORSOrigins = []string{origin} }).web(nil)
 	h := w.call("OPTIONS /v1/sessions", "", "Origin", origin, "Access-Control-Request-Method", "POST",
 		"Access-Control-Request-Headers", "authorization").want(204).Header
 	if h.Get("Access-Control-Allow-Origin") != origin || h.Get("Access-Control-Allow-Headers") != "authorization" {
@@ -369,7 +263,7 @@ func TestServerSentEventsResumeAndEnd(t *testing.T) {
 func TestHTTPCallsAreTraced(t *testing.T) {
 	t.Parallel()
 	got, exporter := collect(t, 0)
-	r := start(t, func(c *Config) { c.Tracing = exporter })
+	r := start(t, func(c *rpc.Config) { c.Tracing = exporter })
 	r.web(nil).call("POST /v1/sessions", "", "traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").want(200)
 	if err := errors.Join(r.server.Close(), exporter.Close(r.ctx())); err != nil {
 		t.Fatal(err)
@@ -384,8 +278,8 @@ func TestHTTPCallsAreTraced(t *testing.T) {
 func TestOTLPRoutesReplyInTheEncodingOfTheRequest(t *testing.T) {
 	t.Parallel()
 	r, got := start(t), &tracesOf{}
-	collector.RegisterTraceServiceServer(r.server.gateway, got)
-	r.server.gateway.HandleOTLP("/test/traces", "/"+collector.TraceService_ServiceDesc.ServiceName+"/Export", protojson.Unmarshal)
+	collector.RegisterTraceServiceServer(r.server.Gateway, got)
+	r.server.Gateway.HandleOTLP("/test/traces", "/"+collector.TraceService_ServiceDesc.ServiceName+"/Export", protojson.Unmarshal)
 	w := r.web(nil)
 	request := &collector.ExportTraceServiceRequest{ResourceSpans: []*trace.ResourceSpans{{ScopeSpans: []*trace.ScopeSpans{{Spans: []*trace.Span{{}}}}}}}
 	wire := string(must[[]byte](t)(proto.Marshal(request)))
@@ -400,4 +294,24 @@ func TestOTLPRoutesReplyInTheEncodingOfTheRequest(t *testing.T) {
 		t.Errorf("got %v, %v", st, err)
 	}
 	w.call("POST /v1/sessions", wire, "Content-Type", "application/x-protobuf").want(415)
+}
+
+func TestHTTPUsesTheClientCertificate(t *testing.T) {
+	t.Parallel()
+	security, secure := withTLS(t)
+	r := start(t, secure, func(c *rpc.Config) { c.TLS.ClientCAFile = security.CertFile })
+	seen := make(chan bool, 1)
+	r.server.Intercept("spy", "metrics", func(ctx context.Context, _ *txn.Call, next func() error) error {
+		seen <- r.server.ClientCertificate(ctx) != nil
+		return next()
+	})
+	config := security.ClientTLS()
+	config.Certificates = []tls.Certificate{must[tls.Certificate](t)(tls.LoadX509KeyPair(security.CertFile, security.KeyFile))}
+	for _, http2 := range []bool{false, true} {
+		w := r.web(config.Clone())
+		w.client.Transport.(*http.Transport).ForceAttemptHTTP2 = http2
+		if reply := w.call("GET /v1/health", "").want(200); !<-seen || (reply.ProtoMajor == 2) != http2 {
+			t.Errorf("%s, want HTTP/2 %v and a certificate in the chain", reply.Proto, http2)
+		}
+	}
 }

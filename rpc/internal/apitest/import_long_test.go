@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"strings"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func annotatedPrompt(id, session, text string) *pb.ImportRequest {
@@ -33,10 +34,10 @@ func TestImportKeepsLongTextsWholeAndShowsThemToPlugins(t *testing.T) {
 	r.wantContext(answer.Id, obj{"role": "user", "content": padding + "***."})
 
 	_, err := r.importChunks(annotatedPrompt("q", session, padding+"forbidden"))
-	refusedWith(t, err, codes.InvalidArgument, "refused by plugin guard: is forbidden", "nodes[0].prompt.content")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "refused by plugin guard: is forbidden", "nodes[0].prompt.content")
 	_, err = r.importChunks(annotatedPrompt("p", session, padding+"other"))
-	refusedWith(t, err, codes.AlreadyExists, "", "")
-	snap := r.log.machine.Store().Snapshot()
+	fixture.RefusedWith(t, err, codes.AlreadyExists, "", "")
+	snap := r.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	if n, err := snap.View(graph.DefaultTenant).CountNodes(0, pb.NodeType_NODE_TYPE_CHUNK); err != nil || n != 6 {
 		t.Errorf("%d chunks, want 6; %v", n, err)

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -61,7 +62,7 @@ func TestImportsPassPlugins(t *testing.T) {
 		t.Errorf("stored %v and %v", got, edges["e"])
 	}
 	_, err := r.importChunks(&pb.ImportRequest{Nodes: []*pb.Node{agentChunk("b").Nodes[0], agentChunk("forbidden").Nodes[0]}})
-	refusedWith(t, err, codes.InvalidArgument, "refused by plugin guard: is forbidden", "nodes[1].agent.name")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "refused by plugin guard: is forbidden", "nodes[1].agent.name")
 
 	verbatim := &pb.ImportRequest{Nodes: agentChunk("secret").Nodes, WithoutPlugins: true}
 	must[*pb.ImportResponse](t)(r.importChunks(verbatim))
@@ -101,9 +102,9 @@ func TestAnImportThatPluginsChangeIsCompletedByAnother(t *testing.T) {
 	other := chat("a secret")
 	other.Nodes[3].GetAgent().Name = "another"
 	_, err := r.importChunks(other)
-	refusedWith(t, err, codes.AlreadyExists, "", "")
+	fixture.RefusedWith(t, err, codes.AlreadyExists, "", "")
 	lost := chat("a secret")
 	lost.Edges = append(lost.Edges, &pb.Edge{Id: "f", FromNodeId: "plain", ToNodeId: "plain", Type: pb.EdgeType_EDGE_TYPE_FOLLOWS})
 	_, err = r.importChunks(lost)
-	refusedWith(t, err, codes.InvalidArgument, "", "edges[1].from_node_id")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "edges[1].from_node_id")
 }

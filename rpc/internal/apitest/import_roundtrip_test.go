@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -38,44 +38,6 @@ func TestAnyGraphExportsTheSameAfterAnImport(t *testing.T) {
 			}
 		})
 	}
-}
-
-// lines is an export as text.
-func (r *rig) lines() []string {
-	r.t.Helper()
-	var lines []string
-	chunks, _ := r.exportAs(&pb.ExportRequest{})
-	for _, c := range chunks {
-		for _, n := range c.Nodes {
-			lines = append(lines, string(jsonl.AppendNode(nil, n)))
-		}
-		for _, e := range c.Edges {
-			lines = append(lines, string(jsonl.AppendEdge(nil, e)))
-		}
-	}
-	return lines
-}
-
-// take imports lines.
-func (r *rig) take(lines []string) {
-	r.t.Helper()
-	chunk := &pb.ImportRequest{}
-	var chunks []*pb.ImportRequest
-	for _, line := range lines {
-		l, err := jsonl.Decode([]byte(line))
-		if err != nil {
-			r.t.Fatalf("%s: %v", line, err)
-		}
-		if full := len(chunk.Nodes)+len(chunk.Edges) >= 7; full || l.Node != nil && len(chunk.Edges) > 0 {
-			chunks, chunk = append(chunks, chunk), &pb.ImportRequest{}
-		}
-		if l.Node != nil {
-			chunk.Nodes = append(chunk.Nodes, l.Node)
-		} else {
-			chunk.Edges = append(chunk.Edges, l.Edge)
-		}
-	}
-	must[*pb.ImportResponse](r.t)(r.importChunks(append(chunks, chunk)...))
 }
 
 func firstSessionIn(lines []string) string {

@@ -1,8 +1,10 @@
 //test:norace-file
 
-package rpc
+package apitest
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestALangfuseTextScoreHasNoNumber(t *testing.T) {
 	t.Parallel()

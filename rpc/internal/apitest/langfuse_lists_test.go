@@ -1,18 +1,18 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -92,8 +92,8 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 	// A write follows every call that reads the graph, so each further snapshot would have another revision.
 	var mu sync.Mutex
 	var revisions map[uint64]bool
-	observe := func(ctx context.Context, c *call, next chain) error {
-		err := next.run(ctx, c)
+	observe := func(_ context.Context, c *txn.Call, next func() error) error {
+		err := next()
 		mu.Lock()
 		defer mu.Unlock()
 		if revision := c.Revision.Load(); revisions != nil && revision != 0 && err == nil {
@@ -102,7 +102,7 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 		}
 		return err
 	}
-	r.server.chain = slices.Insert(r.server.chain, len(r.server.chain)-1, stage{"observe", observe})
+	r.server.Intercept("observe", "", observe)
 	w := r.web(nil)
 	for second := range 10 {
 		w.sendScored(second)
@@ -115,12 +115,12 @@ func TestAListTakesOneReadIndexAndOneSnapshot(t *testing.T) {
 			mu.Lock()
 			revisions = map[uint64]bool{}
 			mu.Unlock()
-			w.log.set(func() { w.log.stale = nil })
+			w.log.Set(func() { w.log.Stale = nil })
 			w.call("GET "+path, "", "memory-graph-consistency", consistency).want(200)
 			mu.Lock()
-			w.log.set(func() {
-				if len(w.log.stale) != want || len(revisions) != 1 {
-					t.Errorf("%s, %s: read indexes %v and snapshots %v, want %d and 1", path, consistency, w.log.stale, revisions, want)
+			w.log.Set(func() {
+				if len(w.log.Stale) != want || len(revisions) != 1 {
+					t.Errorf("%s, %s: read indexes %v and snapshots %v, want %d and 1", path, consistency, w.log.Stale, revisions, want)
 				}
 			})
 			mu.Unlock()

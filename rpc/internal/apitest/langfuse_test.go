@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"crypto/sha256"
@@ -16,6 +16,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
@@ -112,9 +113,9 @@ func TestALangfuseGenerationWithoutItsParentGetsASessionAndAPrice(t *testing.T) 
 
 func TestALangfuseTraceKeepsItsSessionAndItsLatestVote(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Now().Add(24 * time.Hour) } }).web(nil)
+	w := start(t, func(c *rpc.Config) { c.Clock = func() time.Time { return time.Now().Add(24 * time.Hour) } }).web(nil)
 	w.sendEvents(langfuseEvent("trace-create", 0, obj{"id": "t", "sessionId": "chat"}))
-	if err := w.server.expire(t.Context()); err != nil || w.pendingNodes() > 0 {
+	if err := w.server.Expire(t.Context()); err != nil || w.pendingNodes() > 0 {
 		t.Fatalf("the session key still waits: %v", err)
 	}
 	w.sendEvents(langfuseEvent("generation-create", 1, obj{"traceId": "t", "input": "q", "output": "a"}))
@@ -217,7 +218,7 @@ func (w *webClient) download(id string, headers ...string) webReply {
 func TestAnUploadURLIsGoodForOneFileOfOneTenantForAnHour(t *testing.T) {
 	t.Parallel()
 	var skew atomic.Int64
-	w := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) } }).web(nil)
+	w := start(t, func(c *rpc.Config) { c.Clock = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) } }).web(nil)
 	w.createTenant("acme", nil)
 	acme := []string{"Authorization", "Bearer " + w.newKey("acme", "writer").Key}
 	id, upload := w.announce("t", "text/html", "<p>one</p>", acme...)
@@ -297,11 +298,11 @@ func TestALangfuseUpdateThatAStoredCallIgnoresWarns(t *testing.T) {
 		{"generation-update", "environment", "other_label"},
 	} {
 		t.Run(c.kind+" "+c.member, func(t *testing.T) {
-			w := start(t, func(c *Config) { c.Clock = func() time.Time { return time.Now().Add(24 * time.Hour) } }).web(nil)
+			w := start(t, func(c *rpc.Config) { c.Clock = func() time.Time { return time.Now().Add(24 * time.Hour) } }).web(nil)
 			w.sendEvents(langfuseEvent("trace-create", 0, obj{"id": "t", c.member: "first"}))
 			w.sendEvents(langfuseEvent("generation-create", 1, obj{"id": "t", "traceId": "t", "input": "q", "output": "a"}))
 			for i, value := range []string{"first", "second"} {
-				if err := w.server.expire(t.Context()); err != nil || w.pendingNodes() > 0 {
+				if err := w.server.Expire(t.Context()); err != nil || w.pendingNodes() > 0 {
 					t.Fatalf("the session key still waits: %v", err)
 				}
 				w.call("GET /v1/senders", "").want(200).without(c.reason)

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"crypto/sha256"
@@ -16,30 +16,13 @@ import (
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
 )
-
-func (r *rig) checkpoints() graphgrpc.CheckpointServiceClient {
-	return graphgrpc.NewCheckpointServiceClient(r.conn)
-}
 
 func blobOf(data string, refs ...[]byte) *pb.CheckpointBlob {
 	sum := sha256.Sum256(slices.Concat([]byte{0, 0, 0, byte(len(refs))}, slices.Concat(refs...), []byte(data)))
 	return &pb.CheckpointBlob{Digest: sum[:16], Data: []byte(data), Refs: refs}
-}
-
-// checkpointOf returns a checkpoint and one task record, which reach a text through a blob of their own.
-func checkpointOf(thread, id, text string) *pb.PutCheckpointsRequest {
-	leaf := blobOf(text)
-	inner := blobOf(id, leaf.Digest)
-	return &pb.PutCheckpointsRequest{Thread: thread, Blobs: []*pb.CheckpointBlob{leaf, inner}, Records: []*pb.CheckpointRecord{
-		{CheckpointId: id, Refs: [][]byte{inner.Digest}}, {CheckpointId: id, TaskId: "t", Refs: [][]byte{leaf.Digest}},
-	}}
-}
-
-func (r *rig) putCheckpoints(req *pb.PutCheckpointsRequest) (sessionID string) {
-	r.t.Helper()
-	return must[*pb.PutCheckpointsResponse](r.t)(r.checkpoints().Put(r.ctx(), req)).SessionId
 }
 
 // wantCheckpoints compares "id text" of each checkpoint that checkpointOf made, read page by page.
@@ -74,7 +57,7 @@ func TestABlobCannotBeDeletedAsANode(t *testing.T) {
 	r := start(t)
 	r.putCheckpoints(checkpointOf("t", "1", "text"))
 	_, err := r.DeleteNode(r.ctx(), &pb.DeleteNodeRequest{NodeId: r.nodesOf(pb.NodeType_NODE_TYPE_CHECKPOINT_BLOB)[0].Id})
-	refusedWith(t, err, codes.InvalidArgument, "", "node_id")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "node_id")
 }
 
 //test:norace
@@ -134,7 +117,7 @@ func TestAPutFromBeforeTheDeletionOfItsThreadIsRefused(t *testing.T) {
 		} else {
 			must[*pb.DeleteCheckpointsResponse](t)(r.checkpoints().Delete(r.ctx(), &pb.DeleteCheckpointsRequest{Thread: "t"}))
 		}
-		if _, err := put("3", first.Generation); infoOf(err).GetReason() != "THREAD_DELETED" {
+		if _, err := put("3", first.Generation); fixture.InfoOf(err).GetReason() != "THREAD_DELETED" {
 			t.Errorf("put after the deletion of the %s: %v, want THREAD_DELETED", deleted, err)
 		}
 		r.wantCheckpoints("t")

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -12,14 +12,15 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/extract/extracttest"
 )
 
-func extractingWith(model *extracttest.Model) func(*Config) {
-	return func(c *Config) {
-		c.Extraction = ExtractionConfig{
-			URL: model.URL, Model: "m", Rules: []string{"users/{user}"}, Idle: time.Millisecond, Timeout: time.Minute, DailyTokens: DefaultExtractionDailyTokens,
+func extractingWith(model *extracttest.Model) func(*rpc.Config) {
+	return func(c *rpc.Config) {
+		c.Extraction = rpc.ExtractionConfig{
+			URL: model.URL, Model: "m", Rules: []string{"users/{user}"}, Idle: time.Millisecond, Timeout: time.Minute, DailyTokens: rpc.DefaultExtractionDailyTokens,
 		}
 	}
 }
@@ -99,7 +100,7 @@ func TestErasureReachesExtractionAlsoWhileTheModelAnswers(t *testing.T) {
 func TestExtractionKeepsTenantsApart(t *testing.T) {
 	t.Parallel()
 	model := extracttest.New(t)
-	f := startForgetful(t, extractingWith(model), func(c *Config) { c.Extraction.DailyTokens = 1 })
+	f := startForgetful(t, extractingWith(model), func(c *rpc.Config) { c.Extraction.DailyTokens = 1 })
 	f.createTenant("acme", nil)
 	f.createTenant("idle", nil)
 	acme, idle := f.adminOf("acme"), f.adminOf("idle")

@@ -1,7 +1,6 @@
-package rpc
+package apitest
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -17,25 +16,11 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/erasure"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
-
-// maskingHost masks dave's address in every text, and refuses the word "forbidden".
-func maskingHost(t *testing.T) func(*Config) {
-	return with(plugged(t, on("masker", func(_ context.Context, c *sdk.Call) error {
-		for name, value := range c.Texts() {
-			if strings.Contains(value, "forbidden") {
-				return sdk.Refuse(name, "not allowed")
-			} else if c.Hook.Before() && strings.Contains(value, dave) {
-				c.Set(name, strings.ReplaceAll(value, dave, "[mail]"))
-			}
-		}
-		return nil
-	})))
-}
 
 func (r *rig) rememberAbout(user, path, text string) *pb.Memory {
 	r.t.Helper()
@@ -51,7 +36,7 @@ func TestMemoriesPassPlugins(t *testing.T) {
 	_, err := r.memories().Put(r.ctx(), putAt("k", "forbidden"))
 	wantRefusal(t, err, codes.InvalidArgument, "PLUGIN_REFUSED", "not allowed")
 	_, err = r.memories().Put(r.ctx(), putAt(dave+"/k", "x"))
-	refusedWith(t, err, codes.InvalidArgument, "", "key")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "key")
 	source.rememberAbout(dave, "imported", "write to "+dave)
 	r.take(source.lines())
 	r.take(source.lines())
@@ -118,7 +103,7 @@ func TestAMemoryFollowsItsSourceIntoAMergedSession(t *testing.T) {
 	from, into := f.session().Id, f.session().Id
 	f.remember("k", "zebra", f.prompt(from, "q").Id)
 	merge := &logpb.RecordWrite{Operation: &logpb.RecordWrite_Rearrange{Rearrange: &logpb.Rearrange{SessionId: into, FromSessionId: from}}}
-	if _, err := f.server.engine.ProposeInternal(t.Context(), 1, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{merge}})); err != nil {
+	if _, err := f.server.Engine.ProposeInternal(t.Context(), 1, txn.WriteRecords(&logpb.WriteRecords{Writes: []*logpb.RecordWrite{merge}})); err != nil {
 		t.Fatal(err)
 	}
 	f.eraseNow(&pb.EraseRequest{SessionId: into})
@@ -187,7 +172,7 @@ func TestOriginalCallsDoNotSeeMemories(t *testing.T) {
 	r := start(t)
 	source := r.prompt(r.session().Id, "q").Id
 	seen := func() (nodes, edges, events int) {
-		snap := r.log.machine.Store().Snapshot()
+		snap := r.log.Machine.Store().Snapshot()
 		defer snap.Close()
 		for range snap.Events(1, store.EventKey{}, 0) {
 			events++

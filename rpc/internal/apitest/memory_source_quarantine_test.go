@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"strings"
@@ -55,7 +55,7 @@ func TestASourceQuarantineFindsImportedDocuments(t *testing.T) {
 	source.poison("bad.md")
 	r.importFrom(source)
 	r.quarantineSource("bad.md")
-	must[int](t)(0, r.server.refreshQuarantines(t.Context()))
+	must[int](t)(0, r.server.RefreshQuarantines(t.Context()))
 	r.wantMemories(&pb.ListMemoriesRequest{})
 }
 
@@ -64,14 +64,14 @@ func TestASourceQuarantineKeepsWhatItReachedJustBeforeADeletion(t *testing.T) {
 	for _, deleted := range []string{"sessions", "nodes", "memories"} {
 		r := start(t)
 		r.quarantineSource("bad.md")
-		replica := &quarantine.Service{Graph: r.server.engine}
+		replica := &quarantine.Service{Graph: r.server.Engine}
 		must[int](t)(0, replica.Refresh(t.Context()))
 		call, fact := r.poison("bad.md")
 		derived := r.remember("stripes", "Refunds have stripes", fact.Id)
 		id := map[string]string{"sessions": call.SessionId, "nodes": call.ResponseId, "memories": fact.Id}[deleted]
 		r.web(nil).call("DELETE /v1/"+deleted+"/"+id, "").want(200)
 		r.wantMemories(&pb.ListMemoriesRequest{})
-		st := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(t.Context()))
+		st := must[*txn.Snapshot](t)(r.server.Engine.OpenSnapshot(t.Context()))
 		if replica.NewFilter(st).Allows(derived.Id) {
 			t.Errorf("after a deletion in %s, another replica allows the memory", deleted)
 		}
@@ -152,7 +152,7 @@ func TestASourceQuarantineKeepsWhatAReplacedOrExpiredMemoryReached(t *testing.T)
 		fact := must[*pb.ListMemoriesResponse](t)(r.memories().List(r.ctx(), &pb.ListMemoriesRequest{IncludeQuarantined: true})).Memories[0]
 		r.remember("stripes", "Refunds have stripes", fact.Id)
 		if expires {
-			later := *r.server.memories
+			later := *r.server.Memories
 			later.Clock = func() time.Time { return time.Now().Add(2 * time.Hour) }
 			must[int](t)(0, later.Expire(t.Context()))
 			r.wantMemories(&pb.ListMemoriesRequest{IncludeQuarantined: true}, "Refunds have stripes")

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"slices"
@@ -12,57 +12,17 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
-
-func (r *rig) memories() graphgrpc.MemoryServiceClient {
-	return graphgrpc.NewMemoryServiceClient(r.conn)
-}
 
 // memoryAt reads "namespace/…/key".
 func memoryAt(path string) *pb.MemoryRef {
 	parts := strings.Split(path, "/")
 	return &pb.MemoryRef{Namespace: parts[:len(parts)-1], Key: parts[len(parts)-1]}
-}
-
-// putAt returns a put of a text, or of JSON if the value begins with a brace.
-func putAt(path, value string, sources ...string) *pb.PutMemoryRequest {
-	req := &pb.PutMemoryRequest{Namespace: memoryAt(path).Namespace, Key: memoryAt(path).Key, Text: value, SourceIds: sources}
-	if strings.HasPrefix(value, "{") {
-		req.Text, req.Json = "", value
-	}
-	return req
-}
-
-func (r *rig) putMemory(req *pb.PutMemoryRequest) *pb.Memory {
-	r.t.Helper()
-	return must[*pb.Memory](r.t)(r.memories().Put(r.ctx(), req))
-}
-
-func (r *rig) remember(path, value string, sources ...string) *pb.Memory {
-	r.t.Helper()
-	return r.putMemory(putAt(path, value, sources...))
-}
-
-// wantMemories checks the values of a list, which it reads in pages of two.
-func (r *rig) wantMemories(req *pb.ListMemoriesRequest, want ...string) {
-	r.t.Helper()
-	var got []string
-	for req.Limit, req.PageToken = 2, ""; ; {
-		page := must[*pb.ListMemoriesResponse](r.t)(r.memories().List(r.ctx(), req))
-		for _, m := range page.Memories {
-			got = append(got, graph.MemoryValue(m))
-		}
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
-			break
-		}
-	}
-	if !slices.Equal(got, want) {
-		r.t.Errorf("list %v: got %q, want %q", req, got, want)
-	}
 }
 
 func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
@@ -90,7 +50,7 @@ func TestTwentyWritersOfAMemoryLoseNoUpdate(t *testing.T) {
 				_, blind := r.memories().Put(r.ctx(), putAt("blind/k", "v"))
 				_, repeated := r.memories().Put(r.ctx(), putAt("once/", "the same fact"))
 				err := increment(r)
-				if blind != nil || repeated != nil || err != nil && infoOf(err).GetReason() != "MEMORY_CHANGED" {
+				if blind != nil || repeated != nil || err != nil && fixture.InfoOf(err).GetReason() != "MEMORY_CHANGED" {
 					t.Errorf("writer %d: %v, %v, %v", i, blind, repeated, err)
 					return
 				} else if err == nil {
@@ -133,8 +93,8 @@ func TestTheServerDeletesExpiredMemories(t *testing.T) {
 	r := start(t)
 	r.putMemory(&pb.PutMemoryRequest{Key: "gone", Text: "x", TtlSeconds: 60})
 	r.remember("kept", "y")
-	r.log.set(func() { r.log.stamp += int64(time.Hour) })
-	if err := r.server.expire(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 1 {
+	r.log.Set(func() { r.log.Stamp += int64(time.Hour) })
+	if err := r.server.Expire(t.Context()); err != nil || len(r.nodesOf(memory.Type)) != 1 {
 		t.Errorf("after the expiry: %v, %v", r.nodesOf(memory.Type), err)
 	}
 }
@@ -177,7 +137,7 @@ func TestRecallLeadsToProvenance(t *testing.T) {
 		}
 	}
 	_, err := r.memories().Put(r.ctx(), putAt("u/ada/", recalled.Text))
-	refusedWith(t, err, codes.InvalidArgument, "", "text")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "text")
 
 	r.wantProvenance(&pb.ProvenanceRequest{NodeId: recorded.PromptId, Direction: "downstream", RecordedOnly: true}, false,
 		"saw Noted.", "responds_to Noted.", "references Fruit.", "derived_from u/ada"+fact.Text, "recalled Soup.", "recalled Fruit.")
@@ -207,7 +167,7 @@ func TestRecallWithVectors(t *testing.T) {
 func TestRecallHasASimilarityFloorOfItsOwn(t *testing.T) {
 	t.Parallel()
 	const text = "one old dog sleeps under our kitchen table" // 0.35 from "puppy"
-	r := start(t, newFakeEmbedder(t).model("a"), func(c *Config) { c.Embedding.MinRecallSimilarity = 0.3 })
+	r := start(t, newFakeEmbedder(t).model("a"), func(c *rpc.Config) { c.Embedding.MinRecallSimilarity = 0.3 })
 	r.runEmbedding()
 	r.remember("n/", text)
 	r.awaitVectors("a", 1, 0)

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
 
@@ -19,7 +20,7 @@ import (
 func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
 	t.Parallel()
 	full := errors.New("disk of data directory d is full: 3 bytes are free, 9 are needed")
-	r := start(t, func(c *Config) {
+	r := start(t, func(c *rpc.Config) {
 		c.Limit = func() error { return full }
 		c.Disk = func() telemetry.Disk {
 			return telemetry.Disk{Free: 3, Reserve: 6, Ballast: 1, Refusing: true, DamagedStores: 2, Corrupt: true, Refills: 4, ScrubbedBytes: 5, ScrubbedAt: 7}
@@ -42,14 +43,14 @@ func TestADegradedNodeServesAndReportsWhy(t *testing.T) {
 			t.Errorf("metrics lack %q", line)
 		}
 	}
-	r.log.set(func() {
-		r.log.fault = func() error { return &LogError{Kind: DiskReserve, NotProposed: true, Err: full} }
+	r.log.Set(func() {
+		r.log.Fault = func() error { return &rpc.LogError{Kind: rpc.DiskReserve, NotProposed: true, Err: full} }
 	})
 	_, err := r.CreateSession(t.Context(), &pb.CreateSessionRequest{})
 	if st := status.Convert(err); st.Code() != codes.ResourceExhausted || st.Message() != full.Error() {
 		t.Errorf("write: %v", st)
 	}
-	r.log.set(func() { r.log.fault = nil })
+	r.log.Set(func() { r.log.Fault = nil })
 	if h, err := r.Health(t.Context(), &emptypb.Empty{}); err != nil || h.GetStatus() != pb.HealthResponse_SERVING {
 		t.Errorf("health: %v, %v", h, err)
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -12,8 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	dto "github.com/prometheus/client_model/go"
-
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -21,48 +19,6 @@ import (
 
 func graphClient(conn *grpc.ClientConn) graphgrpc.MemoryGraphServiceClient {
 	return graphgrpc.NewMemoryGraphServiceClient(conn)
-}
-
-// metric is the value of a series: a counter, a gauge, or how often a histogram has observed. NaN when there is none.
-func (r *rig) metric(name string, labels ...string) float64 {
-	r.t.Helper()
-	families, err := r.server.Metrics().Registry().Gather()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	for _, f := range families {
-		if f.GetName() != name {
-			continue
-		}
-		for _, m := range f.Metric {
-			if !labelled(m, labels) {
-				continue
-			}
-			switch {
-			case m.Counter != nil:
-				return m.Counter.GetValue()
-			case m.Gauge != nil:
-				return m.Gauge.GetValue()
-			default:
-				return float64(m.Histogram.GetSampleCount())
-			}
-		}
-		return 0
-	}
-	return math.NaN()
-}
-
-func labelled(m *dto.Metric, pairs []string) bool {
-	for i := 0; i < len(pairs); i += 2 {
-		found := false
-		for _, l := range m.Label {
-			found = found || (l.GetName() == pairs[i] && l.GetValue() == pairs[i+1])
-		}
-		if !found {
-			return false
-		}
-	}
-	return true
 }
 
 // sum is what a histogram has observed.
@@ -193,42 +149,6 @@ func TestReadMetrics(t *testing.T) {
 	}
 }
 
-func TestCallMetrics(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	for _, method := range methods() {
-		if got := r.metric("memory_graph_grpc_requests_total", "method", method, "status", "OK"); got != 0 {
-			t.Errorf("%s starts with %v", method, got)
-		}
-	}
-	for name := range start(t, requireKeys).servedMethods() {
-		if strings.HasPrefix(name, ownServices) && !slices.Contains(methods(), shortName(name)) {
-			t.Errorf("%s has no metrics before its first call", name)
-		}
-	}
-	_, _ = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "x"})
-	must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))
-	if got := r.metric("memory_graph_grpc_requests_total", "method", "GetNode", "status", "NotFound"); got != 1 {
-		t.Errorf("not found: %v", got)
-	}
-	if got := r.metric("memory_graph_grpc_requests_total", "method", "Health", "status", "OK"); got != 1 {
-		t.Errorf("health: %v", got)
-	}
-	if got := r.metric("memory_graph_grpc_request_duration_seconds", "method", "GetNode"); got != 1 {
-		t.Errorf("durations: %v", got)
-	}
-	if got := r.metric("memory_graph_errors_total"); got != 1 {
-		t.Errorf("errors: %v", got)
-	}
-	if got := r.metric("memory_graph_grpc_active_connections"); got != 1 {
-		t.Errorf("connections: %v", got)
-	}
-	r.events(&pb.StreamEventsRequest{})
-	if got := r.metric("memory_graph_grpc_active_streams"); got != 1 {
-		t.Errorf("streams: %v", got)
-	}
-}
-
 // Neither a replayed retry nor a refused write is counted.
 func TestWhatIsRepeatedCountsOnce(t *testing.T) {
 	t.Parallel()
@@ -254,12 +174,12 @@ func TestBufferAndCache(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	entered, leave := make(chan struct{}), make(chan struct{})
-	r.log.set(func() {
-		r.log.fault = func() error {
-			r.log.mu.Unlock() // a scrape reads the log's clock
-			defer r.log.mu.Lock()
-			close(entered)
-			<-leave
+	r.log.Set(func() {
+		r.log.Fault = func() error {
+			r.log.Unlocked(func() { // a scrape reads the log's clock
+				close(entered)
+				<-leave
+			})
 			return nil
 		}
 	})
@@ -317,5 +237,41 @@ func TestKnownSeriesExistBeforeTheirFirstUse(t *testing.T) {
 		if !strings.Contains(w.Body.String(), "\nmemory_graph_"+series+" 0\n") {
 			t.Errorf("the first scrape lacks %s", series)
 		}
+	}
+}
+
+func TestCallMetrics(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	for _, method := range r.server.Methods {
+		if got := r.metric("memory_graph_grpc_requests_total", "method", method, "status", "OK"); got != 0 {
+			t.Errorf("%s starts with %v", method, got)
+		}
+	}
+	for name := range start(t, requireKeys).servedMethods() {
+		if strings.HasPrefix(name, ownServices) && !slices.Contains(r.server.Methods, r.server.ShortName(name)) {
+			t.Errorf("%s has no metrics before its first call", name)
+		}
+	}
+	_, _ = r.GetNode(r.ctx(), &pb.GetNodeRequest{NodeId: "x"})
+	must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))
+	if got := r.metric("memory_graph_grpc_requests_total", "method", "GetNode", "status", "NotFound"); got != 1 {
+		t.Errorf("not found: %v", got)
+	}
+	if got := r.metric("memory_graph_grpc_requests_total", "method", "Health", "status", "OK"); got != 1 {
+		t.Errorf("health: %v", got)
+	}
+	if got := r.metric("memory_graph_grpc_request_duration_seconds", "method", "GetNode"); got != 1 {
+		t.Errorf("durations: %v", got)
+	}
+	if got := r.metric("memory_graph_errors_total"); got != 1 {
+		t.Errorf("errors: %v", got)
+	}
+	if got := r.metric("memory_graph_grpc_active_connections"); got != 1 {
+		t.Errorf("connections: %v", got)
+	}
+	r.events(&pb.StreamEventsRequest{})
+	if got := r.metric("memory_graph_grpc_active_streams"); got != 1 {
+		t.Errorf("streams: %v", got)
 	}
 }

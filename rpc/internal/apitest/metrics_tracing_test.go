@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -16,6 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry/tracing"
 )
@@ -51,7 +53,7 @@ func collect(t *testing.T, share float64) (*tracesOf, *tracing.Exporter) {
 	got, server := &tracesOf{}, grpc.NewServer()
 	collector.RegisterTraceServiceServer(server, got)
 	go func() { _ = server.Serve(lis) }()
-	cleanUp(t, server.Stop)
+	fixture.CleanUp(t, server.Stop)
 	exporter, err := tracing.Open(t.Context(), tracing.Config{Endpoint: "http://" + lis.Addr().String(), Share: share, Version: "1.2.3", Node: "n1"})
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +66,7 @@ func TestACallIsAPartOfItsCallersTrace(t *testing.T) {
 	got, exporter := collect(t, 0)
 	watch := on("watch", func(context.Context, *sdk.Call) error { return nil })
 	watch.meta.Hooks = []sdk.Hook{sdk.BeforeCreateNode}
-	r := start(t, with(plugged(t, watch)), func(c *Config) { c.Tracing = exporter })
+	r := start(t, with(plugged(t, watch)), func(c *rpc.Config) { c.Tracing = exporter })
 	const (
 		traceID = "0af7651916cd43dd8448eb211c80319c"
 		unknown = "6f1a6c6e-0000-4000-8000-00000000dead"

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -15,17 +15,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
-	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
-	tracecollector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
-	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
-	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 )
 
 // A capture is what a real instrumentation sent, and the graph that it must give.
@@ -72,54 +66,6 @@ func eachCaptureOf(t *testing.T, paths []string, test func(*testing.T, capture))
 			c.requests = readRequests(t, c.files)
 			test(t, c)
 		})
-	}
-}
-
-// readRequests reads the files of a capture.
-func readRequests(t *testing.T, files []string) (requests []proto.Message) {
-	for _, file := range files {
-		var req proto.Message = &tracecollector.ExportTraceServiceRequest{}
-		if strings.Contains(filepath.Base(file), ".logs.") {
-			req = &logscollector.ExportLogsServiceRequest{}
-		}
-		decode := proto.Unmarshal
-		if strings.HasSuffix(file, ".json") {
-			decode = otlp.DecodeJSON
-		}
-		if err := decode(must[[]byte](t)(os.ReadFile(file)), req); err != nil {
-			t.Fatal(err)
-		}
-		requests = append(requests, req)
-	}
-	return requests
-}
-
-// startNodes returns servers on one log, whose plans conflict as those of a cluster's nodes do. Their clock is after the captures.
-func startNodes(t *testing.T, count int) (nodes []*rig) {
-	log := newMemoryLog(t)
-	log.set(func() { log.stamp = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano() })
-	for range count {
-		nodes = append(nodes, startOn(t, log))
-	}
-	return nodes
-}
-
-// tryExport sends a request over gRPC, and returns its partial success.
-func (r *rig) tryExport(req proto.Message) (rejected int64, message string, err error) {
-	if logs, ok := req.(*logscollector.ExportLogsServiceRequest); ok {
-		reply, err := logscollector.NewLogsServiceClient(r.conn).Export(r.ctx(), logs)
-		return reply.GetPartialSuccess().GetRejectedLogRecords(), reply.GetPartialSuccess().GetErrorMessage(), err
-	}
-	reply, err := tracecollector.NewTraceServiceClient(r.conn).Export(r.ctx(), req.(*tracecollector.ExportTraceServiceRequest))
-	return reply.GetPartialSuccess().GetRejectedSpans(), reply.GetPartialSuccess().GetErrorMessage(), err
-}
-
-func (r *rig) ingest(requests ...proto.Message) {
-	r.t.Helper()
-	for _, req := range requests {
-		if _, message, err := r.tryExport(req); err != nil || message != "" {
-			r.t.Errorf("export: %q, %v", message, err)
-		}
 	}
 }
 
@@ -214,31 +160,6 @@ func (r *rig) describeVisible() (lines []string) {
 	}
 	slices.Sort(lines)
 	return lines
-}
-
-// singly returns requests of one span or log record each.
-func singly(requests []proto.Message) (all []proto.Message) {
-	for _, req := range requests {
-		traces, _ := req.(*tracecollector.ExportTraceServiceRequest)
-		for _, resource := range traces.GetResourceSpans() {
-			for _, scope := range resource.ScopeSpans {
-				for _, s := range scope.Spans {
-					all = append(all, &tracecollector.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{
-						{Resource: resource.Resource, ScopeSpans: []*tracepb.ScopeSpans{{Spans: []*tracepb.Span{s}}}}}})
-				}
-			}
-		}
-		logs, _ := req.(*logscollector.ExportLogsServiceRequest)
-		for _, resource := range logs.GetResourceLogs() {
-			for _, scope := range resource.ScopeLogs {
-				for _, l := range scope.LogRecords {
-					all = append(all, &logscollector.ExportLogsServiceRequest{ResourceLogs: []*logspb.ResourceLogs{
-						{Resource: resource.Resource, ScopeLogs: []*logspb.ScopeLogs{{LogRecords: []*logspb.LogRecord{l}}}}}})
-				}
-			}
-		}
-	}
-	return all
 }
 
 // sendAll spreads requests over nodes, one after the other or all at once.

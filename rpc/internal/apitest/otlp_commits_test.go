@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -16,21 +16,22 @@ import (
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 // exportUpTo sends a request to a log that fails after some commits, and reports whether it was acknowledged.
 func (r *rig) exportUpTo(commits int, req proto.Message) bool {
-	r.log.set(func() {
-		r.log.meddle = func(*logpb.Command) { commits-- }
-		r.log.fault = func() error {
+	r.log.Set(func() {
+		r.log.Meddle = func(*logpb.Command) { commits-- }
+		r.log.Fault = func() error {
 			if commits > 0 {
 				return nil
 			}
-			return &LogError{Kind: Stopping, NotProposed: true, Err: errors.New("stopping")}
+			return &rpc.LogError{Kind: rpc.Stopping, NotProposed: true, Err: errors.New("stopping")}
 		}
 	})
 	_, _, err := r.tryExport(req)
-	r.log.set(func() { r.log.meddle, r.log.fault = nil, nil })
+	r.log.Set(func() { r.log.Meddle, r.log.Fault = nil, nil })
 	return err == nil
 }
 
@@ -49,7 +50,7 @@ func longTrace(trace, calls byte, bytes int) []*tracepb.Span {
 	return all
 }
 
-func withoutSearch(c *Config) { c.SearchOff = true }
+func withoutSearch(c *rpc.Config) { c.SearchOff = true }
 
 func TestEachCommitOfABatchHasWholeTraces(t *testing.T) {
 	t.Parallel()
@@ -90,8 +91,8 @@ func TestATraceIsIncompleteUntilItsRequestHasFinished(t *testing.T) {
 			}
 			// Neither another request of the trace nor time completes it.
 			r.ingest(spans(chatSpan(1, 99, 1, "other", "a:call")))
-			r.log.set(func() { r.log.stamp += int64(2 * time.Hour) })
-			if err := r.server.pipeline.Expire(t.Context(), r.server.engine, func(message string) { t.Error(message) }); err != nil {
+			r.log.Set(func() { r.log.Stamp += int64(2 * time.Hour) })
+			if err := r.server.Pipeline.Expire(t.Context(), r.server.Engine, func(message string) { t.Error(message) }); err != nil {
 				t.Fatal(err)
 			}
 			for _, want := range []bool{true, false} {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/hex"
@@ -224,7 +224,7 @@ func TestLevel3StoresNoOwnershipAndStillFindsSharedItems(t *testing.T) {
 	f.wantExport(erasedUser, 0, 1)
 	f.readStoreItem(1, "other")
 	must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: own}))
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	for n, err := range stored.OutsideSessions(snap.View(graph.DefaultTenant), func(k *stored.Kind) bool { return k.Subjects == stored.OwnAndSources }) {
 		if err != nil || n.Recording.Ownership != nil {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -6,22 +6,19 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
-	logscollector "go.opentelemetry.io/proto/otlp/collector/logs/v1"
-	logspb "go.opentelemetry.io/proto/otlp/logs/v1"
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/pending"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
@@ -31,26 +28,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/otlp"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
-
-func toolSpan(trace, id, parent byte, result string) *tracepb.Span {
-	return testSpan(trace, id, parent, obj{"gen_ai.operation.name": "execute_tool", "gen_ai.tool.name": "find", "gen_ai.tool.call.result": result})
-}
-
-// messageLogs returns a request for each message of a span. The last is the output.
-func messageLogs(trace, id byte, messages ...any) (all []proto.Message) {
-	for i, m := range say(messages...) {
-		name, body, s := fmt.Sprintf("gen_ai.%s.message", m.(obj)["role"]), m, testSpan(trace, id, 0, nil)
-		if i == len(messages)-1 {
-			name, body = "gen_ai.choice", obj{"index": 0, "message": m}
-		}
-		all = append(all, &logscollector.ExportLogsServiceRequest{ResourceLogs: []*logspb.ResourceLogs{{ScopeLogs: []*logspb.ScopeLogs{{LogRecords: []*logspb.LogRecord{
-			{EventName: name, Body: otlpValue(body), TraceId: s.TraceId, SpanId: s.SpanId, TimeUnixNano: s.StartTimeUnixNano + uint64(i)},
-		}}}}}})
-	}
-	return all
-}
-
-func (r *rig) pendingNodes() int { return len(r.nodesOf(pb.NodeType_NODE_TYPE_PENDING)) }
 
 //test:norace
 func TestOTLPOrderDoesNotChangeTheGraph(t *testing.T) {
@@ -83,7 +60,7 @@ func TestAMergeFollowsATargetThatWasMergedMeanwhile(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	first, second, keyed := r.turn("", "one", "a:1"), r.turn("", "two", "a:2"), r.turn("k", "three", "a:3")
-	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "merging", nil))
 	for _, m := range []routing.Merge{
 		{From: second.SessionId, Into: keyed.SessionId},
 		{From: first.SessionId, Into: second.SessionId, Anchor: second.ResponseId},
@@ -109,7 +86,7 @@ func TestAMergeKeepsTheRunOfAToolCallWithSeveralCopies(t *testing.T) {
 	if copies := len(r.nodesOf(stored.ToolType)); copies != 3 {
 		t.Fatalf("%d invocations before the merge, want 3", copies)
 	}
-	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "merging", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "merging", nil))
 	if err := record.MergeSessions(store, routing.Merge{From: from, Into: into}); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +101,7 @@ func TestAMovedSpanLeavesNoEmptySession(t *testing.T) {
 	r := start(t)
 	r.turn("k", "question", "a:answer")
 	r.ingest(spans(testSpan(1, 2, 1, obj{"openinference.span.kind": "CHAIN"})))
-	store := must[*txn.Txn](t)(r.server.engine.Begin(t.Context(), "moving", nil))
+	store := must[*txn.Txn](t)(r.server.Engine.Begin(t.Context(), "moving", nil))
 	move := &request.Span{StoredSpan: r.nodesOf(stored.SpanType)[0].Recording.Span, SessionKey: "k", Move: true}
 	merge := must[record.Results](t)(record.Run(store, record.Batch{Spans: []*request.Span{move}})).Spans[0].Merge
 	if merge == nil {
@@ -194,12 +171,12 @@ func TestOTLPPendingPartsExpire(t *testing.T) {
 	long := strings.Repeat("x", 2<<20)
 	r.ingest(spans(testSpan(9, 2, 1, obj{"http.route": "/"}), testSpan(9, 1, 0, obj{"session.id": "no AI span"})), spans(toolSpan(1, 3, 1, long), chatSpan(1, 2, 1, "q", "a:r")))
 	r.ingest(messageLogs(2, 2, "half a call", "a:r")[0])
-	if err := r.server.expire(t.Context()); err != nil {
+	if err := r.server.Expire(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	r.wantCounts(1, 1, 1, 0)
-	r.log.set(func() { r.log.stamp += int64(pending.TTL) })
-	if err := r.server.expire(t.Context()); err != nil || r.pendingNodes() > 0 {
+	r.log.Set(func() { r.log.Stamp += int64(pending.TTL) })
+	if err := r.server.Expire(t.Context()); err != nil || r.pendingNodes() > 0 {
 		t.Errorf("%d pending nodes are left; %v", r.pendingNodes(), err)
 	}
 	r.wantCounts(1, 1, 1, 1) // the application ran the tool by itself
@@ -210,9 +187,9 @@ func TestOTLPAnInputWithoutAChoiceJoinsItsCallAtExpiry(t *testing.T) {
 	r := start(t)
 	r.ingest(messageLogs(1, 2, "s:rules", "q", "a:never sent")[:2]...)
 	r.ingest(spans(chatSpan(1, 2, 1), keySpan(1, 1, 0, "k")), messageLogs(2, 2, "no span", "a:r")[0])
-	r.log.set(func() { r.log.stamp += int64(pending.TTL) })
+	r.log.Set(func() { r.log.Stamp += int64(pending.TTL) })
 	var warnings []string
-	err := r.server.pipeline.Expire(t.Context(), r.server.engine, func(message string) { warnings = append(warnings, message) })
+	err := r.server.Pipeline.Expire(t.Context(), r.server.Engine, func(message string) { warnings = append(warnings, message) })
 	if err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], "dropped") {
 		t.Errorf("got the warnings %q, %v", warnings, err)
 	}
@@ -248,7 +225,7 @@ func TestOTLPPendingPartsAreErased(t *testing.T) {
 	if _, message, err := f.tryExport(spans(keySpan(5, 1, 0, "k"))); !strings.Contains(message, "erased") {
 		t.Errorf("the parent of a late call: %q, %v", message, err)
 	}
-	id := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme")).Id
+	id := must[*logpb.Tenant](t)(f.server.Tenants.RowByName("acme")).Id
 	f.receiptOf(must[*pb.Erasure](t)(f.tenants().Delete(f.ctx(), &pb.DeleteTenantRequest{Name: "acme"})))
 	if found := f.rowsOfTenant(id); len(found) > 0 {
 		t.Errorf("left of the tenant: %v", found)
@@ -268,7 +245,7 @@ func TestOTLPPendingPartsPassPlugins(t *testing.T) {
 	}))))
 	r.ingest(spans(toolSpan(1, 3, 1, "zebra found"), keySpan(1, 1, 0, "zebra key"), chatSpan(1, 2, 1)))
 	r.ingest(messageLogs(1, 2, "zebra asks", callsTools("c1"))...)
-	store := must[*txn.Snapshot](t)(r.server.engine.OpenSnapshot(t.Context()))
+	store := must[*txn.Snapshot](t)(r.server.Engine.OpenSnapshot(t.Context()))
 	defer store.Close()
 	for _, p := range must[[]*pending.Entry](t)(pending.Load(store, []string{strings.Repeat("01", 16)})) {
 		if bytes.Contains(p.Data, []byte("zebra asks")) {
@@ -295,10 +272,10 @@ func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
 	clean.wantCounts(1, 2, 2, 1)
 	for failing, done := 1, false; !done; failing++ {
 		r, step := start(t), 0
-		r.log.set(func() {
-			r.log.fault = func() error {
+		r.log.Set(func() {
+			r.log.Fault = func() error {
 				if step++; step == failing {
-					return &LogError{Kind: Stopping, Err: errors.New("stopping")}
+					return &rpc.LogError{Kind: rpc.Stopping, Err: errors.New("stopping")}
 				}
 				return nil
 			}
@@ -310,7 +287,7 @@ func TestOTLPRetriesLoseAndDoubleNothing(t *testing.T) {
 				r.ingest(req)
 			}
 		}
-		r.log.set(func() { r.log.fault = nil })
+		r.log.Set(func() { r.log.Fault = nil })
 		if got, want := r.describeVisible(), clean.describeVisible(); !slices.Equal(got, want) {
 			t.Errorf("after a failure at step %d:\n%s\nwant:\n%s", failing, strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
@@ -373,11 +350,11 @@ func TestOTLPOverHTTP(t *testing.T) {
 	if len(responses) != 1 || responses[0].Recording.Call.TraceId != traceID || responses[0].GetResponse().TokenUsage.PromptTokens != 7 {
 		t.Errorf("responses %v", responses)
 	}
-	for kind, want := range map[LogKind]int{Stopping: http.StatusServiceUnavailable, Overloaded: http.StatusTooManyRequests} {
-		r.log.set(func() { r.log.fault = func() error { return &LogError{Kind: kind, Err: errors.New("not now")} } })
+	for kind, want := range map[rpc.LogKind]int{rpc.Stopping: http.StatusServiceUnavailable, rpc.Overloaded: http.StatusTooManyRequests} {
+		r.log.Set(func() { r.log.Fault = func() error { return &rpc.LogError{Kind: kind, Err: errors.New("not now")} } })
 		if reply := post("/v1/traces", body, "Bearer "+staticKey, want); reply.Header.Get("Retry-After") == "" {
 			t.Errorf("%s has no Retry-After", reply.Status)
 		}
 	}
-	r.log.set(func() { r.log.fault = nil })
+	r.log.Set(func() { r.log.Fault = nil })
 }

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -23,6 +23,8 @@ import (
 
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
 	secretguard "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/secret_guard"
@@ -49,18 +51,6 @@ func (h *hooked) Shutdown(context.Context) error {
 
 func (h *hooked) source() plugin.Source { return plugin.BuiltIn(func() sdk.Plugin { return h }) }
 
-// on is a plugin that is called for all hooks but those named.
-func on(name string, call func(context.Context, *sdk.Call) error, but ...sdk.Hook) *hooked {
-	hooks := slices.DeleteFunc(sdk.Hooks(), func(h sdk.Hook) bool { return slices.Contains(but, h) })
-	return &hooked{meta: sdk.Metadata{Name: name, Version: "1.0.0", APIVersion: sdk.APIVersion, Hooks: hooks}, call: call}
-}
-
-// plugged returns a host in which the plugins are enabled.
-func plugged(t *testing.T, plugins ...*hooked) *plugin.Host {
-	t.Helper()
-	return pluggedFor(t, callTimeout, plugins...)
-}
-
 // pluggedFor is plugged with a hook timeout.
 func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin.Host {
 	t.Helper()
@@ -68,7 +58,7 @@ func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin
 	if err != nil {
 		t.Fatal(err)
 	}
-	cleanUp(t, func() {
+	fixture.CleanUp(t, func() {
 		if err := host.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
@@ -83,8 +73,6 @@ func pluggedFor(t *testing.T, timeout time.Duration, plugins ...*hooked) *plugin
 	host.Follow(wanted)
 	return host
 }
-
-func with(host *plugin.Host) func(*Config) { return func(c *Config) { c.Plugins = host } }
 
 // unseen lists the calls that run no hooks, with the reason.
 var unseen = map[string]string{
@@ -127,7 +115,7 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 		}
 		return nil
 	})
-	r := start(t, with(plugged(t, guard)), func(c *Config) { c.Cluster, c.Fleet = &fakeCluster{}, &fakeFleet{} })
+	r := start(t, with(plugged(t, guard)), func(c *rpc.Config) { c.Cluster, c.Fleet = &fixture.Cluster{}, &fakeFleet{} })
 	s := r.session()
 	p := r.prompt(s.Id, "x")
 	a := r.agent("a")
@@ -196,8 +184,8 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 	r.web(nil).call("POST /v1/prompts", `{"name": "p", "text": "x"}`).want(200)
 	guarding.Store(true)
 	writes := 0 // a refused call may commit its audit records, and nothing else
-	r.log.set(func() {
-		r.log.meddle = func(c *logpb.Command) {
+	r.log.Set(func() {
+		r.log.Meddle = func(c *logpb.Command) {
 			if c.GetAppendAudit() == nil {
 				writes++
 			}
@@ -205,10 +193,10 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 	})
 	passes := strings.Fields(strings.Join(slices.Collect(maps.Values(unseen)), " "))
 	walked := map[string]bool{}
-	for service, info := range r.server.grpc.GetServiceInfo() {
+	for service, info := range r.server.GRPC.GetServiceInfo() {
 		for _, m := range info.Methods {
 			full := "/" + service + "/" + m.Name
-			name := shortName(full)
+			name := r.server.ShortName(full)
 			walked[name] = true
 			c, ok := seen[name]
 			if ok == slices.Contains(passes, name) {
@@ -242,13 +230,13 @@ func TestEveryCallThatChangesPassesPlugins(t *testing.T) {
 			} else {
 				err = r.conn.Invoke(r.ctx(), full, c.req, &emptypb.Empty{})
 			}
-			refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: not now", "")
-			if i := infoOf(err); i.Reason != "PLUGIN_REFUSED" || i.Metadata["not_proposed"] != "" || i.Metadata["plugin"] != "guard" || i.Metadata["hook"] != string(c.hook) {
+			fixture.RefusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: not now", "")
+			if i := fixture.InfoOf(err); i.Reason != "PLUGIN_REFUSED" || i.Metadata["not_proposed"] != "" || i.Metadata["plugin"] != "guard" || i.Metadata["hook"] != string(c.hook) {
 				t.Errorf("%s: %v", name, i)
 			}
 		}
 	}
-	r.log.set(func() { r.log.meddle = nil })
+	r.log.Set(func() { r.log.Meddle = nil })
 	if len(walked) != len(seen)+len(passes) || writes != 0 {
 		t.Errorf("walked %d calls of %d, which made %d writes", len(walked), len(seen)+len(passes), writes)
 	}
@@ -280,7 +268,7 @@ func TestRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 		// The template does not use this value, but it would be stored.
 		"variable_values[a]": calling(r.InstantiateTemplate, &pb.InstantiateTemplateRequest{TemplateId: tpl.Id, SessionId: s.Id, VariableValues: map[string]string{"a": "secret"}}),
 	} {
-		refusedWith(t, call(r.ctx()), codes.InvalidArgument, "refused by plugin guard: has a secret", field)
+		fixture.RefusedWith(t, call(r.ctx()), codes.InvalidArgument, "refused by plugin guard: has a secret", field)
 	}
 }
 
@@ -303,7 +291,7 @@ func TestFailuresNameTheFieldOfTheRequest(t *testing.T) {
 		"nodes[0].prompt.content": calling(r.BatchCreateNodes, &pb.BatchCreateNodesRequest{Nodes: []*pb.Node{prompt}}),
 		"template.name":           calling(r.CreateTemplate, &pb.CreateTemplateRequest{Template: &pb.TemplateNode{Name: "t", TemplateText: "x"}}),
 	} {
-		refusedWith(t, call(r.ctx()), codes.FailedPrecondition, "", field)
+		fixture.RefusedWith(t, call(r.ctx()), codes.FailedPrecondition, "", field)
 	}
 }
 
@@ -345,7 +333,7 @@ func TestAPluginNamesNoPolicyThatIsNotThere(t *testing.T) {
 		return nil
 	}))))
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
-	refusedWith(t, err, codes.InvalidArgument, "", "metadata.retention_policy")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "metadata.retention_policy")
 }
 
 // Plugins recognise these secrets by the template's words around them, which the values lack.
@@ -536,8 +524,8 @@ func TestACrashIsContained(t *testing.T) {
 	}))))
 	s := r.session()
 	_, err := r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: s.Id, Content: "boom"})
-	refusedWith(t, err, codes.FailedPrecondition, "", "")
-	if i := infoOf(err); i.Reason != "PLUGIN_FAILED" || i.Metadata["error_type"] != "trap" || i.Metadata["plugin"] != "crash" {
+	fixture.RefusedWith(t, err, codes.FailedPrecondition, "", "")
+	if i := fixture.InfoOf(err); i.Reason != "PLUGIN_FAILED" || i.Metadata["error_type"] != "trap" || i.Metadata["plugin"] != "crash" {
 		t.Errorf("got %v", i)
 	}
 	r.prompt(s.Id, "fine")
@@ -562,12 +550,12 @@ func TestCallsThatMeetASuspendedPlugin(t *testing.T) {
 	t.Parallel()
 	r := start(t, with(plugged(t, on("broken", func(context.Context, *sdk.Call) error { return errors.New("no table") }))))
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
-	for tries := 0; infoOf(err).GetReason() == "PLUGIN_FAILED" && tries < 100; tries++ {
-		refusedWith(t, err, codes.FailedPrecondition, "", "")
+	for tries := 0; fixture.InfoOf(err).GetReason() == "PLUGIN_FAILED" && tries < 100; tries++ {
+		fixture.RefusedWith(t, err, codes.FailedPrecondition, "", "")
 		_, err = r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
 	}
-	refusedWith(t, err, codes.Unavailable, "", "")
-	if i := infoOf(err); i.Reason != "PLUGIN_SUSPENDED" || i.Metadata["not_proposed"] != "true" || retryOf(err) == 0 {
+	fixture.RefusedWith(t, err, codes.Unavailable, "", "")
+	if i := fixture.InfoOf(err); i.Reason != "PLUGIN_SUSPENDED" || i.Metadata["not_proposed"] != "true" || fixture.RetryOf(err) == 0 {
 		t.Errorf("got %v", i)
 	}
 }
@@ -579,8 +567,8 @@ func TestANodeWithoutAWantedPlugin(t *testing.T) {
 	r := start(t, with(host))
 	host.Follow([]plugin.Setting{{Name: "guard", Digest: "abc", Enabled: true, Hooks: []sdk.Hook{sdk.BeforeCreateSession}}})
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
-	refusedWith(t, err, codes.Unavailable, "plugin guard does not run on this node: it is not installed as abc: install it on this node, or use another node", "")
-	if i := infoOf(err); i.Reason != "PLUGIN_ABSENT" || i.Metadata["not_proposed"] != "true" || retryOf(err) == 0 {
+	fixture.RefusedWith(t, err, codes.Unavailable, "plugin guard does not run on this node: it is not installed as abc: install it on this node, or use another node", "")
+	if i := fixture.InfoOf(err); i.Reason != "PLUGIN_ABSENT" || i.Metadata["not_proposed"] != "true" || fixture.RetryOf(err) == 0 {
 		t.Errorf("got %v", i)
 	}
 	r.agent("what the plugin would not see passes")

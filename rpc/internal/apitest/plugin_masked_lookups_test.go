@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -14,23 +14,13 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
-	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
 )
 
 // maskedUsers mask alike in pairs.
 var maskedUsers = []string{"ada@example.com", "bob@example.com", "+1 415 555 2671", "+1 415 555 2672"}
-
-func (r *rig) redact() *rig {
-	host := plugged(r.t)
-	if err := host.Install(plugin.BuiltIn(piiredactor.New)); err != nil {
-		r.t.Fatal(err)
-	}
-	host.Follow([]plugin.Setting{{Name: "pii_redactor", Enabled: true}})
-	r.server.engine.Plugins = host
-	return r
-}
 
 // writeAsUsers gives each user a session with a thread, a memory from the session before it, and a place in other sessions.
 func (r *rig) writeAsUsers() {
@@ -106,24 +96,10 @@ func (r *rig) lookUp(user string) (found map[string][]string, warned map[string]
 	return found, warned
 }
 
-// importFrom imports a whole export, one node to a chunk, and returns how many nodes were new.
-func (r *rig) importFrom(source *rig) int64 {
-	r.t.Helper()
-	var chunks []*pb.ImportRequest
-	exported, _ := source.exportAs(&pb.ExportRequest{})
-	for _, chunk := range exported {
-		for _, n := range chunk.Nodes {
-			chunks = append(chunks, &pb.ImportRequest{Nodes: []*pb.Node{n}, WithoutPlugins: true})
-		}
-		chunks = append(chunks, &pb.ImportRequest{Edges: chunk.Edges, WithoutPlugins: true})
-	}
-	return must[*pb.ImportResponse](r.t)(r.importChunks(chunks...)).NodesCreated
-}
-
 func TestMaskingChangesNoLookupAndAnImportSaysWhatItCannotMatch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		rollups := func(c *Config) { c.UsageMetadataKeys = []string{"user"} }
+		rollups := func(c *rpc.Config) { c.UsageMetadataKeys = []string{"user"} }
 		plain, masked, imported := start(t), start(t, rollups).redact(), startOtherCluster(t, fsm.FeatureLevel).redact()
 		plain.writeAsUsers()
 		masked.writeAsUsers()
@@ -188,7 +164,7 @@ func TestAFilterOnAMaskedValueWithoutADigestSaysSo(t *testing.T) {
 	if err == nil {
 		_, err = stream.Recv()
 	}
-	if infoOf(err).GetReason() != "SUBJECT_MASKED" {
+	if fixture.InfoOf(err).GetReason() != "SUBJECT_MASKED" {
 		t.Errorf("a stream ends with %v, want SUBJECT_MASKED", err)
 	}
 }

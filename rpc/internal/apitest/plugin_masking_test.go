@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
@@ -25,6 +25,7 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -75,10 +76,10 @@ func TestWhatAPluginMaskedIsNowhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := DefaultConfig()
+	cfg := rpc.DefaultConfig()
 	traces, exporter := collect(t, 1)
 	cfg.Logger, cfg.Plugins, cfg.Tracing = logger, host, exporter
-	server, err := New(cfg, node, node.Machine())
+	server, err := rpc.New(cfg, node, node.Machine())
 	if err != nil {
 		t.Fatal(err)
 	}

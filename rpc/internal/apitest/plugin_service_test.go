@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
@@ -21,7 +23,7 @@ import (
 
 // fakeFleet has one plugin, whose description is the length of the last module installed. It runs no plugins.
 type fakeFleet struct {
-	Fleet
+	rpc.Fleet
 	plugin pb.Plugin
 	// settled implements Settled; nil returns at once.
 	settled func()
@@ -44,15 +46,15 @@ func (f *fakeFleet) Install(_ context.Context, module []byte) (*pb.Plugin, error
 
 func TestPluginService(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.Fleet = &fakeFleet{plugin: pb.Plugin{Name: "guard"}} })
+	r := start(t, func(c *rpc.Config) { c.Fleet = &fakeFleet{plugin: pb.Plugin{Name: "guard"}} })
 	plugins := graphgrpc.NewPluginServiceClient(r.conn)
 	if p, err := plugins.Show(r.ctx(), &pb.ShowPluginRequest{Name: "guard"}); err != nil || p.Name != "guard" {
 		t.Errorf("got %v, %v", p, err)
 	}
 	_, err := plugins.Remove(r.ctx(), &pb.RemovePluginRequest{Name: "other"})
-	refusedWith(t, err, codes.NotFound, "Plugin not found: other", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Plugin not found: other", "")
 	_, err = plugins.Enable(r.ctx(), &pb.EnablePluginRequest{})
-	refusedWith(t, err, codes.InvalidArgument, "name: has 0 bytes, must be 1 to 64; List returns the names", "name")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "name: has 0 bytes, must be 1 to 64; List returns the names", "name")
 	install := func(parts ...[]byte) (*pb.Plugin, error) {
 		stream, err := plugins.Install(r.ctx())
 		if err != nil {
@@ -70,7 +72,7 @@ func TestPluginService(t *testing.T) {
 	}
 	large := make([]byte, graph.MaxModuleBytes/8+1)
 	_, err = install(large, large, large, large, large, large, large, large)
-	refusedWith(t, err, codes.InvalidArgument, "part: the module has more than 16777216 bytes", "part")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "part: the module has more than 16777216 bytes", "part")
 }
 
 // lagging returns a node that has not yet applied the enabling of a plugin that refuses everything.
@@ -85,12 +87,12 @@ func lagging(t *testing.T) *rig {
 		t.Fatal(err)
 	}
 	host.Follow(nil)
-	cleanUp(t, func() {
+	fixture.CleanUp(t, func() {
 		if err := host.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})
-	return start(t, func(c *Config) {
+	return start(t, func(c *rpc.Config) {
 		c.Plugins = host
 		c.Fleet = &fakeFleet{settled: func() { host.Follow([]plugin.Setting{{Name: "guard", Enabled: true}}) }}
 	})
@@ -101,10 +103,10 @@ func TestANodeThatLagsLetsNothingPast(t *testing.T) {
 	t.Parallel()
 	r := lagging(t)
 	_, err := r.CreateSession(r.ctx(), &pb.CreateSessionRequest{})
-	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
-	r.log.set(func() {
-		if !slices.Contains(r.log.stale, txn.MaxSettingsStaleness) {
-			t.Errorf("nobody asked how far this node lags: %v", r.log.stale)
+	fixture.RefusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
+	r.log.Set(func() {
+		if !slices.Contains(r.log.Stale, txn.MaxSettingsStaleness) {
+			t.Errorf("nobody asked how far this node lags: %v", r.log.Stale)
 		}
 	})
 }
@@ -114,14 +116,14 @@ func TestANodeThatLagsLetsNoQueryPast(t *testing.T) {
 	t.Parallel()
 	r := lagging(t)
 	_, err := r.Query(r.ctx(), &pb.QueryRequest{})
-	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
-	r.log.set(func() {
-		if !slices.Equal(r.log.stale, []time.Duration{0}) {
-			t.Errorf("the log was asked %v, want once for a fresh state", r.log.stale)
+	fixture.RefusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
+	r.log.Set(func() {
+		if !slices.Equal(r.log.Stale, []time.Duration{0}) {
+			t.Errorf("the log was asked %v, want once for a fresh state", r.log.Stale)
 		}
 	})
 	r = lagging(t)
 	stream := must[grpc.ServerStreamingClient[pb.Node]](t)(r.StreamQuery(r.ctx(), &pb.QueryRequest{}))
 	_, err = stream.Recv()
-	refusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
+	fixture.RefusedWith(t, err, codes.FailedPrecondition, "refused by plugin guard: no", "")
 }

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/base64"
@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	piiredactor "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/pii_redactor"
 	secretguard "github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples/secret_guard"
@@ -17,7 +18,7 @@ import (
 const testCard = "4111 1111 1111 1111"
 
 // guarded enables pii_redactor, and secret_guard with an action.
-func guarded(t *testing.T, action string) func(*Config) {
+func guarded(t *testing.T, action string) func(*rpc.Config) {
 	host := plugged(t)
 	if err := errors.Join(host.Install(plugin.BuiltIn(piiredactor.New)), host.Install(plugin.BuiltIn(secretguard.New))); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -20,7 +20,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/outbound"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // A fakeEmbedder is an embedding endpoint with no model: each word is one dimension, which synonyms share.
@@ -38,7 +40,7 @@ type fakeEmbedder struct {
 func newFakeEmbedder(t *testing.T) *fakeEmbedder {
 	f := &fakeEmbedder{}
 	f.Server = httptest.NewServer(f)
-	cleanUp(t, f.Close)
+	fixture.CleanUp(t, f.Close)
 	return f
 }
 
@@ -93,10 +95,10 @@ func (f *fakeEmbedder) count(text string) (n int) {
 	return n
 }
 
-func (f *fakeEmbedder) model(name string) func(*Config) {
+func (f *fakeEmbedder) model(name string) func(*rpc.Config) {
 	key, _ := outbound.NewKey("key")
-	return func(c *Config) {
-		c.Embedding = EmbeddingConfig{URL: f.URL + "/v1", Key: key, Model: name, BatchSize: 4, MinSimilarity: 0.4}
+	return func(c *rpc.Config) {
+		c.Embedding = rpc.EmbeddingConfig{URL: f.URL + "/v1", Key: key, Model: name, BatchSize: 4, MinSimilarity: 0.4}
 	}
 }
 
@@ -106,7 +108,7 @@ func (r *rig) runEmbedding() (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() { r.server.RunEmbedding(ctx) })
 	stop = func() { cancel(); running.Wait() }
-	cleanUp(r.t, stop)
+	fixture.CleanUp(r.t, stop)
 	return stop
 }
 
@@ -114,7 +116,7 @@ func (r *rig) runEmbedding() (stop func()) {
 func (r *rig) awaitVectors(model string, vectors, refused int) {
 	r.t.Helper()
 	for timeout := time.After(time.Minute); ; {
-		changed, snap := r.log.machine.Changed(), r.log.machine.Store().Snapshot()
+		changed, snap := r.log.Machine.Changed(), r.log.Machine.Store().Snapshot()
 		var got [3]int
 		err := snap.View(graph.DefaultTenant).Vectors(func(v store.Vector) bool {
 			switch {
@@ -143,7 +145,7 @@ func (r *rig) awaitVectors(model string, vectors, refused int) {
 // checkRecordsLoad loads the records of a backup, which fails unless they give the same digest.
 func (r *rig) checkRecordsLoad() {
 	r.t.Helper()
-	snap, restored := r.log.machine.Store().Snapshot(), store.OpenMemory()
+	snap, restored := r.log.Machine.Store().Snapshot(), store.OpenMemory()
 	defer snap.Close()
 	load := must[*store.Load](r.t)(restored.Load())
 	err := errors.Join(snap.Records(load.Put), load.Check())
@@ -206,7 +208,7 @@ func TestAnEndpointThatRefusesEverythingLosesNoText(t *testing.T) {
 	r := start(t, f.model("a"))
 	r.prompt(r.session().Id, "one")
 	failed := make(chan error, 100)
-	r.server.embedding.OnBatch = func(_ int, _ time.Duration, err error) { failed <- err }
+	r.server.Embedding.OnBatch = func(_ int, _ time.Duration, err error) { failed <- err }
 	r.runEmbedding()
 	if err := <-failed; err == nil {
 		t.Error("the batch has not failed")
@@ -279,7 +281,7 @@ func TestTheTextOfASuspendedTenantWaits(t *testing.T) {
 	acme.prompt(acme.session().Id, "dog of acme")
 	r.updateTenant(&pb.UpdateTenantRequest{Name: "acme", Suspended: new(true)})
 	batches := make(chan error, 100)
-	r.server.embedding.OnBatch = func(_ int, _ time.Duration, err error) { batches <- err }
+	r.server.Embedding.OnBatch = func(_ int, _ time.Duration, err error) { batches <- err }
 	r.runEmbedding()
 	for _, text := range []string{"one", "two"} { // the second comes after a round over all tenants
 		r.prompt(r.session().Id, text)
@@ -304,7 +306,7 @@ func TestRecallAdaptsToTheModelAndReportsAChangeOfSize(t *testing.T) {
 	for _, shared := range []float64{0, 0.03} { // with the second, unrelated texts have a cosine of 0.9
 		f := newFakeEmbedder(t)
 		f.shared = []float64{shared}
-		r := start(t, f.model("a"), func(c *Config) { c.Embedding.CalibrateRecall = true })
+		r := start(t, f.model("a"), func(c *rpc.Config) { c.Embedding.CalibrateRecall = true })
 		r.runEmbedding()
 		r.remember("n/", "old dog")
 		r.remember("n/", "sister manages our bank branch, reference ZK4471.")

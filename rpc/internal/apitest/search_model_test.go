@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -20,6 +20,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
 )
 
@@ -108,7 +109,7 @@ func (w *searchWorld) write() (err error) {
 	return err
 }
 
-func (w *searchWorld) restart(configure ...func(*Config)) {
+func (w *searchWorld) restart(configure ...func(*rpc.Config)) {
 	if err := w.server.Close(); err != nil {
 		w.t.Fatal(err)
 	}
@@ -119,15 +120,15 @@ func (w *searchWorld) restart(configure ...func(*Config)) {
 
 // install replaces the state with a checkpoint: its own, or that of a replica without an index.
 func (w *searchWorld) install(withIndex bool) {
-	w.log.set(func() {
-		source := w.log.machine
+	w.log.Set(func() {
+		source := w.log.Machine
 		if !withIndex {
 			source = fsm.New(store.OpenMemory())
-			source.Apply(w.log.entries)
+			source.Apply(w.log.Applied)
 		}
 		checkpoint := must[*store.Checkpoint](w.t)(source.Store().OpenCheckpoint())
-		staged := must[*store.Staged](w.t)(w.log.machine.Store().Stage(checkpoint))
-		if err := errors.Join(checkpoint.Close(), w.log.machine.Install(staged, w.log.index, 1)); err != nil {
+		staged := must[*store.Staged](w.t)(w.log.Machine.Store().Stage(checkpoint))
+		if err := errors.Join(checkpoint.Close(), w.log.Machine.Install(staged, w.log.Index, 1)); err != nil {
 			w.t.Fatal(err)
 		}
 	})
@@ -217,7 +218,7 @@ func (w *searchWorld) compare(q modelQuery) {
 		}
 	}
 	tolerance := cmpopts.EquateApprox(1e-9, 0)
-	if chore := must[[]byte](w.t)(w.log.machine.Chore(fsm.Retention{})); chore != nil { // statistics include nodes until they are swept
+	if chore := must[[]byte](w.t)(w.log.Machine.Chore(fsm.Retention{})); chore != nil { // statistics include nodes until they are swept
 		tolerance = cmpopts.EquateApprox(0, math.MaxFloat64)
 	}
 	if diff := cmp.Diff(want, got, tolerance); diff != "" {
@@ -234,7 +235,7 @@ func TestSearchAgreesWithABruteForceModel(t *testing.T) {
 			if seed == 3 {
 				w.rare, step = 50, 256<<10
 			}
-			configure := func(c *Config) { c.IndexStepBytes = step }
+			configure := func(c *rpc.Config) { c.IndexStepBytes = step }
 			w.archiveRig = startArchiveRig(t, configure)
 			w.agents = []*pb.Node{w.agent("ada"), w.agent("bob")}
 			if w.rare > 0 { // a segment that is large enough for removals to look up their terms
@@ -263,7 +264,7 @@ func TestSearchAgreesWithABruteForceModel(t *testing.T) {
 				t.Errorf("%d hits; a rebuilt index differs:\n%s", len(before), diff)
 			}
 			w.checkState()
-			if failures := w.server.engine.Indexer.Failures.Load(); failures > 0 {
+			if failures := w.server.Engine.Indexer.Failures.Load(); failures > 0 {
 				t.Errorf("%d steps of the indexer failed", failures)
 			}
 			grouped := map[string]bool{}

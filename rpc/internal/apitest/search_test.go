@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -17,6 +17,8 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/graphapi/graphtest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 )
@@ -112,9 +114,9 @@ func TestSearchRefusals(t *testing.T) {
 		"page_token": {Q: "y", PageToken: token}, "after": {After: &timestamppb.Timestamp{Nanos: -1}},
 	} {
 		_, err := r.trySearch(req)
-		refusedWith(t, err, codes.InvalidArgument, "", field)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", field)
 	}
-	_, err := start(t, func(c *Config) { c.SearchOff = true }).trySearch(&pb.SearchRequest{Q: "x"})
+	_, err := start(t, func(c *rpc.Config) { c.SearchOff = true }).trySearch(&pb.SearchRequest{Q: "x"})
 	wantRefusal(t, err, codes.FailedPrecondition, "SEARCH_OFF", "--search=off")
 	_, err = startOtherCluster(t, 1).trySearch(&pb.SearchRequest{Q: "x"})
 	wantRefusal(t, err, codes.FailedPrecondition, "FEATURE_LEVEL", "cluster finalize")

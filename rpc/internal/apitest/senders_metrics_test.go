@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"strings"
@@ -39,8 +39,8 @@ func TestRefusedRecordingIsCountedOnEveryWayIn(t *testing.T) {
 	w.wantSenders()
 
 	const deleted graph.Tenant = 99
-	w.server.cfg.Senders.refusals.Count(deleted, "ROLE_REQUIRED")
-	w.server.cfg.Senders.refusals.Count(graph.DefaultTenant, "NOT_FOUND")
+	w.server.Refusals.Count(deleted, "ROLE_REQUIRED")
+	w.server.Refusals.Count(graph.DefaultTenant, "NOT_FOUND")
 	for _, reason := range []string{"ROLE_REQUIRED", "NOT_FOUND"} {
 		if got := w.metric("memory_graph_recording_refusals_total", "reason", reason); got != 0 {
 			t.Errorf("%s: got %v, want no series for a deleted tenant or an ordinary error", reason, got)

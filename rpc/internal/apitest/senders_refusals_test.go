@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 func TestSendersCountEachRefusalOnceForItsTenant(t *testing.T) {
@@ -50,9 +51,9 @@ func TestSendersCountEachRefusalOnceForItsTenant(t *testing.T) {
 func TestSendersCountWhatTheNodeCannotStore(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	for _, kind := range []LogKind{DiskReserve, Overloaded, Quarantined, Stopping} {
-		r.log.set(func() {
-			r.log.fault = func() error { return &LogError{Kind: kind, NotProposed: true, Err: errors.New("refused")} }
+	for _, kind := range []rpc.LogKind{rpc.DiskReserve, rpc.Overloaded, rpc.Quarantined, rpc.Stopping} {
+		r.log.Set(func() {
+			r.log.Fault = func() error { return &rpc.LogError{Kind: kind, NotProposed: true, Err: errors.New("refused")} }
 		})
 		_, callErr := r.tryRecord(obj{"input": "q", "output": "r"})
 		_, _, exportErr := r.tryExport(spans(chatSpan(1, 1, 0, "q", "a:r")))
@@ -60,14 +61,14 @@ func TestSendersCountWhatTheNodeCannotStore(t *testing.T) {
 			t.Fatalf("kind %v: got %v and %v, want two errors", kind, callErr, exportErr)
 		}
 	}
-	r.log.set(func() { r.log.fault = nil })
+	r.log.Set(func() { r.log.Fault = nil })
 	const findings = " 0 0 refused_disk=1 refused_load=1 refused_node=1"
 	r.wantSenders("(refused)/ExportTraces"+findings, "(refused)/RecordCall"+findings)
 }
 
 func TestSendersCountAnExportThatExceedsTheMemory(t *testing.T) {
 	t.Parallel()
-	w := start(t, func(c *Config) {
+	w := start(t, func(c *rpc.Config) {
 		c.RequestBudget = graph.MaxRequestBytes
 		c.PartialBudget = graph.MaxRequestBytes
 	}).web(nil)

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -18,6 +18,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 )
 
 // wantSenders compares lines of the form `SERVICE/INSTRUMENTATION RECEIVED RECORDED REASON=COUNT...`.
@@ -134,7 +135,7 @@ func TestSendersOfNoCallAreToldAndShown(t *testing.T) {
 func TestSendersNameTheMembersThatAreMissing(t *testing.T) {
 	t.Parallel()
 	peers := map[string]grpc.ClientConnInterface{"down": nil, "older": start(t).conn}
-	senders := NewSenders(grpc.NewServer(), func() (map[string]grpc.ClientConnInterface, error) { return peers, nil })
-	w := start(t, func(c *Config) { c.Senders = senders }).web(nil)
+	senders := rpc.NewSenders(grpc.NewServer(), func() (map[string]grpc.ClientConnInterface, error) { return peers, nil })
+	w := start(t, func(c *rpc.Config) { c.Senders = senders }).web(nil)
 	w.call("GET /v1/senders", "").want(200, "member down are missing", "member older are missing", `"since"`)
 }

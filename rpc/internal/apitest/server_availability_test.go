@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -15,28 +15,16 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-func TestARequestThatFindsCorruptionIsSentToAnotherMember(t *testing.T) {
-	t.Parallel()
-	r := start(t)
-	failing := chain{{"handler", func(context.Context, *call, chain) error { return errDisk }}}
-	if err := r.server.mapErrors(t.Context(), &call{}, failing); status.Code(err) != codes.DataLoss {
-		t.Errorf("a node that cannot refill its store returns %v", err)
-	}
-	r.log.set(func() { r.log.ready = &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("refilling")} })
-	err := r.server.mapErrors(t.Context(), &call{}, failing)
-	if status.Code(err) != codes.Unavailable || infoOf(err).Metadata["not_proposed"] != "false" {
-		t.Errorf("a member that refills its store returns %v with %v", err, infoOf(err))
-	}
-}
 
 // A fenced node refuses even local reads, and ends open streams. It still reports its health.
 func TestAFencedNodeServesNoState(t *testing.T) {
 	t.Parallel()
 	fit, end := context.WithCancel(context.Background())
-	why := &LogError{Kind: Quarantined, NotProposed: true, Err: errors.New("its state is wrong")}
-	r := start(t, func(c *Config) {
+	why := &rpc.LogError{Kind: rpc.Quarantined, NotProposed: true, Err: errors.New("its state is wrong")}
+	r := start(t, func(c *rpc.Config) {
 		c.Fit, c.Unfit = func() context.Context { return fit }, func() error { return why }
 	})
 	session := r.session()
@@ -47,7 +35,7 @@ func TestAFencedNodeServesNoState(t *testing.T) {
 	if _, err := events.Header(); err != nil {
 		t.Fatal(err)
 	}
-	r.log.set(func() { r.log.ready = why })
+	r.log.Set(func() { r.log.NotReady = why })
 	end()
 
 	refused := func(what string, err error) {
@@ -87,7 +75,7 @@ func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 		lost, lose := context.WithCancel(context.Background())
 		var touch atomic.Pointer[context.Context]
 		touch.Store(&lost)
-		r := start(t, func(c *Config) { c.InTouch = func() context.Context { return *touch.Load() } })
+		r := start(t, func(c *rpc.Config) { c.InTouch = func() context.Context { return *touch.Load() } })
 		session := r.session()
 		open := func(more ...string) grpc.ServerStreamingClient[pb.Event] {
 			t.Helper()
@@ -101,23 +89,23 @@ func TestANodeWithoutLeaderContactEndsSubscriptions(t *testing.T) {
 			return events
 		}
 		fresh, local := open(), open("memory-graph-consistency", "local")
-		none := &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")}
-		r.log.set(func() { r.log.ready, r.log.fault = none, func() error { return none } })
+		none := &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("no leader")}
+		r.log.Set(func() { r.log.NotReady, r.log.Fault = none, func() error { return none } })
 		lose()
 
 		began := time.Now()
 		_, err := fresh.Recv()
-		if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
+		if reason := fixture.InfoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
 			t.Errorf("a stream: got %v, %s", err, reason)
 		}
 		_, err = r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"})
-		if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
+		if reason := fixture.InfoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
 			t.Errorf("a write: got %v, %s", err, reason)
 		}
-		if took := time.Since(began); took > DefaultLeaderTimeout/2 {
+		if took := time.Since(began); took > rpc.DefaultLeaderTimeout/2 {
 			t.Errorf("that took %v", took)
 		}
-		r.log.set(func() { r.log.ready, r.log.fault = nil, nil })
+		r.log.Set(func() { r.log.NotReady, r.log.Fault = nil, nil })
 		again := context.Background()
 		touch.Store(&again)
 		if _, err := r.AddPrompt(r.ctx(), &pb.AddPromptRequest{SessionId: session.Id, Content: "hello"}); err != nil {
@@ -134,13 +122,15 @@ func TestARevisionIsNotAwaitedForEver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
-		r.log.set(func() { r.log.ready = &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")} })
+		r.log.Set(func() {
+			r.log.NotReady = &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("no leader")}
+		})
 		began := time.Now()
 		_, err := r.CreateSession(r.ctx("memory-graph-min-revision", "1000000"), &pb.CreateSessionRequest{})
-		if reason := infoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
+		if reason := fixture.InfoOf(err).GetReason(); status.Code(err) != codes.Unavailable || reason != "NO_LEADER" {
 			t.Errorf("got %v, %s", err, reason)
 		}
-		if took := time.Since(began); took > DefaultLeaderTimeout+time.Second {
+		if took := time.Since(began); took > rpc.DefaultLeaderTimeout+time.Second {
 			t.Errorf("that took %v", took)
 		}
 	})
@@ -151,12 +141,14 @@ func TestAnElectionIsNoReasonToGoElsewhere(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
-		serves := func() bool { return r.server.serving() == nil }
+		serves := func() bool { return r.server.Serving() == nil }
 		time.Sleep(time.Minute)
 		if !serves() {
 			t.Fatal("it does not serve")
 		}
-		r.log.set(func() { r.log.ready = &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")} })
+		r.log.Set(func() {
+			r.log.NotReady = &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("no leader")}
+		})
 		time.Sleep(electionTime / 2)
 		if !serves() {
 			t.Error("it says during an election that it does not serve")
@@ -173,8 +165,8 @@ func TestScansLeaveProcessorsToOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t)
-		for range cap(r.server.scanning) {
-			r.server.scanning <- struct{}{}
+		for range cap(r.server.Scanning) {
+			r.server.Scanning <- struct{}{}
 		}
 		ctx, cancel := context.WithTimeout(r.ctx(), 300*time.Millisecond)
 		defer cancel()
@@ -184,7 +176,7 @@ func TestScansLeaveProcessorsToOthers(t *testing.T) {
 		if _, err := r.Query(r.ctx(), &pb.QueryRequest{}); err != nil {
 			t.Error(err)
 		}
-		<-r.server.scanning
+		<-r.server.Scanning
 		if _, err := r.Query(r.ctx(), &pb.QueryRequest{Filters: map[string]string{"content": "x"}}); err != nil {
 			t.Error(err)
 		}
@@ -196,16 +188,16 @@ func TestAStreamOnARemovedNodeNamesTheRemoval(t *testing.T) {
 	t.Parallel()
 	ended, end := context.WithCancel(context.Background())
 	defer end()
-	r := start(t, func(c *Config) {
+	r := start(t, func(c *rpc.Config) {
 		c.Fit, c.InTouch = func() context.Context { return ended }, func() context.Context { return ended }
-		c.Unfit = func() error { return &LogError{Kind: Removed, NotProposed: true, Err: errors.New("removed")} }
+		c.Unfit = func() error { return &rpc.LogError{Kind: rpc.Removed, NotProposed: true, Err: errors.New("removed")} }
 	})
 	end()
 	events, err := r.StreamEvents(r.ctx(), &pb.StreamEventsRequest{})
 	if err == nil {
 		_, err = events.Recv()
 	}
-	if reason := infoOf(err).GetReason(); reason != "NODE_REMOVED" {
+	if reason := fixture.InfoOf(err).GetReason(); reason != "NODE_REMOVED" {
 		t.Errorf("got %v (%s), want NODE_REMOVED", err, reason)
 	}
 }

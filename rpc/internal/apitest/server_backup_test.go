@@ -1,10 +1,9 @@
-package rpc
+package apitest
 
 import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math/rand/v2"
 	"slices"
@@ -18,32 +17,16 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
-
-// Entries makes memoryLog a History, of what was not cut.
-func (l *memoryLog) Entries(after, last uint64, bytes int) ([]fsm.LogEntry, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var out []fsm.LogEntry
-	size := 0
-	for _, e := range l.entries {
-		if e.Index > after && e.Index <= last && (size < bytes || len(out) == 0) {
-			out = append(out, e)
-			size += len(e.Data)
-		}
-	}
-	if len(out) > 0 && out[0].Index != after+1 {
-		return nil, fmt.Errorf("test: %w", fsm.ErrCompacted)
-	}
-	return out, nil
-}
 
 // historic is a server whose log can be followed.
 func historic(t *testing.T) (*rig, graphgrpc.BackupServiceClient) {
 	t.Helper()
-	log := newMemoryLog(t)
-	r := startOn(t, log, func(c *Config) { c.NodeID, c.History = "n1-00000001", log })
+	log := fixture.NewLog(t)
+	r := startOn(t, log, func(c *rpc.Config) { c.NodeID, c.History = "n1-00000001", log })
 	return r, graphgrpc.NewBackupServiceClient(r.conn)
 }
 
@@ -90,7 +73,7 @@ func loaded(t *testing.T, text []byte) *fsm.Machine {
 	return fsm.New(s)
 }
 
-func (r *rig) digest() [32]byte { return fsm.Digest(r.log.machine.Store().System()) }
+func (r *rig) digest() [32]byte { return fsm.Digest(r.log.Machine.Store().System()) }
 
 func TestABackupAndTheLogBehindItMakeTheState(t *testing.T) {
 	t.Parallel()
@@ -100,7 +83,7 @@ func TestABackupAndTheLogBehindItMakeTheState(t *testing.T) {
 		r.prompt(session, "what")
 	}
 	h, text := fullBackup(t, c)
-	if h.NodeId != "n1-00000001" || h.CreatedBy != "1.2.3" || h.Lineage != txn.FormatLineage(testLineage) || h.Kind != pb.BackupKind_BACKUP_KIND_FULL {
+	if h.NodeId != "n1-00000001" || h.CreatedBy != "1.2.3" || h.Lineage != txn.FormatLineage(fixture.Lineage) || h.Kind != pb.BackupKind_BACKUP_KIND_FULL {
 		t.Errorf("header %v", h)
 	}
 	m := loaded(t, text)
@@ -161,7 +144,7 @@ func TestFollowRefusesWhatItCannotGive(t *testing.T) {
 		r.session()
 	}
 	h, _ := fullBackup(t, c)
-	r.log.set(func() { r.log.entries = slices.Delete(r.log.entries, 0, 3) })
+	r.log.Set(func() { r.log.Applied = slices.Delete(r.log.Applied, 0, 3) })
 	for _, tt := range []struct {
 		name   string
 		change func(*pb.FollowBackupRequest)
@@ -179,7 +162,7 @@ func TestFollowRefusesWhatItCannotGive(t *testing.T) {
 		if err == nil {
 			_, err = stream.Recv()
 		}
-		if status.Code(err) != tt.code || infoOf(err).GetReason() != tt.reason {
+		if status.Code(err) != tt.code || fixture.InfoOf(err).GetReason() != tt.reason {
 			t.Errorf("%s: got %v, want %v %s", tt.name, err, tt.code, tt.reason)
 		}
 	}
@@ -188,19 +171,8 @@ func TestFollowRefusesWhatItCannotGive(t *testing.T) {
 	if err == nil {
 		_, err = stream.Recv()
 	}
-	if infoOf(err).GetReason() != "NO_LOG" {
+	if fixture.InfoOf(err).GetReason() != "NO_LOG" {
 		t.Errorf("a server without a log: got %v", err)
-	}
-}
-
-// TestABackupHoldsASnapshot: it is one of the calls that are bounded and cut off when they are read too slowly.
-func TestABackupHoldsASnapshot(t *testing.T) {
-	t.Parallel()
-	for method, want := range map[string]bool{"Create": true, "Follow": false} {
-		c := newCall("/" + graphgrpc.BackupService_ServiceDesc.ServiceName + "/" + method)
-		if got := c.holdsSnapshot(); got != want {
-			t.Errorf("%s: %v, want %v", c.Method, got, want)
-		}
 	}
 }
 

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // A server listens before its node has replayed the log, which holds the key for fingerprints. A request fingerprinted
@@ -17,7 +18,7 @@ import (
 func TestCallsWaitForTheKeyOfTheCluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		blank := newBlankLog(t)
+		blank := fixture.NewBlankLog(t)
 		r := startOn(t, blank)
 		create := func(ctx context.Context) (*pb.Session, error) {
 			return r.CreateSession(ctx, &pb.CreateSessionRequest{Metadata: map[string]string{"user": "ada"}})
@@ -38,7 +39,7 @@ func TestCallsWaitForTheKeyOfTheCluster(t *testing.T) {
 				t.Errorf("a %s read before the first entry: %v, want DEADLINE_EXCEEDED", consistency, err)
 			}
 		}
-		blank.boot(t)
+		blank.Boot(t)
 		first := <-early
 		again, err := create(r.ctx("idempotency-key", "k"))
 		if err != nil {

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -9,15 +9,16 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // TestTheGoClientGoesOnAtAnotherServer: what rpc/client expects of headers, keys, health and event ids is what servers do. Its own
 // tests have fakes.
 func TestTheGoClientGoesOnAtAnotherServer(t *testing.T) {
 	t.Parallel()
-	log := newMemoryLog(t)
+	log := fixture.NewLog(t)
 	keyed := 0
-	log.meddle = func(c *logpb.Command) {
+	log.Meddle = func(c *logpb.Command) {
 		if c.RequestId[0]&0x80 != 0 && !c.Keyed {
 			keyed++
 		}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -12,78 +12,9 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-// fakeCluster returns what the test sets and records the calls. It has no members.
-type fakeCluster struct {
-	asked []string
-	err   error
-}
-
-func (f *fakeCluster) ask(what string) error {
-	f.asked = append(f.asked, what)
-	return f.err
-}
-
-func (f *fakeCluster) Status(context.Context) (*pb.ClusterStatusResponse, error) {
-	return &pb.ClusterStatusResponse{ClusterId: "c", Leader: "n1", Term: 3}, f.ask("status")
-}
-
-func (f *fakeCluster) Members(context.Context) (*pb.ClusterMembersResponse, error) {
-	return &pb.ClusterMembersResponse{Members: []*pb.ClusterMember{{Id: "n1"}}}, f.ask("members")
-}
-
-func (f *fakeCluster) Health(context.Context) (*pb.ClusterHealthResponse, error) {
-	return &pb.ClusterHealthResponse{Healthy: true}, f.ask("health")
-}
-
-func (f *fakeCluster) Remove(_ context.Context, id string) (uint64, error) {
-	return 1, f.ask("remove " + id)
-}
-
-func (f *fakeCluster) Promote(_ context.Context, id string) (uint64, error) {
-	return 2, f.ask("promote " + id)
-}
-
-func (f *fakeCluster) Demote(_ context.Context, id string) (uint64, error) {
-	return 3, f.ask("demote " + id)
-}
-
-func (f *fakeCluster) TransferLeader(_ context.Context, id string) (*pb.ClusterTransferLeaderResponse, error) {
-	return &pb.ClusterTransferLeaderResponse{Leader: "n2"}, f.ask("transfer " + id)
-}
-
-func (f *fakeCluster) Snapshot(_ context.Context, id string) (*pb.ClusterSnapshotResponse, error) {
-	return &pb.ClusterSnapshotResponse{Index: 9}, f.ask("snapshot " + id)
-}
-
-func (f *fakeCluster) Compact(_ context.Context, id string) (*pb.ClusterCompactResponse, error) {
-	return &pb.ClusterCompactResponse{}, f.ask("compact " + id)
-}
-
-func (f *fakeCluster) Digest(_ context.Context, req *pb.ClusterDigestRequest) (*pb.ClusterDigestResponse, error) {
-	return &pb.ClusterDigestResponse{Digest: "d"}, f.ask("digest " + req.GetNodeId())
-}
-
-func (f *fakeCluster) Debug(_ context.Context, req *pb.ClusterDebugRequest) (*pb.ClusterDebugResponse, error) {
-	return &pb.ClusterDebugResponse{}, f.ask("debug " + req.GetNodeId())
-}
-
-func (f *fakeCluster) Finalize(context.Context) (*pb.ClusterFinalizeResponse, error) {
-	return &pb.ClusterFinalizeResponse{FeatureLevel: 1}, f.ask("finalize")
-}
-
-func (f *fakeCluster) Expect(context.Context, *pb.ClusterExpectRequest) (*pb.ClusterExpectResponse, error) {
-	return &pb.ClusterExpectResponse{}, f.ask("expect")
-}
-
-func (f *fakeCluster) Jobs(context.Context) (*pb.ClusterJobsResponse, error) {
-	return &pb.ClusterJobsResponse{}, f.ask("jobs")
-}
-
-func (f *fakeCluster) SetJob(_ context.Context, req *pb.ClusterSetJobRequest) error {
-	return f.ask("job " + req.GetName())
-}
 
 // clusterCall is one call of ClusterService, with an optional node id.
 type clusterCall struct {
@@ -162,8 +93,8 @@ func clusterCallsOf() []clusterCall {
 
 func TestClusterServiceAsksTheCluster(t *testing.T) {
 	t.Parallel()
-	fake := &fakeCluster{}
-	r := start(t, func(c *Config) { c.Cluster = fake })
+	fake := &fixture.Cluster{}
+	r := start(t, func(c *rpc.Config) { c.Cluster = fake })
 	client := graphgrpc.NewClusterServiceClient(r.conn)
 	calls := clusterCallsOf()
 	if len(calls) != len(graphgrpc.ClusterService_ServiceDesc.Methods) {
@@ -177,7 +108,7 @@ func TestClusterServiceAsksTheCluster(t *testing.T) {
 		if strings.HasSuffix(want, " ") {
 			want += "n1"
 		}
-		if got := fake.asked[len(fake.asked)-1]; got != want {
+		if got := fake.Asked[len(fake.Asked)-1]; got != want {
 			t.Errorf("asked for %q, want %q", got, want)
 		}
 		if err := c.call(r.ctx(), client, strings.Repeat("n", 129)); strings.HasSuffix(c.name, " ") != (status.Code(err) == codes.InvalidArgument) {
@@ -191,15 +122,15 @@ func TestClusterServiceAsksTheCluster(t *testing.T) {
 
 func TestEveryMemberReasonHasACode(t *testing.T) {
 	t.Parallel()
-	want := map[MemberReason]codes.Code{
-		ReasonUnknownMember: codes.NotFound, ReasonUnreachable: codes.Unavailable, ReasonQuorum: codes.FailedPrecondition,
-		ReasonMemberState: codes.FailedPrecondition, ReasonChanging: codes.Aborted,
+	want := map[rpc.MemberReason]codes.Code{
+		rpc.ReasonUnknownMember: codes.NotFound, rpc.ReasonUnreachable: codes.Unavailable, rpc.ReasonQuorum: codes.FailedPrecondition,
+		rpc.ReasonMemberState: codes.FailedPrecondition, rpc.ReasonChanging: codes.Aborted,
 	}
-	fake := &fakeCluster{}
-	r := start(t, func(c *Config) { c.Cluster = fake })
-	text := read(t, "..", "docs", "reference", "errors.md")
+	fake := &fixture.Cluster{}
+	r := start(t, func(c *rpc.Config) { c.Cluster = fake })
+	text := read(t, "../../../docs", "reference", "errors.md")
 	for reason, code := range want {
-		fake.err = &MemberError{Reason: reason, NodeID: "n1", Err: errors.New("no")}
+		fake.Err = &rpc.MemberError{Reason: reason, NodeID: "n1", Err: errors.New("no")}
 		_, err := graphgrpc.NewClusterServiceClient(r.conn).Remove(r.ctx(), &pb.ClusterRemoveRequest{NodeId: "n1"})
 		st := status.Convert(err)
 		var told, resource string
@@ -216,49 +147,6 @@ func TestEveryMemberReasonHasACode(t *testing.T) {
 		}
 		if !strings.Contains(text, "`"+string(reason)+"`") {
 			t.Errorf("reason %s is not documented", reason)
-		}
-	}
-}
-
-// The peer port has no request chain, so its service maps errors itself.
-func TestThePeerPortMapsErrorsToStatuses(t *testing.T) {
-	t.Parallel()
-	fake := &fakeCluster{err: &MemberError{Reason: ReasonQuorum, NodeID: "n1", Err: errors.New("two of three are down")}}
-	service := PeerClusterService(fake)
-	calls := map[string]func() error{
-		"remove": func() error {
-			_, err := service.Remove(t.Context(), &pb.ClusterRemoveRequest{NodeId: "n1"})
-			return err
-		},
-		"promote": func() error {
-			_, err := service.Promote(t.Context(), &pb.ClusterPromoteRequest{NodeId: "n1"})
-			return err
-		},
-		"demote": func() error {
-			_, err := service.Demote(t.Context(), &pb.ClusterDemoteRequest{NodeId: "n1"})
-			return err
-		},
-		"transfer": func() error {
-			_, err := service.TransferLeader(t.Context(), &pb.ClusterTransferLeaderRequest{})
-			return err
-		},
-		"snapshot": func() error { _, err := service.Snapshot(t.Context(), &pb.ClusterSnapshotRequest{}); return err },
-		"digest":   func() error { _, err := service.Digest(t.Context(), &pb.ClusterDigestRequest{}); return err },
-		"finalize": func() error { _, err := service.Finalize(t.Context(), &pb.ClusterFinalizeRequest{}); return err },
-		"jobs":     func() error { _, err := service.Jobs(t.Context(), &pb.ClusterJobsRequest{}); return err },
-		"job": func() error {
-			_, err := service.SetJob(t.Context(), &pb.ClusterSetJobRequest{Name: "a", Mode: pb.ClusterJob_MODE_OFF})
-			return err
-		},
-	}
-	for name, call := range calls {
-		err := call()
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "two of three are down") {
-			t.Errorf("%s: %v", name, err)
-		}
-		// An error from another node reaches the caller unchanged.
-		if st, _ := toStatus(err); st.Error() != err.Error() {
-			t.Errorf("%s: became %v", name, st)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/telemetry"
 )
@@ -34,7 +35,7 @@ func read(t *testing.T, path ...string) string {
 // TestEveryMetricIsDocumented, and every metric that is documented as having a part is there.
 func TestEveryMetricIsDocumented(t *testing.T) {
 	t.Parallel()
-	fails := on("a", func(context.Context, *sdk.Call) error { return errDisk }, sdk.Hooks()[2:]...)
+	fails := on("a", func(context.Context, *sdk.Call) error { return fixture.ErrDisk }, sdk.Hooks()[2:]...)
 	fails.meta.OnError = sdk.OnErrorAllow
 	security, secure := withTLS(t)
 	r := start(t, with(plugged(t, fails)), secure, withScoreRules(t))
@@ -46,7 +47,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	r.useExpiringKey("acme", 24*time.Hour)
 	m := r.server.Metrics()
 	m.JobRan("registry", 1, time.Second, nil)
-	m.JobRan("registry", 1, time.Second, errDisk)
+	m.JobRan("registry", 1, time.Second, fixture.ErrDisk)
 	m.RegistryCalled("report_usage", 201)
 	m.ObservatoryCalled(200)
 	if err := m.Registry().Register(telemetry.NewErasureGauge(time.Now)); err != nil {
@@ -67,7 +68,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := read(t, "..", "docs", "reference", "metrics.md")
+	text := read(t, "../../../docs", "reference", "metrics.md")
 	exported := map[string]bool{}
 	for _, f := range families {
 		if name, ours := strings.CutPrefix(f.GetName(), "memory_graph_"); ours {
@@ -87,10 +88,10 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 // TestEveryReasonIsDocumented reads the reasons from the sources of the rooms that refuse.
 func TestEveryReasonIsDocumented(t *testing.T) {
 	t.Parallel()
-	text := read(t, "..", "docs", "reference", "errors.md")
+	text := read(t, "../../../docs", "reference", "errors.md")
 	reason := regexp.MustCompile(`(?:Reason: |Reason\w+ += |codes\.\w+, |precondition\()"([A-Z][A-Z_]+)"`)
 	seen := 0
-	for _, pattern := range []string{"*.go", "internal/*/*/*.go", "../graph/*.go", "../fsm/*.go"} {
+	for _, pattern := range []string{"../../*.go", "../*/*/*.go", "../../../graph/*.go", "../../../fsm/*.go"} {
 		names, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

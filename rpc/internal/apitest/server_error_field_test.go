@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 // A refusal by the state machine also names the field of the request, for every call.
@@ -42,6 +43,6 @@ func TestLateRefusalsNameTheFieldOfTheRequest(t *testing.T) {
 			return err
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) { refusedWith(t, c.call(r.ctx()), codes.InvalidArgument, "", c.field) })
+		t.Run(c.name, func(t *testing.T) { fixture.RefusedWith(t, c.call(r.ctx()), codes.InvalidArgument, "", c.field) })
 	}
 }

@@ -1,9 +1,8 @@
-package rpc
+package apitest
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,10 +16,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func TestBadInputNamesTheField(t *testing.T) {
@@ -91,7 +91,7 @@ func TestBadInputNamesTheField(t *testing.T) {
 		{"template session", calling(r.InstantiateTemplate, &pb.InstantiateTemplateRequest{TemplateId: "x"}), codes.InvalidArgument, "", "session_id"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			refusedWith(t, c.call(r.ctx()), c.code, c.message, c.field)
+			fixture.RefusedWith(t, c.call(r.ctx()), c.code, c.message, c.field)
 		})
 	}
 }
@@ -119,97 +119,26 @@ func TestBadMetadata(t *testing.T) {
 		{keyFailover, "yes"},
 	} {
 		err := calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx(c.key, c.value))
-		refusedWith(t, err, codes.InvalidArgument, "", c.key)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", c.key)
 		stream, err := r.StreamEvents(r.ctx(c.key, c.value), &pb.StreamEventsRequest{})
 		if err == nil {
 			_, err = stream.Recv()
 		}
-		refusedWith(t, err, codes.InvalidArgument, "", c.key)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", c.key)
 	}
 	for _, key := range []string{keyConsistency, keyMaxStaleness, keyMinRevision, keyIdempotency, keyCascade, keyFailover} {
 		err := calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx(key, "1", key, "2"))
-		refusedWith(t, err, codes.InvalidArgument, key+": was given 2 times", key)
-	}
-}
-
-func TestEveryKindHasACode(t *testing.T) {
-	t.Parallel()
-	want := map[graph.Kind]codes.Code{
-		graph.NotFound: codes.NotFound, graph.Invalid: codes.InvalidArgument, graph.Exists: codes.AlreadyExists,
-		graph.Precondition: codes.FailedPrecondition, graph.Stale: codes.Aborted, graph.Exhausted: codes.ResourceExhausted,
-		graph.OutOfRange: codes.OutOfRange,
-	}
-	for k := graph.Kind(1); !strings.HasPrefix(k.Error(), "kind "); k++ {
-		st, corrupt := toStatus(fmt.Errorf("wrapped: %w", &graph.Error{Kind: k, Message: "m"}))
-		if got := status.Code(st); got != want[k] || corrupt {
-			t.Errorf("%v becomes %v, want %v", k, got, want[k])
-		}
-	}
-	if len(want) != 7 {
-		t.Error("a kind is missing above")
-	}
-	defer func() {
-		if recover() == nil {
-			t.Error("an unknown kind has a code")
-		}
-	}()
-	kindRow(99)
-}
-
-func TestErrorsThatAreNoRefusals(t *testing.T) {
-	t.Parallel()
-	bad := errors.New("boom")
-	for _, c := range []struct {
-		err     error
-		code    codes.Code
-		retry   time.Duration
-		reason  string
-		not     string
-		damaged bool
-	}{
-		{&LogError{Kind: NoLeader, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "NO_LEADER", "true", false},
-		{&LogError{Kind: Overloaded, NotProposed: true, RetryAfter: 5 * time.Second, Err: bad}, codes.ResourceExhausted, 5 * time.Second, "OVERLOADED", "true", false},
-		{&LogError{Kind: DiskReserve, NotProposed: true, Err: bad}, codes.ResourceExhausted, 30 * time.Second, "DISK_RESERVE", "true", false},
-		{&LogError{Kind: Quarantined, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "NODE_QUARANTINED", "true", false},
-		{&LogError{Kind: Removed, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "NODE_REMOVED", "true", false},
-		{&LogError{Kind: ClusterMismatch, NotProposed: true, Err: bad}, codes.Unavailable, time.Second, "CLUSTER_MISMATCH", "true", false},
-		{&LogError{Kind: Stopping, Err: bad}, codes.Unavailable, time.Second, "STOPPING", "false", false},
-		{&LogError{Kind: Interrupted, Err: context.DeadlineExceeded}, codes.DeadlineExceeded, 0, "DEADLINE_EXCEEDED", "false", false},
-		{context.Canceled, codes.Canceled, 0, "CANCELLED", "", false},
-		{fmt.Errorf("x: %w", context.DeadlineExceeded), codes.DeadlineExceeded, 0, "DEADLINE_EXCEEDED", "", false},
-		{store.ErrClosed, codes.Unavailable, time.Second, "STOPPING", "", false},
-		{fmt.Errorf("x: %w", store.ErrDamaged), codes.DataLoss, 0, "DATA_LOSS", "", true},
-		{errDisk, codes.DataLoss, 0, "DATA_LOSS", "", true},
-		{errStalled, codes.ResourceExhausted, 0, "READ_TOO_SLOWLY", "", false},
-		{fmt.Errorf("x: %w", errPanic), codes.Internal, 0, "INTERNAL", "", false},
-		{status.Error(codes.Unimplemented, "x"), codes.Unimplemented, 0, "", "", false},
-	} {
-		st, corrupt := toStatus(c.err)
-		info := infoOf(st)
-		if status.Code(st) != c.code || retryOf(st) != c.retry || info.Reason != c.reason || info.Metadata["not_proposed"] != c.not || corrupt != c.damaged {
-			t.Errorf("%v becomes %v, retry %v, info %v, damaged %v", c.err, st, retryOf(st), info, corrupt)
-		}
-		if strings.Contains(st.Error(), "interrupted") || c.not == "false" && info.Reason == "DEADLINE_EXCEEDED" && !strings.Contains(st.Error(), "may have taken effect") {
-			t.Errorf("%v does not say what became of the write", st)
-		}
-		if strings.Contains(st.Error(), "/dev/") {
-			t.Errorf("%v tells what the disk said", st)
-		}
-	}
-	if st, _ := toStatus(nil); st != nil {
-		t.Error("no error becomes one")
-	}
-	long, _ := toStatus(&graph.Error{Kind: graph.Invalid, Field: strings.Repeat("f", 9000), Message: strings.Repeat("é", 9000)})
-	if n := len(status.Convert(long).Message()); n > maxMessageBytes+4 {
-		t.Errorf("a message of %d bytes is sent", n)
+		fixture.RefusedWith(t, err, codes.InvalidArgument, key+": was given 2 times", key)
 	}
 }
 
 func TestFaultsOfTheLog(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.LeaderTimeout = time.Millisecond })
-	r.log.set(func() {
-		r.log.fault = func() error { return &LogError{Kind: NoLeader, NotProposed: true, Err: errors.New("no leader")} }
+	r := start(t, func(c *rpc.Config) { c.LeaderTimeout = time.Millisecond })
+	r.log.Set(func() {
+		r.log.Fault = func() error {
+			return &rpc.LogError{Kind: rpc.NoLeader, NotProposed: true, Err: errors.New("no leader")}
+		}
 	})
 	for _, err := range []error{
 		calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx()),
@@ -222,7 +151,7 @@ func TestFaultsOfTheLog(t *testing.T) {
 		calling(r.GetSession, &pb.GetSessionRequest{SessionId: "00000000-0000-4000-8000-000000000000"})(r.ctx()),
 		calling(r.InstantiateTemplate, &pb.InstantiateTemplateRequest{TemplateId: "x", SessionId: "00000000-0000-4000-8000-000000000000"})(r.ctx()),
 	} {
-		if status.Code(err) != codes.Unavailable || retryOf(err) == 0 {
+		if status.Code(err) != codes.Unavailable || fixture.RetryOf(err) == 0 {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -243,7 +172,7 @@ func TestFaultsOfTheLog(t *testing.T) {
 func TestAPanicIsAnAnswer(t *testing.T) {
 	t.Parallel()
 	r := start(t)
-	r.log.set(func() { r.log.fault = func() error { panic("poison /secret") } })
+	r.log.Set(func() { r.log.Fault = func() error { panic("poison /secret") } })
 	for _, err := range []error{
 		calling(r.CreateSession, &pb.CreateSessionRequest{})(r.ctx()),
 		func() error {
@@ -256,7 +185,7 @@ func TestAPanicIsAnAnswer(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}
-	r.log.set(func() { r.log.fault = nil })
+	r.log.Set(func() { r.log.Fault = nil })
 	r.session()
 }
 
@@ -291,7 +220,7 @@ func TestWhatDoesNotDecodeIsInvalid(t *testing.T) {
 		{"deep", graphgrpc.MemoryGraphService_GetNode_FullMethodName, []byte{0x0b}, "node_id"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			refusedWith(t, rawCall(t, r, c.method, c.body), codes.InvalidArgument, "", c.field)
+			fixture.RefusedWith(t, rawCall(t, r, c.method, c.body), codes.InvalidArgument, "", c.field)
 		})
 	}
 	stream, err := r.conn.NewStream(r.ctx(), &graphgrpc.GraphTransferService_ServiceDesc.Streams[0], graphgrpc.GraphTransferService_Import_FullMethodName)
@@ -303,7 +232,7 @@ func TestWhatDoesNotDecodeIsInvalid(t *testing.T) {
 	if err := stream.SendMsg(m); err != nil {
 		t.Fatal(err)
 	}
-	refusedWith(t, stream.RecvMsg(&emptypb.Empty{}), codes.InvalidArgument, "", "nodes[0].id")
+	fixture.RefusedWith(t, stream.RecvMsg(&emptypb.Empty{}), codes.InvalidArgument, "", "nodes[0].id")
 	if err := rawCall(t, r, graphgrpc.MemoryGraphService_CreateSession_FullMethodName, text(900, "of a later version")); err != nil {
 		t.Errorf("an unknown field is refused: %v", err)
 	}
@@ -337,7 +266,7 @@ func TestLargeMessages(t *testing.T) {
 		t.Errorf("a compressed message: %v", err)
 	}
 	err = calling(r.AddPrompt, &pb.AddPromptRequest{SessionId: s.Id, Content: big[:1_000_001]})(r.ctx())
-	refusedWith(t, err, codes.InvalidArgument, "", "content")
+	fixture.RefusedWith(t, err, codes.InvalidArgument, "", "content")
 }
 
 // TestRepliesFitIntoWhatClientsTake: pages are cut, and what has no pages is refused, never shortened.
@@ -352,7 +281,7 @@ func TestRepliesFitIntoWhatClientsTake(t *testing.T) {
 		ids = append(ids, r.prompt(s.Id, strings.Repeat("y", 900_000)).Id)
 	}
 	_, err := r.BatchGetNodes(r.ctx(), &pb.BatchGetNodesRequest{NodeIds: ids})
-	refusedWith(t, err, codes.ResourceExhausted, "", "")
+	fixture.RefusedWith(t, err, codes.ResourceExhausted, "", "")
 	if !strings.Contains(status.Convert(err).Message(), "page_size") {
 		t.Errorf("message is %v", err)
 	}
@@ -386,7 +315,7 @@ func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
 		}
 		return err
 	}
-	refusedWith(t, batch(4100), codes.ResourceExhausted, "", "")
+	fixture.RefusedWith(t, batch(4100), codes.ResourceExhausted, "", "")
 	if err := batch(3800); err != nil {
 		t.Errorf("a batch of 3.8 MB: %v", err)
 	}
@@ -395,7 +324,7 @@ func TestABatchWhoseReplyWouldNotFitIsRefused(t *testing.T) {
 func TestDeadlines(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(c *Config) { c.RequestTimeout = 50 * time.Millisecond })
+		r := start(t, func(c *rpc.Config) { c.RequestTimeout = 50 * time.Millisecond })
 		err := calling(r.GetNode, &pb.GetNodeRequest{NodeId: "x"})(metadata.AppendToOutgoingContext(t.Context(), keyMinRevision, "1000000"))
 		if status.Code(err) != codes.DeadlineExceeded {
 			t.Errorf("a call without a deadline ended with %v", err)
@@ -406,7 +335,7 @@ func TestDeadlines(t *testing.T) {
 			t.Errorf("a stream without a deadline ended with %v", err)
 		}
 		ctx, cancel := context.WithCancel(r.ctx(keyMinRevision, "1000000"))
-		r.log.set(func() { r.log.fault = func() error { cancel(); return nil } })
+		r.log.Set(func() { r.log.Fault = func() error { cancel(); return nil } })
 		if err := calling(r.ListSessions, &pb.ListSessionsRequest{})(ctx); status.Code(err) != codes.Canceled {
 			t.Errorf("a cancelled call ended with %v", err)
 		}
@@ -439,12 +368,12 @@ func TestCallersHearWhyTheirTimeWasNotEnough(t *testing.T) {
 // TestALeaderIsWaitedFor: that nobody leads for a moment is not the caller's concern, and the change takes effect once.
 func TestALeaderIsWaitedFor(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.LeaderTimeout = callTimeout })
+	r := start(t, func(c *rpc.Config) { c.LeaderTimeout = callTimeout })
 	asked := 0
-	r.log.set(func() {
-		r.log.fault = func() error {
+	r.log.Set(func() {
+		r.log.Fault = func() error {
 			if asked++; asked < 4 {
-				return &LogError{Kind: NoLeader, NotProposed: asked != 2, Err: errors.New("no leader")}
+				return &rpc.LogError{Kind: rpc.NoLeader, NotProposed: asked != 2, Err: errors.New("no leader")}
 			}
 			return nil
 		}
@@ -453,63 +382,4 @@ func TestALeaderIsWaitedFor(t *testing.T) {
 	if asked != 4 {
 		t.Errorf("the log was asked %d times", asked)
 	}
-}
-
-func TestRetryUntilLeader(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(c *Config) { c.LeaderTimeout = 30 * time.Millisecond })
-		slow := func(ctx context.Context) error {
-			<-ctx.Done()
-			return &LogError{Kind: Interrupted, NotProposed: true, Err: ctx.Err()}
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		defer cancel()
-		var log *LogError
-		if err := r.server.engine.RetryUntilLeader(ctx, slow); !errors.As(err, &log) || log.Kind != Interrupted || !errors.Is(err, context.DeadlineExceeded) || !log.NotProposed {
-			t.Errorf("a slow log that is led: %v", err)
-		}
-		lags := fmt.Errorf("n3 lags by 5 entries: %w", context.DeadlineExceeded)
-		err := r.server.engine.RetryUntilLeader(ctx, func(context.Context) error { return &LogError{Kind: Interrupted, NotProposed: true, Err: lags} })
-		if st, _ := toStatus(err); !strings.HasSuffix(status.Convert(st).Message(), "nothing has changed (n3 lags by 5 entries)") {
-			t.Errorf("a node that lags: %v", st)
-		}
-		r.log.set(func() { r.log.ready = errors.New("no leader") })
-		tries := 0
-		err = r.server.engine.RetryUntilLeader(t.Context(), func(ctx context.Context) error {
-			if tries++; tries == 1 {
-				return &LogError{Kind: NoLeader, Err: errors.New("leadership lost")}
-			}
-			return slow(ctx)
-		})
-		if !errors.As(err, &log) || log.Kind != NoLeader || log.NotProposed || tries != 2 {
-			t.Errorf("a log without a leader, after %d tries: %v", tries, err)
-		}
-		tries = 0
-		err = r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error {
-			tries++
-			return &LogError{Kind: Interrupted, Err: fmt.Errorf("lost track: %w", context.DeadlineExceeded)}
-		})
-		if code := status.Code(func() error { st, _ := toStatus(err); return st }()); tries != 1 || code != codes.DeadlineExceeded {
-			t.Errorf("a command that may not be sent again, after %d tries: %v", tries, err)
-		}
-		r.log.set(func() { r.log.ready = nil })
-		tries = 0
-		err = r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error {
-			if tries++; tries == 1 {
-				return &LogError{Kind: Interrupted, NotProposed: true, Err: errors.New("the leader says: too late")}
-			}
-			return nil
-		})
-		if err != nil || tries != 2 {
-			t.Errorf("a leader whose clock is a little faster, after %d tries: %v", tries, err)
-		}
-		full := &LogError{Kind: Overloaded, NotProposed: true, RetryAfter: time.Minute, Err: errors.New("full")}
-		if err := r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error { return full }); !errors.As(err, &log) || *log != *full {
-			t.Errorf("a full log: %v", err)
-		}
-		if err := r.server.engine.RetryUntilLeader(t.Context(), func(context.Context) error { return errDisk }); !errors.Is(err, errDisk) {
-			t.Errorf("another error: %v", err)
-		}
-	})
 }

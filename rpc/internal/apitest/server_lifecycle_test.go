@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -24,6 +24,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
@@ -34,7 +36,7 @@ func TestHealth(t *testing.T) {
 	if got.Status != pb.HealthResponse_SERVING || got.Version != "1.2.3" || got.UptimeSeconds < 0 {
 		t.Errorf("health is %v", got)
 	}
-	r.log.set(func() { r.log.ready = errors.New("no leader") })
+	r.log.Set(func() { r.log.NotReady = errors.New("no leader") })
 	got = must[*pb.HealthResponse](t)(r.Health(r.ctx(), &emptypb.Empty{}))
 	if got.Status != pb.HealthResponse_NOT_SERVING {
 		t.Errorf("health without a leader is %v", got)
@@ -52,7 +54,7 @@ func TestStandardHealth(t *testing.T) {
 		}
 	}
 	_, err := client.Check(r.ctx(), &grpc_health_v1.HealthCheckRequest{Service: "nobody"})
-	refusedWith(t, err, codes.NotFound, "unknown service", "")
+	fixture.RefusedWith(t, err, codes.NotFound, "unknown service", "")
 	list := must[*grpc_health_v1.HealthListResponse](t)(client.List(r.ctx(), &grpc_health_v1.HealthListRequest{}))
 	if len(list.Statuses) != 3 {
 		t.Errorf("list is %v", list)
@@ -67,9 +69,9 @@ func TestStandardHealth(t *testing.T) {
 		said = append(said, must[*grpc_health_v1.HealthCheckResponse](t)(watch.Recv()).Status)
 	}
 	say()
-	r.log.set(func() { r.log.ready = errors.New("no leader") })
+	r.log.Set(func() { r.log.NotReady = errors.New("no leader") })
 	say()
-	r.log.set(func() { r.log.ready = nil })
+	r.log.Set(func() { r.log.NotReady = nil })
 	say()
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.server.Shutdown(r.ctx()) }()
@@ -88,7 +90,7 @@ func TestStandardHealth(t *testing.T) {
 
 func TestOptionalServices(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.Health, c.Reflection = false, false })
+	r := start(t, func(c *rpc.Config) { c.Health, c.Reflection = false, false })
 	_, err := grpc_health_v1.NewHealthClient(r.conn).Check(r.ctx(), &grpc_health_v1.HealthCheckRequest{})
 	if status.Code(err) != codes.Unimplemented {
 		t.Errorf("health that is off answers %v", err)
@@ -185,8 +187,8 @@ func TestShutdownDrains(t *testing.T) {
 		t.Fatal("no event of the import")
 	}
 	entered, leave := make(chan struct{}), make(chan struct{})
-	r.log.set(func() {
-		r.log.fault = func() error {
+	r.log.Set(func() {
+		r.log.Fault = func() error {
 			close(entered)
 			<-leave
 			return nil
@@ -198,12 +200,12 @@ func TestShutdownDrains(t *testing.T) {
 	<-entered
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.server.Shutdown(ctx) }()
-	if _, err := stream.Recv(); status.Code(err) != codes.Unavailable || retryOf(err) == 0 {
+	if _, err := stream.Recv(); status.Code(err) != codes.Unavailable || fixture.RetryOf(err) == 0 {
 		t.Errorf("the stream ended with %v", err)
 	}
 	err := importing.RecvMsg(&pb.ImportResponse{})
-	if status.Code(err) != codes.Unavailable || infoOf(err).Metadata["resume_token"] == "" {
-		t.Errorf("the import ended with %v, %v", err, infoOf(err))
+	if status.Code(err) != codes.Unavailable || fixture.InfoOf(err).Metadata["resume_token"] == "" {
+		t.Errorf("the import ended with %v, %v", err, fixture.InfoOf(err))
 	}
 	close(leave)
 	if err := <-wrote; err != nil {
@@ -212,7 +214,7 @@ func TestShutdownDrains(t *testing.T) {
 	if err := <-stopped; err != nil {
 		t.Error(err)
 	}
-	if err := r.server.serving(); err == nil {
+	if err := r.server.Serving(); err == nil {
 		t.Error("a server that is down is healthy")
 	}
 }
@@ -230,7 +232,7 @@ func TestShutdownLetsReadersEnd(t *testing.T) {
 	must[*pb.Node](t)(stream.Recv())
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.server.Shutdown(r.ctx()) }()
-	r.await(func() bool { return r.server.serving() != nil })
+	r.await(func() bool { return r.server.Serving() != nil })
 	nodes := 1
 	for ; ; nodes++ {
 		if _, err := stream.Recv(); errors.Is(err, io.EOF) {
@@ -249,8 +251,8 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 	r := start(t)
 	entered := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
-	r.log.set(func() {
-		r.log.fault = func() error {
+	r.log.Set(func() {
+		r.log.Fault = func() error {
 			close(entered)
 			<-ctx.Done()
 			return ctx.Err()
@@ -278,7 +280,7 @@ func TestShutdownCutsOffWhatDoesNotEnd(t *testing.T) {
 func TestAReaderThatHoldsASnapshotIsCutOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(c *Config) { c.StallTimeout = 20 * time.Millisecond })
+		r := start(t, func(c *rpc.Config) { c.StallTimeout = 20 * time.Millisecond })
 		s := r.session()
 		for range 6 {
 			r.prompt(s.Id, strings.Repeat("x", 500_000))
@@ -306,23 +308,23 @@ func TestAReaderThatHoldsASnapshotIsCutOff(t *testing.T) {
 // TestOneAddressLeavesRoom for others, also where nobody has given it a share.
 func TestOneAddressLeavesRoom(t *testing.T) {
 	t.Parallel()
-	if c := DefaultConfig(); c.MaxPerAddress < 1 || c.MaxPerAddress > c.MaxConnections/2 {
+	if c := rpc.DefaultConfig(); c.MaxPerAddress < 1 || c.MaxPerAddress > c.MaxConnections/2 {
 		t.Errorf("one address may have %d of %d connections", c.MaxPerAddress, c.MaxConnections)
 	}
 }
 
 func TestConfig(t *testing.T) {
 	t.Parallel()
-	if err := DefaultConfig().Validate(); err != nil {
+	if err := rpc.DefaultConfig().Validate(); err != nil {
 		t.Error(err)
 	}
-	err := Config{}.Validate()
+	err := rpc.Config{}.Validate()
 	for _, word := range []string{"version", "connections", "request budget", "request timeout", "leader timeout", "stall timeout"} {
 		if err == nil || !strings.Contains(err.Error(), word) {
 			t.Errorf("%v does not tell of %s", err, word)
 		}
 	}
-	if _, err := New(Config{}, nil, nil); err == nil {
+	if _, err := rpc.New(rpc.Config{}, nil, nil); err == nil {
 		t.Error("a server without a configuration is made")
 	}
 }
@@ -363,7 +365,7 @@ func TestMetricsPort(t *testing.T) {
 	if code, body, _ := get("HEAD", "/health"); code != 200 || body != "" {
 		t.Errorf("HEAD is %d %s", code, body)
 	}
-	r.log.set(func() { r.log.ready = errors.New("no leader") })
+	r.log.Set(func() { r.log.NotReady = errors.New("no leader") })
 	for _, path := range []string{"/health", "/ready"} {
 		if code, body, _ := get("GET", path); code != 503 || !strings.Contains(body, "no leader") {
 			t.Errorf("%s without a leader is %d %s", path, code, body)
@@ -374,7 +376,7 @@ func TestMetricsPort(t *testing.T) {
 // TestANodeWithoutItsVoteServesAndIsNotReady: it takes calls, and nobody may stop another node because of it.
 func TestANodeWithoutItsVoteServesAndIsNotReady(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.Awaits = func() error { return errors.New("no vote yet") } })
+	r := start(t, func(c *rpc.Config) { c.Awaits = func() error { return errors.New("no vote yet") } })
 	for path, want := range map[string]int{"/health": http.StatusOK, "/ready": http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()
 		r.server.MetricsServer().Handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
@@ -397,7 +399,7 @@ func TestOneCallerDoesNotHoldTheMetricsPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := r.server.MetricsServer()
-	go func() { _ = ServeMetrics(server, lis) }()
+	go func() { _ = rpc.ServeMetrics(server, lis) }()
 	defer func() { _ = server.Close() }()
 	for range maxHTTPConnections + 1 {
 		c, err := net.Dial("tcp", lis.Addr().String())
@@ -428,14 +430,14 @@ func TestServeMetricsEndsWithItsServer(t *testing.T) {
 	}
 	server := r.server.MetricsServer()
 	done := make(chan error, 1)
-	go func() { done <- ServeMetrics(server, lis) }()
+	go func() { done <- rpc.ServeMetrics(server, lis) }()
 	if err := server.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if err := ServeMetrics(&http.Server{ReadHeaderTimeout: time.Second}, lis); err == nil {
+	if err := rpc.ServeMetrics(&http.Server{ReadHeaderTimeout: time.Second}, lis); err == nil {
 		t.Error("a closed listener is served")
 	}
 }
@@ -444,19 +446,19 @@ func TestServeMetricsEndsWithItsServer(t *testing.T) {
 func TestAStreamThatEndsTellsWhatBecameOfItsProposal(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cut := &LogError{Kind: Interrupted, Err: context.Canceled}
+	cut := &rpc.LogError{Kind: rpc.Interrupted, Err: context.Canceled}
 	if got := txn.WithCancelCause(ctx, cut); !errors.Is(got, cut) {
 		t.Errorf("of a stream that goes on: %v", got)
 	}
 	cancel(txn.ErrStopping)
-	var log *LogError
-	if err := txn.WithCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != Stopping || log.NotProposed {
+	var log *rpc.LogError
+	if err := txn.WithCancelCause(ctx, cut); !errors.As(err, &log) || log.Kind != rpc.Stopping || log.NotProposed {
 		t.Errorf("of a proposal: %v", err)
 	}
-	if err := txn.WithCancelCause(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != Stopping || !log.NotProposed {
+	if err := txn.WithCancelCause(ctx, ctx.Err()); !errors.As(err, &log) || log.Kind != rpc.Stopping || !log.NotProposed {
 		t.Errorf("of a read: %v", err)
 	}
-	if err := txn.WithCancelCause(ctx, errDisk); !errors.Is(err, errDisk) {
+	if err := txn.WithCancelCause(ctx, fixture.ErrDisk); !errors.Is(err, fixture.ErrDisk) {
 		t.Errorf("of another error: %v", err)
 	}
 }
@@ -469,7 +471,7 @@ func TestAClosedStoreIsNoDamage(t *testing.T) {
 	stream, _ := r.events(&pb.StreamEventsRequest{})
 	r.prompt(s.Id, "x")
 	take(t, stream, 1)
-	if err := r.log.machine.Store().Close(); err != nil {
+	if err := r.log.Machine.Store().Close(); err != nil {
 		t.Fatal(err)
 	}
 	for _, err := range []error{

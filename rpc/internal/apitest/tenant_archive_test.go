@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -39,7 +39,7 @@ func TestArchivesOfTheSameSessionIDStayApart(t *testing.T) {
 	id, _ := a.conversation()
 	acme := a.twin("acme")
 	theirs, ours := a.archiveNow(id), acme.archiveNow(id)
-	row, err := a.server.tenants.RowByName("acme")
+	row, err := a.server.Tenants.RowByName("acme")
 	if err != nil || !strings.HasPrefix(theirs.ArchiveId, id) || !strings.HasPrefix(ours.ArchiveId, fmt.Sprintf("t%d.%s", row.Id, id)) {
 		t.Fatalf("archive ids %s and %s: %v", theirs.ArchiveId, ours.ArchiveId, err)
 	}
@@ -140,7 +140,7 @@ func TestBackgroundWorkReachesEveryTenant(t *testing.T) {
 	}
 
 	acme.policy(&pb.RetentionPolicy{Name: "short", Days: 1, AutoDelete: true, IsDefault: true})
-	a.log.set(func() { a.log.stamp += int64(48 * time.Hour) })
+	a.log.Set(func() { a.log.Stamp += int64(48 * time.Hour) })
 	retention := &archival.Retention{
 		Sessions: a.server.Archives(), Archiver: archiver, Interval: time.Millisecond, Logger: a.config.Logger, Swept: func(int, time.Duration, error) {},
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -52,7 +52,7 @@ func (f *forgetful) furnish() (held string) {
 // rowsOfTenant lists the rows of a tenant, apart from its own and those of its redacted events.
 func (f *forgetful) rowsOfTenant(id uint32) (found []string) {
 	f.t.Helper()
-	snap := f.log.machine.Store().Snapshot()
+	snap := f.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	err := snap.WalkRows(func(key, _ []byte) error {
 		if text := store.Describe(key); strings.Contains(text, fmt.Sprintf("tenant %d, ", id)) && !strings.Contains(text, "feed") {
@@ -117,7 +117,7 @@ func TestDeletingATenantLeavesNothing(t *testing.T) {
 	held := acme.furnish()
 	erased := acme.session().Id
 	earlier := acme.receiptOf(must[*pb.Erasure](t)(acme.Erase(f.ctx(), &pb.EraseRequest{SessionId: erased})))
-	row := must[*logpb.Tenant](t)(f.server.tenants.RowByName("acme"))
+	row := must[*logpb.Tenant](t)(f.server.Tenants.RowByName("acme"))
 	file, before := f.backUp(), f.graphNow()
 
 	request := &pb.DeleteTenantRequest{Name: "acme"}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/events"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
@@ -110,7 +111,7 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 	defer cancel()
 	var replies []proto.Message
 	var err error
-	if isSubscription(name) { // it does not end, and sends its headers once it has accepted the request
+	if r.server.IsSubscription(name) { // it does not end, and sends its headers once it has accepted the request
 		stream := must[grpc.ClientStream](r.t)(r.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, name))
 		_ = stream.SendMsg(req)
 		if header, _ := stream.Header(); len(header.Get(events.HeaderLastEvent)) == 0 {
@@ -131,7 +132,7 @@ func (r *rig) observe(key, name string, m protoreflect.MethodDescriptor, req pro
 		})
 	}
 	slices.Sort(parts)
-	shape = fmt.Sprint(status.Code(err), " ", anyUUID.ReplaceAllString(status.Convert(err).Message(), "ID"), infoOf(err).Reason, parts)
+	shape = fmt.Sprint(status.Code(err), " ", anyUUID.ReplaceAllString(status.Convert(err).Message(), "ID"), fixture.InfoOf(err).Reason, parts)
 	return shape, fmt.Sprint(replies, err)
 }
 
@@ -232,11 +233,11 @@ func TestAnotherTenantsTokensEventIDsAndIdempotencyKeys(t *testing.T) {
 
 	sessions := must[*pb.ListSessionsResponse](t)(r.ListSessions(victim, &pb.ListSessionsRequest{Limit: 1}))
 	_, err := r.ListSessions(curious, &pb.ListSessionsRequest{Limit: 1, PageToken: sessions.NextPageToken})
-	if fieldOf(err) != "page_token" {
+	if fixture.FieldOf(err) != "page_token" {
 		t.Errorf("ListSessions with another tenant's token: %v", err)
 	}
 	nodes := must[*pb.QueryResponse](t)(r.Query(victim, &pb.QueryRequest{Limit: 1}))
-	if _, err := r.Query(curious, &pb.QueryRequest{Limit: 1, PageToken: nodes.NextPageToken}); fieldOf(err) != "page_token" {
+	if _, err := r.Query(curious, &pb.QueryRequest{Limit: 1, PageToken: nodes.NextPageToken}); fixture.FieldOf(err) != "page_token" {
 		t.Errorf("Query with another tenant's token: %v", err)
 	}
 
@@ -267,7 +268,7 @@ func TestBatchWithAnotherTenantsSessionChangesNothing(t *testing.T) {
 	for _, session := range []string{own, foreign} {
 		batch.Nodes = append(batch.Nodes, &pb.Node{NodeData: &pb.Node_Prompt{Prompt: &pb.PromptNode{SessionId: session, Content: "x"}}})
 	}
-	if _, err := r.BatchCreateNodes(ctx, batch); infoOf(err).Reason != "NOT_FOUND" || count() != before {
+	if _, err := r.BatchCreateNodes(ctx, batch); fixture.InfoOf(err).Reason != "NOT_FOUND" || count() != before {
 		t.Errorf("got %v and %d nodes, want NOT_FOUND and %d", err, count(), before)
 	}
 }

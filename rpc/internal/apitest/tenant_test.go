@@ -1,7 +1,6 @@
-package rpc
+package apitest
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -17,60 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-func (r *rig) tenants() graphgrpc.TenantServiceClient {
-	return graphgrpc.NewTenantServiceClient(r.conn)
-}
-
-func (r *rig) createTenant(name string, quotas *pb.TenantQuotas) *pb.Tenant {
-	r.t.Helper()
-	return must[*pb.Tenant](r.t)(r.tenants().Create(r.ctx(), &pb.CreateTenantRequest{Name: name, Quotas: quotas}))
-}
-
-func (r *rig) updateTenant(req *pb.UpdateTenantRequest) {
-	r.t.Helper()
-	must[*pb.Tenant](r.t)(r.tenants().Update(r.ctx(), req))
-}
-
-// sending returns a client of the same server that adds metadata to every call.
-func (r *rig) sending(pairs ...string) *rig {
-	c := *r
-	c.conn = r.dial(
-		grpc.WithUnaryInterceptor(func(ctx context.Context, m string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
-			return invoke(metadata.AppendToOutgoingContext(ctx, pairs...), m, req, reply, cc, o...)
-		}),
-		grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, m string, open grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
-			return open(metadata.AppendToOutgoingContext(ctx, pairs...), d, cc, m, o...)
-		}))
-	c.MemoryGraphServiceClient, c.transfer = graphgrpc.NewMemoryGraphServiceClient(c.conn), graphgrpc.NewGraphTransferServiceClient(c.conn)
-	return &c
-}
-
-// adminOf returns a client that is an admin of a tenant. Call it while no call is in flight: it adds a stage that stands
-// in for a credential.
-func (r *rig) adminOf(tenant string) *rig {
-	const header = "test-admin-of"
-	if !slices.ContainsFunc(r.server.chain, func(st stage) bool { return st.name == header }) {
-		at := slices.IndexFunc(r.server.chain, func(st stage) bool { return st.name == "identity" })
-		r.server.chain = slices.Insert(r.server.chain, at+1, stage{header, func(ctx context.Context, c *call, next chain) error {
-			if names := metadata.ValueFromIncomingContext(ctx, header); len(names) > 0 {
-				c.Identity = auth.Identity{Role: auth.Admin, TenantName: names[0]}
-			}
-			return next.run(ctx, c)
-		}})
-	}
-	return r.sending(header, tenant)
-}
-
-func wantRefusal(t *testing.T, err error, code codes.Code, reason, text string) {
-	t.Helper()
-	if status.Code(err) != code || infoOf(err).GetReason() != reason || !strings.Contains(status.Convert(err).Message(), text) {
-		t.Errorf("got %v (%s), want %v (%s) with %q", err, infoOf(err).GetReason(), code, reason, text)
-	}
-}
 
 func (r *rig) listError(pairs ...string) error {
 	_, err := r.ListSessions(r.ctx(pairs...), &pb.ListSessionsRequest{})
@@ -139,10 +85,10 @@ func TestALaggingNodeUsesTheCurrentTenant(t *testing.T) {
 	acme := r.adminOf("acme")
 	duringBarrier := func(c *logpb.Command) {
 		encoded := must[[]byte](t)(fsm.EncodeCommand(c))
-		r.log.set(func() {
-			r.log.fault = func() error {
-				r.log.fault = nil
-				return r.log.applyLocked(encoded).Err
+		r.log.Set(func() {
+			r.log.Fault = func() error {
+				r.log.Fault = nil
+				return r.log.ApplyLocked(encoded).Err
 			}
 		})
 	}
@@ -150,7 +96,7 @@ func TestALaggingNodeUsesTheCurrentTenant(t *testing.T) {
 	if err := acme.listError(); err != nil {
 		t.Fatalf("a tenant that was just created: %v", err)
 	}
-	id := must[*logpb.Tenant](t)(r.server.tenants.RowByName("acme")).Id
+	id := must[*logpb.Tenant](t)(r.server.Tenants.RowByName("acme")).Id
 	duringBarrier(&logpb.Command{Operation: &logpb.Command_UpdateTenant{UpdateTenant: &logpb.UpdateTenant{Id: id, Suspended: proto.Bool(true)}}})
 	wantRefusal(t, acme.listError(), codes.PermissionDenied, "TENANT_SUSPENDED", "suspended")
 }
@@ -185,8 +131,8 @@ func TestQuotasNameThemselvesAndSpareOtherTenants(t *testing.T) {
 		err = acme.listError()
 	}
 	wantRefusal(t, err, codes.ResourceExhausted, "QUOTA_REQUESTS_PER_SECOND", "quota requests_per_second")
-	if retryOf(err) == 0 || r.listError() != nil {
-		t.Errorf("retry after %v; another tenant gets %v", retryOf(err), r.listError())
+	if fixture.RetryOf(err) == 0 || r.listError() != nil {
+		t.Errorf("retry after %v; another tenant gets %v", fixture.RetryOf(err), r.listError())
 	}
 }
 

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
 func TestPageTokensOfCheckpointsAndArchivesBelongToTheirTenant(t *testing.T) {
@@ -30,8 +31,8 @@ func TestPageTokensOfCheckpointsAndArchivesBelongToTheirTenant(t *testing.T) {
 			t.Errorf("%s: the tokens of two pages are %q and %q", name, token, next)
 		}
 		_, err := list(acme, token)
-		refusedWith(t, err, codes.InvalidArgument, "", "page_token")
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", "page_token")
 		_, err = list(a, token[:len(token)-4])
-		refusedWith(t, err, codes.InvalidArgument, "", "page_token")
+		fixture.RefusedWith(t, err, codes.InvalidArgument, "", "page_token")
 	}
 }

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 )
 
 func (r recorder) exportSpans(b *testing.B, list ...*tracepb.Span) {
-	reply, err := (&otlp.TraceService{Graph: r.server.engine}).Export(b.Context(), spans(list...).(*tracecollector.ExportTraceServiceRequest))
+	reply, err := (&otlp.TraceService{Graph: r.server.Engine}).Export(b.Context(), spans(list...).(*tracecollector.ExportTraceServiceRequest))
 	if err != nil || reply.PartialSuccess != nil {
 		b.Fatal(reply, err)
 	}

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -14,20 +14,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/testing/protocmp"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
-	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-func (r *rig) listTraces(req *pb.ListTracesRequest) (all []*pb.TraceSummary) {
-	r.t.Helper()
-	for page, err := range client.Pages(r.ctx(), graphgrpc.NewTraceServiceClient(r.conn).ListTraces, req) {
-		all = append(all, must[*pb.ListTracesResponse](r.t)(page, err).Traces...)
-	}
-	return all
-}
 
 // wantQuestions checks the questions of the listed traces.
 func (r *rig) wantQuestions(req *pb.ListTracesRequest, want ...string) {
@@ -81,7 +72,7 @@ func (r *rig) checkTraces() []*pb.TraceSummary {
 // traceRows returns the derived rows of traces.
 func (r *rig) traceRows() (rows []string) {
 	r.listTraces(&pb.ListTracesRequest{}) // waits for the index
-	snap := r.log.machine.Store().Snapshot()
+	snap := r.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	if err := snap.WalkRows(func(key, value []byte) error {
 		if key[0] == 0x20 && (key[1] >= 0x2b && key[1] <= 0x30 || key[1] == 0x3f) {
@@ -92,25 +83,6 @@ func (r *rig) traceRows() (rows []string) {
 		r.t.Fatal(err)
 	}
 	return rows
-}
-
-// checkRebuiltTraces compares the rows with those of a replica that builds them from the final graph.
-func (r *rig) checkRebuiltTraces() {
-	r.t.Helper()
-	machine := fsm.New(store.OpenMemory())
-	cleanUp(r.t, func() {
-		if err := machine.Close(); err != nil {
-			r.t.Error(err)
-		}
-	})
-	r.log.set(func() { machine.Apply(r.log.entries) })
-	rebuilt := startOn(r.t, &memoryLog{machine: machine})
-	for more := true; more; {
-		more = must[bool](r.t)(rebuilt.server.engine.Indexer.Step())
-	}
-	if diff := cmp.Diff(r.traceRows(), rebuilt.traceRows()); diff != "" {
-		r.t.Errorf("rows of traces (-maintained +rebuilt):\n%s", diff)
-	}
 }
 
 //test:norace
@@ -127,7 +99,7 @@ func TestCapturesGiveTheSameTraceRowsInAnyOrder(t *testing.T) {
 			inOrder.ingest(requests...)
 			for _, req := range slices.Backward(singly(requests)) {
 				reversed.ingest(req)
-				must[bool](t)(reversed.server.engine.Indexer.Step())
+				must[bool](t)(reversed.server.Engine.Indexer.Step())
 			}
 			check := (*rig).checkTraces
 			// Ids are generated, and the graph keeps the latency of the first of several reports of a call.
@@ -234,7 +206,7 @@ func TestTracesAreSelected(t *testing.T) {
 	other.wantQuestions(&pb.ListTracesRequest{}, "theirs")
 	w.wantQuestions(&pb.ListTracesRequest{SessionKey: "chat of ada"}, "c", "a")
 	_, err := w.tryTrace(&pb.GetTraceRequest{TraceId: turn.PromptId})
-	refusedWith(t, err, codes.NotFound, "Trace not found: "+turn.PromptId, "")
+	fixture.RefusedWith(t, err, codes.NotFound, "Trace not found: "+turn.PromptId, "")
 }
 
 func TestATraceIsFoundByEachOfItsConversations(t *testing.T) {

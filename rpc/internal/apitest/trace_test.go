@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"encoding/json"
@@ -20,25 +20,13 @@ import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-func chainSpan(trace, id, parent byte, input string) *tracepb.Span {
-	return testSpan(trace, id, parent, obj{"openinference.span.kind": "CHAIN", "input.value": input})
-}
-
-func retrieverSpan(trace, id, parent byte, text string) *tracepb.Span {
-	return testSpan(trace, id, parent, obj{"openinference.span.kind": "RETRIEVER", "retrieval.documents.0.document.content": text})
-}
-
 func (r *rig) tryTrace(req *pb.GetTraceRequest) (*pb.Trace, error) {
 	return graphgrpc.NewTraceServiceClient(r.conn).GetTrace(r.ctx(), req)
-}
-
-func (r *rig) trace(id string) *pb.Trace {
-	r.t.Helper()
-	return must[*pb.Trace](r.t)(r.tryTrace(&pb.GetTraceRequest{TraceId: id}))
 }
 
 func (r *rig) contextOf(id string) *pb.GetContextResponse {
@@ -181,7 +169,7 @@ func TestWaitingPartsArePickedUpAfterFinalize(t *testing.T) {
 	if call := r.nodesOf(stored.ResponseType)[0].Recording.Call; call.StartTime != nil || len(r.nodesOf(stored.SpanType)) > 0 {
 		t.Errorf("level 2 stored what release 0.2.0 would drop: %v", call)
 	}
-	must[fsm.Result](t)(r.server.engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: 3}}}))
+	must[fsm.Result](t)(r.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: 3}}}))
 	r.ingest(spans(testSpan(1, 1, 0, obj{"session.id": "k"})))
 	got := r.trace(traceID(1))
 	if len(got.Spans) != 3 || got.Spans[2].ResponseId == "" || r.summarize().Conversation != "k" {
@@ -237,7 +225,7 @@ func TestPluginsSeeSpansDocumentsAndLabels(t *testing.T) {
 
 func TestSpanContentCanBeTurnedOff(t *testing.T) {
 	t.Parallel()
-	r := start(t, func(c *Config) { c.SpanContentOff = true })
+	r := start(t, func(c *rpc.Config) { c.SpanContentOff = true })
 	r.ingest(spans(chainSpan(1, 1, 0, "zebra"), retrieverSpan(1, 2, 1, "a document"), chatSpan(1, 3, 1, "q", "a:r")))
 	if got := r.trace(traceID(1)); len(got.Spans) != 3 || r.logged("zebra") > 0 || len(r.contextOf(traceID(1)).Documents) != 1 {
 		t.Errorf("got %v", got)

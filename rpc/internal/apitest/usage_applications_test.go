@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -71,7 +71,7 @@ func TestApplicationsAreSelectedAcrossAnUpgrade(t *testing.T) {
 		}
 	}
 	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.ServiceLevel}}
-	must[fsm.Result](t)(a.server.engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
+	must[fsm.Result](t)(a.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
 	send(4)
 	a.ingest(spansOfService("index", failing(retrieverSpan(9, 1, 0, "no call follows"))))
 	check := func() {

@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"errors"
@@ -21,10 +21,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
-
-func (r *rig) usage() graphgrpc.UsageServiceClient { return graphgrpc.NewUsageServiceClient(r.conn) }
 
 // A usageHistory makes random writes and queries.
 type usageHistory struct {
@@ -191,7 +190,7 @@ func (h *usageHistory) largeSession() string {
 }
 
 func (h *usageHistory) look() {
-	snap := h.log.machine.Store().Snapshot()
+	snap := h.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	priced := h.model != nil && h.model.priced
 	h.model = newUsageModel(h.t, snap.View(graph.DefaultTenant), h.model)
@@ -268,26 +267,26 @@ func (h *usageHistory) compare(r *rig) {
 // compareFollower starts a replica on its directory, brings it up to date by the log or by a snapshot, and compares it.
 func (h *usageHistory) compareFollower(t *testing.T, dir string) {
 	machine := fsm.New(must[*store.Store](t)(store.OpenPebble(dir, store.Options{CacheBytes: 16 << 20, MemTableBytes: 1 << 20})))
-	cleanUp(t, func() {
+	fixture.CleanUp(t, func() {
 		if err := errors.Join(machine.Store().Flush(), machine.Close()); err != nil {
 			t.Error(err)
 		}
 	})
 	keys := [][]string{{"team"}, {"team"}, {"team"}, {"app", "team"}}[h.IntN(4)]
-	r := startOn(t, &memoryLog{machine: machine}, func(c *Config) { c.UsageMetadataKeys = keys })
+	r := startOn(t, &fixture.Log{Machine: machine}, func(c *rpc.Config) { c.UsageMetadataKeys = keys })
 	if h.IntN(3) == 0 {
-		checkpoint, err := h.log.machine.Store().OpenCheckpoint()
+		checkpoint, err := h.log.Machine.Store().OpenCheckpoint()
 		if err != nil {
 			t.Fatal(err)
 		}
 		staged := must[*store.Staged](t)(machine.Store().Stage(checkpoint))
-		if err := errors.Join(checkpoint.Close(), machine.Install(staged, h.log.index, 1)); err != nil {
+		if err := errors.Join(checkpoint.Close(), machine.Install(staged, h.log.Index, 1)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for entries := range slices.Chunk(h.log.entries[machine.Applied():], 1+h.IntN(10)) {
+	for entries := range slices.Chunk(h.log.Applied[machine.Applied():], 1+h.IntN(10)) {
 		if machine.Apply(entries); h.IntN(2) == 0 {
-			must[bool](t)(r.server.engine.Indexer.Step())
+			must[bool](t)(r.server.Engine.Indexer.Step())
 		}
 	}
 	for range 6 {
@@ -310,7 +309,7 @@ func TestUsageAgreesWithABruteForceModel(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			h := &usageHistory{Rand: rand.New(rand.NewPCG(seed, 28)), conversations: map[string][]any{}}
-			h.archiveRig = startArchiveRigOn(t, newPebbleLog(t), func(c *Config) { c.UsageMetadataKeys = []string{"team"} })
+			h.archiveRig = startArchiveRigOn(t, newPebbleLog(t), func(c *rpc.Config) { c.UsageMetadataKeys = []string{"team"} })
 			dir := t.TempDir()
 			h.look()
 			for i := range 250 {
@@ -361,7 +360,7 @@ func (h *usageHistory) removeEverything(archive bool) {
 			h.t.Fatal(err)
 		}
 		if s.Id == large {
-			if must[[]byte](h.t)(h.log.machine.Chore(fsm.Retention{})) == nil {
+			if must[[]byte](h.t)(h.log.Machine.Chore(fsm.Retention{})) == nil {
 				h.t.Error("the large session left no tombstone")
 			}
 			check()
@@ -370,7 +369,7 @@ func (h *usageHistory) removeEverything(archive bool) {
 	h.sweep()
 	check()
 	h.checkState()
-	snap := h.log.machine.Store().Snapshot()
+	snap := h.log.Machine.Store().Snapshot()
 	defer snap.Close()
 	if err := snap.WalkRows(func(key, _ []byte) error {
 		if key[0] == 0x20 && key[1] >= 0x20 && key[1] <= 0x3f {
@@ -389,7 +388,7 @@ func TestUsageCountsACallOnceWhileItsPartsArriveAndItsSessionIsMerged(t *testing
 	requests := slices.Concat(messageLogs(1, 2, first...), eachSpan(chatSpan(1, 2, 1), toolSpan(1, 3, 1, "found"), chatSpan(1, 4, 1, second...),
 		chatSpan(2, 6, 5, slices.Concat(second, say("q2", "a:r2"))...), keySpan(1, 1, 0, "k"), keySpan(2, 5, 0, "k")))
 	for seed := range uint64(10) {
-		r := start(t, func(c *Config) { c.UsageMetadataKeys = []string{"session_key"} })
+		r := start(t, func(c *rpc.Config) { c.UsageMetadataKeys = []string{"session_key"} })
 		h := &usageHistory{archiveRig: &archiveRig{rig: r}, Rand: rand.New(rand.NewPCG(seed, 28))}
 		h.Shuffle(len(requests), func(i, j int) { requests[i], requests[j] = requests[j], requests[i] })
 		for _, req := range requests {
@@ -404,14 +403,14 @@ func TestUsageCountsACallOnceWhileItsPartsArriveAndItsSessionIsMerged(t *testing
 	}
 }
 
-func newPebbleLog(t *testing.T) *memoryLog {
+func newPebbleLog(t *testing.T) *fixture.Log {
 	dir := t.TempDir() // first, so that it is removed after the store is closed
-	l := newBlankLog(t)
-	if err := l.machine.Close(); err != nil {
+	l := fixture.NewBlankLog(t)
+	if err := l.Machine.Close(); err != nil {
 		t.Fatal(err)
 	}
 	// Pebble charges memtables to the block cache, so a cache that is no larger than they are holds no block.
-	l.machine = fsm.New(must[*store.Store](t)(store.OpenPebble(dir, store.Options{CacheBytes: 32 << 20, MemTableBytes: 4 << 20})))
-	l.boot(t)
+	l.Machine = fsm.New(must[*store.Store](t)(store.OpenPebble(dir, store.Options{CacheBytes: 32 << 20, MemTableBytes: 4 << 20})))
+	l.Boot(t)
 	return l
 }

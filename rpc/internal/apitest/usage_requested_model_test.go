@@ -1,6 +1,6 @@
 //test:norace-file
 
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -31,7 +31,7 @@ func TestFailuresAndSuccessesShareTheRequestedModel(t *testing.T) {
 	w := a.browser()
 	w.record(exchangeOfModels("old", "gpt-4o", "gpt-4o-2024-08-06"))
 	raise := &logpb.Command_RaiseFeatureLevel{RaiseFeatureLevel: &logpb.RaiseFeatureLevel{Level: txn.ServiceLevel}}
-	must[fsm.Result](t)(a.server.engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
+	must[fsm.Result](t)(a.server.Engine.ProposeInternal(t.Context(), 0, &logpb.Command{Operation: raise}))
 	for id, models := range map[string][2]string{
 		"dated": {"gpt-4o", "gpt-4o-2024-08-06"}, "unstated": {"", "gpt-4o-2024-08-06"}, "failed": {"gpt-4o", ""},
 		"alias": {"smart", "gpt-4o-2024-08-06"}, "pinned": {"gpt-4o-2024-05-13", "gpt-4o-2024-05-13"}, "retired": {"gpt-4o-2024-05-13", ""},

@@ -1,4 +1,4 @@
-package rpc
+package apitest
 
 import (
 	"fmt"
@@ -121,8 +121,8 @@ func TestAScopeReadsTheSameWithAndWithoutTheIndex(t *testing.T) {
 		}
 	}
 	query := must[*graph.Query](t)(graph.NewQuery(&pb.QueryRequest{NodeType: new(stored.ResponseType), Filters: map[string]string{"model": "large"}}))
-	for _, index := range []selection.Index{r.server.sessionIndex, nil} {
-		read := must[selection.Read](t)(selection.Open(t.Context(), r.server.engine, index, selection.Metadata{subject.User: "ada"}))
+	for _, index := range []selection.Index{r.server.SessionIndex, nil} {
+		read := must[selection.Read](t)(selection.Open(t.Context(), r.server.Engine, index, selection.Metadata{subject.User: "ada"}))
 		var got []string
 		var page graph.Page
 		for more := true; more; more = page.Next != nil {

@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	// usageScrapeTimeout bounds what the usage gauges add to a scrape.
 	usageScrapeTimeout = 2 * time.Second
 	// Gauges that took longer than slowUsageRead to compute are reused for usageReuse.
 	slowUsageRead = 250 * time.Millisecond
@@ -26,6 +25,8 @@ const (
 type Collector struct {
 	Engine  *txn.Engine
 	Service *Service
+	// Timeout bounds what the gauges add to a scrape. Zero means usageScrapeTimeout.
+	Timeout time.Duration
 
 	mu     sync.Mutex
 	cached []prometheus.Metric
@@ -53,7 +54,7 @@ func (g *Collector) Collect(to chan<- prometheus.Metric) {
 }
 
 func (g *Collector) readLocked() error {
-	ctx, cancel := context.WithTimeout(g.Engine.Stop, usageScrapeTimeout)
+	ctx, cancel := context.WithTimeout(g.Engine.Stop, cmp.Or(g.Timeout, usageScrapeTimeout))
 	defer cancel()
 	tenants, err := g.Engine.Tenants.Get()
 	if err != nil {

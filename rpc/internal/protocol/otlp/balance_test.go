@@ -144,7 +144,7 @@ func TestATraceBalancesInAnyOrder(t *testing.T) {
 
 // readCaptures returns the spans of every real capture by its name, each with a resource of its own.
 func readCaptures(t *testing.T) map[string][]*tracepb.ResourceSpans {
-	const root = "../../../testdata/"
+	const root = "../../apitest/testdata/"
 	captures := map[string][]*tracepb.ResourceSpans{}
 	for _, pattern := range []string{"*/*.traces.*", "*/*/*.traces.*"} {
 		for _, file := range txntest.Must(filepath.Glob(root + pattern))(t) {

@@ -65,7 +65,7 @@ func wantSameWith(t *testing.T, requests []*export, cache *request.Cache, option
 
 func capturedRequests(t *testing.T) map[string][]*export {
 	captures := map[string][]*export{}
-	for _, file := range txntest.Must(filepath.Glob("../../../testdata/otlp*/*/*.traces.pb"))(t) {
+	for _, file := range txntest.Must(filepath.Glob("../../apitest/testdata/otlp*/*/*.traces.pb"))(t) {
 		req := &export{}
 		if err := proto.Unmarshal(txntest.Must(os.ReadFile(file))(t), req); err != nil {
 			t.Fatal(err)
