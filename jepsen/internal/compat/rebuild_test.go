@@ -50,7 +50,7 @@ func requiredBuilds(node *cluster.Node) (names []string) {
 func expectNoBuilds(t *testing.T, names []string) {
 	t.Helper()
 	if len(names) > 0 {
-		t.Errorf(`after the upgrade, reads wait for a build of the indexes %q: see "Derived rows" in DESIGN.md`, names)
+		t.Errorf(`after the change of release, reads wait for a build of the indexes %q: see "Derived rows" in DESIGN.md`, names)
 	}
 }
 

@@ -21,7 +21,7 @@ const writesPerStep = 300
 // again and finalizes. After each pass, every node must hold exactly the acknowledged writes, with equal digests
 // and correct derived rows. Finalizing prevents a rollback only if the current binary supports a higher feature level.
 // An application with all addresses records and recalls throughout, without an error. From 0.5.0 on, an upgraded node
-// must not build an index that reads wait for.
+// must not build an index that reads wait for. Neither must a node that is rolled back to a release of the same level.
 func TestRollingUpgradeFromRelease(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs the released binary: run make upgrade-test")
@@ -39,6 +39,7 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	defer load.Close()
 
 	releasedLevel := featureLevel(t, c.Nodes[0])
+	currentLevel := featureLevel(t, current.startNode(t, t.TempDir(), "--in-memory"))
 	traced := newTracedSessions(t, program{path: *released}.at(c.Addresses()...), releasedLevel)
 	var app *application
 	if releasedLevel >= 2 { // level 1 has no recorded calls
@@ -83,7 +84,8 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 				// The restarted node also leads the mixed cluster, so that each version replicates to the other.
 				makeLeader(t, c, node)
 				traced.change(node.Address())
-				checksIndexes := binary == current.path && releasedLevel >= stableIndexLevel
+				isUpgrade := binary == current.path
+				checksIndexes := releasedLevel >= stableIndexLevel && (isUpgrade || currentLevel == releasedLevel)
 				if checksIndexes {
 					awaitIndexes(t, node)
 				}
@@ -97,7 +99,6 @@ func TestRollingUpgradeFromRelease(t *testing.T) {
 	underLoad("upgrade", rollTo(current.path))
 	underLoad("rollback", rollTo(*released))
 	underLoad("second upgrade", rollTo(current.path))
-	currentLevel := featureLevel(t, current.startNode(t, t.TempDir(), "--in-memory"))
 	underLoad(fmt.Sprintf("finalize from level %d to %d", releasedLevel, currentLevel), func() {
 		finalize(t, c, currentLevel)
 		awaitWrites()
