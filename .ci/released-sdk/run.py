@@ -98,8 +98,8 @@ def check_typescript(release: Release, changed_only: bool) -> list[str]:
     install = ["npm", "install", "--offline", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"]
     subprocess.run([*install, package], cwd=directory, check=True, stdout=subprocess.DEVNULL)
     tools = SDK / "typescript/node_modules"
-    for provider in ("openai", "@anthropic-ai"):
-        (directory / "node_modules" / provider).symlink_to(tools / provider)
+    for library in ("openai", "@anthropic-ai", "@google", "express"):
+        (directory / "node_modules" / library).symlink_to(tools / library)
 
     problems = []
     tsc = [str(tools / ".bin/tsc"), "--noEmit", "--strict", "--module", "nodenext", "--target", "es2022", "types.ts"]
