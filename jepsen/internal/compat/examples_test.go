@@ -14,7 +14,8 @@ import (
 // values.txt. The sample covers the two weeks before now, so a default time range finds records on any date.
 func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	createVault(t, dir)
-	node := release.startNode(t, dir+"/node", slices.Concat(vaultArgs(dir), expiryArgs, extractionArgs(t), []string{"--sample"})...)
+	args := slices.Concat(vaultArgs(dir), expiryArgs, extractionArgs(t), evaluationArgs(t), []string{"--sample"})
+	node := release.startNode(t, dir+"/node", args...)
 	client := release.at(node.Address())
 	a := api{address: node.Address()}
 
@@ -39,6 +40,9 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	media := paths[slices.IndexFunc(paths, func(path string) bool { return strings.HasPrefix(path, "/v1/media/") })]
 	call := live.get("/v1/responses/refund-USER/context")
 	live.recordLab()
+	recordKioskSettings(t, client)
+	live.recordKiosk()
+	setScoreRule(t, a, 0.5)
 	archived := shop{t, a, "archived"}
 	archived.recordSession()
 	archivedCall := archived.get("/v1/responses/refund-USER/context")

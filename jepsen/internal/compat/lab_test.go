@@ -102,11 +102,14 @@ func recordFoldedCall(t *testing.T, client program) []string {
 	return []string{"/v1/usage?model=m-folded", "/v1/calls?model=m-folded"}
 }
 
-// expectLabFields fails the recording of a fixture whose export lacks a field of level 5.
-func expectLabFields(t *testing.T, export string) {
-	for _, name := range []string{
-		"order", "tools_order", "parameters_order", "omitted", "requested_model", "arrived_at", "aside", "folded", "repetition", "stated_usage",
-	} {
+// labFields are the fields of level 5 that an export has.
+var labFields = []string{
+	"order", "tools_order", "parameters_order", "omitted", "requested_model", "arrived_at", "aside", "folded", "repetition", "stated_usage",
+}
+
+// expectFields fails the recording of a fixture whose export lacks one of the fields.
+func expectFields(t *testing.T, export string, names []string) {
+	for _, name := range names {
 		if !regexp.MustCompile(`"` + name + `": ?(true|[1-9]|"[^"]|[\[{]")`).MatchString(export) {
 			t.Errorf("the fixture has no %s", name)
 		}

@@ -79,9 +79,10 @@ func startSecureNode(t *testing.T, p program) string {
 	return "http://" + node.MetricsAddress()
 }
 
-// startUsedNode starts a node with a priced call, its scores and an extraction, and returns the URL of its metrics port.
+// startUsedNode starts a node with a priced call, its scores, an extraction, a score rule, a refused call and a key that
+// expires. It returns the URL of its metrics port.
 func startUsedNode(t *testing.T, p program) string {
-	node := p.startNode(t, t.TempDir(), append(extractionArgs(t), "--in-memory")...)
+	node := p.startNode(t, t.TempDir(), slices.Concat(extractionArgs(t), evaluationArgs(t), []string{"--in-memory"})...)
 	a := api{address: node.Address()}
 	p.at(a.address).run(t, "price", "set", "m-1", "2", "8")
 	recordCall(t, a, "ada", 2)
@@ -89,6 +90,12 @@ func startUsedNode(t *testing.T, p program) string {
 	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "helpful", "value": 1}`)
 	a.post(t, "/v1/scores", `{"call_id": "call-ada-2", "name": "tone", "value": "kind"}`)
 	a.post(t, "/v1/memories/extract", `{"session_key": "chat-ada", "namespace": ["facts"]}`)
+	p.at(a.address).run(t, "price", "set", "m-rule", "2", "8")
+	startScoreRule(t, a)
+	created := values(t, p.at(a.address).run(t, "key", "create", "--role", "reader", "--expires", "24h", "-o", "json"))[0]
+	reader := api{a.address, field(created, "key").(string)}
+	reader.get(t, "/v1/sessions")
+	reader.exchange(t, "POST", "/v1/calls", `{"input": "May I write?", "output": "No."}`)
 	return "http://" + node.MetricsAddress()
 }
 

@@ -46,7 +46,8 @@ func TestWriteFixtures(t *testing.T) {
 func recordNode(t *testing.T, p program, f fixture) {
 	writeFile(t, f.dir+"/archive.key", strings.Repeat("0123456789abcdef", 4))
 	must(t, os.Mkdir(f.dir+"/vault", 0o700))
-	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), expiryArgs, embeddingArgs(t, true), extractionArgs(t))...)
+	endpoints := slices.Concat(embeddingArgs(t, true), extractionArgs(t), evaluationArgs(t))
+	node := p.startNode(t, f.dir+"/node", slices.Concat(vaultArgs(f.dir), expiryArgs, endpoints)...)
 	client := p.at(node.Address())
 	backup := func() { client.run(t, "backup", "follow", "--once", "--dir", f.dir+"/backup") }
 
@@ -60,6 +61,10 @@ func recordNode(t *testing.T, p program, f fixture) {
 	paths := slices.Concat(recordDeskSettings(t, client), shop{t, application, "ada"}.record())
 	expireSession(t, client, "At noon.")
 	paths = slices.Concat(paths, shop{t, application, "ada"}.recordLab(), recordFoldedCall(t, client))
+	recordKioskSettings(t, client)
+	paths = append(paths, shop{t, application, "ada"}.recordKiosk()...)
+	startScoreRule(t, application)
+	awaitScoreRule(t, application)
 	populate(t, node.Address(), "erased")
 	shop{t, application, "erased"}.recordSession()
 	recordUser(t, application, "erased")
@@ -71,40 +76,52 @@ func recordNode(t *testing.T, p program, f fixture) {
 	backup()
 
 	// From here on, writes reach the log and the increments, but not the store's files.
-	archived := populate(t, node.Address(), "archived")
-	archivedPaths := shop{t, application, "archived"}.recordSession()
-	archivedShop := field(application.get(t, "/v1/responses/order-archived/context"), "session_id").(string)
-	archivedPaths = append(archivedPaths, shop{t, application, "archived"}.recordLabSession()...)
-	archivedLab := field(application.get(t, "/v1/responses/route-archived/context"), "session_id").(string)
-	f.record(t, client, "archived.txt", append(gets(archivedPaths),
-		"export --session "+archived.session, "export --session "+archivedShop, "export --session "+archivedLab)...)
-	client.run(t, "archive", "now", archivedLab)
-	client.run(t, "archive", "now", archivedShop)
-	client.run(t, "archive", "now", archived.session)
+	archived := recordArchives(t, client, application, f)
 	backup()
 	last := populate(t, node.Address(), "last")
 	recordUser(t, application, "bob")
 	recordThread(t, application, "bob")
 	awaitVector(t, application, "bob")
-	paths = slices.Concat(paths, shop{t, application, "bob"}.record(), shop{t, application, "bob"}.recordLab())
+	bob := shop{t, application, "bob"}
+	paths = slices.Concat(paths, bob.record(), bob.recordLab(), bob.recordKiosk())
 	client.run(t, "archive", "policy", "set", "support", "--days", "36525")
 	client.run(t, "archive", "hold", last.session, "--reason", "case 12")
 	backup()
 
 	client.run(t, "export", "-o", f.dir+"/export.jsonl")
 	expectEveryNodeType(t, readFile(t, f.dir+"/export.jsonl"))
-	expectLabFields(t, readFile(t, f.dir+"/export.jsonl"))
+	expectFields(t, readFile(t, f.dir+"/export.jsonl"), slices.Concat(labFields, kioskFields))
 	f.record(t, client, "node.txt", slices.Concat(reads(first, last), userReads("ada"), userReads("bob"), gets(paths), []string{
 		"archive show " + archived.session + " -o json", "archive list --held -o json", "archive policy list -o json",
 		"erase list -o json", "price list -o json", "usage --session chat-ada -o json",
 		"GET " + expiredUsage, "GET /v1/calls?session_key=shop-archived",
 		"GET /v1/traces?session_key=lab-archived", "GET /v1/traces/" + span{trace: "archived/pipeline"}.traceID(),
+		"GET /v1/calls?service=kiosk-archived", "GET /v1/traces?service=kiosk-archived", "GET /v1/scores?session_key=judged",
 		"why " + modelSpan + "-ada -o json",
 	})...)
 	must(t, node.Kill())
 	if applied, logged := progress(t, p, node); applied == 0 || applied >= logged {
 		t.Fatalf("the store is at entry %d of %d, want some entries flushed and some not", applied, logged)
 	}
+}
+
+// recordArchives archives sessions with every kind of record, after it has transcribed them.
+func recordArchives(t *testing.T, client program, application api, f fixture) conversation {
+	archived := populate(t, application.address, "archived")
+	s := shop{t, application, "archived"}
+	commands := gets(slices.Concat(s.recordSession(), s.recordLabSession(), s.recordKioskSession()))
+	sessions := []string{archived.session}
+	for _, call := range []string{"order", "route", "ticket"} {
+		sessions = append(sessions, field(s.get("/v1/responses/"+call+"-USER/context"), "session_id").(string))
+	}
+	for _, session := range sessions {
+		commands = append(commands, "export --session "+session)
+	}
+	f.record(t, client, "archived.txt", commands...)
+	for _, session := range sessions {
+		client.run(t, "archive", "now", session)
+	}
+	return archived
 }
 
 // recordPriceTiers also turns the list prices off, which change from release to release.
@@ -129,6 +146,8 @@ func recordCluster(t *testing.T, p program, f fixture) {
 	recordPriceTiers(t, p.at(c.Addresses()...))
 	paths := slices.Concat(recordDeskSettings(t, p.at(c.Addresses()...)), shop{t, api{address: c.Nodes[0].Address()}, "ada"}.record())
 	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordLab()...)
+	recordKioskSettings(t, p.at(c.Addresses()...))
+	paths = append(paths, shop{t, api{address: c.Nodes[0].Address()}, "ada"}.recordKiosk()...)
 	must(t, c.AwaitSameDigest(bounded(t)))
 	for _, node := range c.Nodes[:2] {
 		_, err := c.Snapshot(t.Context(), node)
@@ -159,6 +178,8 @@ func recordEncrypted(t *testing.T, p program, f fixture) {
 	admin := operator.with("MEMORY_GRAPH_API_KEY=" + tenant.key)
 	recordPriceTiers(t, admin)
 	paths := slices.Concat(recordDeskSettings(t, admin), shop{t, tenant, "ada"}.record(), shop{t, tenant, "ada"}.recordLab())
+	recordKioskSettings(t, admin)
+	paths = append(paths, shop{t, tenant, "ada"}.recordKiosk()...)
 	awaitVector(t, tenant, "ada")
 	operator.run(t, "cluster", "snapshot")
 	backup()

@@ -26,6 +26,7 @@ var apiRoutes = []string{
 	"GET /ui/scores", "GET /ui/quarantines", "GET /ui/cache", "GET /ui/calls", "GET /ui/tool-calls", "GET /ui/prompts",
 	"GET /ui/datasets", "GET /ui/dataset-runs", "GET /ui/health", "GET /ui/changes", "GET /ui/traces", "GET /ui/review",
 	"GET /ui/senders", "POST /v1/metrics", "GET /ui/graph",
+	"GET /ui/settings", "GET /ui/erasures", "GET /ui/download/calls?format=csv",
 }
 
 // langfuseRoutes are those below /api/public.
@@ -64,7 +65,7 @@ var sites = map[string]struct {
 }
 
 func observeRoutes(t *testing.T, p program) []string {
-	node := p.startNode(t, t.TempDir(), "--in-memory", "--pprof")
+	node := p.startNode(t, t.TempDir(), append(evaluationArgs(t), "--in-memory", "--pprof")...)
 	url := "http://" + node.Address()
 	routes := slices.Clone(apiRoutes)
 	for _, route := range langfuseRoutes {
@@ -91,6 +92,7 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 	sendSpan(t, a, root, "gen_ai.operation.name", "chat", "gen_ai.prompt", "Is it cold?", "gen_ai.completion", "No.")
 	create := func(path, body string) any { return field(a.post(t, path, "%s", body), "id") }
 	dataset := create("/v1/datasets", `{"name": "cases"}`)
+	item := create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`)
 	run := a.post(t, "/v1/dataset-runs", `{"run": {"dataset": "cases", "name": "v1"}}`)
 	for page, id := range map[string]any{
 		"/ui/sessions/ID":                 field(call, "session_id"),
@@ -98,13 +100,19 @@ func probeRecordPages(t *testing.T, address string) (observed []string) {
 		"/ui/context/ID":                  response,
 		"/ui/context/ID/diff?with=ID":     response,
 		"/ui/dataset-results?baseline=ID": field(run, "run", "id"),
+		"/ui/try?call=ID":                 response,
+		"/ui/cause?call=ID":               response,
 		"/ui/why/ID":                      response,
 		"/ui/traces/ID":                   root.traceID(),
 		"/project/default/traces/ID":      root.traceID(),
 		"/ui/memories/ID":                 create("/v1/memories", `{"namespace": ["a"], "text": "Prefers tea"}`),
 		"/ui/quarantines/ID":              create("/v1/quarantines", fmt.Sprintf(`{"node_id": %q, "reason": "wrong"}`, response)),
 		"/ui/datasets/ID":                 dataset,
-		"/ui/dataset-items/ID":            create("/v1/dataset-items", `{"dataset": "cases", "input": "a"}`),
+		"/ui/dataset-items/ID":            item,
+		"/ui/dataset-items/ID/edit":       item,
+		"/ui/datasets/ID/new-item":        dataset,
+		"/ui/upload?dataset=ID":           "cases",
+		"/ui/run?name=ID&version=1":       "greet",
 		"/ui/prompt?name=ID":              field(a.post(t, "/v1/prompts", `{"name": "greet", "text": "Hello"}`), "name"),
 	} {
 		status, mediaType, _ := request(t, "GET", "http://"+address+strings.ReplaceAll(page, "ID", fmt.Sprint(id)), "")

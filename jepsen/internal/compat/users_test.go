@@ -155,13 +155,18 @@ func embeddingArgs(t *testing.T, recording bool) []string {
 // extractionArgs starts a fake chat endpoint that ignores the request and always answers with the same fact.
 func extractionArgs(t *testing.T) []string {
 	const facts = `{"facts": [{"text": "Owns a kettle", "quote": "I bought a kettle", "supersedes": null, "pinned": false}]}`
+	return []string{"--extraction-url", startModel(t, facts), "--extraction-model", "fake"}
+}
+
+// startModel starts a fake chat endpoint with one answer, and returns its URL.
+func startModel(t *testing.T, answer string) string {
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprintf(w, `{"choices": [{"finish_reason": "stop", "message": {"role": "assistant", "content": %q}}],
-			"usage": {"prompt_tokens": 90, "completion_tokens": 10}}`, facts)
+			"usage": {"prompt_tokens": 90, "completion_tokens": 10}}`, answer)
 	}))
 	t.Cleanup(endpoint.Close)
-	return []string{"--extraction-url", endpoint.URL, "--extraction-model", "fake"}
+	return endpoint.URL
 }
 
 // awaitVector waits until a search finds the user's first prompt by its meaning alone.

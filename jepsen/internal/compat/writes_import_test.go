@@ -8,14 +8,16 @@ import (
 	"testing"
 )
 
+// importer is the directory of the importer's sample files.
+const importer = "../../../rpc/importer/testdata/"
+
 // sampleCases import each of the repository's sample files. Some are damaged, and their import fails.
 func sampleCases(t *testing.T) map[string]writeCase {
-	const importer = "../../../rpc/importer/testdata/"
 	// The samples of the formats are imported again. Their variants are not, because each import starts two processes.
 	repetitions := map[string]int{
 		importer + "shapes":            2,
 		"testdata/answers/formats":     2,
-		"../../../rpc/testdata/import": 2,
+		"../../../rpc/internal/apitest/testdata/import": 2,
 		importer + "tools":             1,
 		importer + "misread":           1,
 	}
@@ -53,6 +55,8 @@ var importCases = map[string]writeCase{
 	"reimport-erased":       importErasedChats,
 	"import-and-record":     importAndRecord,
 	"import-flags":          importWithFlags,
+	"import-as-calls":       importAsCalls,
+	"import-tables":         importTables,
 }
 
 // importChangedAnswer imports a chat, then a copy with the given replacements, and then both again.
@@ -134,6 +138,21 @@ func importAndRecord(w *writer) {
 	w.importText("chat.json", w.expand(fmt.Sprintf(`{"conversation_id": "chat-ada", "trace_id": "TRACE", "span_id": %q, "messages": [%s]}`,
 		rootSpan, strings.Join(history[:5], ","))))
 	recordCall(w.t, w.api, "ada", 6)
+	w.readAll()
+}
+
+// importAsCalls imports a chat as calls, and again after it has grown.
+func importAsCalls(w *writer) {
+	w.importText("early.csv", turnRows(1, 2), "--as-calls")
+	w.importText("all.csv", turnRows(1, 3), "--as-calls")
+	w.readAll()
+}
+
+// importTables imports chats from an Excel and a Parquet file.
+func importTables(w *writer) {
+	for _, path := range glob(w.t, importer+"tables/chats.*") {
+		w.importPath(path)
+	}
 	w.readAll()
 }
 

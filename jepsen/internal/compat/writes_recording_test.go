@@ -16,6 +16,9 @@ var recordingCases = map[string]writeCase{
 	"user":                 writeUser,
 	"shop":                 writeShop,
 	"lab":                  writeLab,
+	"kiosk":                writeKiosk,
+	"score-rules":          writeScoreRules,
+	"profile":              writeProfile,
 	"langfuse":             writeLangfuseEvents,
 	"experiment":           writeExperiment,
 	"body-user-then-named": writeBodyUser(`{"user": "ada"}`, "hash"),
@@ -102,6 +105,34 @@ func writeLab(w *writer) {
 	w.readAll()
 }
 
+// writeKiosk covers applications, requested models, outcomes, the reasons of scores and the aliases of level 6.
+func writeKiosk(w *writer) {
+	recordKioskSettings(w.t, w.server.client)
+	paths := w.recordKiosk()
+	w.continueKiosk()
+	w.read(strings.Join(paths, " "))
+	w.readAll()
+}
+
+// writeScoreRules sets and deletes a rule.
+func writeScoreRules(w *writer) {
+	setScoreRule(w.t, w.api, 1)
+	w.try("POST", "/v1/score-rules", `{"judge": "relevance", "model": "unknown"}`)
+	for range 2 {
+		w.try("DELETE", "/v1/score-rules/relevance", "")
+	}
+	w.read("/v1/score-rules")
+}
+
+// writeProfile puts memories with a user, and recalls them whatever the question.
+func writeProfile(w *writer) {
+	w.post("/v1/memories", `{"namespace": ["people"], "text": "Prefers tea", "user": "ada"}`)
+	w.post("/v1/memories", `{"namespace": ["people"], "text": "Prefers water", "user": "bob"}`)
+	w.try("POST", "/v1/memories", `{"namespace": ["people"], "text": "Has a dog", "user": "ada", "metadata": {"user_id": "bob"}}`)
+	w.read("/v1/recall?q=zebra&user=ada&profile=true")
+	w.readAll()
+}
+
 // writeLangfuseEvents sends an update before its observation, and then everything again.
 func writeLangfuseEvents(w *writer) {
 	send := func(second int, eventType, body string) {
@@ -178,7 +209,7 @@ func writeNearMisses(w *writer) {
 
 // capturedCases send the OTLP requests of each captured instrumentation twice.
 func capturedCases(t *testing.T) map[string]writeCase {
-	const root = "../../../rpc/testdata/"
+	const root = "../../../rpc/internal/apitest/testdata/"
 	cases := map[string]writeCase{}
 	add := func(path string, files ...string) {
 		cases[strings.TrimPrefix(path, root)] = func(w *writer) {

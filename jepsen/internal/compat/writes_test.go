@@ -35,7 +35,7 @@ func compareWrites(t *testing.T, release program, cases map[string]writeCase, co
 	serve := func(p program) server {
 		dir := t.TempDir()
 		createVault(t, dir)
-		s := p.serveCopy(t, empty, slices.Concat(vaultArgs(dir), extractionArgs(t), []string{"--log-level", "error"})...)
+		s := p.serveCopy(t, empty, slices.Concat(vaultArgs(dir), extractionArgs(t), evaluationArgs(t), []string{"--log-level", "error"})...)
 		s.client.retry(t, "cluster", "finalize")
 		return s
 	}
