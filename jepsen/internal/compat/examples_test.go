@@ -42,6 +42,7 @@ func recordExamples(t *testing.T, release program, dir string) map[string]any {
 	live.recordLab()
 	recordKioskSettings(t, client)
 	live.recordKiosk()
+	client.run(t, "cluster", "jobs", "pause", "evaluation") // each copy would store its own progress
 	setScoreRule(t, a, 0.5)
 	archived := shop{t, a, "archived"}
 	archived.recordSession()
