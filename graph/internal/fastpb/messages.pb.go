@@ -4610,6 +4610,9 @@ func appendImportAnswer(b []byte, m *v1.ImportAnswer) []byte {
 	if v := m.PromptTime; v != nil {
 		b = putMessage(putVarint(b, 26), v, appendTimestamp)
 	}
+	if v := m.ResponseId; len(v) > 0 {
+		b = putString(putVarint(b, 34), v)
+	}
 	return b
 }
 
@@ -4628,6 +4631,9 @@ func appendImportConversation(b []byte, m *v1.ImportConversation) []byte {
 	}
 	if v := m.User; len(v) > 0 {
 		b = putString(putVarint(b, 34), v)
+	}
+	for _, v := range m.AnswerIds {
+		b = putString(putVarint(b, 42), v)
 	}
 	return b
 }

@@ -1071,9 +1071,11 @@ type ListDueSessionsRequest struct {
 	// Also sessions that are due so many days from now.
 	DaysAhead int32 `protobuf:"varint,1,opt,name=days_ahead,json=daysAhead,proto3" json:"days_ahead,omitempty"`
 	// `next_page_token` of the page before.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Lists the sessions that would be due after SetPolicy with this policy, which is validated but not stored.
+	ProposedPolicy *RetentionPolicy `protobuf:"bytes,100,opt,name=proposed_policy,json=proposedPolicy,proto3" json:"proposed_policy,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListDueSessionsRequest) Reset() {
@@ -1120,14 +1122,23 @@ func (x *ListDueSessionsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListDueSessionsRequest) GetProposedPolicy() *RetentionPolicy {
+	if x != nil {
+		return x.ProposedPolicy
+	}
+	return nil
+}
+
 type ListDueSessionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The oldest first.
 	Sessions []*DueSession `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	// Empty on the last page. A page may be empty and not the last.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The proposed policy with its defaults, as SetPolicy would return it. A server before 0.7.0 ignores the proposal and omits this field.
+	ProposedPolicy *RetentionPolicy `protobuf:"bytes,100,opt,name=proposed_policy,json=proposedPolicy,proto3" json:"proposed_policy,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListDueSessionsResponse) Reset() {
@@ -1172,6 +1183,13 @@ func (x *ListDueSessionsResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListDueSessionsResponse) GetProposedPolicy() *RetentionPolicy {
+	if x != nil {
+		return x.ProposedPolicy
+	}
+	return nil
 }
 
 // DueSession is a session that has been kept for as long as its policy says.
@@ -1341,15 +1359,17 @@ const file_llm_memory_graph_v1_archive_proto_rawDesc = "" +
 	"\bpolicies\x18\x01 \x03(\v2$.llm.memory.graph.v1.RetentionPolicyR\bpolicies\"2\n" +
 	"\x1cRemoveRetentionPolicyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x1f\n" +
-	"\x1dRemoveRetentionPolicyResponse\"V\n" +
+	"\x1dRemoveRetentionPolicyResponse\"\xa5\x01\n" +
 	"\x16ListDueSessionsRequest\x12\x1d\n" +
 	"\n" +
 	"days_ahead\x18\x01 \x01(\x05R\tdaysAhead\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"~\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12M\n" +
+	"\x0fproposed_policy\x18d \x01(\v2$.llm.memory.graph.v1.RetentionPolicyR\x0eproposedPolicy\"\xcd\x01\n" +
 	"\x17ListDueSessionsResponse\x12;\n" +
 	"\bsessions\x18\x01 \x03(\v2\x1f.llm.memory.graph.v1.DueSessionR\bsessions\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xc7\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12M\n" +
+	"\x0fproposed_policy\x18d \x01(\v2$.llm.memory.graph.v1.RetentionPolicyR\x0eproposedPolicy\"\xc7\x01\n" +
 	"\n" +
 	"DueSession\x12\x1d\n" +
 	"\n" +
@@ -1419,39 +1439,41 @@ var file_llm_memory_graph_v1_archive_proto_depIdxs = []int32{
 	0,  // 2: llm.memory.graph.v1.RestoreSessionResponse.archive:type_name -> llm.memory.graph.v1.SessionArchive
 	0,  // 3: llm.memory.graph.v1.ListArchivesResponse.archives:type_name -> llm.memory.graph.v1.SessionArchive
 	14, // 4: llm.memory.graph.v1.ListRetentionPoliciesResponse.policies:type_name -> llm.memory.graph.v1.RetentionPolicy
-	21, // 5: llm.memory.graph.v1.ListDueSessionsResponse.sessions:type_name -> llm.memory.graph.v1.DueSession
-	22, // 6: llm.memory.graph.v1.DueSession.due_at:type_name -> google.protobuf.Timestamp
-	1,  // 7: llm.memory.graph.v1.ArchiveService.Archive:input_type -> llm.memory.graph.v1.ArchiveSessionRequest
-	2,  // 8: llm.memory.graph.v1.ArchiveService.ArchiveIdle:input_type -> llm.memory.graph.v1.ArchiveIdleRequest
-	5,  // 9: llm.memory.graph.v1.ArchiveService.Verify:input_type -> llm.memory.graph.v1.VerifyArchiveRequest
-	3,  // 10: llm.memory.graph.v1.ArchiveService.Rekey:input_type -> llm.memory.graph.v1.RekeyArchivesRequest
-	6,  // 11: llm.memory.graph.v1.ArchiveService.Restore:input_type -> llm.memory.graph.v1.RestoreSessionRequest
-	8,  // 12: llm.memory.graph.v1.ArchiveService.Show:input_type -> llm.memory.graph.v1.ShowArchiveRequest
-	9,  // 13: llm.memory.graph.v1.ArchiveService.List:input_type -> llm.memory.graph.v1.ListArchivesRequest
-	11, // 14: llm.memory.graph.v1.ArchiveService.Delete:input_type -> llm.memory.graph.v1.DeleteArchiveRequest
-	13, // 15: llm.memory.graph.v1.ArchiveService.Hold:input_type -> llm.memory.graph.v1.HoldSessionRequest
-	15, // 16: llm.memory.graph.v1.ArchiveService.ListPolicies:input_type -> llm.memory.graph.v1.ListRetentionPoliciesRequest
-	14, // 17: llm.memory.graph.v1.ArchiveService.SetPolicy:input_type -> llm.memory.graph.v1.RetentionPolicy
-	17, // 18: llm.memory.graph.v1.ArchiveService.RemovePolicy:input_type -> llm.memory.graph.v1.RemoveRetentionPolicyRequest
-	19, // 19: llm.memory.graph.v1.ArchiveService.ListDue:input_type -> llm.memory.graph.v1.ListDueSessionsRequest
-	0,  // 20: llm.memory.graph.v1.ArchiveService.Archive:output_type -> llm.memory.graph.v1.SessionArchive
-	4,  // 21: llm.memory.graph.v1.ArchiveService.ArchiveIdle:output_type -> llm.memory.graph.v1.ArchiveProgress
-	0,  // 22: llm.memory.graph.v1.ArchiveService.Verify:output_type -> llm.memory.graph.v1.SessionArchive
-	4,  // 23: llm.memory.graph.v1.ArchiveService.Rekey:output_type -> llm.memory.graph.v1.ArchiveProgress
-	7,  // 24: llm.memory.graph.v1.ArchiveService.Restore:output_type -> llm.memory.graph.v1.RestoreSessionResponse
-	0,  // 25: llm.memory.graph.v1.ArchiveService.Show:output_type -> llm.memory.graph.v1.SessionArchive
-	10, // 26: llm.memory.graph.v1.ArchiveService.List:output_type -> llm.memory.graph.v1.ListArchivesResponse
-	12, // 27: llm.memory.graph.v1.ArchiveService.Delete:output_type -> llm.memory.graph.v1.DeleteArchiveResponse
-	0,  // 28: llm.memory.graph.v1.ArchiveService.Hold:output_type -> llm.memory.graph.v1.SessionArchive
-	16, // 29: llm.memory.graph.v1.ArchiveService.ListPolicies:output_type -> llm.memory.graph.v1.ListRetentionPoliciesResponse
-	14, // 30: llm.memory.graph.v1.ArchiveService.SetPolicy:output_type -> llm.memory.graph.v1.RetentionPolicy
-	18, // 31: llm.memory.graph.v1.ArchiveService.RemovePolicy:output_type -> llm.memory.graph.v1.RemoveRetentionPolicyResponse
-	20, // 32: llm.memory.graph.v1.ArchiveService.ListDue:output_type -> llm.memory.graph.v1.ListDueSessionsResponse
-	20, // [20:33] is the sub-list for method output_type
-	7,  // [7:20] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	14, // 5: llm.memory.graph.v1.ListDueSessionsRequest.proposed_policy:type_name -> llm.memory.graph.v1.RetentionPolicy
+	21, // 6: llm.memory.graph.v1.ListDueSessionsResponse.sessions:type_name -> llm.memory.graph.v1.DueSession
+	14, // 7: llm.memory.graph.v1.ListDueSessionsResponse.proposed_policy:type_name -> llm.memory.graph.v1.RetentionPolicy
+	22, // 8: llm.memory.graph.v1.DueSession.due_at:type_name -> google.protobuf.Timestamp
+	1,  // 9: llm.memory.graph.v1.ArchiveService.Archive:input_type -> llm.memory.graph.v1.ArchiveSessionRequest
+	2,  // 10: llm.memory.graph.v1.ArchiveService.ArchiveIdle:input_type -> llm.memory.graph.v1.ArchiveIdleRequest
+	5,  // 11: llm.memory.graph.v1.ArchiveService.Verify:input_type -> llm.memory.graph.v1.VerifyArchiveRequest
+	3,  // 12: llm.memory.graph.v1.ArchiveService.Rekey:input_type -> llm.memory.graph.v1.RekeyArchivesRequest
+	6,  // 13: llm.memory.graph.v1.ArchiveService.Restore:input_type -> llm.memory.graph.v1.RestoreSessionRequest
+	8,  // 14: llm.memory.graph.v1.ArchiveService.Show:input_type -> llm.memory.graph.v1.ShowArchiveRequest
+	9,  // 15: llm.memory.graph.v1.ArchiveService.List:input_type -> llm.memory.graph.v1.ListArchivesRequest
+	11, // 16: llm.memory.graph.v1.ArchiveService.Delete:input_type -> llm.memory.graph.v1.DeleteArchiveRequest
+	13, // 17: llm.memory.graph.v1.ArchiveService.Hold:input_type -> llm.memory.graph.v1.HoldSessionRequest
+	15, // 18: llm.memory.graph.v1.ArchiveService.ListPolicies:input_type -> llm.memory.graph.v1.ListRetentionPoliciesRequest
+	14, // 19: llm.memory.graph.v1.ArchiveService.SetPolicy:input_type -> llm.memory.graph.v1.RetentionPolicy
+	17, // 20: llm.memory.graph.v1.ArchiveService.RemovePolicy:input_type -> llm.memory.graph.v1.RemoveRetentionPolicyRequest
+	19, // 21: llm.memory.graph.v1.ArchiveService.ListDue:input_type -> llm.memory.graph.v1.ListDueSessionsRequest
+	0,  // 22: llm.memory.graph.v1.ArchiveService.Archive:output_type -> llm.memory.graph.v1.SessionArchive
+	4,  // 23: llm.memory.graph.v1.ArchiveService.ArchiveIdle:output_type -> llm.memory.graph.v1.ArchiveProgress
+	0,  // 24: llm.memory.graph.v1.ArchiveService.Verify:output_type -> llm.memory.graph.v1.SessionArchive
+	4,  // 25: llm.memory.graph.v1.ArchiveService.Rekey:output_type -> llm.memory.graph.v1.ArchiveProgress
+	7,  // 26: llm.memory.graph.v1.ArchiveService.Restore:output_type -> llm.memory.graph.v1.RestoreSessionResponse
+	0,  // 27: llm.memory.graph.v1.ArchiveService.Show:output_type -> llm.memory.graph.v1.SessionArchive
+	10, // 28: llm.memory.graph.v1.ArchiveService.List:output_type -> llm.memory.graph.v1.ListArchivesResponse
+	12, // 29: llm.memory.graph.v1.ArchiveService.Delete:output_type -> llm.memory.graph.v1.DeleteArchiveResponse
+	0,  // 30: llm.memory.graph.v1.ArchiveService.Hold:output_type -> llm.memory.graph.v1.SessionArchive
+	16, // 31: llm.memory.graph.v1.ArchiveService.ListPolicies:output_type -> llm.memory.graph.v1.ListRetentionPoliciesResponse
+	14, // 32: llm.memory.graph.v1.ArchiveService.SetPolicy:output_type -> llm.memory.graph.v1.RetentionPolicy
+	18, // 33: llm.memory.graph.v1.ArchiveService.RemovePolicy:output_type -> llm.memory.graph.v1.RemoveRetentionPolicyResponse
+	20, // 34: llm.memory.graph.v1.ArchiveService.ListDue:output_type -> llm.memory.graph.v1.ListDueSessionsResponse
+	22, // [22:35] is the sub-list for method output_type
+	9,  // [9:22] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_llm_memory_graph_v1_archive_proto_init() }

@@ -963,7 +963,9 @@ type ExtractMemoriesResponse struct {
 	// The session has further messages to read: call again.
 	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
 	// What was not read and why, in words for people.
-	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The ids of the memories that the user asked to forget, with EXTRACTION_FORGET. Each has its own id as `superseded_by`.
+	ForgottenIds  []string `protobuf:"bytes,7,rep,name=forgotten_ids,json=forgottenIds,proto3" json:"forgotten_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1036,6 +1038,13 @@ func (x *ExtractMemoriesResponse) GetMore() bool {
 func (x *ExtractMemoriesResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ExtractMemoriesResponse) GetForgottenIds() []string {
+	if x != nil {
+		return x.ForgottenIds
 	}
 	return nil
 }
@@ -1140,9 +1149,12 @@ type RecallRequest struct {
 	// Begin with the scope's memories, best first and whatever their relevance, in up to half of max_chars. Turns get the rest,
 	// and the default of min_relevance is 0.4 for them. The default of `limit` is 100. Sessions with several users, and the
 	// facts that were extracted from them, are left out. It needs a user or a namespace.
-	Profile       bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Profile bool `protobuf:"varint,660,opt,name=profile,proto3" json:"profile,omitempty"`
+	// With `profile`: also the user's newest messages of the last day that an extraction rule has yet to read, whatever their
+	// relevance, in about 600 of max_chars. There are none with memories_only, or if the rule has its own instructions.
+	RecentMessages bool `protobuf:"varint,950,opt,name=recent_messages,json=recentMessages,proto3" json:"recent_messages,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RecallRequest) Reset() {
@@ -1262,6 +1274,13 @@ func (x *RecallRequest) GetExperimentTraceIds() []string {
 func (x *RecallRequest) GetProfile() bool {
 	if x != nil {
 		return x.Profile
+	}
+	return false
+}
+
+func (x *RecallRequest) GetRecentMessages() bool {
+	if x != nil {
+		return x.RecentMessages
 	}
 	return false
 }
@@ -1597,7 +1616,7 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"\tnamespace\x18\x03 \x03(\tR\tnamespace\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x120\n" +
 	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x120\n" +
-	"\x13instructions_prompt\x18\x94\x05 \x01(\tR\x12instructionsPrompt\"\xfe\x01\n" +
+	"\x13instructions_prompt\x18\x94\x05 \x01(\tR\x12instructionsPrompt\"\xa3\x02\n" +
 	"\x17ExtractMemoriesResponse\x127\n" +
 	"\bmemories\x18\x01 \x03(\v2\x1b.llm.memory.graph.v1.MemoryR\bmemories\x12=\n" +
 	"\brejected\x18\x02 \x03(\v2!.llm.memory.graph.v1.RejectedFactR\brejected\x12\x1d\n" +
@@ -1605,12 +1624,13 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12\x1c\n" +
 	"\tnamespace\x18\x04 \x03(\tR\tnamespace\x12\x12\n" +
 	"\x04more\x18\x05 \x01(\bR\x04more\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"j\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12#\n" +
+	"\rforgotten_ids\x18\a \x03(\tR\fforgottenIds\"j\n" +
 	"\fRejectedFact\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x14\n" +
 	"\x05quote\x18\x02 \x01(\tR\x05quote\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xab\x04\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xd5\x04\n" +
 	"\rRecallRequest\x12\f\n" +
 	"\x01q\x18\x01 \x01(\tR\x01q\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x03(\tR\tnamespace\x12L\n" +
@@ -1625,7 +1645,8 @@ const file_llm_memory_graph_v1_memory_proto_rawDesc = "" +
 	" \x01(\tR\x04user\x120\n" +
 	"\x13include_experiments\x18\x98\x02 \x01(\bR\x12includeExperiments\x121\n" +
 	"\x14experiment_trace_ids\x18\xca\x02 \x03(\tR\x12experimentTraceIds\x12\x19\n" +
-	"\aprofile\x18\x94\x05 \x01(\bR\aprofile\x1a;\n" +
+	"\aprofile\x18\x94\x05 \x01(\bR\aprofile\x12(\n" +
+	"\x0frecent_messages\x18\xb6\a \x01(\bR\x0erecentMessages\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x10\n" +

@@ -137,7 +137,9 @@ type ImportConversation struct {
 	Id     string   `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	IdKeys []string `protobuf:"bytes,3,rep,name=id_keys,json=idKeys,proto3" json:"id_keys,omitempty"`
 	// Empty if the file names none.
-	User          string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	// Up to 16 values that ImportAnswer.id of its first answer may have had in an earlier import.
+	AnswerIds     []string `protobuf:"bytes,5,rep,name=answer_ids,json=answerIds,proto3" json:"answer_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,15 +202,24 @@ func (x *ImportConversation) GetUser() string {
 	return ""
 }
 
+func (x *ImportConversation) GetAnswerIds() []string {
+	if x != nil {
+		return x.AnswerIds
+	}
+	return nil
+}
+
 // What the server has of a conversation in a file.
 type ImportConversationResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The imported sessions that have its id and no other user, and the successors of session_id: the newest 100 of each.
 	SessionIds []string `protobuf:"bytes,1,rep,name=session_ids,json=sessionIds,proto3" json:"session_ids,omitempty"`
 	// Set if its user or its session was erased in the last 24 hours.
-	ErasedAt      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ErasedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
+	// Up to 100 sessions that may have its answers as calls, imported or recorded live. A server before 0.7.0 returns none.
+	CallSessionIds []string `protobuf:"bytes,3,rep,name=call_session_ids,json=callSessionIds,proto3" json:"call_session_ids,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ImportConversationResult) Reset() {
@@ -251,6 +262,13 @@ func (x *ImportConversationResult) GetSessionIds() []string {
 func (x *ImportConversationResult) GetErasedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.ErasedAt
+	}
+	return nil
+}
+
+func (x *ImportConversationResult) GetCallSessionIds() []string {
+	if x != nil {
+		return x.CallSessionIds
 	}
 	return nil
 }
@@ -389,7 +407,10 @@ type ImportAnswer struct {
 	// Its input is the messages since the previous answer, and its previous_call_id is the `id` of that answer.
 	Call *RecordCallRequest `protobuf:"bytes,2,opt,name=call,proto3" json:"call,omitempty"`
 	// The time of the user message that ends the input; by default the start of the call.
-	PromptTime    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
+	PromptTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
+	// A stored response of the conversation that the importer takes for this answer. It is used if neither an id nor the position
+	// identifies one. A server before 0.7.0 ignores it.
+	ResponseId    string `protobuf:"bytes,4,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -443,6 +464,13 @@ func (x *ImportAnswer) GetPromptTime() *timestamppb.Timestamp {
 		return x.PromptTime
 	}
 	return nil
+}
+
+func (x *ImportAnswer) GetResponseId() string {
+	if x != nil {
+		return x.ResponseId
+	}
+	return ""
 }
 
 // What became of the traffic of one message.
@@ -868,17 +896,20 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x0fwithout_plugins\x18\x04 \x01(\bR\x0ewithoutPlugins\x12<\n" +
 	"\atraffic\x18\x05 \x01(\v2\".llm.memory.graph.v1.ImportTrafficR\atraffic\x12M\n" +
 	"\rconversations\x18\x06 \x03(\v2'.llm.memory.graph.v1.ImportConversationR\rconversations\x12K\n" +
-	"\rsession_users\x18\a \x03(\v2&.llm.memory.graph.v1.ImportSessionUserR\fsessionUsers\"p\n" +
+	"\rsession_users\x18\a \x03(\v2&.llm.memory.graph.v1.ImportSessionUserR\fsessionUsers\"\x8f\x01\n" +
 	"\x12ImportConversation\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x17\n" +
 	"\aid_keys\x18\x03 \x03(\tR\x06idKeys\x12\x12\n" +
-	"\x04user\x18\x04 \x01(\tR\x04user\"t\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x12\x1d\n" +
+	"\n" +
+	"answer_ids\x18\x05 \x03(\tR\tanswerIds\"\x9e\x01\n" +
 	"\x18ImportConversationResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x127\n" +
-	"\terased_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\berasedAt\"F\n" +
+	"\terased_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\berasedAt\x12(\n" +
+	"\x10call_session_ids\x18\x03 \x03(\tR\x0ecallSessionIds\"F\n" +
 	"\x11ImportSessionUser\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x12\n" +
@@ -887,12 +918,14 @@ const file_llm_memory_graph_v1_transfer_proto_rawDesc = "" +
 	"\x06traces\x18\x01 \x01(\fR\x06traces\x12\x12\n" +
 	"\x04logs\x18\x02 \x01(\fR\x04logs\x12<\n" +
 	"\x05calls\x18\x03 \x03(\v2&.llm.memory.graph.v1.RecordCallRequestR\x05calls\x12;\n" +
-	"\aanswers\x18\x04 \x03(\v2!.llm.memory.graph.v1.ImportAnswerR\aanswers\"\x97\x01\n" +
+	"\aanswers\x18\x04 \x03(\v2!.llm.memory.graph.v1.ImportAnswerR\aanswers\"\xb8\x01\n" +
 	"\fImportAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12:\n" +
 	"\x04call\x18\x02 \x01(\v2&.llm.memory.graph.v1.RecordCallRequestR\x04call\x12;\n" +
 	"\vprompt_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"promptTime\"v\n" +
+	"promptTime\x12\x1f\n" +
+	"\vresponse_id\x18\x04 \x01(\tR\n" +
+	"responseId\"v\n" +
 	"\x13ImportTrafficResult\x12\x1f\n" +
 	"\vsession_ids\x18\x01 \x03(\tR\n" +
 	"sessionIds\x12>\n" +

@@ -3823,7 +3823,7 @@ type ChangeFinding struct {
 	// runaway: a few traces used far more than the others. traffic: far more or fewer traces.
 	// Kinds and measures may be added: show `title` and `detail` for an unknown one.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// failures, latency, cost, tokens, low_scores, mean_score or traces.
+	// failures, abandoned, latency, cost, tokens, low_scores, mean_score or traces.
 	Measure string `protobuf:"bytes,2,opt,name=measure,proto3" json:"measure,omitempty"`
 	// As in Rise. A mean_score has no condition.
 	Score     string `protobuf:"bytes,3,opt,name=score,proto3" json:"score,omitempty"`
