@@ -42,6 +42,7 @@ func (s *Server) connectExtractor() {
 		GetPrompt: (&prompt.Service{Graph: s.engine}).GetPrompt,
 		Count:     func(event string, n int) { counts.WithLabelValues(event).Add(float64(n)) },
 	}
+	s.memories.Unextracted = s.extractor.Unextracted
 }
 
 // RunExtraction extracts memories from idle sessions until ctx is done. Call it while this node is the leader. It returns at

@@ -267,6 +267,7 @@ relevant, the output is empty, except with --profile. TEXT - reads standard inpu
 			f.Int32Var(&req.MaxChars, "max-chars", 0, "size of the block, 200 to 200000; 0 means 4000")
 			f.Int32Var(&req.Limit, "limit", 0, "items, up to 100; 0 means 10, or 100 with --fill or --profile")
 			f.BoolVar(&req.Profile, "profile", false, "begin with the user's memories, relevant or not, in up to half of the block")
+			f.BoolVar(&req.RecentMessages, "recent-messages", false, "with --profile, add the user's messages of the last day that a rule has yet to extract")
 			f.BoolVar(&req.Fill, "fill", false, "use the rest of the block for other memories, newest first")
 			f.Float64Var(req.MinRelevance, "min-relevance", 0.15, "leave out items below this relevance, from 0 to 1; with --profile only turns, by default below 0.4")
 			minRelevance = f.Lookup("min-relevance")

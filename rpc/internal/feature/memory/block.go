@@ -91,6 +91,15 @@ func (b *block) addInOrder(items []candidate) {
 	}
 }
 
+// addLeaving is addInOrder, but leaves space for a number of further characters and items.
+func (b *block) addLeaving(items []candidate, chars, count int) {
+	b.left -= chars
+	b.limit -= count
+	b.addInOrder(items)
+	b.left += chars
+	b.limit += count
+}
+
 func (b *block) reply() *pb.RecallResponse {
 	reply := &pb.RecallResponse{Items: slices.Concat(b.memories, b.turns)}
 	for _, item := range reply.Items {

@@ -22,6 +22,10 @@ func checkProfile(req *pb.RecallRequest) error {
 	if req.GetProfile() && !hasUser && len(req.Namespace) == 0 {
 		return graph.Invalidf("profile", "needs a user or a namespace")
 	}
+	isUsersProfile := req.GetProfile() && hasUser
+	if req.GetRecentMessages() && !isUsersProfile {
+		return graph.Invalidf("recent_messages", "needs profile and a user")
+	}
 	return nil
 }
 
@@ -72,7 +76,7 @@ func (f *singleUserFilter) hasSeveral(n *pb.Node) bool {
 }
 
 // addProfile adds the unpinned memories until half of the budget is used, and then the turns. ranked is best first.
-func (r *Recaller) addProfile(b *block, ranked, turns []candidate, scope *search.Memories, accept func(*pb.Node) bool) error {
+func (r *Recaller) addProfile(b *block, ranked []candidate, turns foundTurns, scope *search.Memories, accept func(*pb.Node) bool) error {
 	isRanked := map[string]bool{}
 	for _, c := range ranked {
 		isRanked[c.Id] = true
@@ -88,12 +92,11 @@ func (r *Recaller) addProfile(b *block, ranked, turns []candidate, scope *search
 	}
 	memories = slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned })
 	reserved := min(b.left, b.budget/2)
-	b.left -= reserved
-	b.addInOrder(memories)
-	b.left += reserved
+	recent := newestThatFit(turns.recent, min(reserved, recentChars), (b.limit-len(b.ids))/2)
+	b.addLeaving(memories, reserved, len(recent))
 	nodes := stored.NewCache(r.View)
 	isOutdated := func(c candidate) bool { return c.SupersededBy != "" || r.sawOutdatedMemory(nodes, nodes.Node(c.Id)) }
-	b.addInOrder(slices.DeleteFunc(turns, isOutdated))
+	b.addTurns(slices.DeleteFunc(turns.matching, isOutdated), recent)
 	return nodes.Err
 }
 

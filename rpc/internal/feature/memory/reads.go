@@ -218,6 +218,9 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		warnings = append(warnings, found.GetWarnings()...)
 		return found.GetHits(), err
 	}
+	if req.RecentMessages && m.Unextracted != nil {
+		r.Unextracted = m.Unextracted(run.State, txn.CallOf(ctx).TenantName)
+	}
 	r.Question = search.NewQuestion(ctx, text, r.Now)
 	reply, err := r.Recall(req)
 	if err = cmp.Or(err, withheld.Err()); err != nil {

@@ -79,7 +79,11 @@ type Recaller struct {
 	Question *search.Question
 	// Search runs the query with the filters of req.
 	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
+	// Unextracted is nil unless the recall includes recent messages.
+	Unextracted UnextractedText
 
+	// filterErr is the first error of the test of a turn.
+	filterErr error
 	// corrections caches the superseded memories of a source.
 	corrections map[string][]*pb.Memory
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
@@ -131,9 +135,9 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 			memories = append(memories, candidate{r.memoryItem(m.Node, m.Relevance), r.Question.Snippet(textOf(m.Node))})
 		}
 	}
-	var turns []candidate
+	var turns foundTurns
 	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
-		turns, err = r.findTurns(req, wanted, floor)
+		turns, err = r.findTurns(req, wanted)
 		if err != nil {
 			return nil, err
 		}
@@ -146,7 +150,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if req.Profile {
 		err = r.addProfile(b, memories, turns, scope, accept)
 	} else {
-		b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns)
+		b.addAlternately(slices.DeleteFunc(memories, func(c candidate) bool { return c.Pinned }), turns.matching)
 	}
 	if req.Fill && err == nil {
 		err = r.fill(b, scope, accept)
@@ -159,7 +163,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	if r.archiveWarning != "" {
 		reply.Warnings = append(reply.Warnings, r.archiveWarning)
 	}
-	return reply, cmp.Or(err, singleUser.err)
+	return reply, cmp.Or(err, singleUser.err, r.filterErr)
 }
 
 // limitOf returns the most items of a reply.

@@ -16,10 +16,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
-// findTurns returns the turns that match the words of the question, and then those of the time that it is about.
-func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) ([]candidate, error) {
+// turnFilter returns the test of a turn for what the index cannot decide. Its errors go to r.filterErr.
+func (r *Recaller) turnFilter(req *pb.RecallRequest) (func(*pb.Node) bool, error) {
 	accept := isTurn
-	var failed error
 	// An empty value must not widen a recall to the sessions without the key, which a search would select.
 	hasEmpty := slices.Contains(slices.Collect(maps.Values(req.Metadata)), "")
 	if req.ExcludeSession != "" || hasEmpty {
@@ -27,12 +26,11 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 		accept = func(n *pb.Node) bool {
 			s, err := stored.Decode(r.View.NodeByID(n.SessionId))
 			metadata, otherErr := r.Lookup.Resolve(r.View, s.Node)
-			failed = cmp.Or(failed, err, otherErr)
+			r.filterErr = cmp.Or(r.filterErr, err, otherErr)
 			excluded := req.ExcludeSession != "" && (strings.EqualFold(n.SessionId, req.ExcludeSession) || r.Lookup.Has(metadata, key))
 			return isTurn(n) && !excluded && r.Lookup.Has(metadata, req.Metadata)
 		}
 	}
-	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
 	experiments := recorded.Experiments{View: r.View}
 	ofTask, err := turnsOfTraces(r.Run.State.Graph, req.ExperimentTraceIds)
 	if err != nil {
@@ -43,17 +41,41 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 		forgotten, err := IsForgotten(r.Run.State, n)
 		isExperiment := !req.IncludeExperiments && !ofTask[n.Id] && experiments.Own(n)
 		isCheck, checkErr := checks.Repeats(n)
-		failed = cmp.Or(failed, err, experiments.Err, checkErr)
+		r.filterErr = cmp.Or(r.filterErr, err, experiments.Err, checkErr)
 		return !forgotten && !isExperiment && !isCheck
 	}
-	options := search.Options{Accept: search.Both(search.Both(accept, r.Narrow), remembered)}
-	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
-	scope := r.Run.SelectTurns(filters, options.Accept)
-	warning, err := scope.ArchiveWarning()
+	return search.Both(search.Both(accept, r.Narrow), remembered), nil
+}
+
+// foundTurns are the turns that the question selects, best first, and the recent messages, newest first.
+type foundTurns struct{ matching, recent []candidate }
+
+// findTurns returns the turns of a recall. After an error it returns those that have passed all checks.
+func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTurns, _ error) {
+	accept, err := r.turnFilter(req)
 	if err != nil {
-		return nil, err
+		return found, err
 	}
-	r.archiveWarning = warning
+	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
+	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
+	scope := r.Run.SelectTurns(filters, accept)
+	r.archiveWarning, err = scope.ArchiveWarning()
+	if err == nil && r.Unextracted != nil {
+		found.recent, err = r.recentMessages(scope)
+	}
+	if err != nil {
+		return found, err
+	}
+	matching, err := r.matchingTurns(req, scope, filters)
+	if err == nil {
+		found.matching = matching
+	}
+	return found, err
+}
+
+// matchingTurns returns the turns that match the words of the question, and then those of the time that it is about.
+func (r *Recaller) matchingTurns(req *pb.RecallRequest, scope search.Turns, filters *pb.SearchRequest) ([]candidate, error) {
+	floor := floorOf(req)
 	byTime, err := r.turnsByTime(scope, floor)
 	skipsWords := r.Question.AsksOnlyWhatWasSaid()
 	if req.Profile && err == nil && len(byTime) == 0 {
@@ -61,13 +83,13 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32, floor float64) 
 		skipsWords = skipsWords || r.Question.AsksOnlyForLastConversation()
 	}
 	if err != nil || skipsWords {
-		return byTime, cmp.Or(err, failed)
+		return byTime, err
 	}
-	hits, err := r.Search(filters, options)
+	hits, err := r.Search(filters, search.Options{Accept: scope.Accepts})
 	if len(hits) > 0 {
 		err = r.Question.Weigh(r.Run.Rows)
 	}
-	if err := cmp.Or(err, failed); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	byWords, err := r.relevant(hits, floor)

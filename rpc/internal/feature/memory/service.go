@@ -42,6 +42,8 @@ type Service struct {
 	Quarantines *quarantine.Service
 	// BeforeDelete, if not nil, is called before memories are deleted or expire, and before a quarantined one is replaced.
 	BeforeDelete func(context.Context)
+	// Unextracted finds the recent messages of a profile. It may be nil, and returns nil if the tenant has no rule for them.
+	Unextracted func(st *txn.Snapshot, tenant string) UnextractedText
 }
 
 // Put creates or replaces a memory.

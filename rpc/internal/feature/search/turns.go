@@ -4,8 +4,10 @@ package search
 
 import (
 	"cmp"
+	"iter"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -98,7 +100,38 @@ func (t Turns) AtTimeOf(q *Question) (hits []*pb.SearchHit, err error) {
 
 // documentsAt returns up to maxCandidates documents of the named times, those that were stored last. Without a named time, any
 // time counts.
-func (t Turns) documentsAt(times namedTimes) (found []document, _ error) {
+func (t Turns) documentsAt(times namedTimes) ([]document, error) {
+	return t.documentsWhere(
+		func(s *segment) bool { return times.isEmpty() || times.overlaps(s.earliest, s.latest) },
+		func(d document) bool { return times.isEmpty() || times.match(d.time) > nearTime },
+	)
+}
+
+// PromptsSince yields the newest prompts from a time on, newest first, without testing them with [Turns.Accepts]. It stops after an error.
+func (t Turns) PromptsSince(since time.Time, limit int) iter.Seq2[stored.Node, error] {
+	return stored.At(t.run.State.Graph, func(yield func(graph.Position, error) bool) {
+		documents, err := t.documentsWhere(
+			func(s *segment) bool { return s.latest >= since.UnixNano() },
+			func(d document) bool { return d.nodeType == promptType && d.time >= since.UnixNano() },
+		)
+		if err != nil {
+			yield(0, err)
+			return
+		}
+		slices.SortStableFunc(documents, func(a, b document) int { return cmp.Compare(b.time, a.time) })
+		for _, d := range documents[:min(len(documents), limit)] {
+			if !yield(d.position, t.run.ctx.Err()) {
+				return
+			}
+		}
+	})
+}
+
+// Accepts makes the checks of a turn that the index cannot.
+func (t Turns) Accepts(n *pb.Node) bool { return t.accept(n) }
+
+// documentsWhere returns up to maxCandidates matching documents, beginning with the one that was stored last.
+func (t Turns) documentsWhere(mayMatch func(*segment) bool, matches func(document) bool) (found []document, _ error) {
 	f, err := t.filter()
 	if err != nil {
 		return nil, err
@@ -106,11 +139,10 @@ func (t Turns) documentsAt(times namedTimes) (found []document, _ error) {
 	var last document
 	isInTime := func(d document) bool {
 		last = d
-		return times.isEmpty() || times.match(d.time) > nearTime
+		return matches(d)
 	}
 	for i, s := range slices.Backward(f.segments) {
-		mayMatch := times.isEmpty() || times.overlaps(s.earliest, s.latest)
-		if !mayMatch || !f.admitsAny(i) {
+		if !mayMatch(s) || !f.admitsAny(i) {
 			continue
 		}
 		if err := cmp.Or(f.loadHead(s), t.run.ctx.Err()); err != nil {
