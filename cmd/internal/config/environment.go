@@ -97,6 +97,7 @@ var envBindings = [...]envBinding{
 	{name: "EXTRACTION_URL", flag: "extraction-url"},
 	{name: "EXTRACTION_MODEL", flag: "extraction-model"},
 	{name: "EXTRACTION_RULES", flag: "extraction-rules"},
+	{name: "EXTRACTION_FORGET", flag: "extraction-forget"},
 	{name: "EXTRACTION_IDLE", flag: "extraction-idle"},
 	{name: "EXTRACTION_TIMEOUT", flag: "extraction-timeout"},
 	{name: "EXTRACTION_DAILY_TOKENS", flag: "extraction-daily-tokens"},

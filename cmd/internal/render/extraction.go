@@ -16,6 +16,9 @@ func Extracted(r *pb.ExtractMemoriesResponse, dryRun bool) string {
 	for _, m := range r.GetMemories() {
 		rows = append(rows, []string{outcome, m.GetText(), m.GetMetadata()["quote"], m.GetId()})
 	}
+	for _, id := range r.GetForgottenIds() {
+		rows = append(rows, []string{"forgotten", "", "", id})
+	}
 	for _, f := range r.GetRejected() {
 		rows = append(rows, []string{f.GetReason(), f.GetText(), f.GetQuote(), ""})
 	}

@@ -38,7 +38,11 @@ func Memories(r *pb.ListMemoriesResponse) string {
 		if key == m.GetId() {
 			key = ""
 		}
-		if m.GetSupersededBy() != "" {
+		switch m.GetSupersededBy() {
+		case "":
+		case m.GetId():
+			value = "(forgotten) " + value
+		default:
 			value = "(superseded) " + value
 		}
 		if m.GetPinned() {

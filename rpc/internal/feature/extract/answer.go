@@ -34,12 +34,13 @@ var (
 	// The opening tag may be part of the prompt template, and the closing one cut off.
 	leadingReasoning = regexp.MustCompile(`(?is)^.*?[<\[]/` + reasoningTag + `|^\s*[<\[]` + reasoningTag + `.*`)
 	factsMember      = regexp.MustCompile(`"facts"\s*:\s*\[`)
+	outputStart      = regexp.MustCompile(`\{\s*"(?:facts|forget)"\s*:`)
 )
 
-// withoutReasoning returns the last list of facts after any reasoning, as JSON, or else the text that remains. Reasoning is
+// withoutReasoning returns the last output after any reasoning, as JSON, or else the text that remains. Reasoning is
 // not recorded, because it may quote the memories of other sessions.
 func (a answer) withoutReasoning() string {
-	if _, err := parseFacts(a.text); err == nil {
+	if _, err := parseOutput(a.text); err == nil {
 		return a.text
 	}
 	text := leadingReasoning.ReplaceAllString(a.text, "")
@@ -51,7 +52,21 @@ func (a answer) withoutReasoning() string {
 	if json.NewDecoder(strings.NewReader(text[found[len(found)-1][1]-1:])).Decode(&list) != nil {
 		return text
 	}
-	return `{"facts":` + string(list) + "}"
+	return `{"facts":` + string(list) + forgetMember(text) + "}"
+}
+
+// forgetMember returns the member "forget" of the last output in a text, after a comma, or "".
+func forgetMember(text string) string {
+	found := outputStart.FindAllStringIndex(text, -1)
+	if found == nil {
+		return ""
+	}
+	var last struct{ Forget json.RawMessage }
+	err := json.NewDecoder(strings.NewReader(text[found[len(found)-1][0]:])).Decode(&last)
+	if err != nil || last.Forget == nil {
+		return ""
+	}
+	return `,"forget":` + string(last.Forget)
 }
 
 // A fact is what the model proposes.
@@ -60,17 +75,35 @@ type fact struct {
 	Pinned                  bool
 }
 
+// A forgetRequest is a user's request to forget, as the model reports it.
+type forgetRequest struct {
+	Quote, Statement string
+	MemoryID         string `json:"memory_id"`
+}
+
+// An output is the content of a valid answer, whose facts are never nil.
+type output struct {
+	facts    []fact
+	requests []forgetRequest
+}
+
 var errInvalidOutput = errors.New("the model's output is not the JSON that was asked for")
 
-// parseFacts reads an answer. Endpoints that ignore the schema often put the JSON into a code block.
-func parseFacts(text string) ([]fact, error) {
+// parseOutput reads an answer. Endpoints that ignore the schema often put the JSON into a code block.
+func parseOutput(text string) (output, error) {
 	text = strings.TrimPrefix(strings.Trim(strings.TrimSpace(text), "`"), "json")
-	var output struct{ Facts []fact }
-	if json.Unmarshal([]byte(text), &output) != nil || output.Facts == nil {
-		return nil, errInvalidOutput
+	var lists struct {
+		Facts  []fact
+		Forget []forgetRequest
 	}
-	if len(output.Facts) > maxFacts {
-		return nil, fmt.Errorf("%w: it has %d facts, at most %d", errInvalidOutput, len(output.Facts), maxFacts)
+	if json.Unmarshal([]byte(text), &lists) != nil || lists.Facts == nil {
+		return output{}, errInvalidOutput
 	}
-	return output.Facts, nil
+	if len(lists.Facts) > maxFacts {
+		return output{}, fmt.Errorf("%w: it has %d facts, at most %d", errInvalidOutput, len(lists.Facts), maxFacts)
+	}
+	if len(lists.Forget) > maxFacts {
+		return output{}, fmt.Errorf("%w: it has %d requests to forget, at most %d", errInvalidOutput, len(lists.Forget), maxFacts)
+	}
+	return output{lists.Facts, lists.Forget}, nil
 }

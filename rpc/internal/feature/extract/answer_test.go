@@ -20,7 +20,7 @@ func TestOnlyTheFinalFactsOfAReplyAreRead(t *testing.T) {
 		`DRAFT {"facts": [{"te`: false,
 	} {
 		kept := answer{text: fill.Replace(text)}.withoutReasoning()
-		if facts, err := parseFacts(kept); (err == nil) != valid || valid && (facts[0].Text != "final" || strings.Contains(kept, "draft")) {
+		if got, err := parseOutput(kept); (err == nil) != valid || valid && (got.facts[0].Text != "final" || strings.Contains(kept, "draft")) {
 			t.Errorf("%q gives %q and %v", text, kept, err)
 		}
 	}

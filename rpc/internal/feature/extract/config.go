@@ -36,6 +36,8 @@ type Config struct {
 	Idle, Timeout time.Duration
 	// DailyTokens is the count of a tenant's tokens in a UTC day from which no further model call begins.
 	DailyTokens int64
+	// Forget lets users ask, in their messages, that their extracted memories be no longer recalled.
+	Forget bool
 }
 
 // Validate reports all that is wrong with the settings.

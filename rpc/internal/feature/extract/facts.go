@@ -105,11 +105,16 @@ func (r *run) nearest(ctx context.Context, text string, floor float64) (ids []st
 	return ids, err
 }
 
-// nearFacts returns the ids of the memories that some facts supersede or resemble. A fact is worded like the memory that it
+// nearFacts returns the ids of the memories that an output names, or that its facts resemble. A fact is worded like the memory that it
 // replaces, which its message need not be.
-func (r *run) nearFacts(ctx context.Context, facts []fact) (ids []string, err error) {
+func (r *run) nearFacts(ctx context.Context, out output) (ids []string, err error) {
+	for _, request := range out.requests {
+		if request.MemoryID != "" {
+			ids = appendNew(ids, request.MemoryID)
+		}
+	}
 	var texts []string
-	for _, f := range facts {
+	for _, f := range out.facts {
 		if f.Supersedes != "" {
 			ids = appendNew(ids, f.Supersedes)
 		} else if len(f.Text) <= maxFactBytes {
@@ -136,7 +141,7 @@ func refused(err error) bool {
 // them: one sentence cannot replace those.
 func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
-		left := maxInputBytes - min(b.bytes, maxBatchBytes) - len(r.ownInstructions)
+		left := maxInputBytes - min(b.bytes, maxBatchBytes) - len(r.addedInstructions())
 		for _, id := range ids {
 			n, err := stored.Decode(st.Graph.NodeByID(id))
 			text := stored.Memory(n.Node).GetText()

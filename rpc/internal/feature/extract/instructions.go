@@ -48,4 +48,12 @@ func (r *run) loadInstructions(ctx context.Context) error {
 }
 
 // systemPrompt returns the built-in instructions, followed by the tenant's.
-func (r *run) systemPrompt() string { return instructions + r.ownInstructions }
+func (r *run) systemPrompt() string { return instructions + r.addedInstructions() }
+
+// addedInstructions returns the part of the system prompt that depends on the settings.
+func (r *run) addedInstructions() string {
+	if r.config.Forget {
+		return forgetInstructions + r.ownInstructions
+	}
+	return r.ownInstructions
+}

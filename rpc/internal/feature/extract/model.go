@@ -28,13 +28,35 @@ Answer with a JSON object whose member "facts" is a list. Each fact has:
 - "supersedes": the id of the memory that the fact corrects or makes obsolete, or null.
 - "pinned": true only if every conversation must respect the fact, as with a danger to health; otherwise false.`
 
-// responseFormat is in the subset that OpenAI's strict mode accepts: every member is required, and no other is allowed.
-const responseFormat = `{"type": "json_schema", "json_schema": {"name": "facts", "strict": true, "schema": {
-	"type": "object", "required": ["facts"], "additionalProperties": false,
-	"properties": {"facts": {"type": "array", "items": {
+const forgetInstructions = `
+
+The object also has the list "forget", which is usually empty. If the user explicitly asks the assistant to forget something ` +
+	`about them, add an entry for each memory or statement that they mean, and list no fact for it. A correction, or a phrase ` +
+	`such as "forget it, let us move on", is no such request. Each entry has:
+- "quote": only the words of one message that ask to forget, copied exactly.
+- "memory_id": the id of the memory to forget, or null.
+- "statement": the words of one of the user_messages that state what is to be forgotten, copied exactly, or null.`
+
+// The schemas are in the subset that OpenAI's strict mode accepts: every member is required, and no other is allowed.
+const (
+	formatTemplate = `{"type": "json_schema", "json_schema": {"name": "facts", "strict": true, "schema": {
+		"type": "object", "required": [%s], "additionalProperties": false, "properties": {%s}}}}`
+	factsSchema = `"facts": {"type": "array", "items": {
 		"type": "object", "required": ["text", "quote", "supersedes", "pinned"], "additionalProperties": false,
 		"properties": {"text": {"type": "string"}, "quote": {"type": "string"},
-			"supersedes": {"type": ["string", "null"]}, "pinned": {"type": "boolean"}}}}}}}}`
+			"supersedes": {"type": ["string", "null"]}, "pinned": {"type": "boolean"}}}}`
+	forgetSchema = `"forget": {"type": "array", "items": {
+		"type": "object", "required": ["quote", "memory_id", "statement"], "additionalProperties": false,
+		"properties": {"quote": {"type": "string"},
+			"memory_id": {"type": ["string", "null"]}, "statement": {"type": ["string", "null"]}}}}`
+)
+
+func responseFormat(forget bool) json.RawMessage {
+	if forget {
+		return fmt.Appendf(nil, formatTemplate, `"facts", "forget"`, factsSchema+","+forgetSchema)
+	}
+	return fmt.Appendf(nil, formatTemplate, `"facts"`, factsSchema)
+}
 
 // inputPrefix begins every input. A gateway in front of the model may report the call to this server as a user's.
 const inputPrefix = `{"user_messages":`
@@ -59,6 +81,7 @@ type model struct {
 	client  *chat.Client
 	name    string
 	timeout time.Duration
+	format  json.RawMessage
 	// logged has the warnings that were logged.
 	logged sync.Map
 }
@@ -68,7 +91,7 @@ func newModel(c Config) (*model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("extraction URL: %w", err)
 	}
-	return &model{client: client, name: c.Model, timeout: c.Timeout}, nil
+	return &model{client: client, name: c.Model, timeout: c.Timeout, format: responseFormat(c.Forget)}, nil
 }
 
 // complete makes one call. A retry has the endpoint's own temperature: at 0, a model that repeats itself without end would
@@ -77,7 +100,7 @@ func (m *model) complete(ctx context.Context, system, input string, maxTokens in
 	ctx, cancel := context.WithTimeout(ctx, m.timeout)
 	defer cancel()
 	request := map[string]any{
-		"model": m.name, "max_tokens": maxTokens, "response_format": json.RawMessage(responseFormat),
+		"model": m.name, "max_tokens": maxTokens, "response_format": m.format,
 		"messages": []map[string]string{{"role": "system", "content": system}, {"role": "user", "content": input}},
 	}
 	if !retry {

@@ -21,6 +21,8 @@ type outcome struct {
 	puts     []*memory.Put
 	rejected []*pb.RejectedFact
 	warnings []string
+	// forgotten has the ids of the memories that the user asked to forget.
+	forgotten []string
 }
 
 // A candidate is a proposal within one plan.
@@ -32,15 +34,20 @@ type candidate struct {
 	old, known *pb.Memory
 }
 
-// planFacts checks the proposals against the current state, and plans the memories of those that pass.
-func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
+// planFacts checks the proposals and the requests to forget against the current state, and plans those that pass.
+func (a *attempt) planFacts(st *txn.Snapshot, proposals []proposal) (o outcome, plan *txn.Plan, err error) {
+	withdrawals, err := a.checkRequests(st, &o)
+	if err != nil {
+		return o, nil, err
+	}
 	all := make([]candidate, len(proposals))
 	for i, p := range proposals {
 		all[i].proposal = p
 		if p.rejected == nil {
-			if err := r.lookUp(st, s, &all[i]); err != nil {
+			if err := a.lookUp(st, a.session, &all[i]); err != nil {
 				return o, nil, err
 			}
+			all[i].applyWithdrawals(withdrawals, o.forgotten)
 		}
 	}
 	valid := shareClaims(all)
@@ -51,6 +58,9 @@ func (r *run) planFacts(st *txn.Snapshot, s *session, proposals []proposal) (o o
 		}
 	}
 	batch := &memory.Batch{Puts: o.puts}
+	for _, w := range withdrawals {
+		batch.Withdrawals = append(batch.Withdrawals, w.Withdrawal)
+	}
 	o.applyKnown(valid, batch)
 	for _, c := range all {
 		if c.rejected != nil {

@@ -128,8 +128,8 @@ type attempt struct {
 	session *session
 	// inputDigest identifies what the model is asked, apart from the memories.
 	inputDigest []byte
-	// facts is nil until a valid answer is recorded, and shown has the ids of the memories that it saw.
-	facts []fact
+	// output is empty until a valid answer is recorded, and shown has the ids of the memories that it saw.
+	output
 	shown []string
 	// claimed is true once the batch is leased. correction is the difference of the tokens used to those reserved.
 	claimed    bool
@@ -152,13 +152,13 @@ func (a *attempt) read(st *txn.Snapshot, s *session) (err error) {
 	if a.batch, err = a.nextBatch(a.t, st, s); a.batch == nil {
 		return err
 	}
-	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name + a.ownInstructions, input(a.passages, nil, false)}, a.reply.Namespace...)...)
+	a.inputDigest = st.Digester().Sum("extraction", append([]string{a.model.name + a.addedInstructions(), input(a.passages, nil, false)}, a.reply.Namespace...)...)
 	if !bytes.Equal(a.inputDigest, a.InputDigest) {
 		return nil
 	}
 	response, err := recorded.FindNode(st.Graph, a.CallId)
 	if call := stored.Call(response); call != nil && !call.Failed {
-		a.facts, _ = parseFacts(response.GetResponse().GetContent()) // if a plugin has broken it, the model is asked again
+		a.output, _ = parseOutput(response.GetResponse().GetContent()) // if a plugin has broken it, the model is asked again
 		a.shown = call.MemoryIds
 	}
 	return err
@@ -177,7 +177,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil || len(memories) == len(ids) {
 		return err
 	}
-	near, err := a.nearFacts(ctx, a.facts)
+	near, err := a.nearFacts(ctx, a.output)
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	if err := a.claim(reserved); err != nil {
 		return err
 	}
-	a.facts = nil
+	a.output = output{}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(a.stop, cancel)()
@@ -224,9 +224,9 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 		a.correction.Tokens += int64(len(answer.text))/3 - maxOutputTokens
 	}
 	answer.text = answer.withoutReasoning()
-	var facts []fact
+	var parsed output
 	if err == nil {
-		facts, err = parseFacts(answer.text)
+		parsed, err = parseOutput(answer.text)
 	}
 	if err := a.record(ctx, input(a.passages, memories, false), start, answer, err); err != nil {
 		return err
@@ -234,7 +234,7 @@ func (a *attempt) call(ctx context.Context, memories []shownMemory) error {
 	if err != nil {
 		return a.modelError(err, answer)
 	}
-	a.facts = facts
+	a.output = parsed
 	return nil
 }
 
@@ -382,7 +382,7 @@ func (a *attempt) commit() error {
 	}
 	var o outcome
 	result, err := a.t.Run(func(st *txn.Snapshot) (plan *txn.Plan, err error) {
-		o, plan, err = a.planFacts(st, a.session, proposals)
+		o, plan, err = a.planFacts(st, proposals)
 		if a.dryRun {
 			plan = &txn.Plan{Atomic: a.claimed}
 		}
@@ -395,6 +395,7 @@ func (a *attempt) commit() error {
 		return err
 	}
 	a.reply.Rejected, a.reply.Warnings = append(a.reply.Rejected, o.rejected...), append(a.reply.Warnings, a.skipped...)
+	a.reply.ForgottenIds = append(a.reply.ForgottenIds, o.forgotten...)
 	for _, warning := range o.warnings {
 		a.warn(warning)
 	}

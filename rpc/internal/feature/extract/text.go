@@ -89,12 +89,26 @@ func normalize(text string) string {
 	return strings.Join(strings.Fields(plainQuotes.Replace(strings.ToLower(text))), " ")
 }
 
+// normalizeQuote also removes the quotation marks and the full stop that models add.
+func normalizeQuote(quote string) string { return strings.Trim(normalize(quote), `"'. `) }
+
+// overlapIn reports whether two quotes share a part of a normalized text.
+func overlapIn(text, a, b string) bool {
+	a, b = normalizeQuote(a), normalizeQuote(b)
+	startA, startB := strings.Index(text, a), strings.Index(text, b)
+	if startA < 0 || startB < 0 || b == "" {
+		return false
+	}
+	isNested := strings.Contains(a, b) || strings.Contains(b, a)
+	return isNested || startA < startB+len(b) && startB < startA+len(a)
+}
+
 // minQuoteBytes is the least that the letters and digits of a quote must take. A shorter one occurs in any text.
 const minQuoteBytes = 4
 
 // quoted returns the last passage that has a quote, or nil.
 func quoted(passages []passage, quote string) *passage {
-	quote = strings.Trim(normalize(quote), `"'. `) // models add quotation marks and a full stop
+	quote = normalizeQuote(quote)
 	letters := strings.FieldsFunc(quote, func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Digit) })
 	long := len(strings.Join(letters, "")) >= minQuoteBytes
 	for i := len(passages) - 1; i >= 0; i-- {

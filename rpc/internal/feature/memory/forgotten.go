@@ -46,6 +46,8 @@ type analyzedTurn struct {
 	// key is nil if the turn has no text.
 	key   []byte
 	terms func() search.Terms
+	// writtenAt is the time of a prompt, and 0 for a resent one or a response.
+	writtenAt int64
 }
 
 // A turnCache lets the memories of a batch share the turns that they read.
@@ -61,6 +63,9 @@ func analyzeTurn(n *pb.Node) analyzedTurn {
 	turn.terms = sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	if text != "" && stored.Memory(n) == nil {
 		turn.key = textKey(n)
+	}
+	if n.GetPrompt() != nil && !n.GetRecording().GetInferred() {
+		turn.writtenAt = graph.Time(n)
 	}
 	return turn
 }
@@ -139,28 +144,39 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 // forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it.
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
-	m := stored.Memory(s.Node)
+	p.addTombstone(s.Node, p.statementKeys(s.Node))
+}
+
+// statementKeys returns the keys of the turns that stated or repeat a memory, which may be nil.
+func (p *planner) statementKeys(n *pb.Node) [][]byte {
+	m := stored.Memory(n)
 	if m == nil || p.Err != nil || !keepsHistory(p.Snap) {
-		return
+		return nil
 	}
-	keys := slices.Concat(s.Recording.SourceDigests, p.sourceDigests(s.Node, nil))
+	keys := slices.Concat(n.Recording.SourceDigests, p.sourceDigests(n, nil))
 	for _, id := range m.SourceIds {
-		if len(m.SessionIds) > 0 && !stored.IsStoreItem(s.Node) && !slices.Contains(m.SessionIds, id) {
+		if len(m.SessionIds) > 0 && !stored.IsStoreItem(n) && !slices.Contains(m.SessionIds, id) {
 			keys = append(keys, idKey(id))
 		}
 	}
-	keys = firstDistinct(append(keys, p.repeatsOf(s.Node)...), graph.MaxForgottenKeys)
-	if len(keys) == 0 {
+	return append(keys, p.repeatsOf(n)...)
+}
+
+// addTombstone plans the tombstone of a memory, if there are keys of turns to mark.
+func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
+	keys = firstDistinct(keys, graph.MaxForgottenKeys)
+	if len(keys) == 0 || !keepsHistory(p.Snap) {
 		return
 	}
+	m := stored.Memory(n)
 	users := maps.Clone(m.Metadata) // any other entry may hold the fact
 	maps.DeleteFunc(users, func(key, _ string) bool { return !slices.Contains(subject.UserKeys(), key) })
 	tombstone := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
 		Kind:           &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: keys}},
 		Origin:         &pb.Origin{SessionIds: m.SessionIds, SourceIds: m.SourceIds, Metadata: users},
-		SubjectDigests: slices.Concat(s.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
+		SubjectDigests: slices.Concat(n.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
 	}}
-	subject.AddNames(tombstone, s.Recording.Ownership.GetUsers())
+	subject.AddNames(tombstone, n.Recording.Ownership.GetUsers())
 	p.Append(txn.Create(tombstone))
 }
 

@@ -60,6 +60,9 @@ func (p *planner) planBatch(b *Batch) (*txn.Plan, error) {
 	for i, ref := range b.deletes {
 		p.deleteRef(ref, element("deletes", i))
 	}
+	for _, w := range b.Withdrawals {
+		p.withdraw(w)
+	}
 	for i, ref := range b.pins {
 		p.pin(ref, true, element("pins", i))
 	}

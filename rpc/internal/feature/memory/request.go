@@ -54,6 +54,7 @@ type Batch struct {
 	Puts                       []*Put
 	deletes, refreshes, checks []*pb.MemoryRef
 	pins, unpins               []*pb.MemoryRef
+	Withdrawals                []Withdrawal
 }
 
 // Pin adds a memory to those that the batch pins.

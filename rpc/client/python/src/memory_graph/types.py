@@ -271,6 +271,7 @@ class MemoryPage(Memories):
 
 class Extraction(Memories):
     rejected: list[dict[str, str]]
+    forgotten_ids: list[str]
     session_id: str
     namespace: list[str]
     more: bool

@@ -1,0 +1,128 @@
+package extract
+
+// This file checks the requests to forget that the model reports.
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
+)
+
+// A withdrawal is a request to forget that has passed the checks.
+type withdrawal struct {
+	memory.Withdrawal
+	quote string
+	// passages are those of the batch, up to and including the request.
+	passages []passage
+}
+
+// checkRequests returns the requests to forget that apply in a snapshot, and adds the result of each to an outcome.
+func (a *attempt) checkRequests(st *txn.Snapshot, o *outcome) (accepted []withdrawal, _ error) {
+	if !a.config.Forget {
+		return nil, nil
+	}
+	for _, request := range a.requests {
+		source := quoted(a.passages, request.Quote)
+		rejected, err := a.checkRequest(st, request, source)
+		if err != nil {
+			return nil, err
+		}
+		if rejected != nil {
+			o.rejected = append(o.rejected, rejected)
+			continue
+		}
+		w := withdrawal{quote: request.Quote, passages: a.passages[:slices.Index(a.passages, *source)+1]}
+		w.Withdrawal = memory.Withdrawal{Request: source.prompt, MemoryID: request.MemoryID}
+		for _, p := range w.passages {
+			if quoted([]passage{p}, request.Statement) != nil {
+				w.Statement = request.Statement
+				w.StatementIDs = append(w.StatementIDs, p.prompt.Id)
+			}
+		}
+		if w.MemoryID != "" {
+			o.forgotten = appendNew(o.forgotten, w.MemoryID)
+		} else if w.Statement == "" {
+			o.warnings = append(o.warnings, "message "+source.prompt.Id+" asks to forget, but the model named no memory or statement")
+		}
+		accepted = append(accepted, w)
+	}
+	return accepted, nil
+}
+
+// checkRequest returns why a request is rejected, or nil. source is the passage with its quote, or nil.
+func (a *attempt) checkRequest(st *txn.Snapshot, request forgetRequest, source *passage) (*pb.RejectedFact, error) {
+	reject := fact{Text: strings.TrimSpace("forget " + request.MemoryID), Quote: request.Quote}.reject
+	if source == nil {
+		return reject("quote_not_found", "its quote is in no message of the user, or is too short"), nil
+	}
+	prompt, promptErr := stored.Decode(st.Graph.NodeByID(source.prompt.Id))
+	user, err := soleUser(st, a.session.Node.Node)
+	switch {
+	case err != nil || promptErr != nil:
+		return nil, cmp.Or(err, promptErr)
+	case prompt.GetPrompt().GetContent() != source.prompt.GetPrompt().GetContent():
+		return reject("quote_not_found", "its message was changed or deleted in the meantime"), nil
+	case len(user) == 0:
+		return reject("refused", "a request to forget needs a session with exactly one user or user_id"), nil
+	case request.MemoryID == "":
+		return nil, nil
+	case !slices.Contains(a.shown, request.MemoryID):
+		return reject("not_shown", "it would forget a memory that the model was not shown"), nil
+	}
+	n, err := stored.Decode(st.Graph.NodeByID(request.MemoryID))
+	m := stored.Memory(n.Node)
+	if err != nil || !a.inScope(st, a.session, n.Node) {
+		return reject("outdated", "the memory was changed or deleted in the meantime"), err
+	}
+	owner, err := soleUser(st, n.Node)
+	isOwn := len(owner) > 0 && !owner.Differ(user)
+	switch {
+	case !isOwn || m.Metadata[stored.ExtractedByMetadata] == "":
+		return reject("refused", "the memory was not extracted from this user's messages"), err
+	case stored.SaidAt(m).AsTime().UnixNano() > graph.Time(source.prompt):
+		return reject("outdated", "its message is older than the memory"), err
+	}
+	return nil, err
+}
+
+// soleUser returns the user of a session or a memory. The set is empty if it has none or several.
+func soleUser(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
+	several, err := st.Digester().HasSeveralUsers(st.Graph, n)
+	if err != nil || several {
+		return nil, err
+	}
+	metadata, digests, err := subject.Entries(st.Graph, n)
+	return st.Digester().Users(metadata, digests), err
+}
+
+// covers reports whether a fact is what the user asks to forget. One from a later message is a new statement.
+func (w withdrawal) covers(c *candidate) bool {
+	last := len(w.passages) - 1
+	if c.message > last {
+		return false
+	}
+	restates := c.known != nil && c.known.Id == w.MemoryID
+	correctedBefore := c.old != nil && c.old.Id == w.MemoryID && c.message < last
+	text := normalize(w.passages[c.message].Text)
+	return restates || correctedBefore || overlapIn(text, c.Quote, w.Statement) || overlapIn(text, c.Quote, w.quote)
+}
+
+// applyWithdrawals rejects a fact that is to be forgotten. To any other, the forgotten memories are no longer current.
+func (c *candidate) applyWithdrawals(withdrawals []withdrawal, forgotten []string) {
+	if slices.ContainsFunc(withdrawals, func(w withdrawal) bool { return w.covers(c) }) {
+		c.rejected = c.reject("outdated", "the user asks to forget it")
+	}
+	if slices.Contains(forgotten, c.known.GetId()) {
+		c.known = nil
+	}
+	if slices.Contains(forgotten, c.old.GetId()) {
+		c.old = nil
+	}
+}
