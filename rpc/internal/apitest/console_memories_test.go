@@ -27,6 +27,16 @@ func (r webReply) shownMemory() (id, version string) {
 	return path.Base(r.Request.URL.Path), r.matches(`name="version" value="(\d+)"`)[0]
 }
 
+func TestConsoleAddsAMemoryForAUser(t *testing.T) {
+	t.Parallel()
+	r := start(t)
+	w := r.browser()
+	w.page("memories?user=ada", `for this user<input name="user" value="ada">`)
+	w.submit("memories?user=ada", "text", "Rows", "user", " eve ").want(200)
+	w.submit("memories", "text", "Skis", "user", "eve", "metadata", "user=ada").want(400, "differs from the user")
+	r.wantMemories(&pb.ListMemoriesRequest{User: "eve"}, "Rows")
+}
+
 func TestConsoleAddsCorrectsPinsAndDeletesAMemory(t *testing.T) {
 	t.Parallel()
 	const hostile = "</textarea><x-evil>"

@@ -220,7 +220,7 @@ func TestAFactSupersedesOnlyAnOlderMemoryThatWasShown(t *testing.T) {
 		h.put(&pb.PutMemoryRequest{Json: `{"city":"Paris"}`}),
 	}
 	h.say("I left Paris for Rome")
-	later := h.put(&pb.PutMemoryRequest{Text: "Left Rome"})
+	later := h.put(&pb.PutMemoryRequest{Text: "Left Rome", User: "ada"})
 	facts := []testFact{{Text: "Lives in Rome", Supersedes: home.Id}, {Text: "lives in rome"}, {Text: "Left Rome"}, {Text: "Is in Rome", Supersedes: later.Id}, {}}
 	for _, m := range hidden {
 		facts, filler = append(facts, testFact{Text: "Wipes " + m.Id, Supersedes: m.Id}), append(filler, graph.MemoryValue(m))

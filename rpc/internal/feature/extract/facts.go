@@ -53,11 +53,18 @@ func (r *run) inScope(st *txn.Snapshot, s *session, n *pb.Node) bool {
 	})
 }
 
+// lacksUser reports whether the session has a user and a memory has none. A recall by user does not find that memory.
+func lacksUser(s *session, n *pb.Node) bool {
+	return subject.HasUserKey(s.metadata) && !subject.HasUserKey(stored.Memory(n).GetMetadata())
+}
+
 // A shownMemory is a memory as the model sees it.
 type shownMemory struct {
 	ID   string `json:"id"`
 	Date string `json:"date"`
 	Text string `json:"text,omitempty"`
+	// Unassigned is true if it lacks the user. A fact may supersede it, but is not known through it.
+	Unassigned bool `json:"unassigned,omitempty"`
 }
 
 // candidates returns the ids of the memories under the namespace: those nearest to a batch, and then the newest.
@@ -156,7 +163,7 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string) (shown []shownM
 				return err
 			}
 			if refusal == nil {
-				shown = append(shown, shownMemory{id, dateOf(stored.SaidAt(stored.Memory(n.Node)).AsTime().UnixNano()), text})
+				shown = append(shown, shownMemory{id, dateOf(stored.SaidAt(stored.Memory(n.Node)).AsTime().UnixNano()), text, lacksUser(s, n.Node)})
 				left -= len(text) + shownOverhead
 			}
 		}

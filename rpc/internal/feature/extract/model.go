@@ -19,7 +19,7 @@ const instructions = `You keep an assistant's long-term memory of its user. The 
 
 List the lasting facts that the user states about themselves, such as their preferences, circumstances, relationships, ` +
 	`plans and standing requests. Leave out questions, one-time tasks, guesses, pasted material, secrets, and what a memory ` +
-	`says already. Most messages have no such fact, and an empty list is a good answer.
+	`says already, unless that memory is "unassigned". Most messages have no such fact, and an empty list is a good answer.
 
 Answer with a JSON object whose member "facts" is a list. Each fact has:
 - "text": one short statement in the user's language that is clear without the conversation. Turn relative dates into ` +

@@ -86,11 +86,22 @@ func (r *run) lookUp(st *txn.Snapshot, s *session, c *candidate) error {
 		c.rejected = c.reject("outdated", "a memory from its message was deleted in the meantime")
 		return err
 	}
+	user, err := soleUser(st, s.Node.Node)
+	if err != nil {
+		return err
+	}
 	for n, err := range stored.Lookup(st.Graph, graph.MemoryValueKey(c.put.Memory)) {
 		if err != nil {
 			return err
 		}
-		if r.inScope(st, s, n.Node) {
+		if !r.inScope(st, s, n.Node) || lacksUser(s, n.Node) {
+			continue
+		}
+		owner, err := soleUser(st, n.Node)
+		if err != nil {
+			return err
+		}
+		if !owner.Differ(user) { // inScope does not compare user with user_id
 			c.known = stored.Memory(n.Node)
 			break
 		}

@@ -25,7 +25,7 @@ func TestTheLaterMessageOfABatchWins(t *testing.T) {
 		for _, order := range []string{"in order", "reversed"} {
 			t.Run(messages+" "+order, func(t *testing.T) {
 				h := start(t)
-				tea := h.put(&pb.PutMemoryRequest{Key: "drink", Text: "tea"})
+				tea := h.put(&pb.PutMemoryRequest{Key: "drink", Text: "tea", User: "ada"})
 				var facts []testFact
 				for i, word := range strings.Fields(messages) {
 					drink, supersedes := strings.CutSuffix(word, "!")
@@ -51,7 +51,7 @@ func TestTheLaterMessageOfABatchWins(t *testing.T) {
 
 func TestAKnownFactKeepsItsPinAndReportsItsCorrection(t *testing.T) {
 	h := start(t)
-	oslo, paris := h.put(&pb.PutMemoryRequest{Text: "Lives in Oslo"}), h.put(&pb.PutMemoryRequest{Text: "Lives in Paris"})
+	oslo, paris := h.put(&pb.PutMemoryRequest{Text: "Lives in Oslo"}), h.put(&pb.PutMemoryRequest{Text: "Lives in Paris", User: "ada"})
 	h.say("I live in Paris and avoid nuts")
 	known := testFact{Text: paris.Text, Quote: "I live in Paris", Supersedes: oslo.Id, Pinned: true}
 	h.model.Answer(http.StatusOK, extracttest.Facts(known, known,
@@ -66,6 +66,19 @@ func TestAKnownFactKeepsItsPinAndReportsItsCorrection(t *testing.T) {
 			t.Errorf("with dry run %v, the known memory is %v", dryRun, m)
 		}
 	}
+}
+
+func TestAMemoryWithoutAUserDoesNotMakeAUsersFactKnown(t *testing.T) {
+	h := start(t)
+	h.put(&pb.PutMemoryRequest{Namespace: []string{"all"}, Text: pregnant.Text})
+	h.chat("anonymous", obj{"app": "shop"}, statement)
+	h.wantRejected(h.learn("anonymous", nil, pregnant), "known")
+	h.learnPregnancy("first", nil)
+	if body := h.model.Requests()[1].Body; !strings.Contains(body, `\"unassigned\":true`) {
+		t.Errorf("the model would leave the fact out: %s", body)
+	}
+	h.chat("second", nil, statement)
+	h.wantRejected(h.learn("second", nil, pregnant), "known")
 }
 
 func TestASessionOfTwoUsersIsNotFiledUnderOne(t *testing.T) {

@@ -100,7 +100,7 @@ func namespacePath(elements []string) string {
 }
 
 func (c *console) addMemory(v *visit) (string, error) {
-	put := &pb.PutMemoryRequest{Text: v.field("text"), Key: v.field("key"), Metadata: map[string]string{}}
+	put := &pb.PutMemoryRequest{Text: v.field("text"), Key: v.field("key"), User: v.trimmed("user"), Metadata: map[string]string{}}
 	for escaped := range strings.FieldsFuncSeq(v.field("path"), func(r rune) bool { return r == '/' }) {
 		element, err := url.PathUnescape(escaped)
 		if err != nil || strings.ToValidUTF8(element, "") != element {
