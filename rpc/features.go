@@ -147,7 +147,9 @@ func (s *Server) registerGraph(services grpc.ServiceRegistrar) {
 }
 
 func (s *Server) registerArchives(services grpc.ServiceRegistrar) {
-	s.archives = &archives.Service{Engine: s.engine, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects}
+	s.archives = &archives.Service{
+		Engine: s.engine, KeepQuarantined: s.keepQuarantined, KeepSubjects: s.keepSubjects, PreviewPolicy: s.retention.Preview,
+	}
 	type policies = retention.Service
 	graphgrpc.RegisterArchiveServiceServer(services, struct {
 		*archives.Service

@@ -45,7 +45,8 @@ func (s *Service) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (
 	if err != nil {
 		return nil, err
 	}
-	pages := st.PageTokens(&pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead()})
+	pages := st.PageTokens(&pb.ListDueSessionsRequest{DaysAhead: req.GetDaysAhead(), ProposedPolicy: req.GetProposedPolicy()})
+	lastCommit := time.Unix(0, st.System().Instant)
 	st.Close()
 	from, err := pages.Cursor(req.GetPageToken())
 	if err != nil {
@@ -55,11 +56,22 @@ func (s *Service) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (
 	if from != nil {
 		after = *from
 	}
-	due, next, err := s.Graph().Due(ctx, after, time.Duration(req.GetDaysAhead())*24*time.Hour)
+	reply := &pb.ListDueSessionsResponse{}
+	ahead := time.Duration(req.GetDaysAhead()) * 24 * time.Hour
+	readPolicies := (*txn.Snapshot).Policies
+	if req.GetProposedPolicy() != nil {
+		proposed, all, err := s.PreviewPolicy(ctx, req.ProposedPolicy)
+		if err != nil {
+			return nil, err
+		}
+		reply.ProposedPolicy = proposed
+		readPolicies = func(*txn.Snapshot) ([]*logpb.RetentionPolicy, error) { return all, nil }
+		ahead += max(0, s.Engine.Clock().Sub(lastCommit)) // SetPolicy would advance the commit timestamp
+	}
+	due, next, err := s.Graph().dueUnder(ctx, readPolicies, after, ahead)
 	if err != nil {
 		return nil, err
 	}
-	reply := &pb.ListDueSessionsResponse{}
 	if next != (graph.Place{}) {
 		reply.NextPageToken = pages.Token(&next)
 	}
@@ -74,11 +86,19 @@ func (s *Service) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (
 
 // Due lists the sessions whose retention period has ended, or ends within the duration ahead.
 func (g Graph) Due(ctx context.Context, after graph.Place, ahead time.Duration) (due []archival.Due, next graph.Place, err error) {
+	return g.dueUnder(ctx, (*txn.Snapshot).Policies, after, ahead)
+}
+
+// dueUnder is Due under the policies that readPolicies returns.
+func (g Graph) dueUnder(
+	ctx context.Context, readPolicies func(*txn.Snapshot) ([]*logpb.RetentionPolicy, error), after graph.Place, ahead time.Duration,
+) (due []archival.Due, next graph.Place, err error) {
 	var policies []*logpb.RetentionPolicy
 	shortest := int64(0) // the shortest period of any policy, in nanoseconds
 	next, err = g.scanOldestSessions(ctx, after, func(st *txn.Snapshot, e graph.Entry) (taken, end bool, err error) {
 		if policies == nil {
-			if policies, err = st.Policies(); err != nil || len(policies) == 0 {
+			policies, err = readPolicies(st)
+			if err != nil || len(policies) == 0 {
 				return false, true, err
 			}
 			for _, p := range policies {

@@ -228,3 +228,35 @@ func TestExpiryUsesTheCurrentPolicyAndArchive(t *testing.T) {
 		})
 	}
 }
+
+func TestAProposedPolicyListsWhatSettingItMakesDue(t *testing.T) {
+	t.Parallel()
+	a := start(t)
+	a.policy(&pb.RetentionPolicy{Name: "old", Days: 730, IsDefault: true})
+	a.under("old")
+	unnamed := a.Session().Id
+	a.Now = a.Now.Add(500 * 24 * time.Hour) // without a write
+
+	proposed := &pb.RetentionPolicy{Name: "new", AutoDelete: true, IsDefault: true}
+	preview := txntest.Must(a.ListDue(t.Context(), &pb.ListDueSessionsRequest{ProposedPolicy: proposed}))(t)
+	if preview.ProposedPolicy.GetDays() != 365 || len(preview.Sessions) != 1 || preview.Sessions[0].SessionId != unnamed {
+		t.Fatalf("preview: %v", preview)
+	}
+	kept := txntest.Must(a.policies.ListPolicies(t.Context(), nil))(t).Policies
+	if len(kept) != 1 || !kept[0].IsDefault {
+		t.Errorf("the preview changed the policies: %v", kept)
+	}
+	a.policy(proposed)
+	due := txntest.Must(a.ListDue(t.Context(), &pb.ListDueSessionsRequest{}))(t).Sessions
+	if len(due) != 1 || due[0].String() != preview.Sessions[0].String() {
+		t.Errorf("due: %v; preview: %v", due, preview)
+	}
+
+	for _, refused := range []*pb.RetentionPolicy{{Name: "A B"}, {Name: "a", Days: -1}, {Name: "a", Level: "pci"}} {
+		_, got := a.ListDue(t.Context(), &pb.ListDueSessionsRequest{ProposedPolicy: refused})
+		_, want := a.policies.SetPolicy(t.Context(), refused)
+		if got == nil || want == nil || got.Error() != want.Error() {
+			t.Errorf("%v: got %v, want %v", refused, got, want)
+		}
+	}
+}

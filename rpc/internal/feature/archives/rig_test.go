@@ -34,6 +34,7 @@ func start(t *testing.T) *rig {
 	g := graphtest.New(t, usage.Consumer(nil))
 	s := &Service{Engine: g.Engine, KeepQuarantined: g.KeepQuarantined, KeepSubjects: g.KeepSubjects}
 	a := &rig{Graph: g, Service: s, policies: &retention.Service{Engine: g.Engine}, vault: &vaulttest.Faulty{Vault: vaulttest.Empty(t)}}
+	s.PreviewPolicy = a.policies.Preview
 	keys := txntest.Must(archive.ParseKeyring([]byte(archive.NewKey())))(t)
 	a.config = archival.Config{Graph: s.Graph(), Vault: a.vault, Keys: keys, Spool: t.TempDir(), Logger: g.Logger}
 	s.SetArchiver(archival.New(a.config))

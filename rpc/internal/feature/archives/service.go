@@ -69,6 +69,8 @@ type Service struct {
 	KeepQuarantined func(context.Context)
 	// KeepSubjects passes the subjects of a session to the records derived from it, before the session is deleted.
 	KeepSubjects func(ctx context.Context, sessionID string) error
+	// PreviewPolicy returns a proposed policy with its defaults, and the policies that the tenant would have with it.
+	PreviewPolicy func(context.Context, *pb.RetentionPolicy) (*pb.RetentionPolicy, []*logpb.RetentionPolicy, error)
 
 	archiver atomic.Pointer[Archiver]
 }

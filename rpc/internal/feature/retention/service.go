@@ -56,7 +56,8 @@ func policyOf(p *logpb.RetentionPolicy) *pb.RetentionPolicy {
 	return &pb.RetentionPolicy{Name: p.Name, Days: int32(p.Days), Level: p.Level, AutoDelete: p.AutoDelete, IsDefault: p.IsDefault, PerCall: p.PerCall}
 }
 
-func (s *Service) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, error) {
+// parsePolicy validates a requested policy and fills in its defaults.
+func (s *Service) parsePolicy(ctx context.Context, req *pb.RetentionPolicy) (*logpb.RetentionPolicy, error) {
 	p := &logpb.RetentionPolicy{Name: req.GetName(), Level: strings.ToLower(req.GetLevel()), AutoDelete: req.GetAutoDelete(), IsDefault: req.GetIsDefault()}
 	p.Tenant = policyTenant(ctx)
 	p.PerCall = req.GetPerCall()
@@ -77,10 +78,44 @@ func (s *Service) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.R
 		p.Days = uint32(req.GetDays())
 	}
 	p.AutoDelete = p.AutoDelete || p.Level == policy.GDPR
-	if err := fsm.CheckPolicy(p); err != nil {
+	return p, fsm.CheckPolicy(p)
+}
+
+// Preview returns the reply of SetPolicy and the policies that the tenant would have afterwards. It stores nothing.
+func (s *Service) Preview(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, []*logpb.RetentionPolicy, error) {
+	p, err := s.parsePolicy(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	st, err := s.Engine.BeginRead(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer st.Close()
+	current, err := st.Policies()
+	if err != nil {
+		return nil, nil, err
+	}
+	all := []*logpb.RetentionPolicy{p}
+	for _, other := range current {
+		if other.Name != p.Name {
+			other.IsDefault = other.IsDefault && !p.IsDefault
+			all = append(all, other)
+		}
+	}
+	if len(all) > graph.MaxPolicies {
+		message := fmt.Sprintf("there are %d retention policies already, remove one first", len(current))
+		return nil, nil, &graph.Error{Kind: graph.Exhausted, Reason: "POLICIES", Message: message}
+	}
+	return policyOf(p), all, s.checkLevel(ctx, st, p.Level)
+}
+
+func (s *Service) SetPolicy(ctx context.Context, req *pb.RetentionPolicy) (*pb.RetentionPolicy, error) {
+	p, err := s.parsePolicy(ctx, req)
+	if err != nil {
 		return nil, err
 	}
-	err := s.replacePolicy(ctx, p.Name, func(st *txn.Snapshot, change uint64) (*logpb.Command, error) {
+	err = s.replacePolicy(ctx, p.Name, func(st *txn.Snapshot, change uint64) (*logpb.Command, error) {
 		p.Change = change
 		return &logpb.Command{Operation: &logpb.Command_SetPolicy{SetPolicy: &logpb.SetPolicy{Policy: p}}}, s.checkLevel(ctx, st, p.Level)
 	})
