@@ -114,13 +114,18 @@ func yes(b bool) string {
 
 func newPolicySetCommand(p *cli.Program) *cobra.Command {
 	policy := &pb.RetentionPolicy{}
+	dryRun := false
 	return p.Client(cli.Verb{
 		Use: "set NAME", Short: "Create or update a retention policy", Args: cobra.ExactArgs(1), Kind: cli.Plain,
 		Long: `set defines the retention period of the sessions that name this policy in their metadata, as retention_policy.
 The period starts at a session's last write. For the level gdpr it is a maximum, and starts at the session's
 creation. With --per-call, a session key gets a new session for each day of its calls, so old calls are archived
-and expire while the key stays in use.`,
-		Example: "  memory-graph archive policy set support --days 90 --delete",
+and expire while the key stays in use.
+
+set replaces the whole policy: an omitted flag returns to its default. It warns of each changed value, and of the
+tenant's sessions that are now due for deletion. Check both first with --dry-run.`,
+		Example: `  memory-graph archive policy set support --days 90 --delete --dry-run
+  memory-graph archive policy set support --days 90 --delete`,
 		Flags: func(cmd *cobra.Command) {
 			f := cmd.Flags()
 			f.Int32Var(&policy.Days, "days", 0, "retention period in days, 1 to 36525 (default by level: standard 365, hipaa 2555, gdpr 2555, pci 1095)")
@@ -128,16 +133,17 @@ and expire while the key stays in use.`,
 			f.BoolVar(&policy.AutoDelete, "delete", false, "delete expired sessions from the graph and the vault")
 			f.BoolVar(&policy.IsDefault, "default", false, "apply this policy to sessions that name none")
 			f.BoolVar(&policy.PerCall, "per-call", false, "start a new session for each UTC day of a conversation's calls")
+			f.BoolVar(&dryRun, "dry-run", false, "show the policy and what it would delete, and change nothing")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
 			policy.Name = args[0]
 			if err := c.CheckFilters(ctx, policy); err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, c.Archives.SetPolicy, policy, func(set *pb.RetentionPolicy) string {
-				return render.Fields("policy", set.GetName(), "level", set.GetLevel(), "days", strconv.Itoa(int(set.GetDays())),
-					"deletes", yes(set.GetAutoDelete()), "default", yes(set.GetIsDefault()), "per call", yes(set.GetPerCall()))
-			})
+			if dryRun {
+				return previewPolicy(ctx, c, policy)
+			}
+			return setPolicy(ctx, c, policy)
 		},
 	})
 }
