@@ -37,7 +37,8 @@ type restoreFlags struct {
 	keys     *keyring.Keyring
 	receipts []string
 	// searched is the directory or bucket from which the backup was chosen, or empty.
-	searched string
+	searched       string
+	pauseRetention bool
 }
 
 func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
@@ -60,6 +61,9 @@ does not use.
 A backup still holds the sessions that were erased after it was taken. The command erases them again from the
 receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
 
+A backup holds the retention policies, but no archives. The command names each policy that deletes sessions.
+With --pause-retention, none expires until you run cluster jobs resume retention.
+
 Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
 lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
 and event ids fail with LINEAGE_CHANGED. A corrupt or incomplete backup is refused. If a restore is
@@ -76,6 +80,7 @@ interrupted, no server starts on the directory, and running the command again st
 	cmd.Flags().StringVar(&f.follow, "follow", "", "backup directory written by backup follow")
 	cmd.Flags().StringVar(&f.until, "until", "", "stop at a revision or a time: RFC 3339, a date, or a duration ago such as 90m or 7d")
 	cmd.Flags().StringVar(&f.node, "node-id", "", "prefix of the node id: 1 to 63 of a-z, 0-9 and hyphens (default node)")
+	cmd.Flags().BoolVar(&f.pauseRetention, "pause-retention", false, "start with the job retention paused, so that no policy deletes sessions")
 	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
 	cmd.Flags().StringArrayVar(&f.receipts, "receipts", nil, "erasure receipts to apply: a file, a directory, or the URL of scheduled backups; may be repeated")
 	_ = cmd.MarkFlagFilename("receipts")
@@ -190,6 +195,7 @@ type RestoreResult struct {
 	// Receipts counts the erasures that receipts were found for, and ErasedSessions the sessions removed from the backup.
 	Receipts       int `json:"receipts"`
 	ErasedSessions int `json:"erased_sessions"`
+	restoredRetention
 }
 
 func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFlags, out *render.Printer) error {
@@ -200,9 +206,10 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 		return err
 	}
 	var modules []string
+	var retention restoredRetention
 	r.Into.Amend = func(rows *store.Store) (err error) {
 		modules, err = enabledModules(rows)
-		return errors.Join(err, receipts.apply(ctx, rows))
+		return errors.Join(err, receipts.apply(ctx, rows), retention.prepare(rows, f.pauseRetention))
 	}
 	r.Report = func(text string) { fmt.Fprintln(p.Stderr, render.Sanitize(text)) }
 	var bar func(int64)
@@ -228,6 +235,8 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	}
 	result.BackupTo, result.Receipts, result.ErasedSessions = f.from, receipts.used, receipts.replay.Sessions
 	receipts.report()
+	result.restoredRetention = retention
+	retention.report(receipts.warn)
 	for _, module := range modules {
 		receipts.warn("the enabled plugin %s is not part of a backup: put its module into --plugin-dirs, or run "+
 			"memory-graph plugin install after the start. Until then, calls that need it are refused.", module)
