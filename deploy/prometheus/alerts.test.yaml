@@ -143,6 +143,51 @@ tests:
         eval_time: 90m
         exp_samples: [{ labels: '{alertname="MemoryGraphAPICertificateExpires"}', value: 1 }]
 
+  - name: an expired certificate is critical until it is replaced
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_tls_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 600x15 9000000x15 }
+      - { series: 'memory_graph_peer_certificate_expiry_timestamp_seconds{job="mg",instance="a"}', values: 1200x30 }
+    promql_expr_test:
+      - expr: count by (certificate) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (certificate) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 13m
+        exp_samples: [{ labels: '{certificate="API"}', value: 1 }]
+      - expr: count by (certificate) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 23m
+        exp_samples: [{ labels: '{certificate="peer"}', value: 1 }]
+
+  - name: retention that keeps failing, and one failed sweep
+    interval: 10m
+    input_series:
+      - { series: 'memory_graph_job_failures_total{job="blocked",name="retention"}', values: 0+1x6 6x6 }
+      - { series: 'memory_graph_job_failures_total{job="once",name="retention"}', values: 0 1x12 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="MemoryGraphRetentionFails"})
+        eval_time: 25m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="MemoryGraphRetentionFails"})
+        eval_time: 60m
+        exp_samples: [{ labels: '{job="blocked"}', value: 1 }]
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="MemoryGraphRetentionFails"})
+        eval_time: 100m
+        exp_samples: []
+
+  - name: retention that is paused for a day, across a restart
+    interval: 5m
+    input_series:
+      - { series: 'memory_graph_retention_paused_policies{job="paused"}', values: 1x100 stale 1x200 }
+      - { series: 'memory_graph_retention_paused_policies{job="resumed"}', values: 1x280 0x20 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="MemoryGraphRetentionPaused"})
+        eval_time: 23h
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="MemoryGraphRetentionPaused"})
+        eval_time: 24h5m
+        exp_samples: [{ labels: '{job="paused"}', value: 1 }]
+
   - name: a score rule that fails, one that is behind, and an idle one
     interval: 1m
     input_series:

@@ -120,6 +120,17 @@ groups:
           summary: The API certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           description: Clients cannot connect after that, and the node cannot restart. Replace the files; the node reloads them.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#certificates
+      - alert: MemoryGraphCertificateExpired
+        expr: >-
+          min by (job, namespace, instance, certificate) (
+          label_replace(memory_graph_tls_certificate_expiry_timestamp_seconds, "certificate", "API", "", "")
+          or label_replace(memory_graph_peer_certificate_expiry_timestamp_seconds, "certificate", "peer", "", "")) < time()
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The {{ $labels.certificate }} certificate of {{ $labels.instance }} has expired.
+          description: New connections fail, and the node cannot restart. Replace the files; the node reloads them.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#certificates
 
   - name: memory-graph-disk
     rules:
@@ -279,6 +290,24 @@ groups:
           summary: Requests to the vault keep failing.
           description: Sessions stay in the graph meanwhile, so nothing is lost. `memory-graph archive list` and the leader's log give the cause.
           runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#a-plugin-a-job-or-the-vault-fails
+      - alert: MemoryGraphRetentionFails
+        # A blocked sweep is retried every ten minutes. The wait is longer than the window, so one failure does not fire.
+        expr: sum by (job, namespace) (increase(memory_graph_job_failures_total{name="retention"}[30m])) > 0
+        for: 45m
+        labels: { severity: warning }
+        annotations:
+          summary: Retention cannot delete expired sessions.
+          description: After a restore, archive-deletion is paused. `memory-graph cluster jobs` and the leader's log give the cause.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#retention-fails-or-is-paused
+      - alert: MemoryGraphRetentionPaused
+        # The window keeps the restart of a single node from restarting the wait.
+        expr: max by (job, namespace) (last_over_time(memory_graph_retention_paused_policies[15m])) > 0
+        for: 24h
+        labels: { severity: warning }
+        annotations:
+          summary: Retention has been paused for a day, although a policy deletes sessions.
+          description: Expired sessions are kept. Check `memory-graph archive due`, then run `memory-graph cluster jobs resume retention`.
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#retention-fails-or-is-paused
       - alert: MemoryGraphScoreRuleStalls
         expr: >-
           max by (job, namespace, tenant, rule) (memory_graph_score_rule_failing) > 0

@@ -3,11 +3,15 @@ package server
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
@@ -53,6 +57,23 @@ func (j *leaderJobs) runRetention(ctx context.Context) {
 		Logger: j.logger.Named("retention"), OnResult: j.results("retention"),
 		Swept: func(deleted int, took time.Duration, err error) { j.metrics.JobRan("retention", deleted, took, err) },
 	}).Run(ctx)
+}
+
+// pausedPoliciesGauge counts the policies that would delete sessions if retention were not paused.
+func (j *leaderJobs) pausedPoliciesGauge() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "memory_graph_retention_paused_policies",
+		Help: "Retention policies with automatic deletion while the job retention is paused; 0 while it runs. Replicated.",
+	}, func() float64 {
+		if !j.Paused(retentionjob.Name) {
+			return 0
+		}
+		policies, err := retentionjob.DeletingPolicies(j.node.Machine().Store())
+		if err != nil {
+			return math.NaN()
+		}
+		return float64(len(policies))
+	})
 }
 
 // mayDeleteArchives returns an error while archive deletion is paused.

@@ -12,6 +12,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/jobs"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/retentionjob"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/archival"
@@ -126,7 +127,7 @@ func (j *leaderJobs) duties() []jobs.Duty {
 			Name: "evaluation", Run: func(ctx context.Context) { j.server.RunScoreRules(ctx) },
 			Describe: func() string { return j.missingSettings()["evaluation"] },
 		},
-		{Name: "retention", Run: j.runRetention},
+		{Name: retentionjob.Name, Run: j.runRetention},
 		{Name: jobs.Erasure, Run: func(ctx context.Context) { j.eraser.Run(ctx) }},
 		{Name: jobs.ArchiveDeletion},
 	}
@@ -190,6 +191,7 @@ func (j *leaderJobs) start(server *rpc.Server) error {
 	j.running.Go(func() { j.Run(ctx) })
 	return errors.Join(server.Metrics().Registry().Register(telemetry.NewJobGauges(j.backlog)),
 		server.Metrics().Registry().Register(telemetry.NewJobFailures(j.eachFailure)),
+		server.Metrics().Registry().Register(j.pausedPoliciesGauge()),
 		server.Metrics().Registry().Register(telemetry.NewErasureGauge(j.oldestErasure)))
 }
 

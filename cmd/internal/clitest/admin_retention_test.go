@@ -1,0 +1,63 @@
+package clitest
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestPolicySetAnnouncesWhatItDeletes(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	s.must(t, "cluster", "jobs", "pause", "retention")
+	var chats strings.Builder
+	at := time.Now().AddDate(0, 0, -500).Format(time.RFC3339)
+	for i := range 103 { // more than one page
+		fmt.Fprintf(&chats, `{"id":"chat-%d","messages":[{"role":"user","content":"question %[1]d","timestamp":%[2]q},`+
+			`{"role":"assistant","content":"answer","timestamp":%[2]q}]}`+"\n", i, at)
+	}
+	file := filepath.Join(t.TempDir(), "chats.jsonl")
+	writeFile(t, file, chats.String())
+	s.must(t, "import", file)
+	set := func(args string) result {
+		t.Helper()
+		r := execute(t, "", strings.Fields("archive policy set "+args+" --address "+s.api)...)
+		if r.code != exitOK {
+			t.Fatalf("%s: %+v", args, r)
+		}
+		return r
+	}
+	if r := set("everyone --days 730 --default"); r.err != "" {
+		t.Errorf("a new policy that deletes nothing warns: %s", r.err)
+	}
+	preview := set("everyone --default --delete --dry-run")
+	wantAll(t, preview.err, "--days would change from 730 to 365", "would delete 103 sessions, 0 of them archived")
+	done := set("everyone --default --delete")
+	wantAll(t, done.err, "--days changed from 730 to 365", "--delete changed from false to true", "deletes 103 sessions", "jobs pause retention")
+	if preview.out != done.out {
+		t.Errorf("the dry run printed %q, want %q", preview.out, done.out)
+	}
+	wantAll(t, set("longer --days 730 --default --delete").err, "everyone: --default changed from true to false", "deletes 0 sessions")
+}
+
+func TestRestoreNamesDeletingPoliciesAndPausesRetention(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	s.must(t, "archive", "policy", "set", "brief", "--days", "9", "--delete")
+	s.must(t, "archive", "policy", "set", "harmless")
+	file := filepath.Join(t.TempDir(), "last.mgb")
+	s.must(t, "backup", "create", "-o", file)
+	for _, c := range []struct{ flag, advice, gauge string }{
+		{"--pause-retention=false", "with --pause-retention", "0"},
+		{"--pause-retention", "jobs resume retention", "1"},
+	} {
+		dir := t.TempDir()
+		r := execute(t, "", "backup", "restore", file, "--data-dir", dir, c.flag)
+		if r.code != exitOK || strings.Contains(r.err, "harmless") {
+			t.Fatalf("%s: %+v", c.flag, r)
+		}
+		wantAll(t, r.err, "brief of the tenant default deletes sessions after 9 days", c.advice)
+		_, metrics := get(t, startDev(t, on(dir)...).metrics, "/metrics")
+		wantAll(t, metrics, "memory_graph_retention_paused_policies "+c.gauge)
+	}
+}
