@@ -103,8 +103,13 @@ func (p *planner) turnsOf(session stored.Node) []analyzedTurn {
 
 // overlapWith returns the function that computes which share of a memory's first words a text has.
 func overlapWith(m *pb.Memory) func(search.Terms) float64 {
+	return search.Overlap(statementOf(m))
+}
+
+// statementOf returns the first words of a memory.
+func statementOf(m *pb.Memory) string {
 	text := m.Text + strings.Join(slices.Collect(rawjson.Strings([]byte(m.Json))), " ")
-	return search.Overlap(PlainQuery(clip(text, 2*snippetChars)))
+	return PlainQuery(clip(text, 2*snippetChars))
 }
 
 // sourceDigests returns the text keys of the turns that stated a memory, and the earlier keys if a source is gone. The
@@ -252,14 +257,19 @@ func usersOf(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 
 // IsForgotten reports whether a turn stated a memory that was deleted since, is a copy of such a turn, or answers one.
 func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
+	return isMarked(st, turn, func(key []byte) []byte { return key })
+}
+
+// isMarked is IsForgotten for the tombstones that store each key in a certain form.
+func isMarked(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (bool, error) {
 	if count, err := st.Graph.CountNodes(0, stored.ForgottenType); err != nil || count == 0 {
 		return false, err
 	}
-	for _, err := range stored.Lookup(st.Graph, idKey(turn.Id)) {
+	for _, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
 		return err == nil, err
 	}
 	for _, key := range [][]byte{textKey(turn), idKey(turn.SessionId)} {
-		for tombstone, err := range stored.Lookup(st.Graph, key) {
+		for tombstone, err := range stored.Lookup(st.Graph, form(key)) {
 			if err != nil {
 				return false, err
 			}
@@ -272,7 +282,7 @@ func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
 	if prompt.GetPrompt() == nil {
 		return false, err
 	}
-	return IsForgotten(st, prompt.Node)
+	return isMarked(st, prompt.Node, form)
 }
 
 // appliesTo reports whether a tombstone applies to a turn with one of its keys: not if the user said it again, or another user did.

@@ -252,6 +252,7 @@ func (p *planner) put(put *Put) *pb.Memory {
 	p.Snap.Digester().SetOriginals(n, put.SubjectDigests, current.Node, superseded)
 	if inPlace {
 		p.replace(n, put.Path)
+		p.markReplaced(current.Node, m)
 	} else {
 		p.write(n, put.Path, txn.Create(n))
 	}

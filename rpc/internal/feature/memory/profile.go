@@ -94,35 +94,8 @@ func (r *Recaller) addProfile(b *block, ranked []candidate, turns foundTurns, sc
 	reserved := min(b.left, b.budget/2)
 	recent := newestThatFit(turns.recent, min(reserved, recentChars), (b.limit-len(b.ids))/2)
 	b.addLeaving(memories, reserved, len(recent))
-	nodes := stored.NewCache(r.View)
-	isOutdated := func(c candidate) bool { return c.SupersededBy != "" || r.sawOutdatedMemory(nodes, nodes.Node(c.Id)) }
-	b.addTurns(slices.DeleteFunc(turns.matching, isOutdated), recent)
-	return nodes.Err
-}
-
-// sawOutdatedMemory reports whether a turn is an answer whose call was given a memory that has since been deleted, replaced
-// or superseded, or has expired. The answer may repeat that fact in other words.
-func (r *Recaller) sawOutdatedMemory(nodes *stored.Cache, turn *pb.Node) bool {
-	call := stored.Call(turn)
-	if call == nil {
-		return false
-	}
-	// A block is in the question, or else in a message outside the conversation, which is a run of its own.
-	links := slices.Clone(nodes.Node(turn.GetResponse().GetPromptId()).GetRecording().GetRecalled())
-	for _, run := range call.Context {
-		last := stored.Entry(nodes.Node(run.LastEntryId))
-		links = append(links, nodes.Node(last.GetNodeId()).GetRecording().GetRecalled()...)
-	}
-	isOutdated := func(id string) bool {
-		n := nodes.Node(id)
-		m := stored.Memory(n)
-		if m == nil {
-			return n == nil
-		}
-		return !stored.Current(m, r.Now) || m.UpdatedAt.AsTime().After(turn.CreatedAt.AsTime())
-	}
-	return slices.ContainsFunc(call.MemoryIds, isOutdated) ||
-		slices.ContainsFunc(links, func(link *pb.RecalledPassage) bool { return isOutdated(link.NodeId) })
+	b.addTurns(turns.matching, recent)
+	return nil
 }
 
 // lastConversation returns turns of the scope's latest session, if the question asks for it.

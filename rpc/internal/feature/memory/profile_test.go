@@ -212,7 +212,7 @@ func TestAProfileHasNoAnswerThatSawAnOutdatedMemory(t *testing.T) {
 			before := hasAnswer()
 			r.Now = r.Now.Add(time.Second)
 			change(r, m)
-			if after := hasAnswer(); !before || after {
+			if after := hasAnswer(); !before || after != (name == "superseded") { // the answer has no word of the fact
 				t.Errorf("%s, %s: the profile has the answer before: %t, and after: %t", form, name, before, after)
 			}
 		}

@@ -212,6 +212,7 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 	r := &Recaller{View: run.State.Graph, Run: run, Now: m.Clock(), Lookup: run.State.NewLookup()}
 	withheld := m.Quarantined(run.State)
 	r.Narrow = withheld.Narrow(narrowed.Accept)
+	r.Unquarantined = withheld.Narrow(nil)
 	r.Search = func(filters *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error) {
 		filters.Q = text
 		found, _, err := run.Search(filters, options)

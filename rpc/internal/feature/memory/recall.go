@@ -79,6 +79,8 @@ type Recaller struct {
 	Question *search.Question
 	// Search runs the query with the filters of req.
 	Search func(req *pb.SearchRequest, options search.Options) ([]*pb.SearchHit, error)
+	// Unquarantined is nil if the tenant has no quarantine.
+	Unquarantined func(*pb.Node) bool
 	// Unextracted is nil unless the recall includes recent messages.
 	Unextracted UnextractedText
 
@@ -86,6 +88,8 @@ type Recaller struct {
 	filterErr error
 	// corrections caches the superseded memories of a source.
 	corrections map[string][]*pb.Memory
+	// corrected caches mayHaveCorrections.
+	corrected map[string]bool
 	// archiveWarning is empty unless the scope has archived turns. withFacts shows them, without texts.
 	archiveWarning string
 	withFacts      stored.View
@@ -100,6 +104,7 @@ type candidate struct {
 // Recall answers a valid request.
 func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	r.corrections = map[string][]*pb.Memory{}
+	r.corrected = map[string]bool{}
 	r.withFacts = recorded.WithFacts(r.Run.State.Graph)
 	limit := limitOf(req)
 	floor := floorOf(req)

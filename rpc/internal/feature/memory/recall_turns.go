@@ -59,18 +59,24 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 	types := []pb.NodeType{pb.NodeType_NODE_TYPE_PROMPT, pb.NodeType_NODE_TYPE_RESPONSE}
 	filters := &pb.SearchRequest{Types: types, SessionMetadata: req.Metadata, User: req.User, Limit: limit}
 	scope := r.Run.SelectTurns(filters, accept)
+	check := r.newOutdatedCheck()
 	r.archiveWarning, err = scope.ArchiveWarning()
 	if err == nil && r.Unextracted != nil {
-		found.recent, err = r.recentMessages(scope)
+		found.recent, err = r.recentMessages(scope, check)
 	}
 	if err != nil {
 		return found, err
 	}
 	matching, err := r.matchingTurns(req, scope, filters)
-	if err == nil {
-		found.matching = matching
+	if err != nil {
+		return found, err
 	}
-	return found, err
+	for _, c := range matching {
+		if !req.Profile || !check.isOutdated(c) {
+			found.matching = append(found.matching, c)
+		}
+	}
+	return found, nil
 }
 
 // matchingTurns returns the turns that match the words of the question, and then those of the time that it is about.
@@ -223,7 +229,7 @@ func (r *Recaller) turn(hit *pb.SearchHit, at graph.Position) (c candidate, err 
 func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(text) })
 	for _, source := range []string{turn.Id, turn.GetResponse().GetPromptId(), turn.SessionId} {
-		superseded, err := r.supersededFrom(source)
+		superseded, err := r.supersededFrom(source, turn.SessionId)
 		if err != nil {
 			return "", err
 		}
@@ -236,11 +242,32 @@ func (r *Recaller) correctionOf(turn *pb.Node, text string) (string, error) {
 	return "", nil
 }
 
-// supersededFrom returns the newest superseded memories that have a source.
-func (r *Recaller) supersededFrom(source string) ([]*pb.Memory, error) {
+// mayHaveCorrections reports whether a superseded memory may derive from a session. That takes one seek, whereas the index
+// needs one for each source and segment.
+func (r *Recaller) mayHaveCorrections(sessionID string) (bool, error) {
+	if may, known := r.corrected[sessionID]; known {
+		return may, nil
+	}
+	read := 0
+	for n, err := range stored.Lookup(r.Run.State.Graph, graph.ReferenceKey(sessionID)) {
+		read++
+		if err != nil || read > maxCorrections || stored.Memory(n.Node).GetSupersededBy() != "" {
+			r.corrected[sessionID] = true
+			return true, err
+		}
+	}
+	r.corrected[sessionID] = false
+	return false, nil
+}
+
+// supersededFrom returns the newest superseded memories that have a source, which is a session or one of its turns.
+func (r *Recaller) supersededFrom(source, sessionID string) ([]*pb.Memory, error) {
 	found, known := r.corrections[source]
 	if known || source == "" {
 		return found, nil
+	}
+	if may, err := r.mayHaveCorrections(sessionID); err != nil || !may {
+		return nil, err
 	}
 	set, err := search.SupersededFrom(r.Run.Rows, source)
 	if err != nil {

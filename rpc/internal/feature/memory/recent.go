@@ -23,7 +23,7 @@ const (
 type UnextractedText func(prompt stored.Node) (string, error)
 
 // recentMessages returns enough distinct messages to fill recentChars, newest first. Long ones are cut.
-func (r *Recaller) recentMessages(scope search.Turns) (recent []candidate, _ error) {
+func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (recent []candidate, _ error) {
 	seen := map[string]bool{}
 	for prompt, err := range scope.PromptsSince(r.Now.Add(-recentAge), maxRecentRead) {
 		if err != nil || totalSize(recent) >= recentChars {
@@ -43,7 +43,7 @@ func (r *Recaller) recentMessages(scope search.Turns) (recent []candidate, _ err
 		seen[text] = true
 		c.Text = clip(text, 2*snippetChars)
 		c.Truncated = c.Text != text
-		if c.Timestamp != nil && c.SupersededBy == "" {
+		if c.Timestamp != nil && !check.isOutdated(c) {
 			recent = append(recent, c)
 		}
 	}

@@ -83,3 +83,13 @@ func Overlap(statement string) func(Terms) float64 {
 		return float64(shared) / float64(max(len(words), 1))
 	}
 }
+
+// SharesWord reports whether a text has a meaningful word of a statement. General words and small numbers count only if the
+// statement has no other, as in "Is 34".
+func SharesWord(statement string, text Terms) bool {
+	a := analyzers.Get().(*analyzer)
+	defer analyzers.Put(a)
+	words := a.contentWords(a.parse(statement))
+	hasStrong := slices.ContainsFunc(words, func(w contentWord) bool { return w.evidence == strong })
+	return slices.ContainsFunc(words, func(w contentWord) bool { return (w.evidence == strong || !hasStrong) && w.in(text) })
+}

@@ -1,0 +1,97 @@
+package memory_test
+
+import (
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
+)
+
+// answerWith records an answer to Ada whose call was given an item.
+func (r *rig) answerWith(itemID, answer string) {
+	r.t.Helper()
+	txntest.Must((&calls.Service{Graph: r.Graph}).RecordCall(r.t.Context(), &pb.RecordCallRequest{
+		SessionKey: answer, SessionMetadata: map[string]string{"user_id": "ada"}, MemoryIds: []string{itemID},
+		Input: structpb.NewStringValue("Hello"), Output: structpb.NewStringValue(answer),
+	}))(r.t)
+}
+
+func (r *rig) wantInBlock(req *pb.RecallRequest, text string, want bool) {
+	r.t.Helper()
+	if block := txntest.Must(r.service.Recall(r.t.Context(), req))(r.t).Text; strings.Contains(block, text) != want {
+		r.t.Errorf("%v: want %q in the block: %t; got %s", req, text, want, block)
+	}
+}
+
+func TestASupersededFactHidesOnlyTheAnswersWithOneOfItsWords(t *testing.T) {
+	for _, givenAs := range []string{"memory", "message"} {
+		r := start(t)
+		source := r.exchange("home", "user_id=ada", "I live in Porto now", "Noted").PromptId
+		old := r.rememberOf("ada", "Now lives in Porto", source)
+		given := map[string]string{"memory": old.Id, "message": source}[givenAs]
+		r.answerWith(given, "Porto has a gym.")
+		r.answerWith(given, "Now rest in the gym.")
+		r.putMemory(&pb.PutMemoryRequest{Text: "Lives in Oslo", Supersedes: old.Id})
+		r.wantRecalled(profileOf("ada", "gym"), "Lives in Oslo", "Now rest in the gym.")
+		txntest.Must(r.service.Delete(t.Context(), &pb.MemoryRef{Id: old.Id}))(t)
+		r.wantRecalled(profileOf("ada", "gym"), "Lives in Oslo")
+	}
+}
+
+func TestASupersededFactOfGeneralWordsHidesTheAnswersThatRepeatThem(t *testing.T) {
+	r := start(t)
+	old := r.rememberOf("ada", "Is 34")
+	r.answerWith(old.Id, "At 34, join a gym.")
+	r.answerWith(old.Id, "The gym is open.")
+	r.putMemory(&pb.PutMemoryRequest{Text: "Is 35", Supersedes: old.Id})
+	r.wantRecalled(profileOf("ada", "gym"), "Is 35", "The gym is open.")
+}
+
+func TestAWithdrawnFactDoesNotReturnAsATurn(t *testing.T) {
+	for name, withdraw := range map[string]func(*rig, *pb.Memory){
+		"quarantined": func(r *rig, m *pb.Memory) {
+			txntest.Must(r.service.Quarantines.Create(r.t.Context(), &pb.CreateQuarantineRequest{NodeId: m.Id, Reason: "wrong"}))(r.t)
+		},
+		"replaced": func(r *rig, m *pb.Memory) {
+			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Works at Globex"})
+		},
+		"edited": func(r *rig, m *pb.Memory) {
+			r.putMemory(&pb.PutMemoryRequest{Metadata: m.Metadata, Key: m.Key, Text: "Works at Globex", SourceIds: m.SourceIds})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const said = "I work at Initech"
+			r := start(t)
+			r.service.Quarantines = &quarantine.Service{Graph: r.Graph}
+			r.exchange("other", "user_id=bob", said, "Noted")
+			put := &pb.PutMemoryRequest{
+				User: "ada", Key: "job", Text: "Works at Initech", Metadata: map[string]string{stored.ExtractedByMetadata: "m"},
+				SourceIds: []string{r.exchange("job", "user_id=ada", said, "Initech is large").PromptId},
+			}
+			r.putMemory(put)
+			m := r.putMemory(put)
+			r.wantInBlock(profileOf("ada", "Initech"), said, true)
+			withdraw(r, m)
+			r.wantInBlock(profileOf("ada", "Initech"), "Initech", false)
+			r.wantInBlock(profileOf("bob", "Initech"), said, true)
+			r.wantInBlock(&pb.RecallRequest{Q: "Initech", User: "ada"}, said, true)
+			r.exchange("again", "user_id=ada", said, "Noted")
+			r.wantInBlock(profileOf("ada", "Initech"), said, true)
+		})
+	}
+}
+
+func TestAReplacementKeepsItsOwnSource(t *testing.T) {
+	r := start(t)
+	for _, tea := range []string{"oolong", "sencha"} {
+		source := r.exchange("tea", "user_id=ada", "I drink tea: "+tea, "Noted").PromptId
+		r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "tea", Text: "Drinks " + tea + " tea", SourceIds: []string{source}})
+	}
+	r.wantRecalled(profileOf("ada", "tea"), "Drinks sencha tea", "I drink tea: sencha")
+}
