@@ -218,3 +218,32 @@ func TestAProfileHasNoAnswerThatSawAnOutdatedMemory(t *testing.T) {
 		}
 	}
 }
+
+// A statedDeadline never ends, so that a slow machine cannot fail the call.
+type statedDeadline struct{ context.Context }
+
+func (statedDeadline) Deadline() (time.Time, bool) {
+	return time.Now().Add(100 * time.Millisecond), true
+}
+
+func TestAProfileHasItsFactsWhenTheRestIsSlow(t *testing.T) {
+	for name, slowDown := range map[string]func(*search.Service){
+		"the endpoint hangs": func(s *search.Service) {
+			s.Embed = func(context.Context, string, bool) (search.QueryVector, error) {
+				<-t.Context().Done()
+				return nil, t.Context().Err()
+			}
+		},
+		"other searches take every slot": func(s *search.Service) { s.Scanning <- struct{}{} },
+	} {
+		r := start(t)
+		r.rememberOf("ada", "Plays chess")
+		r.exchange("old", "user_id=ada", "I lost at chess", "Sorry")
+		r.wantRecalled(profileOf("ada", "chess"), "Plays chess", "I lost at chess")
+		slowDown(r.service.Search)
+		reply := txntest.Must(r.service.Recall(statedDeadline{t.Context()}, profileOf("ada", "chess")))(t)
+		if !strings.Contains(reply.Text, "Plays chess") || !strings.Contains(strings.Join(reply.Warnings, " "), " too ") {
+			t.Errorf("%s: got %v", name, reply)
+		}
+	}
+}

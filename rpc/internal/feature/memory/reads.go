@@ -209,6 +209,9 @@ func (m *Service) Recall(ctx context.Context, req *pb.RecallRequest) (*pb.Recall
 		run.Masked = new(PlainQuery(*run.Masked))
 	}
 	run.ForRecall = true
+	if req.Profile {
+		defer run.KeepDeadline()()
+	}
 	r := &Recaller{View: run.State.Graph, Run: run, Now: m.Clock(), Lookup: run.State.NewLookup()}
 	withheld := m.Quarantined(run.State)
 	r.Narrow = withheld.Narrow(narrowed.Accept)

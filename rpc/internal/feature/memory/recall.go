@@ -131,7 +131,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	accept := func(n *pb.Node) bool { return acceptWith(n, r.Lookup.ResolveMemory) }
 	wanted := min(3*limit, maxItems) // some will be irrelevant, repeated or too long
 	ranked, err := r.Run.RankMemories(r.Question, scope, max(int(wanted), 3*defaultItems), accept)
-	if err != nil {
+	if err := r.Run.WarnIfLate(err, "the memories are the newest, because ranking them took too long"); err != nil {
 		return nil, err
 	}
 	var memories []candidate
@@ -143,7 +143,7 @@ func (r *Recaller) Recall(req *pb.RecallRequest) (*pb.RecallResponse, error) {
 	var turns foundTurns
 	if !req.MemoriesOnly && (len(req.Namespace) == 0 || len(metadata) > 0) {
 		turns, err = r.findTurns(req, wanted)
-		if err != nil {
+		if err := r.Run.WarnIfLate(err, "past turns were left out, because their search took too long"); err != nil {
 			return nil, err
 		}
 	}

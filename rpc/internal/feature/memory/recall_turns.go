@@ -72,6 +72,9 @@ func (r *Recaller) findTurns(req *pb.RecallRequest, limit int32) (found foundTur
 		return found, err
 	}
 	for _, c := range matching {
+		if err := r.Run.Err(); err != nil {
+			return found, err
+		}
 		if !req.Profile || !check.isOutdated(c) {
 			found.matching = append(found.matching, c)
 		}
@@ -188,7 +191,7 @@ func dateCopies(all []candidate, hits []*pb.SearchHit) {
 func (r *Recaller) candidate(hit *pb.SearchHit) (c candidate, err error) {
 	n := hit.Node
 	rec, _, err := r.View.NodeByID(n.Id)
-	if err != nil {
+	if err := cmp.Or(err, r.Run.Err()); err != nil {
 		return c, err
 	}
 	if c, err = r.turn(hit, rec.Position); err != nil {

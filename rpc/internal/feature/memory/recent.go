@@ -38,7 +38,7 @@ func (r *Recaller) recentMessages(scope search.Turns, check *outdatedCheck) (rec
 		}
 		c, err := r.candidate(&pb.SearchHit{Node: prompt.Node})
 		if err != nil {
-			return nil, err
+			return recent, err
 		}
 		seen[text] = true
 		c.Text = clip(text, 2*snippetChars)

@@ -116,6 +116,10 @@ type Run struct {
 	Masked *string
 	// withheld is set if a plugin refused the query or failed, so that the endpoint gets nothing.
 	withheld bool
+	// vectorDeadline is zero without KeepDeadline.
+	vectorDeadline time.Time
+	// scanning is true while the run holds a slot of Service.Scanning.
+	scanning bool
 }
 
 // Begin opens the index for a request that has passed Prepare. Plugins see its whole text here, because a search cuts
@@ -180,13 +184,19 @@ func (r *Run) omitted(req *pb.SearchRequest) (warnings []string, err error) {
 func (r *Run) startScanning() error {
 	select {
 	case r.service.Scanning <- struct{}{}:
+		r.scanning = true
 		return nil
 	case <-r.ctx.Done():
 		return r.ctx.Err()
 	}
 }
 
-func (r *Run) stopScanning() { <-r.service.Scanning }
+func (r *Run) stopScanning() {
+	if r.scanning {
+		r.scanning = false
+		<-r.service.Scanning
+	}
+}
 
 // Prepare waits for the call's consistency, and shows the search to plugins as a query whose content filter is the text.
 // They may refuse it, change the text, or narrow it: a hit must also match the query that they return. The caller passes

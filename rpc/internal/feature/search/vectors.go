@@ -49,9 +49,11 @@ func (r *Run) embed(text string) QueryVector {
 		return r.vector
 	}
 	r.stopScanning()
-	vector, err := r.service.Embed(r.ctx, text, r.ForRecall)
-	r.service.Scanning <- struct{}{}
-	if err != nil {
+	vector, err := r.embedInTime(text)
+	if r.startScanning() != nil {
+		return nil // the caller returns the context's error
+	}
+	if r.WarnIfLate(err, "the embedding endpoint is too slow: ranked by words only") != nil {
 		r.Warnings = append(r.Warnings, endpointUnavailable)
 	}
 	r.embedded = text
@@ -59,12 +61,19 @@ func (r *Run) embed(text string) QueryVector {
 	return vector
 }
 
+// vectorView returns a view whose reads end with the searches.
+func (r *Run) vectorView() *store.View {
+	view := r.Rows.Snapshot.View(r.Rows.Tenant)
+	view.Watch(r.ctx.Err)
+	return view
+}
+
 func (r *Run) margins(text string, nodes Positions) (map[graph.Position]float64, error) {
 	vector := r.embed(text)
 	if vector == nil {
 		return nil, r.ctx.Err()
 	}
-	margins, warnings, err := vector.Margins(r.State.Graph, nodes)
+	margins, warnings, err := vector.Margins(r.vectorView(), nodes)
 	r.Warnings = append(r.Warnings, warnings...)
 	return margins, err
 }
@@ -76,7 +85,7 @@ func (r *Run) vectorSignal(s *searcher) Signal {
 		if vector == nil || err != nil {
 			return Scores{}, cmp.Or(err, r.ctx.Err())
 		}
-		scores, warnings, err := vector.Scores(r.State.Graph, nodes, admits)
+		scores, warnings, err := vector.Scores(r.vectorView(), nodes, admits)
 		r.Warnings = append(r.Warnings, warnings...)
 		if err == nil && r.ForRecall {
 			r.similar, err = r.margins(text, positionsOf(slices.Collect(maps.Keys(scores.Matches))))
