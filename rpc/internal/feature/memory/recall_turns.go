@@ -96,7 +96,7 @@ func (r *Recaller) matchingTurns(req *pb.RecallRequest, scope search.Turns, filt
 	}
 	hits, err := r.Search(filters, search.Options{Accept: scope.Accepts})
 	if len(hits) > 0 {
-		err = r.Question.Weigh(r.Run.Rows)
+		err = r.Question.Weigh(r.Run)
 	}
 	if err != nil {
 		return nil, err

@@ -11,7 +11,6 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
 const (
@@ -106,8 +105,8 @@ func NewQuestion(ctx context.Context, text string, now time.Time) *Question {
 }
 
 // Weigh prepares [Question.Coverage]: it weighs the words by their rarity in the tenant.
-func (q *Question) Weigh(rows *derived.Reader) error {
-	x, err := openIndex(rows.Tx)
+func (q *Question) Weigh(r *Run) error {
+	x, err := r.sharedIndex()
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func cutList(page []byte) (l list, rest []byte, err error) {
 
 // list returns the postings of a term in a segment, which may be none.
 func (x *index) list(s *segment, t term) (list, error) {
-	page, err := x.tx.Get(kindPostings, s.key(s.bucket(t)))
+	page, err := x.postingsPage(s, s.bucket(t))
 	for l := (list{}); err == nil && len(page) > 0 && l.term <= t; {
 		if l, page, err = cutList(page); err == nil && l.term == t {
 			return l, nil
@@ -94,7 +94,7 @@ func (x *index) listOfAny(s *segment, ranges []termRange) (list, error) {
 	var found []list
 	for bucket := 0; len(ranges) > 0; bucket++ {
 		bucket = max(bucket, s.bucket(ranges[0].first))
-		page, err := x.tx.Get(kindPostings, s.key(bucket))
+		page, err := x.postingsPage(s, bucket)
 		for err == nil && len(page) > 0 && len(ranges) > 0 && s.bucket(ranges[0].first) <= bucket {
 			var l list
 			l, page, err = cutList(page)

@@ -39,6 +39,8 @@ type Options struct {
 	Bounded bool
 	// warnOfArchives makes an empty answer mention archived sessions. A recall uses [Turns.ArchiveWarning].
 	warnOfArchives bool
+	// index, if not nil, is open already.
+	index *index
 }
 
 // A search retrieves firstRound matches, and eight times as many as long as it needs more, up to maxCandidates.
@@ -94,11 +96,17 @@ func (s *searcher) run(rows *derived.Reader) (reply *pb.SearchResponse, next *Cu
 	view := rows.Snapshot.View(rows.Tenant)
 	view.Watch(s.ctx.Err)
 	s.view = view
-	x, err := openIndex(rows.Tx)
+	x := o.index
+	if x == nil {
+		x, err = openIndex(rows.Tx)
+	}
 	if err != nil || len(s.query.words) == 0 {
 		return &pb.SearchResponse{}, nil, err
 	}
 	if s.filter, err = newFilter(x, view, req, s.query); err != nil {
+		return nil, nil, err
+	}
+	if err := s.requireOwnTurns(view, req.Types); err != nil {
 		return nil, nil, err
 	}
 	s.restrictMemories(o.Memories)

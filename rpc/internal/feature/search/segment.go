@@ -50,6 +50,8 @@ type segment struct {
 
 	head  []byte   // loaded on demand
 	pages [][]byte // of documents, loaded on demand
+	// buckets, if not nil, keeps the pages of postings that were read.
+	buckets map[int][]byte
 }
 
 func (s *segment) key(page int) []byte {
@@ -171,6 +173,17 @@ func (x *index) docPage(s *segment, page int) (b []byte, err error) {
 	}
 	s.pages[page] = b
 	return b, err
+}
+
+func (x *index) postingsPage(s *segment, bucket int) ([]byte, error) {
+	if page, known := s.buckets[bucket]; known {
+		return page, nil
+	}
+	page, err := x.tx.Get(kindPostings, s.key(bucket))
+	if err == nil && s.buckets != nil {
+		s.buckets[bucket] = page
+	}
+	return page, err
 }
 
 // A ref locates a document. Refs sort as positions do.

@@ -120,6 +120,8 @@ type Run struct {
 	vectorDeadline time.Time
 	// scanning is true while the run holds a slot of Service.Scanning.
 	scanning bool
+	// index is nil until sharedIndex has opened it.
+	index *index
 }
 
 // Begin opens the index for a request that has passed Prepare. Plugins see its whole text here, because a search cuts
@@ -150,6 +152,13 @@ func (r *Run) Search(req *pb.SearchRequest, options Options) (*pb.SearchResponse
 	options.Fits = func(m proto.Message) (bool, error) {
 		full, err := budget.Add(m)
 		return !full, err
+	}
+	if r.ForRecall {
+		x, err := r.sharedIndex()
+		if err != nil {
+			return nil, nil, err
+		}
+		options.index = x
 	}
 	options.Now = r.service.Clock()
 	if r.service.Embed != nil && !req.WordsOnly {

@@ -58,7 +58,7 @@ func (r *Run) SelectTurns(req *pb.SearchRequest, accept func(*pb.Node) bool) Tur
 }
 
 func (t Turns) filter() (*filter, error) {
-	x, err := openIndex(t.run.Rows.Tx)
+	x, err := t.run.sharedIndex()
 	if err != nil {
 		return nil, err
 	}
@@ -134,6 +134,9 @@ func (t Turns) Accepts(n *pb.Node) bool { return t.accept(n) }
 func (t Turns) documentsWhere(mayMatch func(*segment) bool, matches func(document) bool) (found []document, _ error) {
 	f, err := t.filter()
 	if err != nil {
+		return nil, err
+	}
+	if err := f.requireOwnTurns(t.run.State.Graph, t.request.Types); err != nil {
 		return nil, err
 	}
 	var last document
