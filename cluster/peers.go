@@ -69,6 +69,7 @@ func (n *Node) openTransport(ctx context.Context) raft.Transport {
 		CompactedThrough: n.raftFSM.compactedThrough,
 		ElectionTimeout:  n.config.Timing.Election,
 		HeartbeatTimeout: n.config.Timing.Heartbeat,
+		OnHeartbeat:      n.reads.observeHeartbeat,
 		SnapshotRate:     cmp.Or(n.config.Peers.SnapshotRate, DefaultSnapshotRate),
 		CaughtUpLag:      minTrailingLogs,
 		Logger:           n.config.Logger.Named("raft-net"),

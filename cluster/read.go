@@ -24,6 +24,7 @@ type readPath struct {
 	// heartbeatWanted is signalled when confirmLeadership wants heartbeats sent at once.
 	heartbeatWanted chan struct{}
 	freshness       readFreshness
+	heartbeats      heartbeatStreak
 	roundTrips      roundTrips
 	// served counts the read indexes returned to other nodes.
 	served atomic.Uint64

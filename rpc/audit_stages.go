@@ -70,14 +70,18 @@ func (s *Server) newAuditRecord(ctx context.Context, c *call, chain string) *pb.
 	return r
 }
 
+func (c *call) auditMode() auditMode {
+	if c.fullMethod == graphgrpc.BackupService_Create_FullMethodName && c.Consistency == txn.Local {
+		return auditRepair // the way to rescue the data of a cluster that cannot write
+	}
+	return auditModes[c.fullMethod]
+}
+
 // auditCall is the stage that records the calls that reach their handler, as their auditMode says.
 func (s *Server) auditCall(ctx context.Context, c *call, next chain) error {
-	mode := auditModes[c.fullMethod]
+	mode := c.auditMode()
 	if mode == auditNever {
 		return next.run(ctx, c)
-	}
-	if c.fullMethod == graphgrpc.BackupService_Create_FullMethodName && c.Consistency == txn.Local {
-		mode = auditRepair // the way to rescue the data of a cluster that cannot write
 	}
 	if mode == auditRead && c.stream == nil {
 		return s.auditUnaryRead(ctx, c, next)

@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/auth"
 )
 
 // Metadata that callers send.
@@ -44,6 +45,8 @@ type call struct {
 	fullMethod string
 	// audited is true once the call has an audit record other than a refusal.
 	audited atomic.Bool
+	// checkCredential fails once the credential has expired or been revoked. It is nil if the caller presented none.
+	checkCredential func() error
 	// stream is nil for a unary call, and unary is empty for a stream.
 	stream *serverStream
 	unary  unaryCall
@@ -124,6 +127,19 @@ func needsState(fullMethod string) bool {
 		return false
 	}
 	return isLoad(fullMethod) && !strings.HasPrefix(fullMethod, clusterCalls)
+}
+
+// needsLeader reports whether a call is a write or a linearizable read. Repairs and reports on the node are neither.
+func (c *call) needsLeader() bool {
+	switch mode := c.auditMode(); {
+	case mode == auditRepair:
+		return false
+	case mode == auditAct, methodRoles[c.fullMethod] == auth.Writer:
+		return true
+	case c.Method == "EncryptionStatus", c.Method == "ErasureKey", strings.HasPrefix(c.Method, "Registry"):
+		return false
+	}
+	return c.NeedsState && c.Consistency == txn.Linearizable
 }
 
 // isSubscription reports whether a method streams new commits for as long as its caller wants.

@@ -42,6 +42,7 @@ func (s *Server) newChain() chain {
 		{"work", s.scheduleWork},
 		{"messages", accountMessages},
 		{"availability", s.checkAvailability},
+		{"revocation", s.checkRevocation},
 		{"tenant", s.enterTenant},
 		{"audit", s.auditCall},
 		{"snapshot", leaseSnapshot},

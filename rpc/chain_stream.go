@@ -27,8 +27,6 @@ type serverStream struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	lease  *admission.SnapshotLease
-	// checkCredential is nil for an anonymous caller.
-	checkCredential func() error
 
 	headersSent atomic.Bool
 	// receiving is true from the first RecvMsg on. Only one goroutine receives.
@@ -88,10 +86,10 @@ func (st *serverStream) SendMsg(m any) error {
 
 // credentialError returns an error once the caller's credential has expired or been revoked. No message passes then.
 func (st *serverStream) credentialError() error {
-	if st.checkCredential == nil {
+	if st.call.checkCredential == nil {
 		return nil
 	}
-	return st.checkCredential()
+	return st.call.checkCredential()
 }
 
 // errNoRequest ends a stream whose caller opened it and sent nothing.

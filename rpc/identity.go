@@ -89,13 +89,32 @@ func (s *Server) identify(ctx context.Context, c *call, next chain) error {
 	if err := c.Identity.Require(role, c.Method); err != nil {
 		return err
 	}
+	c.checkCredential = credential.Check
 	if c.stream == nil || credential.Check == nil {
 		return next.run(ctx, c)
 	}
-	c.stream.checkCredential = credential.Check
 	ctx, stop := cancelOnExpiry(ctx, credential.Check)
 	defer stop()
 	return txn.WithCancelCause(ctx, next.run(ctx, c))
+}
+
+// checkRevocation checks a key of the cluster again. A node that was away first catches up, because the key may have been
+// revoked meanwhile.
+func (s *Server) checkRevocation(ctx context.Context, c *call, next chain) error {
+	hasKey := c.checkCredential != nil && auth.IsKeyID(c.Identity.CredentialID)
+	if !hasKey || !c.needsLeader() {
+		return next.run(ctx, c)
+	}
+	if replica, ok := s.log.(interface{ CaughtUp() bool }); ok && !replica.CaughtUp() {
+		if err := s.engine.Barrier(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.checkCredential(); err != nil { // also without a barrier: the node may have caught up since "identity"
+		c.Identity.Role = auth.None // as after a refusal there, for the audit log and senders
+		return err
+	}
+	return next.run(ctx, c)
 }
 
 func requiredRole(fullMethod string) auth.Role {

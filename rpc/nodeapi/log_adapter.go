@@ -37,6 +37,8 @@ func (l *logAdapter) Barrier(ctx context.Context, staleness time.Duration) error
 
 func (l *logAdapter) Ready() error { return LogError(l.node.Ready()) }
 
+func (l *logAdapter) CaughtUp() bool { return l.node.CaughtUp() }
+
 func (l *logAdapter) UnconfirmedBarrier(ctx context.Context) uint64 {
 	return l.node.UnconfirmedBarrier(ctx)
 }

@@ -36,6 +36,9 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 	}
 	now := time.Now()
 	t.lastHeartbeat.Store(&now)
+	if t.onHeartbeat != nil {
+		t.onHeartbeat(request.Term)
+	}
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 		Term: request.Term, Success: true}, nil)
 	select {

@@ -42,6 +42,7 @@ type Transport struct {
 	hasState                          func(state raft.RaftState, term uint64) bool
 	compactedThrough                  func(index uint64) uint64
 	electionTimeout, heartbeatTimeout time.Duration
+	onHeartbeat                       func(term uint64)
 	caughtUpLag                       uint64
 
 	// throttle limits outgoing snapshots.
@@ -92,6 +93,8 @@ type Config struct {
 	CompactedThrough func(index uint64) uint64
 	// ElectionTimeout and HeartbeatTimeout are those of Raft.
 	ElectionTimeout, HeartbeatTimeout time.Duration
+	// OnHeartbeat, if set, is called for each heartbeat from the current leader. It must not block.
+	OnHeartbeat func(term uint64)
 	// SnapshotRate limits outgoing snapshots, in bytes per second.
 	SnapshotRate int64
 	// CaughtUpLag is the lag, in entries, below which a follower that was sent a snapshot counts as caught up.
@@ -118,6 +121,7 @@ func New(ctx context.Context, c Config) *Transport {
 		compactedThrough: c.CompactedThrough,
 		electionTimeout:  c.ElectionTimeout,
 		heartbeatTimeout: c.HeartbeatTimeout,
+		onHeartbeat:      c.OnHeartbeat,
 		caughtUpLag:      c.CaughtUpLag,
 		throttle:         newThrottle(ctx, c.SnapshotRate, func(term uint64) bool { return c.HasState(raft.Leader, term) }),
 		acked:            make(chan struct{}, 1),
