@@ -4,6 +4,8 @@ GOSEC       := github.com/securego/gosec/v2/cmd/gosec@v2.30.0
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 # The vulnerability database: a URL, or file:// and a directory of OSV reports.
 VULNDB ?= https://vuln.go.dev
+# If this is set, an unreachable database fails the check. Otherwise the check is skipped.
+VULNDB_REQUIRED ?=
 
 # Rules that are off, and why. Any other finding is fixed, or explained in place after `#nosec`.
 #   G104  unchecked errors: all are Close on an error path or on a pipe, and Write to a hash
@@ -28,6 +30,6 @@ check-gosec:
 check-vulnerabilities:
 	GOBIN=$(BIN) $(GO) install $(GOVULNCHECK)
 	@$(BIN)/govulncheck -db $(VULNDB) ./cmd/memory-graph 2>$(BIN)/govulncheck.log; status=$$?; cat $(BIN)/govulncheck.log >&2; \
-	if grep -qE 'fetching vulnerabilities|creating client' $(BIN)/govulncheck.log; then \
+	if [ -z "$(VULNDB_REQUIRED)" ] && grep -qE 'fetching vulnerabilities|creating client' $(BIN)/govulncheck.log; then \
 		echo 'govulncheck: SKIPPED, the database is unreachable'; \
 	else exit $$status; fi
