@@ -27,7 +27,7 @@ func TestANodeIsCaughtUpOnlyWithTheWritesThatItMissed(t *testing.T) {
 	for _, fault := range []string{"cut off leader", "cut off follower", "restarted follower"} {
 		t.Run(fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newTrio(t, 3, mostlyIdle)
+				c := newTrio(t, 3, func(_ int, config *Config) { *config = inFolder(t, *config) })
 				c.until("all nodes to catch up", c.allCaughtUp)
 				_, at := c.leader()
 				if fault != "cut off leader" {
