@@ -30,9 +30,19 @@ const (
 	auditReadingWrite
 )
 
-// predatesAudit reports whether a method belongs to a service that was released before the audit log. A server without
+// laterAudited lists the methods that were released with only their refusals recorded. Those stay in the chain of refusals.
+var laterAudited = []string{
+	graphgrpc.MemoryGraphService_DeleteSession_FullMethodName,
+	graphgrpc.DatasetService_DeleteDataset_FullMethodName,
+	graphgrpc.DatasetService_DeleteRun_FullMethodName,
+}
+
+// predatesAudit reports whether a method or its service was released before it was audited. A server without
 // credentials does not record those calls, so they need no leader and take no revision that they did not before.
 func predatesAudit(fullMethod string) bool {
+	if slices.Contains(laterAudited, fullMethod) {
+		return true
+	}
 	service, _, _ := strings.Cut(strings.TrimPrefix(fullMethod, ownServices), "Service/")
 	return slices.Contains([]string{"MemoryGraph", "GraphTransfer", "Archive", "Backup", "Cluster", "Erasure", "Plugin", "Registry"}, service)
 }

@@ -28,7 +28,8 @@ const maxRefusalIDs = 10
 // auditRefusals is the stage that records refusals. It only queues them, so it never blocks.
 func (s *Server) auditRefusals(ctx context.Context, c *call, next chain) error {
 	err := next.run(ctx, c)
-	if err == nil || c.audited.Load() {
+	recorded := c.audited.Load() && !slices.Contains(laterAudited, c.fullMethod)
+	if err == nil || recorded {
 		return err
 	}
 	outcome, reason, refused := auditOutcome(err)

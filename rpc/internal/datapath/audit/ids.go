@@ -19,7 +19,7 @@ import (
 // administrative call holds verbatim. A UUID is always verbatim, and any other text is replaced by its digest: callers
 // choose the ids of nodes, which may name a person, and a caller may send an API key in place of its id.
 var idFields = map[protoreflect.Name]int{
-	"session_id": 0, "session_ids": 0, "node_ids": 0, "template_id": 0, "erasure_id": 0,
+	"session_id": 0, "session_ids": 0, "node_ids": 0, "template_id": 0, "erasure_id": 0, "dataset": 0, "run": 0,
 	"id": len("key-0123456789abcdef"), "name": 64, "tenant": 64, "node_id": 128, "archive_id": 128,
 }
 
