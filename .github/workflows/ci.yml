@@ -73,7 +73,9 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(cat cmd/memory-graph/VERSION)"
       - uses: actions/setup-go@v7
         with:
-          go-version-file: go.mod
+          # go.mod names the oldest Go that works. A release needs the fixes of the newest patch.
+          go-version: "1.26"
+          check-latest: true
           cache: false
       - uses: actions/setup-node@v7
         with:
