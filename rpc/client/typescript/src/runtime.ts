@@ -14,6 +14,7 @@ interface AsyncHooks {
 interface Builtins {
   "node:async_hooks": AsyncHooks;
   "node:diagnostics_channel": { subscribe(name: string, listener: () => void): void };
+  "node:stream": { finished(stream: object, listener: () => void): void };
   "node:worker_threads": { isMainThread: boolean; Worker: new (source: string, options: object) => { terminate(): Promise<number> } };
 }
 

@@ -2,6 +2,7 @@ import type { Schemas } from "./api.js";
 import { repair } from "./json.js";
 import type { Prompt } from "./prompts.js";
 import { newStorage, type Storage } from "./runtime.js";
+import { bind, isLazy, type Lease } from "./streams.js";
 
 /** The fields of RecordCall. */
 export type Call = Schemas["RecordCallRequest"];
@@ -29,12 +30,12 @@ export interface SessionOptions extends Labels {
 
 let storage: Storage<Call> | undefined;
 /** For the fields of each session, the state of the session that named their user. */
-const owners = new WeakMap<Call, { ended: boolean }>();
+const owners = new WeakMap<Call, Lease>();
 
 /**
  * Runs `body` and returns its result. The calls of wrapped clients that begin in it, or in asynchronous work that it
- * starts, are recorded in the session. Sessions nest. A generator or other iterator that `body` returns or resolves
- * to stays in the session.
+ * starts, are recorded in the session. Sessions nest. A streamed Response, a stream or an iterator that `body`
+ * returns or resolves to stays in the session, and keeps its user's memory until it ends or is cancelled.
  */
 export function session<T>(options: string | number | SessionOptions, body: () => T): T {
   return withFields(toFields(typeof options === "object" ? options : { key: options }), body);
@@ -46,15 +47,14 @@ export function withFields<T>(inner: Call, body: () => T): T {
   if (!current) throw new TypeError("session needs AsyncLocalStorage (Node.js 20.16 or later); pass sessionKey to wrap");
   const outer = current.getStore() ?? {};
   const fields = nest(outer, inner);
-  const state = { ended: false };
+  const state: Lease = { ended: false, run: (step) => current.run(fields, step) };
   owners.set(fields, users(inner).length > 0 ? state : (owners.get(outer) ?? state));
   const result = current.run(fields, body);
-  const keep = <V>(value: V): V => bindIterator(value, (step) => current.run(fields, step));
   // Not a subclass: `then` makes the promise of a provider's SDK read its response.
-  if (!(result instanceof Promise) || result.constructor !== Promise) return keep(result);
+  if (!(result instanceof Promise) || result.constructor !== Promise) return bind(result, state);
   const resolved = (value: unknown): unknown => {
     state.ended = !isLazy(value);
-    return keep(value);
+    return bind(value, state);
   };
   const rejected = (error: unknown): never => {
     state.ended = true;
@@ -63,29 +63,10 @@ export function withFields<T>(inner: Call, body: () => T): T {
   return Object.assign(result.then(resolved, rejected), Object.fromEntries(Object.entries(result))) as T;
 }
 
-/** Reports whether a result may still make calls: a generator, a stream or a tool runner. */
-function isLazy(value: unknown): boolean {
-  if (typeof value !== "object" || value === null) return false;
-  return Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value);
-}
-
-/** Returns the users of the current session, unless its promise has settled: work that outlives it may serve others. */
+/** Returns the users of the current session, unless it has ended: work that outlives it may serve others. */
 export function openSessionUsers(): unknown[] {
   const fields = storage?.getStore();
   return fields && !owners.get(fields)?.ended ? [...new Set(users(fields))] : [];
-}
-
-/** Makes an iterator take its steps in `run`. Otherwise they run in its consumer's session, which may be another user's. */
-function bindIterator<T>(value: T, run: (step: () => unknown) => unknown): T {
-  if (typeof value !== "object" || value === null || !("next" in value)) return value;
-  if (!(Symbol.iterator in value || Symbol.asyncIterator in value)) return value;
-  for (const name of ["next", "return", "throw"]) {
-    const method: unknown = Reflect.get(value, name);
-    if (typeof method !== "function") continue;
-    const bound = (...args: unknown[]) => run(() => Reflect.apply(method, value, args));
-    Reflect.defineProperty(value, name, { value: bound, configurable: true, writable: true });
-  }
-  return value;
 }
 
 /** Returns the fields for a call that begins now. */

@@ -17,6 +17,7 @@ from agents.util import _error_tracing
 
 from . import _blocks, _langchain_state, _run, _scope
 from ._recorder import log
+from ._session_block import Lease
 from ._unrecorded import warn_on_use
 
 _MAX_SESSION_WRAPPERS = 8
@@ -149,10 +150,12 @@ def _install() -> None:
 
     @functools.wraps(run_streamed)
     def observed_run_streamed(*args: Any, **options: Any) -> Any:
-        with _observing(options) as current:
+        lease = Lease(_blocks.current())
+        with _blocks.resumed(lease), _observing(options) as current:
             result = run_streamed(*args, **options)
         with _never_raising():
             result.run_loop_task.add_done_callback(lambda _: setattr(current, "ended", True))
+            result.run_loop_task.add_done_callback(lambda _: lease.close())
         return result
 
     @functools.wraps(attach_error)

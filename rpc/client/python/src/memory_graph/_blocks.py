@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 
 from . import _decorate, _handoff, _langchain_state, _scope
 from ._prompts import Prompt, template_of
-from ._session_block import Block, warn_of_no_user
+from ._session_block import Block, Lease, StreamStep, warn_of_no_user
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ENTER = ("__enter__", "__aenter__")
@@ -197,6 +197,20 @@ def _close(block: Block, token: Token[tuple[Block, ...]]) -> None:
 @contextmanager
 def _block(fields: Callable[[], _scope.Fields]) -> Iterator[None]:
     block = Block(fields(), current(), _owning_generator(sys._getframe(1)))
+    token = _open(block)
+    try:
+        yield
+    finally:
+        _close(block, token)
+
+
+@contextmanager
+def resumed(lease: Lease) -> Iterator[None]:
+    """Apply the block in which a stream was created, if there was one. The body must not yield."""
+    if lease.block is None:
+        yield
+        return
+    block = StreamStep(lease.block, current(), lease)
     token = _open(block)
     try:
         yield

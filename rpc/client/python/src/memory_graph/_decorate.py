@@ -37,7 +37,7 @@ def _generator(function: Function, block: NewBlock) -> Function:
     return wrapper
 
 
-def _first_step(generator: AsyncGenerator[Any, Any]) -> Any:
+def first_step(generator: AsyncGenerator[Any, Any]) -> Any:
     """Begin a generator that only its wrapper closes. The event loop would close both at the same time."""
     hooks = sys.get_asyncgen_hooks()
     sys.set_asyncgen_hooks(firstiter=None, finalizer=lambda _: None)
@@ -51,7 +51,7 @@ def _async_generator(function: Function, block: NewBlock) -> Function:
     async def wrapper(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
         with block():
             generator = function(*args, **kwargs)
-            step = _first_step(generator)
+            step = first_step(generator)
             while True:
                 try:
                     item = await step

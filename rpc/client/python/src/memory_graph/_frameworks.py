@@ -3,6 +3,7 @@
 import importlib
 import sys
 
+from . import _streams
 from ._recorder import log
 
 # A module that the application's import of a framework loads, and the module that observes that framework.
@@ -13,6 +14,8 @@ _wrapped = False
 def observe(*, wrapping: bool = False) -> None:
     global _wrapped
     _wrapped |= wrapping
+    if _wrapped:
+        _streams.observe()
     for framework in list(_waiting) if _wrapped else ():
         if framework in sys.modules and (observer := _waiting.pop(framework, None)):
             try:

@@ -56,6 +56,32 @@ class Block:
         return frame is not None and self.thread != threading.get_ident() and _is_executing(frame)
 
 
+class Lease:
+    """Keeps the user of a block for one stream, until that ends. Other work that the block started gains nothing."""
+
+    def __init__(self, block: Block | None) -> None:
+        self.block = None if block is None or block.user_has_left() else block
+        self.ended = False
+
+    def close(self) -> None:
+        self.ended = True
+
+
+class StreamStep(Block):
+    """One step of a stream. It runs inside its consumer's block, but has the fields of the block that created it."""
+
+    def __init__(self, origin: Block, consumer: Block | None, lease: Lease) -> None:
+        super().__init__({}, consumer)
+        has_same_user = _scope.users(origin.fields) <= _scope.users(self.fields)
+        self._source = consumer if consumer and has_same_user and consumer.is_within(origin) else origin
+        self._lease = lease
+        self.fields = self._source.fields
+        self.task_traces = self._source.task_traces
+
+    def user_has_left(self) -> bool:
+        return self._lease.ended and self._source.user_has_left()
+
+
 def _is_executing(generator: FrameType) -> bool:
     """Report whether a generator is running or awaiting, as opposed to suspended at a `yield`."""
     if generator.f_back is not None:
