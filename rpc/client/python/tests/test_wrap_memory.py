@@ -221,16 +221,17 @@ def test_a_replay_and_a_dataset_item_have_the_message_as_it_was_sent(
     assert item["input"]["messages"] == seen[0]["messages"] and not item.get("incomplete")
 
 
-def test_a_stored_conversation_gets_one_block_a_turn(assistant: str, graph: Client, key: str, fact: str) -> None:
+def test_a_stored_conversation_gets_an_unchanged_block_once(assistant: str, graph: Client, key: str, fact: str) -> None:
     create = remembering(sdk("openai", assistant), graph).responses.create
     result = {"type": "function_call_output", "call_id": "c1", "output": "Rain."}
     with session(key, metadata={"user_id": key}):
         reply = create(model="m", input="Weather?")
         reply = create(model="m", input=[result], previous_response_id=reply.id)
         reply = create(model="m", input="Thanks.", previous_response_id=reply.id)
-    assert FACT in seen[0]["input"] and seen[1]["input"] == [result] and FACT in seen[2]["input"]
+    assert FACT in seen[0]["input"] and seen[1]["input"] == [result] and seen[2]["input"] == "Thanks."
     assert len(nodes(graph, key, "PROMPT")) == 2
     assert user_texts(graph.get_context(reply.id)["messages"]) == [seen[0]["input"], seen[2]["input"]]
+    assert fact in [node["id"] for node in graph.provenance(reply.id)["nodes"]]
 
 
 def test_only_other_sessions_give_turns_and_a_block_is_not_recalled(

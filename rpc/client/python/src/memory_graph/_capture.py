@@ -25,6 +25,8 @@ Kind = Literal["chat", "compaction", "embedding"]
 MAX_RESPONSE_BYTES = 64 << 20
 _ABANDONED = (GeneratorExit, asyncio.CancelledError, KeyboardInterrupt, SystemExit)
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD][89a-fA-F]")
+_ID = re.compile(rb'"id"\s*:\s*"([\w.:=+/-]+)"')
+_MAX_ID_OFFSET_BYTES = 4096
 _EMBEDDING_FIELDS = ("session_key", "session_metadata", "agent", "environment", "release", "tags", "host")
 # The server assumes these, so a call need not name them.
 _DEFAULT_HOSTS = (None, "api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com")
@@ -43,6 +45,8 @@ class Target:
     unknown_tenant: bool = False
     # The seconds for the recall before each call. None if the calls get no memory.
     memory_timeout: float | None = None
+    # The fields of that recall which the application has chosen.
+    memory_options: _scope.Fields = field(default_factory=dict)
 
     def warn_unrecorded(self, what: str) -> None:
         self.recorder._warn(what, "wrap does not record %s, so usage and cost lack them", what)
@@ -177,6 +181,8 @@ class Capture:
             fields = fields | {"host": host}
         self._trail = run.trail() if run and kind == "chat" else None
         self.exchange = Exchange(fields, request, model, kind, time.time())
+        # It gets the first id in the response, before the application can continue from that id.
+        self.on_id: Callable[[str], None] | None = None
         self._size = 0
         self._reading = False
         self._unfinished = unfinished  # module globals may be gone when __del__ runs
@@ -191,6 +197,11 @@ class Capture:
         return "begun at " + time.strftime("%H:%M:%S", time.localtime(self.exchange.start))
 
     def add(self, chunk: bytes) -> None:
+        if self.on_id and self._size < _MAX_ID_OFFSET_BYTES:
+            match = _ID.search(b"".join([*self.exchange.chunks, chunk]))
+            if match:
+                self.on_id(match[1].decode())
+                self.on_id = None
         self._size += len(chunk)
         if self._size <= MAX_RESPONSE_BYTES:
             self.exchange.chunks.append(chunk)

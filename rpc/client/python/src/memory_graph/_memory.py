@@ -6,23 +6,47 @@ import json
 import time
 import weakref
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Any
 
 from . import _blocks, _json, _scope
+from ._calls import _list
 from ._capture import Capture
 from ._client import AsyncClient, Client
 from ._errors import InvalidArgument
 from ._recorder import Recorder, log
 from ._retry import Request
 from ._turn import Api, Turn
-from .types import Json, Recall
+from .types import Json, MemoryOptions, Recall
 
 MAX_BLOCKS = 5000
 BLOCK_IDLE_SECONDS = 600.0
+_MAX_RESPONSES = 5000
+_RECENT = "recent_messages"
+_REFUSAL_SECONDS = 60.0
 _MAX_QUERY_CHARS = 8000
 _NO_USER = "no open session block names a user; use `with memory_graph.session(key, metadata={'user_id': ...})`"
+
+
+def recall_options(given: Mapping[str, Any]) -> Json:
+    """Return a copy of the argument `memory` of wrap, as fields of Recall."""
+    known = MemoryOptions.__annotations__
+    if unknown := [name for name in given if name not in known]:
+        raise ValueError(f"memory takes {', '.join(known)}, not {unknown[0]!r}; only a session block names the user")
+    options = {name: value for name, value in given.items() if value is not None}
+    if "namespace" in options:
+        options["namespace"] = _list(options["namespace"])
+    return options
+
+
+@dataclass(frozen=True)
+class _Profile:
+    """A recalled block, and a hash of the id and text of each of its items."""
+
+    text: str = ""
+    items: frozenset[int] = frozenset()
 
 
 class _State:
@@ -32,13 +56,16 @@ class _State:
         self.async_client = AsyncClient.__new__(AsyncClient)
         vars(self.async_client).update(vars(client), _pools={})
         self.warned: set[str] = set()
-        self._blocks: OrderedDict[bytes, tuple[str, float]] = OrderedDict()
+        self.recent_refused_until = 0.0
+        # For each response that a call may continue, the items of the latest block in its chain.
+        self.chains: OrderedDict[str, frozenset[int]] = OrderedDict()
+        self._blocks: OrderedDict[bytes, tuple[_Profile, float]] = OrderedDict()
 
-    def find(self, key: bytes) -> str | None:
+    def find(self, key: bytes) -> _Profile | None:
         block, expiry = self._blocks.get(key, (None, 0.0))
         return block if time.monotonic() < expiry else None
 
-    def keep(self, key: bytes, block: str) -> None:
+    def keep(self, key: bytes, block: _Profile) -> None:
         self._blocks.pop(key, None)
         self._blocks[key] = (block, time.monotonic() + BLOCK_IDLE_SECONDS)
         if len(self._blocks) > MAX_BLOCKS:
@@ -52,6 +79,23 @@ def _state_of(recorder: Recorder) -> _State:
     return _states.get(recorder) or _states.setdefault(recorder, _State(recorder.client))
 
 
+class _Chain:
+    """The items of the latest block that the provider keeps for a call. There are none if it may drop earlier input."""
+
+    def __init__(self, capture: Capture, api: Api, body: Json) -> None:
+        self._known = _state_of(capture.target.recorder).chains
+        self.items: frozenset[int] = frozenset()
+        may_truncate = body.get("truncation") == "auto" or body.get("context_management")
+        if api == "responses" and not may_truncate:
+            self.items = self._known.get(body.get("previous_response_id", ""), frozenset())
+            capture.on_id = self._extend
+
+    def _extend(self, response_id: str) -> None:
+        self._known[response_id] = self.items
+        if len(self._known) > _MAX_RESPONSES:
+            self._known.popitem(last=False)
+
+
 @dataclass
 class _Lookup:
     """The block for one call. It is None while it must be recalled."""
@@ -60,21 +104,39 @@ class _Lookup:
     turn: Turn
     request: Request
     key: bytes
-    block: str | None
+    chain: _Chain
+    block: _Profile | None
+
+    @contextmanager
+    def attempt(self) -> Iterator[None]:
+        """If a server of release 0.6.0 refuses `recent_messages`, prepare a request without it for the time left."""
+        deadline = time.monotonic() + self.request.max_timeout
+        try:
+            yield
+        except InvalidArgument as error:
+            if error.field != _RECENT or _RECENT not in self.request.body:
+                raise
+            _state_of(self.capture.target.recorder).recent_refused_until = time.monotonic() + _REFUSAL_SECONDS
+            del self.request.body[_RECENT]
+            self.request = replace(self.request, max_timeout=max(deadline - time.monotonic(), 0.01))
 
     def accept(self, reply: Recall) -> None:
-        self.block = reply["text"]
+        items = frozenset(hash((item["id"], item["text"])) for item in reply.get("items", ()))
+        self.block = _Profile(reply["text"], items)
         for warning in reply["warnings"]:
             self.capture.target.recorder._warn("recall warning", "recalled with a warning: %s", warning)
 
     def finish(self) -> Json | None:
         """Return the request to send. The turn keeps its block, or its lack of one, for the rest of a tool loop."""
-        _state_of(self.capture.target.recorder).keep(self.key, self.block or "")
+        block = self.block or _Profile()
+        _state_of(self.capture.target.recorder).keep(self.key, block)
         exchange = self.capture.exchange
         exchange.start = time.time()
-        if not self.block:
+        is_in_chain = block.items and block.items <= self.chain.items
+        if not block.text or is_in_chain:
             return None
-        sent, recorded = self.turn.with_block(self.block)
+        sent, recorded = self.turn.with_block(block.text)
+        self.chain.items = block.items
         exchange.request = _json.encode(recorded)
         return sent
 
@@ -83,9 +145,10 @@ def add(capture: Capture, api: Api) -> Json | None:
     """Return the request of a call with the user's memories, or None if it is to be sent as it is."""
     with _without_failing(capture):
         if lookup := _begin(capture, api):
-            if lookup.block is None:
-                with _without_failing(capture):
-                    lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
+            with _without_failing(capture):
+                while lookup.block is None:
+                    with lookup.attempt():
+                        lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
             return lookup.finish()
     return None
 
@@ -94,11 +157,12 @@ async def async_add(capture: Capture, api: Api) -> Json | None:
     """As `add`, without blocking the event loop."""
     with _without_failing(capture):
         if lookup := _begin(capture, api):
-            if lookup.block is None:
-                client = _state_of(capture.target.recorder).async_client
-                with _without_failing(capture):
-                    async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
-                        lookup.accept(await client._send(lookup.request, Recall))
+            client = _state_of(capture.target.recorder).async_client
+            with _without_failing(capture):
+                while lookup.block is None:
+                    with lookup.attempt():
+                        async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
+                            lookup.accept(await client._send(lookup.request, Recall))
             return lookup.finish()
     return None
 
@@ -115,16 +179,25 @@ def _begin(capture: Capture, api: Api) -> _Lookup | None:
     if timeout is None or capture.exchange.kind != "chat":
         return None
     user = _user(capture)
-    turn = Turn.of(api, capture.exchange.request) if user else None
-    if turn is None or turn.has_block():
+    if not user:
+        return None
+    call = json.loads(capture.exchange.request)
+    turn = Turn.of(api, call)
+    if turn and turn.has_block():
+        return None
+    chain = _Chain(capture, api, call)  # a call with only tool results continues it too
+    if turn is None:
         return None
     text, session_key = turn.text(), capture.exchange.fields.get("session_key")
     # Without a key, the server could not leave out the turns of this conversation.
     scope = {"exclude_session": session_key} if session_key else {"memories_only": True}
-    body = {"q": _query(text), "user": user, "profile": True, **scope}
-    key = hashlib.sha256(json.dumps([user, session_key, text]).encode()).digest()
-    block = _state_of(capture.target.recorder).find(key) if turn.is_in_tool_loop() else None
-    return _Lookup(capture, turn, Request("POST", "/v1/recall", body, max_timeout=timeout), key, block)
+    state = _state_of(capture.target.recorder)
+    body = {**capture.target.memory_options, "q": _query(text), "user": user, "profile": True, **scope}
+    key = hashlib.sha256(json.dumps([body, text]).encode()).digest()
+    if time.monotonic() >= state.recent_refused_until:
+        body[_RECENT] = True
+    block = state.find(key) if turn.is_in_tool_loop() else None
+    return _Lookup(capture, turn, Request("POST", "/v1/recall", body, max_timeout=timeout), key, chain, block)
 
 
 def _user(capture: Capture) -> str | None:

@@ -136,12 +136,14 @@ def _intersect(earlier: Target, later: Target) -> Target:
     if _scope.users(earlier.fields) != _scope.users(later.fields):
         fields.pop("session_key", None)  # that session belongs to one of them
     is_elsewhere = earlier.recorder.client._identity() != later.recorder.client._identity()
+    is_same_recall = earlier.memory_options == later.memory_options
     return Target(
         later.recorder,
         fields,
         unknown_fields=earlier.unknown_fields or earlier.fields != later.fields,
         unknown_tenant=earlier.unknown_tenant or is_elsewhere,
-        memory_timeout=earlier.memory_timeout and later.memory_timeout,
+        memory_timeout=(earlier.memory_timeout and later.memory_timeout) if is_same_recall else None,
+        memory_options=later.memory_options,
     )
 
 

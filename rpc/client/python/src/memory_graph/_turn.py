@@ -23,9 +23,8 @@ class Turn:
     index: int
 
     @staticmethod
-    def of(api: Api, request: bytes) -> "Turn | None":
+    def of(api: Api, body: Json) -> "Turn | None":
         """Return None if the request has no user message, as when the provider keeps the conversation."""
-        body = json.loads(request)
         messages = body.get(_LISTS[api]) or []
         if isinstance(messages, str):
             messages = [{"role": "user", "content": messages}]

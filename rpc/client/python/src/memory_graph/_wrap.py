@@ -4,10 +4,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from . import _frameworks, _scope, _wrap_google, _wrap_http
+from . import _frameworks, _memory, _scope, _wrap_google, _wrap_http
 from ._capture import Target
 from ._client import Client
 from ._recorder import Recorder, log
+from .types import MemoryOptions
 
 T = TypeVar("T")
 
@@ -37,7 +38,7 @@ def wrap(
     environment: str | None = None,
     release: str | None = None,
     tags: str | Iterable[str] | None = None,
-    memory: bool = False,
+    memory: bool | MemoryOptions = False,
     memory_timeout: float = 2.0,
 ) -> T:
     """Record the model calls of an OpenAI, Anthropic or Google GenAI client in the background, and return the client.
@@ -51,6 +52,7 @@ def wrap(
 
     With `memory`, the newest user message of each call also carries the recalled profile of the user that an open
     `memory_graph.session` block names. After `memory_timeout` seconds, the call goes on without it.
+    A dict also sets Recall's `max_chars`, `limit`, `namespace` or `memories_only`.
     """
     if not memory_timeout > 0:
         raise ValueError("memory_timeout must be positive")
@@ -60,7 +62,9 @@ def wrap(
         raise TypeError(f"wrap takes {kinds}, not {type(client).__qualname__}")
     labels = _scope.labels(environment, release, tags)
     fields = _scope.fields(session_key, metadata, agent=agent, service=service, **labels)
-    target = Target(_recorder(to), fields, memory_timeout=memory_timeout if memory else None)
+    options = _memory.recall_options(memory) if isinstance(memory, Mapping) else {}
+    timeout = memory_timeout if memory or isinstance(memory, Mapping) else None
+    target = Target(_recorder(to), fields, memory_timeout=timeout, memory_options=options)
     for sdk, attach in clients:
         if type(sdk).__name__.endswith("AnthropicBedrock"):
             log.warning("memory_graph: the calls of %s are not recorded", type(sdk).__name__)

@@ -283,6 +283,15 @@ class NamespacePage(TypedDict):
     next_offset: int
 
 
+class MemoryOptions(TypedDict, total=False):
+    """The fields of Recall that `wrap` takes as `memory`."""
+
+    max_chars: int
+    limit: int
+    namespace: str | list[str] | tuple[str, ...]
+    memories_only: bool
+
+
 class Recall(TypedDict):
     text: str
     items: list[Json]

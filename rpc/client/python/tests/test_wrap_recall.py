@@ -1,0 +1,77 @@
+"""What wrap(memory=…) asks of Recall, and when a chain of responses gets the result."""
+
+import json
+from typing import Any
+
+import pytest
+import servers
+import test_wrap_memory
+from test_wrap import both, run, sdk
+from test_wrap_memory import FACT, remembering, seen
+
+from memory_graph import Client, Recorder, session, wrap
+
+assistant = test_wrap_memory.assistant
+fact = test_wrap_memory.fact
+listening = test_wrap_memory.listening
+
+
+def test_options_narrow_the_profile_but_name_no_user(assistant: str, graph: Client, key: str, fact: str) -> None:
+    graph.put_memory("Owns a kayak", namespace=["boats"], user=key)
+    graph.put_memory("Owns a yacht", namespace=["boats"], user="other")
+    client = sdk("openai", assistant)
+    for options in ({}, {"namespace": "boats", "max_chars": 500, "limit": 3, "memories_only": True}):
+        with session(key, metadata={"user_id": key}):
+            wrap(client, graph, memory=options, memory_timeout=120).responses.create(model="m", input="Hi")
+    got = [[word for word in ("bees", "kayak", "yacht") if word in request["input"]] for request in seen]
+    assert got == [["bees", "kayak"], ["kayak"]]
+    for options in ({"user": "ada"}, {"metadata": {"user_id": "ada"}}):
+        with pytest.raises(ValueError, match="only a session block names the user"):
+            wrap(client, graph, memory=options)
+
+
+@both
+def test_a_refused_field_is_left_out_within_the_deadline(aio: bool, listening: str, key: str, fact: str) -> None:
+    recalls, seconds = [], []
+
+    class Release6(servers.Model):
+        def do_POST(self) -> None:
+            recalls.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            seconds.append(float(self.headers["memory-graph-timeout"].removesuffix("s")))
+            refuses = "recent_messages" in recalls[-1]
+            error = {"status": "INVALID_ARGUMENT", "reason": "", "field": "recent_messages", "message": "unknown"}
+            self.send_response(400 if refuses else 200)
+            self.send_header("Transfer-Encoding", "chunked")
+            self.end_headers()
+            self.chunk(json.dumps(error if refuses else {"text": FACT, "items": [], "warnings": []}))
+            self.chunk("")
+
+    with servers.model(Release6) as old, session(key, metadata={"user_id": key}):
+        client = remembering(sdk("openai", listening, aio), Recorder(Client(old, timeout=600), max_calls=0))
+        run("openai responses", client, aio, "q-1")
+    assert FACT in seen[0]["input"]
+    assert [recall.get("recent_messages") for recall in recalls] == [True, None]
+    assert seconds[1] <= seconds[0] <= 120
+
+
+def test_a_chain_gets_a_block_only_if_its_latest_lacks_an_item(
+    listening: str, graph: Client, key: str, fact: str
+) -> None:
+    stream = remembering(sdk("openai", listening), graph).responses.stream
+
+    def step(has_block: bool, previous: str | None, **more: Any) -> str:
+        request = {"model": "m", "input": f"q-{key}-{len(seen)}", "previous_response_id": previous, **more}
+        # The model takes its id from the last `q-…` in the request.
+        with session(key, metadata={"user_id": key}), stream(**request, extra_body={"id": request["input"]}) as events:
+            assert (FACT in seen[-1]["input"]) == has_block
+            return events.get_final_response().id
+
+    first = step(True, None)
+    latest = step(False, step(False, first))
+    step(True, "unknown")
+    step(True, step(True, latest, truncation="auto"))
+    step(True, latest, context_management=[{"type": "compaction"}])
+    for text in ("Likes tea", "Likes coffee", "Likes tea"):
+        graph.put_memory(text, key=key, user=key)
+        latest = step(False, step(True, latest))
+    step(True, first)
