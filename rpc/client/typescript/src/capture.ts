@@ -15,10 +15,13 @@ export interface ModelRequest {
   /** The model that the URL names. */
   model?: string;
   fields: Call;
+  /** It gets the first id in the response, before the application can continue from that id. */
+  onId?: (id: string) => void;
 }
 
 const maxResponseBytes = 64 << 20;
 const maxErrorChars = 4096;
+const maxIdOffsetBytes = 4096;
 const hourMs = 3_600_000;
 
 /** Submits its call once: when the response ends, fails, is cancelled or garbage-collected, or at exit. */
@@ -28,6 +31,7 @@ export class Capture {
   #end = this.#start;
   #chunks: Uint8Array[] = [];
   #bytes = 0;
+  #head = "";
   #error = "";
   #exhausted = false;
 
@@ -39,8 +43,17 @@ export class Capture {
   }
 
   add(chunk: Uint8Array): void {
+    if (this.request.onId && this.#bytes < maxIdOffsetBytes) this.#findId(chunk);
     this.#bytes += chunk.length;
     if (this.#bytes <= maxResponseBytes) this.#chunks.push(chunk);
+  }
+
+  #findId(chunk: Uint8Array): void {
+    this.#head += new TextDecoder().decode(chunk);
+    const id = /"id"\s*:\s*("[\w.:=+/-]+")/.exec(this.#head)?.[1];
+    if (!id) return;
+    this.request.onId?.(JSON.parse(id) as string); // a copy, because a substring would retain the whole response
+    this.request.onId = undefined;
   }
 
   /** The whole response has been read. */

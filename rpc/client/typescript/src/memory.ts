@@ -2,7 +2,7 @@
 import type { Schemas } from "./api.js";
 import type { ModelRequest } from "./capture.js";
 import { MemoryGraphError } from "./error.js";
-import { sha256, wellFormed } from "./json.js";
+import { type Json, object, objects, sha256, wellFormed } from "./json.js";
 import type { Queue } from "./queue.js";
 import { openSessionUsers } from "./session.js";
 import type { Target } from "./targets.js";
@@ -10,29 +10,87 @@ import { type Bodies, Turn } from "./turn.js";
 
 const maxBlocks = 5000;
 const blockIdleMs = 600_000;
+const maxResponses = 5000;
+const refusalMs = 60_000;
 const maxQueryChars = 8000;
 
-/** The blocks of recent turns, oldest first. Each queue has its own, so none is found under another cluster or tenant. */
-const blocksByQueue = new WeakMap<Queue, Map<string, { block: string; expiry: number }>>();
+/** The fields of Recall that `wrap` takes as `memory`. */
+export interface MemoryOptions {
+  maxChars?: number;
+  limit?: number;
+  namespace?: string[];
+  memoriesOnly?: boolean;
+}
+
+/** A recalled block, and its items. */
+type Profile = Pick<Schemas["RecallResponse"], "text" | "items">;
+
+/** Each queue has its own, so no block is found under another cluster or tenant. */
+interface State {
+  /** The blocks of recent turns, oldest first. */
+  blocks: Map<string, { block: Profile; expiry: number }>;
+  /** For each response that a call may continue, digests of the items of the latest block in its chain. */
+  chains: Map<string, string[]>;
+  recentRefusedUntil: number;
+}
+
+const states = new WeakMap<Queue, State>();
+
+function stateOf(queue: Queue): State {
+  if (!states.has(queue)) states.set(queue, { blocks: new Map(), chains: new Map(), recentRefusedUntil: 0 });
+  return states.get(queue)!;
+}
+
+/** Returns a copy of the options, as fields of Recall. */
+export function recallOptions({ maxChars, limit, namespace, memoriesOnly, ...others }: MemoryOptions): Schemas["RecallRequest"] {
+  const [unknown] = Object.keys(others);
+  if (unknown) throw new TypeError(`memory takes maxChars, limit, namespace and memoriesOnly, not ${unknown}; only a session names the user`);
+  if (namespace && !Array.isArray(namespace)) throw new TypeError("memory.namespace must be an array of strings");
+  return { max_chars: maxChars, limit, namespace: namespace?.slice(), memories_only: memoriesOnly };
+}
 
 /** Returns the request of a call with the user's memories, or undefined if it is to be sent as it is. */
 export async function addMemory(target: Target, request: ModelRequest, init?: RequestInit): Promise<Bodies | undefined> {
   try {
     const user = request.kind === "chat" && userOf(target, init);
-    const turn = user && Turn.of(request.path, request.body);
-    if (!turn || turn.hasBlock) return undefined;
+    if (!user) return undefined;
+    const call = object(JSON.parse(request.body));
+    const turn = Turn.of(request.path, call);
+    if (turn?.hasBlock) return undefined;
+    const chain = followChain(target.queue, request, call); // a call with only tool results continues it too
+    if (!turn) return undefined;
     const { session_key } = request.fields;
-    const key = await sha256(JSON.stringify([user, session_key, turn.text]));
+    const key = await sha256(JSON.stringify([user, session_key, turn.text, target.memoryOptions]));
     // Without a key, the server could not leave out the turns of this conversation.
     const scope = session_key ? { exclude_session: session_key } : { memories_only: true };
     const kept = turn.isInToolLoop ? find(target.queue, key) : undefined;
-    const block = kept ?? (await recall(target, { q: queryOf(turn.text), user, profile: true, ...scope }, init?.signal));
+    const body = { ...target.memoryOptions, q: queryOf(turn.text), user, profile: true, ...scope };
+    const block = kept ?? (await recall(target, body, init?.signal ?? undefined));
     keep(target.queue, key, block);
-    return block ? turn.withBlock(block) : undefined;
+    if (!block.text) return undefined;
+    if (chain && block.items?.length) {
+      const items = await Promise.all(block.items.map((item) => sha256(JSON.stringify(item))));
+      if (items.every((item) => chain.items.includes(item))) return undefined;
+      chain.items = items;
+    }
+    return turn.withBlock(block.text);
   } catch (error) {
     warnOfFailure(target.queue, error);
     return undefined;
   }
+}
+
+/** Returns the items of the latest block that the provider keeps for a call, unless it may drop earlier input. */
+function followChain(queue: Queue, request: ModelRequest, call: Json): { items: string[] } | undefined {
+  const mayTruncate = call.truncation === "auto" || objects(call.context_management).length > 0;
+  if (!request.path.endsWith("/responses") || mayTruncate) return undefined;
+  const { chains } = stateOf(queue);
+  const chain = { items: chains.get(call.previous_response_id as string) ?? [] };
+  request.onId = (id) => {
+    chains.set(id, chain.items);
+    if (chains.size > maxResponses) chains.delete(chains.keys().next().value!);
+  };
+  return chain;
 }
 
 /** Returns the user of the open session. The options of `wrap` may be those of another request. */
@@ -54,34 +112,54 @@ function queryOf(text: string): string {
 }
 
 /** Returns the block, which is empty after a failure. */
-async function recall({ queue, memoryTimeoutMs }: Target, body: Schemas["RecallRequest"], signal?: AbortSignal | null): Promise<string> {
+async function recall(target: Target, body: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Profile> {
+  const { queue } = target;
   try {
-    const reply = await queue.client.post("/v1/recall", { body, timeoutMs: memoryTimeoutMs, signal: signal ?? undefined });
+    const reply = await postRecall(target, body, signal);
     for (const warning of reply.warnings ?? []) queue.warnRarely("recall warning", `recalled with a warning: ${warning}`);
-    return reply.text ?? "";
+    return { text: reply.text, items: reply.items?.map(({ id, text }) => ({ id, text })) };
   } catch (error) {
     if (!signal?.aborted) warnOfFailure(queue, error);
-    return "";
+    return {};
   }
 }
 
-function find(queue: Queue, key: string): string | undefined {
-  const kept = blocksByQueue.get(queue)?.get(key);
+/** If a server of release 0.6.0 refuses `recent_messages`, this recalls without it in the time left. */
+async function postRecall(target: Target, body: Schemas["RecallRequest"], signal?: AbortSignal): Promise<Schemas["RecallResponse"]> {
+  const { queue, memoryTimeoutMs = 0 } = target;
+  const state = stateOf(queue);
+  const start = performance.now();
+  if (start >= state.recentRefusedUntil) {
+    try {
+      return await queue.client.post("/v1/recall", { body: { ...body, recent_messages: true }, timeoutMs: memoryTimeoutMs, signal });
+    } catch (error) {
+      if (!isRefusalOf("recent_messages", error)) throw error;
+      state.recentRefusedUntil = start + refusalMs;
+    }
+  }
+  const timeoutMs = Math.max(start + memoryTimeoutMs - performance.now(), 1);
+  return queue.client.post("/v1/recall", { body, timeoutMs, signal });
+}
+
+function isRefusalOf(field: string, error: unknown): error is MemoryGraphError {
+  return error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field === field;
+}
+
+function find(queue: Queue, key: string): Profile | undefined {
+  const kept = stateOf(queue).blocks.get(key);
   return kept && performance.now() < kept.expiry ? kept.block : undefined;
 }
 
 /** A turn keeps its block, or its lack of one, for the rest of a tool loop. */
-function keep(queue: Queue, key: string, block: string): void {
-  if (!blocksByQueue.has(queue)) blocksByQueue.set(queue, new Map());
-  const blocks = blocksByQueue.get(queue)!;
+function keep(queue: Queue, key: string, block: Profile): void {
+  const { blocks } = stateOf(queue);
   blocks.delete(key);
   blocks.set(key, { block, expiry: performance.now() + blockIdleMs });
   if (blocks.size > maxBlocks) blocks.delete(blocks.keys().next().value!);
 }
 
 function warnOfFailure(queue: Queue, error: unknown): void {
-  const isOldServer = error instanceof MemoryGraphError && error.status === "INVALID_ARGUMENT" && error.field === "profile";
-  if (isOldServer) warnOnce(queue, `the option memory needs a server of release 0.6.0 or later (${error.message})`);
+  if (isRefusalOf("profile", error)) warnOnce(queue, `the option memory needs a server of release 0.6.0 or later (${error.message})`);
   else queue.warnRarely("recall", `a call goes on without memory: ${String(error)}`);
 }
 

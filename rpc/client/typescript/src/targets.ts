@@ -2,6 +2,7 @@
 //
 // A call uses the wrap in its own asynchronous context. Without one it uses the latest, as long as the wraps have come in
 // sequence. Where several could be meant, it gets only the fields on which they agree.
+import type { Schemas } from "./api.js";
 import type { Queue } from "./queue.js";
 import { builtin, newStorage, nodeProcess, type Storage } from "./runtime.js";
 import { type Call, users } from "./session.js";
@@ -15,6 +16,8 @@ export interface Target {
   unknownTenant?: boolean;
   /** The time for the recall before each call. Undefined if the calls get no memory. */
   memoryTimeoutMs?: number;
+  /** The fields of that recall which the application has chosen. */
+  memoryOptions?: Schemas["RecallRequest"];
   /** The calls that wait for their response. Undefined before the first. */
   waiting?: number;
 }
@@ -111,7 +114,8 @@ function intersect(earlier: Target, later: Target): Target {
     fields,
     unknownFields: earlier.unknownFields || !equal(earlier.fields, later.fields),
     unknownTenant: earlier.unknownTenant || earlier.queue.destination !== later.queue.destination,
-    memoryTimeoutMs: earlier.memoryTimeoutMs && later.memoryTimeoutMs,
+    memoryTimeoutMs: equal(earlier.memoryOptions, later.memoryOptions) ? earlier.memoryTimeoutMs && later.memoryTimeoutMs : undefined,
+    memoryOptions: later.memoryOptions,
   };
 }
 

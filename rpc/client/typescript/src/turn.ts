@@ -1,5 +1,5 @@
 // Finds the newest user message in the body of a model call, and adds a block of recalled text to it.
-import { type Json, object, objects } from "./json.js";
+import { type Json, objects } from "./json.js";
 
 const lists = { chat: "messages", responses: "input", anthropic: "messages", gemini: "contents" };
 const blockName = "recalled-context";
@@ -24,9 +24,8 @@ export class Turn {
   ) {}
 
   /** Returns undefined if the request has no user message, as when the provider keeps the conversation. */
-  static of(path: string, request: string): Turn | undefined {
+  static of(path: string, body: Json): Turn | undefined {
     const api = apiOf(path);
-    const body = object(JSON.parse(request));
     const list = body[lists[api]] ?? [];
     const messages = typeof list === "string" ? [{ role: "user", content: list }] : (list as Json[]);
     const defaultRole = api === "gemini" ? "user" : undefined;

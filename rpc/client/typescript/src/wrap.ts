@@ -3,7 +3,7 @@
 import { Capture, type Kind, type ModelRequest } from "./capture.js";
 import { Client } from "./client.js";
 import { recordedFetch } from "./fetch.js";
-import { addMemory } from "./memory.js";
+import { addMemory, type MemoryOptions, recallOptions } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { currentFields, type Labels, toFields, users } from "./session.js";
@@ -15,7 +15,7 @@ export interface WrapOptions extends Labels {
   /** The application's name. Calls without a session key join by their history only within one service. */
   service?: string;
   /** Adds the recalled profile of the open `session`'s user to the newest user message of each call. */
-  memory?: boolean;
+  memory?: boolean | MemoryOptions;
   /** After this time a call goes on without memory. The default is 2 s. */
   memoryTimeoutMs?: number;
 }
@@ -68,7 +68,7 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
   const known = wrapped.get(client);
   const inner = known?.original ?? sdk.fetch;
   if (typeof inner !== "function" || typeof sdk.fetchWithTimeout !== "function") {
-    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai");
+    throw new TypeError("wrap takes a client of the package openai or @anthropic-ai/sdk, or of @google/genai; for a framework, use wrapFetch");
   }
   const target = targetOf(to, options);
   const original = recordings.get(inner)?.original ?? inner;
@@ -88,11 +88,33 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
   return client;
 }
 
+/**
+ * Returns a fetch function that treats model calls as `wrap` does, and passes other requests on. It is for frameworks
+ * that take one, such as Vercel's AI SDK and LangChain.js.
+ */
+export function wrapFetch(inner: typeof fetch, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): typeof fetch {
+  if (typeof inner !== "function") throw new TypeError("wrapFetch takes a fetch function as its first argument");
+  const record = recording(recordings.get(inner)?.original ?? inner, targetOf(to, options));
+  const normalized: typeof fetch = async (input, init) => {
+    const request = input instanceof Request ? input : undefined;
+    const { method = request?.method, signal = request?.signal } = init ?? {};
+    if (method?.toUpperCase() !== "POST" || !matchCall(pathOf(input))) return record(input, init);
+    const headers: Record<string, string> = {};
+    new Headers(init?.headers ?? request?.headers).forEach((value, name) => (headers[name] = value));
+    delete headers["content-length"]; // a block changes it
+    const body = init?.body ?? (await request?.clone().text());
+    return record(input, { ...init, method, signal, headers, body });
+  };
+  recordings.set(normalized, recordings.get(record)!);
+  return normalized;
+}
+
 function targetOf(to: string | string[] | Client | Recorder | undefined, options: WrapOptions): Target {
   const { memory, memoryTimeoutMs = 2000 } = options;
   if (!(memoryTimeoutMs > 0)) throw new TypeError("memoryTimeoutMs must be positive");
   const fields = toFields({ ...options, key: options.sessionKey });
-  return { queue: queues.get(recorderOf(to))!, fields, memoryTimeoutMs: memory ? memoryTimeoutMs : undefined };
+  const memoryOptions = recallOptions(memory && typeof memory === "object" ? memory : {});
+  return { queue: queues.get(recorderOf(to))!, fields, memoryOptions, memoryTimeoutMs: memory ? memoryTimeoutMs : undefined };
 }
 
 interface GoogleApi {
@@ -169,14 +191,21 @@ const modelCall =
   /(?:\/chat\/completions|\/responses|\/v1\/messages|(?<embedding>\/embeddings)|(?<compaction>\/responses\/compact)|\/models\/(?!count-tokens)(?<model>[^/:]+):(?:streamR|r)awPredict)$/;
 const googleCall = /\/(?<model>[^/:]+):(?:(?:streamG|g)enerateContent|(?<embedding>embedContent|batchEmbedContents))$/;
 
+const matchCall = (path: string): RegExpExecArray | null => modelCall.exec(path) ?? googleCall.exec(path);
+
+/** Returns a URL without its query. */
+function pathOf(url: RequestInfo | URL): string {
+  const address = typeof url === "object" && "url" in url ? url.url : String(url);
+  return address.replace(/[?#].*/s, "");
+}
+
 const ambiguous = "concurrent requests wrap one client, and the call may be any one's; wrap it in the function that calls";
 
 function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): ModelRequest | undefined {
   const { queue } = target;
-  const address = typeof url === "object" && "url" in url ? url.url : String(url);
   if (init?.method?.toUpperCase() !== "POST") return undefined;
-  const path = address.replace(/[?#].*/s, "");
-  const match = modelCall.exec(path) ?? googleCall.exec(path);
+  const path = pathOf(url);
+  const match = matchCall(path);
   if (!match) {
     const [what] = unrecorded.find(([, pattern]) => pattern.test(path)) ?? [];
     if (what) queue.warnUnrecorded(what);
@@ -195,7 +224,7 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
   Queue.watchSignals();
   const { embedding, compaction, model } = match.groups ?? {};
   const kind: Kind = embedding ? "embedding" : compaction ? "compaction" : "chat";
-  return { kind, path, body: init.body, model, fields: { ...fields, host: hostOf(address) } };
+  return { kind, path, body: init.body, model, fields: { ...fields, host: hostOf(path) } };
 }
 
 const defaultHosts = ["api.openai.com", "api.anthropic.com", "generativelanguage.googleapis.com"];
