@@ -10,6 +10,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls/calltest"
 )
 
 func endedWith(s *tracepb.Span, message string) *tracepb.Span {
@@ -63,4 +64,21 @@ func TestTheSendersStatusDecidesBelowTheLevelOfOutcomes(t *testing.T) {
 	w := a.browser()
 	w.call("GET /v1/calls", "").want(200, `"outcome":"failed"`)
 	w.call("GET /v1/traces/"+strings.Repeat("01", 16), "").want(200, `"outcome":"failed"`, `"sent_status":""`)
+}
+
+func TestAnUnansweredCallIsAbandonedFromTheLevelOfOutcomes(t *testing.T) {
+	t.Parallel()
+	for want, a := range map[string]*archiveRig{
+		"succeeded": startArchiveRigAt(t, txn.OutcomeLevel-1),
+		"abandoned": startArchiveRigAt(t, txn.OutcomeLevel),
+	} {
+		call := calltest.Span(1, 2, 3, obj{"gen_ai.operation.name": "chat", "gen_ai.prompt": ferryQuestion})
+		for _, req := range eachSpan(call, calltest.Span(1, 3, 0, nil)) {
+			a.ingest(req)
+		}
+		for _, event := range []func(){func() { a.checkRebuiltTraces() }, func() { a.archiveEverySession() }} {
+			event()
+			a.browser().wantCount("traces?outcome="+want, "trace_id", 1)
+		}
+	}
 }

@@ -35,7 +35,7 @@ type AnswerReader func(s *pb.StoredSpan, output string) []message.Message
 // SetOutcome notes what the warnings of a call's span say about its reply.
 func (l *Link) SetOutcome(warnings []*pb.Warning) {
 	l.unanswered = HasReason(warnings, NoAnswerReason)
-	l.mayHaveFailed = slices.ContainsFunc(warnings, func(w *pb.Warning) bool { return w.Message == NoReplyWarning })
+	l.mayHaveFailed = hasNoReply(warnings)
 }
 
 // findAnswers sets the answers that the request's spans give to calls below them, or take from spans above them.

@@ -27,6 +27,7 @@ var stages = []func(*round) error{
 	(*round).mergeSessions,
 	(*round).moveSpans,
 	(*round).separateUsers,
+	(*round).abandonUnanswered,
 	(*round).failTimedOut,
 	(*round).balance,
 	(*round).attachScores,

@@ -4,9 +4,11 @@ package record
 
 import (
 	"cmp"
+	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
@@ -54,4 +56,46 @@ func setCallOutcome(n *pb.Node, outcome, stated string) (reason string) {
 		}
 	}
 	return stated
+}
+
+// AbandonUnanswered presumes that the calls of some model spans were abandoned, except those of which another report shows more.
+func AbandonUnanswered(t *txn.Txn, traceID string, spanIDs []string) error {
+	const callsAtOnce = 16
+	for some := range slices.Chunk(spanIDs, callsAtOnce) {
+		err := txn.RunDraft(t, func(d *txn.Draft) {
+			for _, id := range some {
+				presumeAbandoned(d, d.Newest(recorded.ChoiceKey(traceID, id, 0)))
+			}
+		})
+		if err != nil {
+			return err
+		}
+		if err := FailTimedOut(t, traceID, some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// presumeAbandoned leaves a response as it is if its session is closed or under a legal hold.
+func presumeAbandoned(d *txn.Draft, response *pb.Node) {
+	isUndecided := stored.Call(response) != nil && stored.Outcome(response) == stored.Succeeded && !showsReply(response)
+	if !isUndecided || !keepsOutcomes(d) {
+		return
+	}
+	n := d.Edit(response)
+	if session := d.Session(response.SessionId); n != nil && session != nil && session.Active {
+		n.Recording.Outcome = stored.Abandoned
+		d.Put(n, "")
+	}
+}
+
+// isPresumedAbandoned is false for a reported cancellation, which always states a finish reason.
+func isPresumedAbandoned(n *pb.Node) bool {
+	return n.Recording.Outcome == stored.Abandoned && stored.Unstated(n, recorded.FinishField)
+}
+
+// showsReply reports whether any report of a response had an output, tokens or a finish reason.
+func showsReply(n *pb.Node) bool {
+	return n.Recording.Call.OutputDigest != nil || recorded.TotalTokens(n) > 0 || !stored.Unstated(n, recorded.FinishField)
 }

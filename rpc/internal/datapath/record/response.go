@@ -195,7 +195,11 @@ func (w *callWriter) identify(n *pb.Node, c *request.Prepared) {
 func (w *callWriter) putResponse(n *pb.Node, c *request.Prepared, withOutput bool) {
 	before := w.draft.Nodes[n.Id]
 	outcome := outcomeOf(w.draft, c.Call)
+	wasPresumedAbandoned := isPresumedAbandoned(n)
 	describeResponse(n, c, outcome)
+	if wasPresumedAbandoned && outcome == stored.Succeeded && showsReply(n) {
+		n.Recording.Outcome = ""
+	}
 	w.describeCall(n.Recording.Call, c)
 	bare := proto.CloneOf(n)
 	labelled := w.labelCall(n.Recording.Call, c)

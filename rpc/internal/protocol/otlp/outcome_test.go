@@ -131,3 +131,39 @@ func TestATraceHasTheOutcomeThatItEndedWith(t *testing.T) {
 		}
 	}
 }
+
+func TestACallWithoutAReplyIsAbandonedIfItsParentHasNoAnswer(t *testing.T) {
+	const chain, asked = "openinference.span.kind=CHAIN", "gen_ai.operation.name=chat\ngen_ai.prompt=q"
+	const abandoned, succeeded = "abandoned, call abandoned", "succeeded, call succeeded"
+	const agent, messages = "gen_ai.operation.name=invoke_agent", `gen_ai.output.messages=[{"role": "assistant", "content": "a"}]`
+	type spans = []*tracepb.ResourceSpans
+	parent := func(attributes ...string) *tracepb.ResourceSpans { return between(10, 50, nested(2, 1, attributes...)) }
+	silent := between(20, 50, nested(3, 2, asked))
+	early := between(20, 30, nested(3, 2, asked))
+	for name, c := range map[string]struct {
+		want  string
+		spans spans
+	}{
+		"an aborted stream":   {abandoned, spans{silent, parent("gen_ai.operation.name=agent_step"), nested(1, 0, agent, "session.id=k")}},
+		"a plain parent":      {abandoned, spans{silent, parent()}},
+		"a null output":       {abandoned, spans{silent, parent(chain, "output.value=null")}},
+		"a slow parent":       {abandoned, spans{early, parent(chain)}},
+		"two silent reports":  {abandoned, spans{silent, parent(asked)}},
+		"parallel calls":      {abandoned + ", call abandoned", spans{silent, between(20, 49, nested(4, 2, asked+"2")), parent(chain)}},
+		"a retry":             {succeeded + ", call abandoned", spans{early, between(31, 50, nested(4, 2, chatting("q", "a", 1))), parent(chain)}},
+		"no parent yet":       {succeeded, spans{silent}},
+		"tokens":              {succeeded, spans{nested(3, 2, asked, using(1)), parent(chain)}},
+		"no content":          {succeeded, spans{nested(3, 2, "gen_ai.operation.name=chat", "gen_ai.request.model=m"), parent(chain)}},
+		"a rewritten answer":  {succeeded, spans{silent, parent(chain, "output.value=rewritten")}},
+		"a slow agent":        {succeeded, spans{early, parent(agent, messages)}},
+		"a report with reply": {succeeded, spans{silent, parent(chain), between(21, 49, nested(4, 3, chatting("q", "a", 1)))}},
+		"a paused parent":     {"paused, call succeeded", spans{silent, endedWith(parent(chain), "GraphInterrupt()")}},
+		"a timeout above":     {"failed, call failed", spans{silent, parent(chain), endedWith(nested(1, 0, chain), "TimeoutError")}},
+	} {
+		for order, exports := range inOrders(c.spans, 2) {
+			if got := outcomesOf(t, exports)[""]; got != c.want {
+				t.Errorf("%s, %s: got %s, want %s", name, order, got, c.want)
+			}
+		}
+	}
+}
