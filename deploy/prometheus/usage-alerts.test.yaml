@@ -28,3 +28,24 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations: { summary: The mean of the score helpful is 0.5 today. }
+  - name: a hung provider raises an alert, and a steady tenth of cancellations does not
+    interval: 1m
+    input_series:
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="hung", instance="n1"}', values: 100x60 }
+      - { series: 'memory_graph_usage_requested_abandoned_calls{window="10m", model="hung", instance="n1"}', values: 10x19 30x19 10x20 }
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="hung", instance="n2"}', values: 100x60 }
+      - { series: 'memory_graph_usage_requested_abandoned_calls{window="10m", model="hung", instance="n2"}', values: 10x19 30x19 10x20 }
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="steady", instance="n1"}', values: 100x60 }
+      - { series: 'memory_graph_usage_requested_abandoned_calls{window="10m", model="steady", instance="n1"}', values: 10x60 }
+      - { series: 'memory_graph_usage_requested_calls{window="10m", model="rare", instance="n1"}', values: 4x60 }
+      - { series: 'memory_graph_usage_requested_abandoned_calls{window="10m", model="rare", instance="n1"}', values: 2x60 }
+    alert_rule_test:
+      - { alertname: ModelCallsAreAbandoned, eval_time: 19m }
+      - alertname: ModelCallsAreAbandoned
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: { severity: warning, model: hung }
+            exp_annotations:
+              summary: 30% of the calls to hung were abandoned in the last 10 minutes.
+              runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#model-calls-are-abandoned
+      - { alertname: ModelCallsAreAbandoned, eval_time: 45m }

@@ -11,6 +11,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.model }} failed in the last 10 minutes."
+      # Keep this threshold at about twice the share of calls that your users cancel.
+      - alert: ModelCallsAreAbandoned
+        expr: >-
+          max by (job, namespace, tenant, model) (memory_graph_usage_requested_abandoned_calls{window="10m"})
+          / (max by (job, namespace, tenant, model) (memory_graph_usage_requested_calls{window="10m"}) >= 20) > 0.2
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.model }} were abandoned in the last 10 minutes."
+          runbook_url: https://github.com/globalbusinessadvisors/llm-memory-graph/blob/main/docs/DEPLOYMENT_RUNBOOK.md#model-calls-are-abandoned
       - alert: DailyCostIsHigh
         expr: >-
           sum without (model) (max by (job, namespace, tenant, currency, model) (memory_graph_usage_cost{window="today"})) > 100

@@ -111,6 +111,8 @@ func applications() dashboard {
 		{"Failures in the last 10 minutes", []panel{
 			show("Model calls", "percentunit", "By requested model. memory-graph calls --failed lists them.",
 				shareByModel("requested_failed_calls", "requested_calls")),
+			show("Abandoned model calls", "percentunit", "By requested model. They rise when a provider hangs.",
+				shareByModel("requested_abandoned_calls", "requested_calls")),
 			show("Tool invocations", "percentunit", "memory-graph tool-calls --failed lists them.", shareByModel("tool_failures", "tool_calls")),
 			show("By tenant", "short", "",
 				by("sum", "tenant", usage("failed_calls", "10m")).named("calls"), by("sum", "tenant", usage("tool_failures", "10m")).named("tools")),

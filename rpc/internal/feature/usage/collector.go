@@ -100,6 +100,7 @@ func windowGauges(tenant string, w Window) (gauges []prometheus.Metric) {
 	for model, row := range w.Requested {
 		add("requested_calls", "Model calls by requested model", float64(row.Calls), "model", model)
 		add("requested_failed_calls", "Failed model calls by requested model", float64(row.FailedCalls), "model", model)
+		add("requested_abandoned_calls", "Abandoned model calls by requested model", float64(row.AbandonedCalls), "model", model)
 	}
 	for name, s := range w.Scores {
 		add("scores", "Scores", float64(s.Count), "score", name)

@@ -119,6 +119,7 @@ func newWindow(dimension string, reply *pb.UsageResponse) Window {
 		w.Models[model] = row
 		rest.Calls -= row.Calls
 		rest.FailedCalls -= row.FailedCalls
+		rest.AbandonedCalls -= row.AbandonedCalls
 		rest.UnpricedCalls -= row.UnpricedCalls
 		rest.ToolCalls -= row.ToolCalls
 		rest.ToolFailures -= row.ToolFailures
