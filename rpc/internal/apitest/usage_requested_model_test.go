@@ -94,3 +94,40 @@ func TestChangesCompareFailuresByTheRequestedModel(t *testing.T) {
 	link := w.page("health?" + secondDay).matches(`</span> <a href="(traces[^"]+)`)[0]
 	w.page(html.UnescapeString(link), ">10 traces<")
 }
+
+func TestHealthBlamesAbandonedTracesAndFailuresOnTheirOwnModels(t *testing.T) {
+	t.Parallel()
+	w := start(t).browser()
+	w.recordTwoDays(40, func(i int, call, _ obj) {
+		switch i % 4 {
+		case 0:
+			call["error"] = "CancelledError()"
+		case 1:
+			call["error"] = "down"
+		case 2:
+			call["model"] = "gpt-4o-2024-08-06"
+		}
+	})
+	if got, want := w.changesAfter(changeTime), "failures, model openai/gpt-4o 10/20"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	page := w.page("health?"+secondDay, "More abandoned traces", `found" data-chart="abandoned"`)
+	links := page.matches(`</span> <a href="(traces[^"]+outcome=abandoned[^"]+)`)
+	if len(links) != 1 {
+		t.Fatalf("got the causes %q, want one", links)
+	}
+	w.page(html.UnescapeString(links[0]), ">10 traces<", "requested_model=gpt-4o")
+}
+
+func TestAbandonedCallsHaveAGaugeOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRigAt(t, txn.OutcomeLevel)
+	w := a.browser()
+	w.record(exchangeOfModels("answered", "gpt-4o", "gpt-4o-2024-08-06"))
+	w.record(obj{"model": "gpt-4o", "input": "q", "error": "CancelledError()"})
+	for name, want := range map[string]float64{"requested_calls": 2, "requested_abandoned_calls": 1, "requested_failed_calls": 0} {
+		if got := a.usageGauge(name, "window", "10m", "model", "gpt-4o"); got != want {
+			t.Errorf("%s is %v, want %v", name, got, want)
+		}
+	}
+}

@@ -26,7 +26,7 @@ type comparedTrace struct {
 	root graph.Position
 	// services is that of its row.
 	services string
-	// originRank is the lowest rank of its failed steps.
+	// originRank is the lowest rank of its failed or abandoned steps.
 	originRank []byte
 	// scoredCall is 0 unless a call has a score. mayLackSources is set if its stored inputs may not be those of the whole trace.
 	scoredCall     graph.Position
@@ -113,7 +113,8 @@ func (s *changeSearch) addTrace(row *traceRow) error {
 	}
 	t := &comparedTrace{root: row.Position, services: row.services, Trace: changes.Trace{
 		Digest: row.trace, Session: int64(row.session), Start: row.Time, IsCurrent: s.current.contains(row.Time),
-		Failed: row.failure != 0, Milliseconds: float64(amount(row.durationMs())), Factors: make([]*changes.Factor, 0, 6),
+		Failed: row.failure != 0, Abandoned: row.outcome() == stored.Abandoned,
+		Milliseconds: float64(amount(row.durationMs())), Factors: make([]*changes.Factor, 0, 6),
 	}}
 	s.addFactor(t, changes.Key{Kind: "release", Name: row.release})
 	s.addFactor(t, changes.Key{Kind: "environment", Name: row.environment})
@@ -169,12 +170,22 @@ func (t *comparedTrace) noteScored(e *entry) {
 	t.scoredCall = e.call
 }
 
-func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
-	t.mayLackSources = t.mayLackSources || int64(e.session) != t.Session
-	if e.failure != "" {
+// rankAsOrigin returns nil for a step that cannot be the origin of the trace's outcome. The origin has the lowest rank.
+func (t *comparedTrace) rankAsOrigin(e *entry) []byte {
+	switch {
+	case e.failure != "":
 		// An error also fails the spans around its origin. Those are neither calls nor tools, end later and start earlier.
 		rank := appendFlag(appendFlag(nil, e.kind == otherFailure), e.kind == otherFailure && e.node == t.root)
-		rank = appendOrdered(appendOrdered(rank, e.end()), ^e.start)
+		return appendOrdered(appendOrdered(rank, e.end()), ^e.start)
+	case t.Abandoned && e.interruption() == stored.Abandoned:
+		return appendOrdered(nil, ^e.start) // the latest step, which is also the innermost
+	}
+	return nil
+}
+
+func (s *changeSearch) addStep(t *comparedTrace, e *entry) error {
+	t.mayLackSources = t.mayLackSources || int64(e.session) != t.Session
+	if rank := t.rankAsOrigin(e); rank != nil {
 		if t.Origin == nil || bytes.Compare(rank, t.originRank) < 0 {
 			t.Origin = s.periods.Factor(e.origin())
 			t.originRank = rank

@@ -168,6 +168,8 @@ func (h *healthView) Affected(finding *pb.ChangeFinding, cause *pb.RiseCause) st
 		return f.To("sessions", "score", condition)
 	case finding.Measure == "failures":
 		f = f.of(nil, "failed", "1")
+	case finding.Measure == "abandoned":
+		f = f.of(nil, "outcome", "abandoned")
 	case finding.Score != "":
 		f = f.of(nil, "score", condition)
 	}
@@ -205,7 +207,7 @@ func (h *healthView) Figure(finding *pb.ChangeFinding, m *pb.TraceMeasure) (figu
 	mean := ratio(m.Value, float64(m.Traces))
 	figure.Basis = "mean of " + count(m.Traces)
 	switch finding.Measure {
-	case "failures", "low_scores":
+	case "failures", "abandoned", "low_scores":
 		figure.Value = rate(mean)
 		figure.Basis = count(int64(m.Value)) + " of " + count(m.Traces)
 	case "cost":

@@ -18,6 +18,8 @@ const (
 	maxScoreTrends = 7
 	// scoreChart precedes the name of a score in the key of its chart.
 	scoreChart = "score:"
+	// minAbandonedTraces is the least number that gets a chart. A finding needs as many.
+	minAbandonedTraces = 5
 )
 
 // A trend is the chart of one figure. Its coordinates are shares of its size, from the top left.
@@ -73,6 +75,9 @@ func (h *healthView) trends() []*trend {
 		Detail: compact(usage.PromptTokens) + " in · " + compact(usage.CompletionTokens) + " out",
 		value:  func(p *pb.HealthPoint) (float64, bool) { return float64(p.Usage.TotalTokens), p.Usage.TotalTokens > 0 },
 	}}
+	if total.AbandonedTraces >= minAbandonedTraces {
+		all = append(all, abandonedTrend(total))
+	}
 	names := slices.DeleteFunc(byFrequency(usage.Scores), func(name string) bool { return isTextScore(usage.Scores[name]) })
 	names = matchesFirst(names, func(name string) bool { return h.hasFinding(scoreChart + name) })
 	if len(names) > maxScoreTrends {
@@ -91,6 +96,14 @@ func (h *healthView) trends() []*trend {
 		h.plot(t)
 	}
 	return matchesFirst(all, func(t *trend) bool { return t.HasFinding })
+}
+
+func abandonedTrend(total *pb.HealthPoint) *trend {
+	return &trend{
+		Name: "Abandoned", Key: "abandoned", Class: "series-5", format: rate, filter: []string{"outcome", "abandoned"},
+		Detail: count(total.AbandonedTraces) + " of " + plural(total.Traces, "trace"),
+		value:  func(p *pb.HealthPoint) (float64, bool) { return ratio(p.AbandonedTraces, p.Traces), p.Traces > 0 },
+	}
 }
 
 func (h *healthView) hasFinding(chart string) bool {

@@ -70,7 +70,7 @@ func (m *measure) causes() []candidate {
 	origins := make([]periodSums, len(m.groups))
 	for _, r := range m.rows {
 		if r.Origin != nil {
-			origins[r.Origin.index].add(r, 1)
+			origins[r.Origin.index].add(r, r.value)
 		}
 	}
 	ranked := m.rank(minShare, func(f *Factor, g *periodSums) float64 {
@@ -132,9 +132,9 @@ func zScore(group, rest stats.Cluster) float64 {
 	return (group.Mean() - rest.Mean()) / math.Sqrt(pooled.Variance()*(1/group.N+1/rest.N))
 }
 
-// countsOrigins reports whether a factor is a step that can fail by itself, and so is charged only with its own failures.
+// countsOrigins reports whether a factor is a step that can fail or hang by itself, and so is charged only with its own outcomes.
 func (m *measure) countsOrigins(f *Factor) bool {
-	return m.name == failures && isOneOf(f.Kind, "model", "tool", "step")
+	return m.isOutcome() && isOneOf(f.Kind, "model", "tool", "step")
 }
 
 // isOrigin reports whether those failures are evidence enough. A model's are not: the failure of any request begins there.

@@ -30,7 +30,7 @@ const (
 // A Key names something that traces can have in common.
 type Key struct {
 	Kind, Name, Version string
-	// Requested marks a model as the request names it. Failures are compared by those, and other measures by the reply's name.
+	// Requested marks a model as the request names it. Outcomes are compared by those, and other measures by the reply's name.
 	Requested bool
 }
 
@@ -46,14 +46,16 @@ type Factor struct {
 // A Trace is a trace of one of the periods. For the scores of sessions it stands for a session.
 type Trace struct {
 	// Digest is that of its id, so it gives a random sample that is the same on every node.
-	Digest            [16]byte
-	Session, Start    int64
-	IsCurrent, Failed bool
+	Digest         [16]byte
+	Session, Start int64
+	IsCurrent      bool
+	// At most one of Failed and Abandoned is set.
+	Failed, Abandoned bool
 	// Milliseconds and Tokens are 0 if they are unknown.
 	Milliseconds, Tokens, Cost float64
 	HasCost, hasSources        bool
 	Factors                    []*Factor
-	// Origin is the step where its failure began.
+	// Origin is the step where its failure began, or the call or tool at which it was abandoned.
 	Origin *Factor
 }
 
@@ -196,6 +198,7 @@ func repeats(f, earlier *pb.ChangeFinding) bool {
 func (p *Periods) measures() []*measure {
 	all := []*measure{
 		p.ofTraces(failures, func(t *Trace) (float64, bool) { return indicator(t.Failed), true }),
+		p.abandonments(),
 		p.ofTraces(latency, func(t *Trace) (float64, bool) { return t.Milliseconds, t.Milliseconds > 0 }),
 		p.ofTraces(cost, func(t *Trace) (float64, bool) { return t.Cost, t.HasCost }),
 		p.ofTraces(tokens, func(t *Trace) (float64, bool) { return t.Tokens, t.Tokens > 0 }),
@@ -217,6 +220,17 @@ func (p *Periods) measures() []*measure {
 		}
 	}
 	return slices.DeleteFunc(all, func(m *measure) bool { return len(m.rows) == 0 })
+}
+
+// abandonments has no rows if too few traces were abandoned for any finding. The other measures then keep its part of the levels.
+func (p *Periods) abandonments() *measure {
+	count := 0
+	for _, t := range p.Traces {
+		if t.IsCurrent && t.Abandoned {
+			count++
+		}
+	}
+	return p.ofTraces(abandoned, func(t *Trace) (float64, bool) { return indicator(t.Abandoned), count >= minAffected })
 }
 
 func (p *Periods) ofTraces(name string, of func(*Trace) (value float64, known bool)) *measure {

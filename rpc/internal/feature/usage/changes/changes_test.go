@@ -22,6 +22,8 @@ type session struct {
 	model                                    string
 	release, prompt, version, source, tag    string
 	failure, low, quality, slowness, verbose float64
+	// cancelled is the share of traces that are abandoned.
+	cancelled float64
 }
 
 // A simulation draws two weeks of traces with failures, latency, cost, tokens, two scores and a score of sessions.
@@ -31,7 +33,9 @@ type simulation struct {
 	longTails bool
 	// dailyNoise is the standard deviation of the logarithm of a day's latency.
 	dailyNoise float64
-	edit       func(*session)
+	// cancelled is the share of calls that users cancel.
+	cancelled float64
+	edit      func(*session)
 }
 
 func (s simulation) run(t testing.TB, seed int) *pb.ListChangesResponse {
@@ -70,6 +74,7 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 			c := session{
 				week: w, index: i, release: []string{"v1", "v2"}[w], prompt: "support", version: "1", source: strconv.Itoa(r.IntN(20) + 5*w),
 				failure: 0.03, low: 0.1, quality: 0.8, slowness: spread(0.6), verbose: spread(0.6), day: 7*w + 7*i/sessions, model: "large",
+				cancelled: s.cancelled,
 			}
 			if w == 1 && i%20 == 0 {
 				c.version = "2"
@@ -80,6 +85,9 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 				c.low = 0.02 + 0.8*indicator(r.IntN(10) == 0)
 				c.failure = 0.01 + 0.7*indicator(r.IntN(30) == 0)
 				c.quality -= 0.1 * r.ExpFloat64()
+				if s.cancelled > 0 { // a fifth of the users cancel, each five times as often
+					c.cancelled *= 5 * indicator(r.IntN(5) == 0)
+				}
 			}
 			if s.edit != nil {
 				s.edit(&c)
@@ -97,6 +105,9 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 				t.Add(p.Factor(Key{Kind: "prompt", Name: c.prompt, Version: c.version}))
 				t.Add(p.Factor(Key{Kind: "tag", Name: c.tag}))
 				t.Add(p.Factor(Key{Kind: "model", Name: c.model}))
+				if c.cancelled > 0 {
+					c.drawCancellation(r, p, t)
+				}
 				p.Traces = append(p.Traces, t)
 				rate(0, t, indicator(r.Float64() >= c.low))
 				rate(1, t, max(0, min(1, c.quality+0.1*r.NormFloat64())))
@@ -105,6 +116,20 @@ func (s simulation) draw(r *rand.Rand) *Periods {
 		}
 	}
 	return p
+}
+
+// drawCancellation gives a trace its requested model, and may abandon it there, early and without token counts.
+func (c *session) drawCancellation(r *rand.Rand, p *Periods, t *Trace) {
+	model := p.Factor(Key{Kind: "model", Name: c.model + "-latest", Requested: true})
+	t.Add(model)
+	if t.Failed || r.Float64() >= c.cancelled {
+		return
+	}
+	t.Abandoned = true
+	t.Origin = model
+	t.Milliseconds *= r.Float64()
+	t.Tokens = 0
+	t.HasCost = false
 }
 
 func summary(reply *pb.ListChangesResponse) string {
@@ -128,11 +153,13 @@ func releaseDaily(c *session) { c.release = fmt.Sprint("build", c.day) }
 //test:norace
 func TestUnchangedWeeksRarelyRaiseAnAlarm(t *testing.T) {
 	for name, s := range map[string]simulation{
-		"independent":    {sessions: [2]int{1000, 1000}},
-		"long tails":     {sessions: [2]int{250, 250}, longTails: true},
-		"few long tails": {sessions: [2]int{40, 40}, longTails: true},
-		"the first week": {sessions: [2]int{0, 250}, longTails: true},
-		"daily releases": {sessions: [2]int{1000, 1000}, dailyNoise: 0.1, edit: releaseDaily},
+		"independent":     {sessions: [2]int{1000, 1000}},
+		"long tails":      {sessions: [2]int{250, 250}, longTails: true},
+		"few long tails":  {sessions: [2]int{40, 40}, longTails: true},
+		"the first week":  {sessions: [2]int{0, 250}, longTails: true},
+		"daily releases":  {sessions: [2]int{1000, 1000}, dailyNoise: 0.1, edit: releaseDaily},
+		"cancellations":   {sessions: [2]int{1000, 1000}, cancelled: 0.1},
+		"impatient users": {sessions: [2]int{250, 250}, longTails: true, cancelled: 0.1},
 	} {
 		var alarms []string
 		for seed := range fortnights {
@@ -149,17 +176,21 @@ func TestUnchangedWeeksRarelyRaiseAnAlarm(t *testing.T) {
 
 //test:norace
 func TestABadCanaryIsFound(t *testing.T) {
-	for _, earlier := range []int{1000, 0} {
+	for name, s := range map[string]simulation{
+		"independent":    {sessions: [2]int{1000, 1000}, edit: badCanary},
+		"the first week": {sessions: [2]int{0, 1000}, edit: badCanary},
+		"cancellations":  {sessions: [2]int{1000, 1000}, edit: badCanary, cancelled: 0.1},
+	} {
 		var missed []int
 		for seed := range fortnights {
-			reply := simulation{sessions: [2]int{earlier, 1000}, edit: badCanary}.run(t, seed)
+			reply := s.run(t, seed)
 			if !strings.Contains(summary(reply), "helpful prompt support 2") {
 				missed = append(missed, seed)
 			}
 		}
-		t.Logf("after %d sessions: missed in %d of %d weeks", earlier, len(missed), fortnights)
+		t.Logf("%s: missed in %d of %d weeks", name, len(missed), fortnights)
 		if len(missed) > fortnights/10 {
-			t.Errorf("after %d sessions: want the canary found in 90%% of the weeks, missed it for the seeds %v", earlier, missed)
+			t.Errorf("%s: want the canary found in 90%% of the weeks, missed it for the seeds %v", name, missed)
 		}
 	}
 }
@@ -174,15 +205,35 @@ func TestAKnownPageThatTurnsBadIsFound(t *testing.T) {
 			c.low = 0.7
 		}
 	}
+	for _, cancelled := range []float64{0, 0.1} {
+		s := simulation{sessions: [2]int{1000, 1000}, edit: edit, cancelled: cancelled}
+		found := 0
+		for seed := range fortnights {
+			if strings.Contains(summary(s.run(t, seed))+",", "helpful source page1,") {
+				found++
+			}
+		}
+		t.Logf("%v cancelled: found in %d of %d weeks", cancelled, found, fortnights)
+		if found < fortnights/2 {
+			t.Errorf("%v cancelled: want the page found in half of %d weeks, got %d", cancelled, fortnights, found)
+		}
+	}
+}
+
+// Users cancel a tenth of their calls. In the second week, 30 % of the others hang.
+//
+//test:norace
+func TestAHungProviderIsFound(t *testing.T) {
+	s := simulation{sessions: [2]int{200, 200}, cancelled: 0.1, edit: change(1, 0, 200, func(c *session) { c.cancelled = 0.37 })}
 	found := 0
 	for seed := range fortnights {
-		if reply := (simulation{sessions: [2]int{1000, 1000}, edit: edit}).run(t, seed); strings.Contains(summary(reply)+",", "helpful source page1,") {
+		if strings.Contains(summary(s.run(t, seed)), "rise abandoned model large-latest") {
 			found++
 		}
 	}
 	t.Logf("found in %d of %d weeks", found, fortnights)
-	if found < fortnights/2 {
-		t.Errorf("want the page found in half of %d weeks, got %d", fortnights, found)
+	if found < fortnights*9/10 {
+		t.Errorf("want the model found in 90%% of %d weeks, got %d", fortnights, found)
 	}
 }
 

@@ -31,7 +31,8 @@ func (m *measure) finding(kind string, rows []row, sideOf func(*Trace) side) *pb
 		Kind: kind, Measure: m.name, Score: m.score.Name, OfSessions: m.score.OfSessions,
 		Current: m.figures(group.Total), Baseline: m.figures(rest.Total),
 		Title: map[string]string{
-			failures: "More failures", latency: "Higher latency", cost: "Higher cost", tokens: "More tokens",
+			failures: "More failures", abandoned: "More abandoned traces",
+			latency: "Higher latency", cost: "Higher cost", tokens: "More tokens",
 			lowScores: "More low scores: " + m.score.Condition, meanScore: "Worse mean score: " + m.score.Name,
 		}[m.name],
 	}
@@ -81,7 +82,7 @@ func (m *measure) describeRegression(factor *Factor, p float64) *pb.ChangeFindin
 	return f
 }
 
-// cause returns a factor's figures. With asOrigin, they count only the failures that began there.
+// cause returns a factor's figures. With asOrigin, they count only the outcomes that began there.
 func (m *measure) cause(c candidate, asOrigin bool) *pb.RiseCause {
 	var sums periodSums
 	rows := m.rowsFor(c.Factor)
@@ -89,7 +90,7 @@ func (m *measure) cause(c candidate, asOrigin bool) *pb.RiseCause {
 		switch {
 		case c.Kind != "step" && !r.has(c.Factor): // a step is known only where it failed, so it has all traces
 		case asOrigin:
-			sums.add(r, indicator(r.Origin == c.Factor))
+			sums.add(r, r.shown*indicator(r.Origin == c.Factor))
 		default:
 			sums.add(r, r.shown)
 		}

@@ -12,6 +12,7 @@ import (
 // The names of the measures.
 const (
 	failures  = "failures"
+	abandoned = "abandoned"
 	latency   = "latency"
 	cost      = "cost"
 	tokens    = "tokens"
@@ -62,7 +63,9 @@ type measure struct {
 	groups []periodSums
 }
 
-func (m *measure) isRate() bool { return m.name == failures || m.name == lowScores }
+func (m *measure) isOutcome() bool { return m.name == failures || m.name == abandoned }
+
+func (m *measure) isRate() bool { return m.isOutcome() || m.name == lowScores }
 
 func (m *measure) isAmount() bool { return isOneOf(m.name, latency, cost, tokens) }
 
@@ -175,7 +178,7 @@ type candidate struct {
 func (m *measure) rank(minimum float64, shareOf func(*Factor, *periodSums) float64) (ranked []candidate) {
 	for i := range m.groups {
 		f := m.periods.factors[i]
-		if f.Kind == "model" && f.Requested != (m.name == failures) {
+		if f.Kind == "model" && f.Requested != m.isOutcome() {
 			continue
 		}
 		if share := shareOf(f, &m.groups[i]); share >= minimum {
