@@ -17,6 +17,8 @@ var recordingCases = map[string]writeCase{
 	"shop":                 writeShop,
 	"lab":                  writeLab,
 	"kiosk":                writeKiosk,
+	"hung-provider":        writeHungProvider,
+	"unanswered-call":      writeUnansweredCall,
 	"score-rules":          writeScoreRules,
 	"profile":              writeProfile,
 	"langfuse":             writeLangfuseEvents,
