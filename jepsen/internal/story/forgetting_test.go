@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A forgottenFact was said by a user, stored as a memory and deleted.
-type forgottenFact struct{ user, text, source string }
+// A forgottenFact was said by a user, stored as a memory and deleted. replaced is a second fact, whose memory a put changed.
+type forgottenFact struct{ user, text, source, replaced string }
 
 // forget adds a fact for each user, and resends the earlier ones as history in new conversations.
 func (w *world) forget(users []string) {
@@ -28,7 +28,12 @@ func (w *world) forget(users []string) {
 		source := say(user, "forgotten-"+user, text)
 		id := w.post("/v1/memories", object{"text": text, "source_ids": []string{source}}).text("id")
 		w.post("/v1/memories/batch", object{"deletes": []object{{"id": id}}})
-		w.forgotten = append(w.forgotten, forgottenFact{user, text, source})
+		key := w.sharedName("replaced")
+		replaced := w.sharedText("forgotten", user)
+		w.post("/v1/memories", object{"key": key, "text": replaced, "source_ids": []string{say(user, "replaced-"+user, replaced)}})
+		w.post("/v1/memories", object{"key": key, "text": "Corrected."})
+		w.post("/v1/memories/batch", object{"deletes": []object{{"key": key}}})
+		w.forgotten = append(w.forgotten, forgottenFact{user, text, source, replaced})
 	}
 }
 
@@ -39,5 +44,7 @@ func readForgotten(w *world) {
 		w.count(nil, "tombstones", f.text, strings.Count(tombstones, f.source), !w.subjectErased || f.user != w.story.Subject)
 		block := w.post("/v1/recall", object{"q": f.text, "user": f.user}).text("text")
 		w.count(nil, "recall-turn:forgotten", f.text, strings.Count(block, f.text), false)
+		profile := w.post("/v1/recall", object{"q": f.replaced, "user": f.user, "profile": true, "recent_messages": true}).text("text")
+		w.count(nil, "recall-turn:replaced", f.replaced, strings.Count(profile, f.replaced), false)
 	}
 }

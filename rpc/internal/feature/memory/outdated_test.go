@@ -8,8 +8,10 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn/txntest"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/calls"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/quarantine"
 )
 
@@ -94,4 +96,18 @@ func TestAReplacementKeepsItsOwnSource(t *testing.T) {
 		r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: "tea", Text: "Drinks " + tea + " tea", SourceIds: []string{source}})
 	}
 	r.wantRecalled(profileOf("ada", "tea"), "Drinks sencha tea", "I drink tea: sencha")
+}
+
+func TestAForgottenFactHidesEveryAnswerThatSawIt(t *testing.T) {
+	r := start(t)
+	fact := r.rememberOf("ada", "Has asthma")
+	r.answerWith(fact.Id, "Bring your inhaler.")
+	request := r.exchange("chat", "user_id=ada", "Forget that", "Done").PromptId
+	r.wantRecalled(profileOf("ada", "inhaler"), "Has asthma", "Bring your inhaler.")
+	write := txntest.Must(r.Begin(t.Context(), "forgetting", nil))(t)
+	txntest.Must(write.Run(func(st *txn.Snapshot) (*txn.Plan, error) {
+		prompt := txntest.Must(stored.Decode(st.Graph.NodeByID(request)))(t)
+		return memory.Plan(st, &memory.Batch{Withdrawals: []memory.Withdrawal{{Request: prompt.Node, MemoryID: fact.Id}}})
+	}))(t)
+	r.wantRecalled(profileOf("ada", "inhaler"))
 }

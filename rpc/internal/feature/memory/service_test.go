@@ -32,7 +32,10 @@ type rig struct {
 func start(t *testing.T) *rig { return startAtLevel(t, fsm.FeatureLevel) }
 
 func startAtLevel(t *testing.T, level uint32) *rig {
-	g := txntest.NewAtLevel(t, level, memory.Consumer(), search.Consumer(derived.DefaultStepBytes))
+	return startOn(t, txntest.NewAtLevel(t, level, memory.Consumer(), search.Consumer(derived.DefaultStepBytes)))
+}
+
+func startOn(t *testing.T, g *txntest.Graph) *rig {
 	searches := &search.Service{Graph: g, Clock: g.Clock, Scanning: make(chan struct{}, 1)}
 	return &rig{Graph: calltest.On(t, g), t: t, service: &memory.Service{Graph: g, Search: searches, Clock: g.Clock}}
 }
