@@ -112,8 +112,10 @@ func (b *block) reply() *pb.RecallResponse {
 }
 
 var (
-	blockTag  = regexp.MustCompile(`(?i)(recalled)-(context)`)
-	lineBreak = regexp.MustCompile(`\r\n|[\n\r\v\f\x{85}\x{2028}\x{2029}]`)
+	blockTag   = regexp.MustCompile(`(?i)(recalled)-(context)`)
+	lineBreaks = strings.NewReplacer(
+		"\r\n", "\n  ", "\n", "\n  ", "\r", "\n  ", "\v", "\n  ", "\f", "\n  ", "\u0085", "\n  ", "\u2028", "\n  ", "\u2029", "\n  ",
+	)
 )
 
 // line formats an item. Stored text can neither end the block nor begin a line, where it would pass for another item.
@@ -128,7 +130,11 @@ func line(item *pb.RecalledItem) string {
 	if item.Key != "" && item.Key != item.Id {
 		heading += " " + clip(item.Key, 64)
 	}
-	return lineBreak.ReplaceAllString(blockTag.ReplaceAllString("["+heading+"] "+item.Text, "$1 $2"), "\n  ") + "\n"
+	text := "[" + heading + "] " + item.Text
+	if strings.Contains(strings.ToLower(text), "recalled-") { // much faster than the pattern
+		text = blockTag.ReplaceAllString(text, "$1 $2")
+	}
+	return lineBreaks.Replace(text) + "\n"
 }
 
 func size(item *pb.RecalledItem) int { return utf8.RuneCountInString(line(item)) }

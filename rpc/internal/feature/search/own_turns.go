@@ -3,6 +3,7 @@ package search
 // This file keeps the cost of a search for one user's turns close to the size of that user's history.
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -23,6 +24,10 @@ func (f *filter) requireOwnTurns(view graph.View, types []pb.NodeType) error {
 	onlyTurns := len(types) > 0 && !slices.ContainsFunc(types, func(t pb.NodeType) bool { return !isTurn(t) })
 	left := max(minListedNodes, int(f.texts)/textsPerListedNode)
 	if !onlyTurns || len(f.owners) == 0 || len(f.owners)*nodesPerSession > left {
+		return nil
+	}
+	if maps.Equal(f.owners, f.listedOwners) {
+		f.required = append(f.required, []*postings{f.listedTurns})
 		return nil
 	}
 	docs := make([][]posting, len(f.segments))
@@ -50,6 +55,8 @@ func (f *filter) requireOwnTurns(view graph.View, types []pb.NodeType) error {
 		turns.lists = append(turns.lists, encodeList(0, members, nil))
 		turns.docs += len(members)
 	}
+	f.listedTurns = turns
+	f.listedOwners = f.owners
 	f.required = append(f.required, []*postings{turns})
 	return nil
 }

@@ -99,6 +99,9 @@ type index struct {
 	texts, length, sessions, lastID uint64
 	// segments are in order of position.
 	segments []*segment
+	// listedTurns is the last list of requireOwnTurns, and listedOwners what it was made for.
+	listedTurns  *postings
+	listedOwners map[graph.Position]bool
 }
 
 func appendUvarints(b []byte, values ...uint64) []byte {

@@ -151,7 +151,10 @@ func (t Turns) documentsWhere(mayMatch func(*segment) bool, matches func(documen
 		if err := cmp.Or(f.loadHead(s), t.run.ctx.Err()); err != nil {
 			return nil, err
 		}
-		for doc := int(s.docs) - 1; doc >= 0; doc-- {
+		for doc, met := range slices.Backward(f.mask(i)) {
+			if int(met) != len(f.required) {
+				continue
+			}
 			ok, err := f.admits(ref{i, doc}, isInTime)
 			if err != nil || len(found) == maxCandidates {
 				return found, err
