@@ -28,6 +28,9 @@ func (r *round) abandonUnanswered() error {
 			byTrace[s.TraceId] = append(byTrace[s.TraceId], s.StoredSpan)
 		}
 	}
+	if len(byTrace) == 0 { // sorting would allocate in every round
+		return nil
+	}
 	for _, id := range slices.Sorted(maps.Keys(byTrace)) {
 		var spanIDs []string
 		err := r.txn.View(func(snap *txn.Snapshot) (err error) {
