@@ -1,5 +1,5 @@
 # Search against server processes.
-.PHONY: bench-search bench-recall
+.PHONY: bench-search bench-recall bench-profile
 
 NODES := 1000000
 # The directory chats/100K of a copy of github.com/mohammadtavakoli78/BEAM.
@@ -20,3 +20,6 @@ bench-search: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure sear
 bench-recall: build $(if $(VECTORS),$(EMBEDDING_VENV)/installed) ## measure how many short facts Recall finds, and how much unrelated text it returns, with and without profile (VECTORS=1; PERSISTBENCH=DIR; ARGS='-embedding-url URL -embedding-model NAME')
 	MEMORY_GRAPH_PERSISTBENCH=$(abspath $(PERSISTBENCH)) MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -timeout 1h -run '^$$' -bench Recall -benchtime 1x ./jepsen/internal/search \
 		-args $(if $(VECTORS),-embedding-python $(EMBEDDING_VENV)/bin/python) $(ARGS)
+
+bench-profile: build $(RELEASE_BIN) ## measure the CPU of a profile among 240,000 calls against the last release (ARGS='-profile-calls 40000')
+	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_RELEASED=$(RELEASE_BIN) $(GO) test -v -timeout 1h -run '^$$' -bench ProfileCost -benchtime 1x ./jepsen/internal/search -args $(ARGS)

@@ -31,7 +31,11 @@ func must[T any](v T, err error) func(testing.TB) T {
 }
 
 func start(b *testing.B, dataDir string, args ...string) *server {
-	node := harness.New(harness.Options{Binary: must(harness.Binary(b.Context(), b.TempDir()))(b), DataDir: dataDir, Args: args})
+	return startBinary(b, must(harness.Binary(b.Context(), b.TempDir()))(b), dataDir, args...)
+}
+
+func startBinary(b *testing.B, binary, dataDir string, args ...string) *server {
+	node := harness.New(harness.Options{Binary: binary, DataDir: dataDir, Args: args})
 	b.Cleanup(func() { _ = node.Kill() }) // it may have stopped
 	must(0, node.Start(b.Context()))(b)
 	conn := must(node.Dial())(b)
