@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxSaveDelay is how far the time at which an application saved an answer may be from that of its recorded call.
-	maxSaveDelay = 5 * time.Minute
+	// MaxSaveDelay is how far the time at which an application saved an answer may be from that of its recorded call.
+	MaxSaveDelay = 5 * time.Minute
 	// minUniqueIDBytes is the length from which the id of a message is taken to be unique beyond its conversation.
 	minUniqueIDBytes = 16
 )
@@ -114,7 +114,7 @@ func hasModel(response *pb.Node, c *request.Prepared) bool {
 	if recorded.IsFromChat(response) {
 		return model == "" || c.Model == "" || model == c.Model
 	}
-	return maySameModel(model, c.Model) || stored.Call(response).RequestedModel == c.Model
+	return MaySameModel(model, c.Model) || stored.Call(response).RequestedModel == c.Model
 }
 
 // hasTimeAndTokens reports whether a response and an answer agree in the time and the token counts that both state.
@@ -130,7 +130,7 @@ func hasTimeAndTokens(d *txn.Draft, response *pb.Node, c *request.Prepared) bool
 	if recorded.IsFromChat(response) {
 		return stored.Call(response).StartTime == nil || d.TimeOf(response).Equal(at)
 	}
-	return d.TimeOf(response).Sub(at).Abs() <= maxSaveDelay
+	return d.TimeOf(response).Sub(at).Abs() <= MaxSaveDelay
 }
 
 // CheckAnswer refuses an answer of a chat whose ids belong to another user or model. own is the session of its key, or nil.

@@ -299,7 +299,7 @@ func compareReports(a, b side, linked bool) reportMatch {
 		score:    agreed + countTrue(linked) - countTrue(question.different, answer.different, tokens.different),
 		distance: distance(a.start, b.start) + distance(a.end, b.end),
 	}
-	oneModel := maySameModel(a.model, b.model)
+	oneModel := MaySameModel(a.model, b.model)
 	contradicted := otherQuestion || otherAnswer
 	uncontradicted := oneModel && !textsDiffer
 	tokensIdentify := tokens.same && (beginTogether || distinctive)
@@ -332,7 +332,7 @@ func isShifted(a, b side) bool {
 	sameDuration := first == 0 || second == 0 || distance(first, second) <= max(clockSlack, first/5, second/5)
 	timesFit := sameDuration && distance(a.end, b.end) <= maxShift
 	sameTexts := a.messages == b.messages && compareDigests(a.Question, b.Question).same && compareDigests(a.Answer, b.Answer).same
-	restFits := !compareTokens(a, b).different && !compareIDs(a.callID, b.callID).different && maySameModel(a.model, b.model)
+	restFits := !compareTokens(a, b).different && !compareIDs(a.callID, b.callID).different && MaySameModel(a.model, b.model)
 	return timesFit && sameTexts && restFits
 }
 
@@ -358,8 +358,8 @@ func isPairedElsewhere(c *request.Prepared, response *pb.Node) bool {
 // modelRelease matches what may follow a model's name in the name of one of its releases.
 var modelRelease = regexp.MustCompile(`^($|[-@:](\d\d+\b|v\d|latest|preview|default))`)
 
-// maySameModel reports whether two names are one model, with or without a provider and a release, or one is unknown.
-func maySameModel(a, b string) bool {
+// MaySameModel reports whether two names are one model, with or without a provider and a release, or one is unknown.
+func MaySameModel(a, b string) bool {
 	bare := func(name string) string {
 		name = strings.ToLower(name[strings.LastIndex(name, "/")+1:])
 		return strings.TrimSuffix(strings.ReplaceAll(name, ".", "-"), "-latest")

@@ -174,7 +174,7 @@ func TestWhichNamesMayBeOneModel(t *testing.T) {
 		{"gpt-4", "gpt-4o", false},
 		{"gpt-4", "gpt-4.1", false},
 	} {
-		if got := maySameModel(test.a, test.b); got != test.want {
+		if got := MaySameModel(test.a, test.b); got != test.want {
 			t.Errorf("%q and %q: got %v, want %v", test.a, test.b, got, test.want)
 		}
 	}

@@ -150,7 +150,7 @@ func isOtherAttempt(c *request.Prepared, response *pb.Node, sameSpan bool) bool 
 func contradicts(d *txn.Draft, c *request.Prepared, response *pb.Node) bool {
 	earlier := response.Recording.Call
 	if recorded.IsFromChat(response) {
-		return Differ(earlier.OutputDigest, c.OutputDigest) || !maySameModel(stored.Model(response), c.Model)
+		return Differ(earlier.OutputDigest, c.OutputDigest) || !MaySameModel(stored.Model(response), c.Model)
 	}
 	if areLogsOfTwoModels(d, c, response) {
 		return true

@@ -247,7 +247,7 @@ func sameKeptCall(d *txn.Draft, earlier, n *pb.Node) bool {
 	if recorded.IsFromChat(n) != recorded.IsFromChat(earlier) {
 		kept.InputDigest = nil
 	}
-	if recorded.IsFromChat(n) && !maySameModel(stored.Model(earlier), stored.Model(n)) {
+	if recorded.IsFromChat(n) && !MaySameModel(stored.Model(earlier), stored.Model(n)) {
 		return false
 	}
 	return sameCall(kept, recorded.KeptCall(stored.Call(n)))
