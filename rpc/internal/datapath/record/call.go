@@ -118,6 +118,9 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 	}
 	if id := report.LikelyDuplicateOf; id != "" {
 		result.Warnings = append(result.Warnings, recorded.DuplicateWarning(id))
+	} else if c.ResponseID != "" && report.Known == nil {
+		result.Warn(recorded.DuplicateReason, "an answer was stored beside a similar one, and both count; "+
+			"if they are one, delete the imported session, and import only the right file")
 	}
 	route, err := routing.Call(d, &result.Notes, c, named, report.Known)
 	result.Merge = route.Merge

@@ -39,6 +39,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 		clearUpdated(w.draft, n, c)
 	}
 	if n != nil && c.IsFromChat() {
+		dedup.Claim(n, stored.FirstTime(c.End, c.Start))
 		c = withoutStated(c, n)
 	}
 	indexesService := w.draft.Snap.System().FeatureLevel >= txn.ServiceLevel
@@ -114,7 +115,8 @@ func withoutStated(c *request.Prepared, response *pb.Node) *request.Prepared {
 	rest.Call = new(*c.Call)
 	rest.Start = time.Time{}
 	rest.End = time.Time{}
-	if !stored.Unstated(response, recorded.UsageField) {
+	completes := recorded.IsFromChat(response) && dedup.CompletesTokens(request.TokenUsage(c.Usage), response.GetResponse().TokenUsage)
+	if !stored.Unstated(response, recorded.UsageField) && !completes {
 		rest.Usage = nil
 	}
 	return &rest

@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	maxIDKeys = 16
+	maxIDKeys    = 16
+	maxAnswerIDs = 16
 	// maxContinued bounds the sessions that are returned for one id.
 	maxContinued = 100
 )
@@ -32,6 +33,7 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 	err = txn.AtMost("conversations", len(list), graph.MaxImportRecords)
 	for i, c := range list {
 		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".id_keys", len(c.IdKeys), maxIDKeys))
+		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".answer_ids", len(c.AnswerIds), maxAnswerIDs))
 	}
 	if err != nil {
 		return nil, err
@@ -47,12 +49,12 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 }
 
 func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) *pb.ImportConversationResult {
-	result := &pb.ImportConversationResult{}
+	result := &pb.ImportConversationResult{CallSessionIds: callSessions(d, c, withID)}
 	if at := erased.ConversationAt(d, c); !at.IsZero() {
 		result.ErasedAt = timestamppb.New(at)
 	}
 	for _, s := range slices.Backward(withID) {
-		if len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
+		if s.isChat && len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
 			result.SessionIds = append(result.SessionIds, s.id)
 		}
 	}
@@ -68,13 +70,50 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, withID []importe
 	return result
 }
 
+// callSessions returns the sessions that may have the answers of a conversation as calls, in the order of their ids.
+func callSessions(d *txn.Draft, c *pb.ImportConversation, withID []importedSession) (ids []string) {
+	add := func(id string) {
+		if id == "" || len(ids) == maxContinued || slices.Contains(ids, id) {
+			return
+		}
+		s, err := describeSession(d.Snap, d.Node(id))
+		if d.OK(err) && s.mayBelongTo(d.Snap.Digester(), c.User) {
+			ids = append(ids, id)
+		}
+	}
+	for _, id := range c.AnswerIds {
+		add(d.Newest(recorded.CallKey(id, 0)).GetSessionId())
+	}
+	for _, key := range d.Digests().SessionKeys(c.Id) {
+		for n := range d.Lookup(key, maxContinued) {
+			add(n.Id)
+		}
+	}
+	for _, s := range slices.Backward(withID) { // the key of a counter has a suffix
+		if !s.isChat {
+			add(s.id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // isImportedChat reports whether a session was imported as records. Those of request logs belong to the recorder.
 func isImportedChat(n *pb.Node) bool {
 	return n.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != "" && n.GetRecording().GetKeyId() == nil
 }
 
 // An importedSession has the entry that names its user, if any. The value is as in [subject.Resolved].
-type importedSession struct{ id, userKey, user string }
+type importedSession struct {
+	id, userKey, user string
+	isChat            bool
+}
+
+func describeSession(st *txn.Snapshot, n *pb.Node) (importedSession, error) {
+	resolved, err := st.Digester().Resolve(st.Graph, n)
+	key := subject.UserKeyIn(n.GetSession().GetMetadata())
+	return importedSession{id: n.GetId(), userKey: key, user: resolved[key], isChat: isImportedChat(n)}, err
+}
 
 func (s importedSession) mayBelongTo(d subject.Digester, user string) bool {
 	value, digest, _ := subject.Split(s.user)
@@ -108,18 +147,17 @@ func sessionsByConversation(st *txn.Snapshot, list []*pb.ImportConversation) (ma
 		if err != nil {
 			return nil, err
 		}
-		if !isImportedChat(n.Node) {
+		if n.GetSession().GetMetadata()[recorded.ImportFormatMetadata] == "" {
 			continue
 		}
 		digests, err := digester.Of(st.Graph, n)
-		resolved, resolveErr := digester.Resolve(st.Graph, n.Node)
+		session, resolveErr := describeSession(st, n.Node)
 		if err := cmp.Or(err, resolveErr); err != nil {
 			return nil, err
 		}
-		key := subject.UserKeyIn(n.GetSession().Metadata)
 		for _, digest := range digests {
 			if id, wanted := ids[string(digest)]; wanted {
-				byID[id] = append(byID[id], importedSession{id: n.Id, userKey: key, user: resolved[key]})
+				byID[id] = append(byID[id], session)
 			}
 		}
 	}

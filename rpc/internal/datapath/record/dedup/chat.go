@@ -26,7 +26,7 @@ const (
 )
 
 // findAnswer returns the stored response of an answer, or nil: that of an earlier import, or else one that agrees with the
-// answer and has its call id or its position in the session own, which may be nil.
+// answer and has its call id or its position in the session own, which may be nil, or else the one that the importer proposes.
 func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	mayShare := func(n *pb.Node) bool {
 		return stored.Call(n) != nil && routing.MayShare(d, c, own, n.SessionId) && !routing.NamesOtherUser(d, n.SessionId, c)
@@ -36,22 +36,77 @@ func findAnswer(d *txn.Draft, c *request.Prepared, own *txn.Session) *pb.Node {
 	}
 	for _, n := range withCallID(d, c) {
 		isLive := !recorded.IsFromChat(n)
-		sameAnswer := hasModel(n, c) && hasOutput(d, n, c)
+		sameAnswer := HasModel(n, c.Model) && hasOutput(d, n, c)
 		if mayShare(n) && sameAnswer && (isLive || hasTimeAndTokens(d, n, c)) {
 			return n
 		}
 	}
 	n := atPosition(d, c, own)
-	if !mayShare(n) || !hasModel(n, c) || !hasTimeAndTokens(d, n, c) {
-		return nil
-	}
 	// An application's id of a message may differ from the provider's, but not from its own.
-	bothHaveIDs := c.CallID != c.AnswerID && !strings.HasPrefix(stored.Call(n).CallId, recorded.DerivedCallPrefix)
-	if bothHaveIDs && recorded.IsFromChat(n) {
-		return nil
+	bothHaveIDs := c.CallID != c.AnswerID && !strings.HasPrefix(stored.Call(n).GetCallId(), recorded.DerivedCallPrefix)
+	isOtherMessage := bothHaveIDs && recorded.IsFromChat(n)
+	if mayShare(n) && HasModel(n, c.Model) && hasTimeAndTokens(d, n, c) && !isOtherMessage {
+		return n
 	}
-	return n
+	if proposed := d.Node(c.ResponseID); mayShare(proposed) && fitsProposal(d, proposed, c) {
+		return proposed
+	}
+	return nil
 }
+
+// fitsProposal checks the response that the importer proposes. The importer has compared the times, but sees no unmasked text.
+func fitsProposal(d *txn.Draft, n *pb.Node, c *request.Prepared) bool {
+	call := stored.Call(n)
+	text := strings.TrimSpace(n.GetResponse().GetContent())
+	// An application's table has neither the reasoning nor the tool calls of an answer.
+	hasText := c.Reply != nil && len(c.Reply.ToolCalls) == 0 && text != "" && text == strings.TrimSpace(c.Reply.Text())
+	sameOutput := hasText || call.OutputDigest != nil && hasOutput(d, n, c)
+	at := stored.FirstTime(c.End, c.Start)
+	switch {
+	case !sameOutput, !HasModel(n, c.Model), !TokensAgree(request.TokenUsage(c.Usage), n.GetResponse().GetTokenUsage()):
+		return false
+	case !recorded.IsFromChat(n):
+		return !IsClaimed(n, at)
+	case at.IsZero(), call.StartTime == nil:
+		first := stored.Call(atPosition(d, c, d.Session(n.SessionId)))
+		return first != nil && first.ParentEntryId == call.ParentEntryId
+	}
+	return true
+}
+
+// Claim marks a live call as that of the answer that was saved at a time, so that an equal answer in another file stays apart.
+func Claim(response *pb.Node, at time.Time) {
+	if !at.IsZero() && !recorded.IsFromChat(response) {
+		stored.AddKey(response, claimKey(response, time.Time{}))
+		stored.AddKey(response, claimKey(response, at))
+	}
+}
+
+// IsClaimed reports whether a live call is that of an answer that was saved at another time.
+func IsClaimed(response *pb.Node, at time.Time) bool {
+	return stored.HasKey(response, claimKey(response, time.Time{})) && !stored.HasKey(response, claimKey(response, at))
+}
+
+func claimKey(response *pb.Node, at time.Time) []byte {
+	return stored.PlainKey("saved answer", response.Id, fmt.Sprint(at.Unix()))
+}
+
+// TokensAgree reports whether two answers have the same input and output counts, as far as both state them.
+func TokensAgree(a, b *pb.TokenUsage) bool {
+	statesTotal := func(u *pb.TokenUsage) bool { return u.GetTotalTokens() > u.GetPromptTokens()+u.GetCompletionTokens() }
+	if (statesTotal(a) || statesTotal(b)) && !countsAgree(a.GetTotalTokens(), b.GetTotalTokens()) {
+		return false
+	}
+	return countsAgree(a.GetPromptTokens(), b.GetPromptTokens()) && countsAgree(a.GetCompletionTokens(), b.GetCompletionTokens())
+}
+
+// CompletesTokens reports whether the counts of two answers can be merged without changing one.
+func CompletesTokens(a, b *pb.TokenUsage) bool {
+	sameCache := countsAgree(a.GetCachedTokens(), b.GetCachedTokens()) && countsAgree(a.GetCacheCreationTokens(), b.GetCacheCreationTokens())
+	return TokensAgree(a, b) && sameCache && countsAgree(a.GetReasoningTokens(), b.GetReasoningTokens())
+}
+
+func countsAgree(a, b int64) bool { return a == 0 || b == 0 || a == b }
 
 // withCallID returns the responses with the call id of an answer. Short ids recur in unrelated chats, which are left out.
 func withCallID(d *txn.Draft, c *request.Prepared) (found []*pb.Node) {
@@ -108,13 +163,13 @@ func hasOutput(d *txn.Draft, response *pb.Node, c *request.Prepared) bool {
 	return kept == given || mask.Covers(kept, given)
 }
 
-// hasModel reports whether a response may be of an answer's model. A provider names the release, and a chat often does not.
-func hasModel(response *pb.Node, c *request.Prepared) bool {
+// HasModel reports whether a response may be of an answer's model. A provider names the release, and a chat often does not.
+func HasModel(response *pb.Node, given string) bool {
 	model := stored.Model(response)
 	if recorded.IsFromChat(response) {
-		return model == "" || c.Model == "" || model == c.Model
+		return model == "" || given == "" || model == given
 	}
-	return MaySameModel(model, c.Model) || stored.Call(response).RequestedModel == c.Model
+	return MaySameModel(model, given) || stored.Call(response).RequestedModel == given
 }
 
 // hasTimeAndTokens reports whether a response and an answer agree in the time and the token counts that both state.
@@ -144,7 +199,7 @@ func (r *Report) CheckAnswer(d *txn.Draft, own *txn.Session) error {
 		return nil
 	}
 	for _, n := range withCallID(d, c) {
-		if !hasModel(n, c) {
+		if !HasModel(n, c.Model) {
 			message := fmt.Sprintf("answer %q is stored with another model, %s", c.CallID, stored.Model(n))
 			return &graph.Error{Kind: graph.Precondition, Message: message}
 		}

@@ -170,7 +170,7 @@ func areLogsOfTwoModels(d *txn.Draft, c *request.Prepared, response *pb.Node) bo
 	if c.SessionMetadata[recorded.ImportFormatMetadata] == "" {
 		return false
 	}
-	return stored.ImportFormat(d.Node(response.SessionId)) != "" && !hasModel(response, c)
+	return stored.ImportFormat(d.Node(response.SessionId)) != "" && !HasModel(response, c.Model)
 }
 
 // Differ reports whether two digests are known and unequal.

@@ -72,8 +72,9 @@ type Call struct {
 	UsageProblem string
 	// Incomplete marks an input that lacks something that the model saw.
 	Incomplete bool
-	// AnswerID is set if the call is an answer in an imported chat. It and PromptTime are as in ImportAnswer.
+	// AnswerID is set if the call is an answer in an imported chat. It, ResponseID and PromptTime are as in ImportAnswer.
 	AnswerID   string
+	ResponseID string
 	PromptTime time.Time
 
 	// The fields below are stored from feature level 3 on. Of several reports the first value is kept.

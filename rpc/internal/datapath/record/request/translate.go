@@ -113,6 +113,10 @@ func (c *Call) SetAnswer(a *pb.ImportAnswer) error {
 		v.fail("id", "is required")
 	}
 	v.Name("id", a.Id)
+	if a.ResponseId != "" {
+		v.Err = cmp.Or(v.Err, graph.CheckID("response_id", a.ResponseId))
+	}
+	c.ResponseID = a.ResponseId
 	c.AnswerID = a.Id
 	asked := v.time("prompt_time", a.PromptTime)
 	if asked.Unix() > 0 && asked.Before(cmp.Or(c.End, c.Start)) {
