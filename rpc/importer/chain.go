@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
@@ -43,6 +44,8 @@ type chains struct {
 	bySession map[string]*chain
 	// begun has the chains that the batch begins, by conversation id and user.
 	begun map[[2]string][]*chain
+	// withCalls has the sessions of calls, by id.
+	withCalls map[string]*records.StoredSession
 }
 
 func findChains(s *records.StoredGraph, batch []sourcedGraph) (*chains, error) {
@@ -50,9 +53,11 @@ func findChains(s *records.StoredGraph, batch []sourcedGraph) (*chains, error) {
 	var ids []string
 	for _, g := range batch {
 		ids = append(ids, g.sessionID())
-		req.Conversations = append(req.Conversations, &pb.ImportConversation{
-			SessionId: g.sessionID(), Id: g.conversation.ID, IdKeys: idKeys(g.Graph), User: g.conversation.User(),
-		})
+		c := &pb.ImportConversation{SessionId: g.sessionID(), Id: g.conversation.ID, IdKeys: idKeys(g.Graph), User: g.conversation.User()}
+		if c.Id == "" && g.chat != nil {
+			c.AnswerIds = conversation.FirstAnswerIDs(g.chat)
+		}
+		req.Conversations = append(req.Conversations, c)
 	}
 	reply, err := sendOne(s.Ctx, s.Transfer, req)
 	if err != nil {
@@ -75,7 +80,33 @@ func findChains(s *records.StoredGraph, batch []sourcedGraph) (*chains, error) {
 			found.add(session)
 		}
 	}
-	return found, nil
+	return found, found.loadCalls(s)
+}
+
+func (cs *chains) loadCalls(s *records.StoredGraph) error {
+	cs.withCalls = map[string]*records.StoredSession{}
+	for _, result := range cs.results {
+		for _, id := range result.GetCallSessionIds() {
+			cs.withCalls[id] = &records.StoredSession{ID: id}
+		}
+	}
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(cs.withCalls)), records.LookupBatch) {
+		some := map[string]*records.StoredSession{}
+		for _, id := range ids {
+			some[id] = cs.withCalls[id]
+		}
+		if err := s.Load(some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (cs *chains) callSessions(result *pb.ImportConversationResult) (sessions []*records.StoredSession) {
+	for _, id := range result.GetCallSessionIds() {
+		sessions = append(sessions, cs.withCalls[id])
+	}
+	return sessions
 }
 
 // idKeys returns the metadata keys under which a stored session may have the id of a conversation.
@@ -111,12 +142,7 @@ func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing)
 		return own, nil
 	}
 	nodes := g.facts()
-	candidates := slices.Clone(cs.begun[g.conversationKey()])
-	for _, id := range withID {
-		if c := cs.bySession[id]; c != nil && !slices.Contains(candidates, c) {
-			candidates = append(candidates, c)
-		}
-	}
+	candidates := cs.candidates(g, withID)
 	var idsTaken bool
 	if own != nil {
 		best = own
@@ -134,6 +160,17 @@ func (cs *chains) choose(g *Graph, withID []string) (best *chain, pairs pairing)
 		pairs = appendTo(best.nodes(), g)
 	}
 	return best, pairs
+}
+
+// candidates returns the chains with the conversation id of a graph.
+func (cs *chains) candidates(g *Graph, withID []string) []*chain {
+	candidates := slices.Clone(cs.begun[g.conversationKey()])
+	for _, id := range withID {
+		if c := cs.bySession[id]; c != nil && !slices.Contains(candidates, c) {
+			candidates = append(candidates, c)
+		}
+	}
+	return candidates
 }
 
 // closest returns the chain that has the most messages of a graph, or nil. An exact copy counts more than a partial one.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
@@ -56,6 +57,8 @@ func differentAnswers(given, stored turn) bool {
 	case differ(given.Model, stored.Model), differ(given.messageID, stored.messageID), differentTimes(given, stored):
 		return true
 	case sameID(given, stored), given.Tokens == 0, stored.Tokens == 0:
+		return false
+	case dedup.TokensAgree(given.Response.TokenUsage, stored.Response.TokenUsage) && sameText(given.Text, stored.Text):
 		return false
 	}
 	return given.Tokens != stored.Tokens || given.Response.TokenUsage.PromptTokens != stored.Response.TokenUsage.PromptTokens

@@ -158,12 +158,13 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	})
 	defer run.sender.abort()
 	run.sender.withoutPlugins = o.WithoutPlugins
-	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions}
+	run.merger = &merger{sender: run.sender, problem: run.problem, note: run.note, sessions: run.sessions, chatNoteOf: map[[2]string]*chatNote{}}
 	if o.Graph != nil && !o.DryRun {
 		run.merger.stored = &records.StoredGraph{Ctx: ctx, Graph: o.Graph, Transfer: client}
 	}
 	run.recorder = &recorder{ctx: ctx, run: run, client: client, preview: preview{run: run}}
 	err = run.sendAll(ctx, sources)
+	run.merger.reportChatNotes()
 	err = cmp.Or(err, run.recorder.preview.close(ctx))
 	done := run.sender.abort()
 	if !o.DryRun {

@@ -9,6 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
@@ -41,6 +42,8 @@ type matcher struct {
 	// renamed maps an id of the file to the id under which the node is stored, and storedAs holds the latter.
 	renamed  renaming
 	storedAs map[string]bool
+	// losesValues says that the file states a value that a stored response does not get.
+	losesValues bool
 }
 
 type timeKey struct {
@@ -87,6 +90,7 @@ func (m *matcher) match(g Graph) map[string]action {
 			m.renamed.node(n)
 		}
 		actions[n.Id] = m.compare(stored, given)
+		m.losesValues = m.losesValues || losesValues(given, stored, actions[n.Id])
 		if actions[n.Id] == actionUpdate && given.Response != nil {
 			keepStated(given, stored)
 		}
@@ -130,6 +134,10 @@ func omitBefore(nodes []*pb.Node, last int, actions map[string]action) {
 func keepStated(given, stored *records.NodeFacts) {
 	if given.Tokens == 0 {
 		given.Response.TokenUsage = stored.Response.TokenUsage
+	} else if given.Text == stored.Text && dedup.CompletesTokens(given.Response.TokenUsage, stored.Response.TokenUsage) {
+		usage := given.Response.TokenUsage
+		proto.Merge(usage, stored.Response.TokenUsage)
+		usage.TotalTokens = max(given.Tokens, stored.Tokens, usage.PromptTokens+usage.CompletionTokens)
 	}
 	metadata := given.Response.Metadata
 	metadata.Model = cmp.Or(given.Model, stored.Model, metadata.Model)
@@ -219,7 +227,8 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 	extends := strings.HasPrefix(given.Text, stored.Text) ||
 		m.pairs == nil && isRewritten
 	sameParent := stored.Parent == given.Parent
-	gainsTokens := !m.Legacy && given.Tokens > stored.Tokens && given.Text == stored.Text
+	gainsCounts := addsCounts(given, stored) && dedup.CompletesTokens(given.Response.TokenUsage, stored.Response.GetTokenUsage())
+	gainsTokens := !m.Legacy && (given.Tokens > stored.Tokens || gainsCounts) && given.Text == stored.Text
 	gainsModel := !m.Legacy && given.Model != "" && stored.Model == "" && given.Text == stored.Text
 	hasSameCallID := len(given.Origin) >= records.MinUniqueIDBytes && given.Origin == stored.Origin
 	isSameCall := m.Legacy || isRewritten || hasSameCallID || sameText(given.Content, stored.Content)

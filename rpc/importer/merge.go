@@ -43,6 +43,9 @@ type merger struct {
 	// noted is the last file that got the note about release 0.1.0.
 	noted              string
 	unchanged, updated int64
+	// chatNotes are reported at the end. chatNoteOf has each by its source and format.
+	chatNotes  []*chatNote
+	chatNoteOf map[[2]string]*chatNote
 }
 
 type sourcedGraph struct {
@@ -131,10 +134,17 @@ func (m *merger) awaitConversations(batch []sourcedGraph) error {
 // merge sends what the server lacks of one session.
 func (m *merger) merge(g sourcedGraph, found *chains, result *pb.ImportConversationResult) error {
 	c, pairs := found.choose(&g.Graph, result.GetSessionIds())
+	if m.skipIfCalls(g, found.callSessions(result), c != nil) {
+		return nil
+	}
 	actions := map[string]action{}
 	if c == nil {
+		m.noteOtherChat(g, found.candidates(&g.Graph, result.GetSessionIds()))
 		c = &chain{}
 	} else {
+		if c.isRepeatedBy(g.Graph, pairs) {
+			m.noteChat(g.source, twoVersionsNote, c.origin())
+		}
 		actions = m.match(&g, newMatcher(c, pairs))
 	}
 	for _, s := range c.sessions {
@@ -160,6 +170,9 @@ func (m *merger) merge(g sourcedGraph, found *chains, result *pb.ImportConversat
 func (m *merger) match(g *sourcedGraph, stored *matcher) map[string]action {
 	actions := stored.match(g.Graph)
 	if !stored.Legacy {
+		if stored.losesValues {
+			m.noteChat(g.source, unstoredNote, stored.ID)
+		}
 		return actions
 	}
 	if m.noted != g.source {

@@ -5,6 +5,7 @@ package importer
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
@@ -72,8 +73,32 @@ func (c *chain) turns(g *Graph, nodes []*records.NodeFacts) (given, stored []tur
 		for i := range given {
 			given[i].ownTime = false
 		}
+	} else if g.chat != nil && g.chat.Offsets != nil {
+		given = turnsOf(withStoredZone(nodes, stored, g.chat.Offsets), g.conversation.ID)
 	}
 	return given, stored
+}
+
+// withStoredZone returns the nodes with the times that they have without --timezone, where their text is stored only at that time.
+func withStoredZone(nodes []*records.NodeFacts, stored []turn, offsets records.Offsets) []*records.NodeFacts {
+	byTime := map[int64][]turn{}
+	for _, s := range stored {
+		byTime[s.Time] = append(byTime[s.Time], s)
+	}
+	isStored := func(n *records.NodeFacts) bool {
+		return slices.ContainsFunc(byTime[n.Time], func(s turn) bool { return sameText(n.Content, s.Content) })
+	}
+	nodes = slices.Clone(nodes)
+	applied := map[string]time.Duration{}
+	for i, n := range nodes {
+		applied[n.ID] = cmp.Or(offsets.At(time.Unix(0, n.Time)), applied[n.Parent])
+		shifted := *n
+		shifted.Time += int64(applied[n.ID])
+		if !isStored(n) && isStored(&shifted) {
+			nodes[i] = &shifted
+		}
+	}
+	return nodes
 }
 
 // hasOtherAnswer reports whether the chain has another answer under the id of one of the nodes.

@@ -94,8 +94,9 @@ func TestImportNotesColumnsThatAFlagCanName(t *testing.T) {
 		}
 		flags = append(flags, "--column", hint)
 	}
-	if remarks := importText(t, s.api, file, flags...); remarks != "" {
-		t.Errorf("got %q, want no note", remarks)
+	remarks = importText(t, s.api, file, flags...)
+	if strings.Count(remarks, "omitted:") != 1 || !strings.Contains(remarks, "were not stored") {
+		t.Errorf("got %q, want only a note that the stored time stays", remarks)
 	}
 	wantOfUser(t, s.api, "c7", 1, 1)
 	if r := execute(t, file, "import", "-", "--column", "q=colour", "--address", s.api); r.code != exitUsage {

@@ -15,11 +15,11 @@ const importer = "../../../rpc/importer/testdata/"
 func sampleCases(t *testing.T) map[string]writeCase {
 	// The samples of the formats are imported again. Their variants are not, because each import starts two processes.
 	repetitions := map[string]int{
-		importer + "shapes":            2,
-		"testdata/answers/formats":     2,
+		importer + "shapes":                             2,
+		"testdata/answers/formats":                      2,
 		"../../../rpc/internal/apitest/testdata/import": 2,
-		importer + "tools":             1,
-		importer + "misread":           1,
+		importer + "tools":                              1,
+		importer + "misread":                            1,
 	}
 	notASample := regexp.MustCompile(`(\.golden|\.md|/expected\.json)$`)
 	cases := map[string]writeCase{}
@@ -49,6 +49,7 @@ var importCases = map[string]writeCase{
 	"reimport-shorter-text": importChangedAnswer("Yes", "Ye"),
 	"reimport-other-text":   importChangedAnswer("Yes", "No"),
 	"reimport-other-user":   importChangedAnswer("ada", "bob"),
+	"reimport-column":       importWithAnotherColumn,
 	"reimport-excerpts":     importExcerpts,
 	"reimport-grown":        importGrownChat,
 	"reimport-archived":     importArchivedChat,
@@ -79,6 +80,14 @@ func importResults(w *writer) {
 	w.importText("small.csv", fmt.Sprintf(rows, "small", 20), "--strict")
 	w.importText("large.csv", fmt.Sprintf(rows, "large", 22), "--strict")
 	w.read("/v1/calls?model=small /v1/usage?model=large")
+}
+
+// importWithAnotherColumn imports a table whose output tokens are not recognized, and again with their column named.
+func importWithAnotherColumn(w *writer) {
+	const rows = "conversation_id,question,answer,created_at,model,prompt_tokens,reply_tokens\ndesk,When?,Noon.,2026-03-01T09:00:00Z,small,100,5\n"
+	w.importText("desk.csv", rows)
+	w.importText("desk.csv", rows, "--column", "reply_tokens=completion_tokens")
+	w.read("/v1/usage")
 }
 
 // turnRows returns the turns first to last of one conversation as CSV.

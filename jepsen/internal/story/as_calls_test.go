@@ -27,6 +27,7 @@ func (w *world) importAsCalls() {
 	w.command("import", "--as-calls", fmt.Sprint("--strict=", !w.subjectErased), file)
 	want := object{"calls": 0}
 	if !w.subjectErased {
+		w.command("import", file) // without the flag, it must add nothing
 		answer := messages[last]
 		w.post("/v1/calls", object{
 			"session_key": key, "model": model, "input": messages[:last],

@@ -181,7 +181,7 @@ func TestAsCallsBesideStoredData(t *testing.T) {
 		{"another model without ids", []string{with(`"id":"a1",`, ""), with(`"id":"a1",`, "", `"m"`, `"n"`)}, both, ""},
 		{"another text", []string{chat, with("Noon", "Later")}, both, "note: the call probably counts twice"},
 		{"unanswered", []string{with("]", `,{"role":"user","content":"Bye"}]`)}, one, "skipped: messages after the last answer"},
-		{"stored as a chat", []string{"plain " + chat, with("]", more)}, one, "note: is already stored as a chat"},
+		{"stored as a chat", []string{"plain " + chat, with("]", more)}, one, "skipped: is already stored as a chat, without 1 of its answers"},
 		{"the same chat", []string{"plain " + chat, chat}, one, "note: is already stored as a chat"},
 		{"a chat of another model", []string{"plain " + chat, with(`"m"`, `"n"`)}, one, "skipped: its id is stored as a chat with other answers"},
 		{"a chat with another text", []string{"plain " + chat, with("Noon", "Later")}, one, "skipped: its id is stored as a chat with other answers"},

@@ -35,11 +35,59 @@ type callChain struct {
 	sent map[*records.Turn]bool
 }
 
+func newCallChain(chat *records.Chat) *callChain {
+	c := &callChain{Chat: chat, ids: map[*records.Turn]string{}, occurrences: map[string]int{}, sent: map[*records.Turn]bool{}}
+	c.chooseKey()
+	return c
+}
+
+// FirstAnswerIDs returns the id of a chat's first answer, and those that it may have without --column or --timezone.
+func FirstAnswerIDs(chat *records.Chat) (ids []string) {
+	at := slices.IndexFunc(chat.Turns, func(t *records.Turn) bool { return t.Response != nil })
+	if at < 0 {
+		return nil
+	}
+	c := newCallChain(chat)
+	first := *chat.Turns[at]
+	turns, _ := inputOf(&first)
+	var messages []message.Message
+	for _, in := range turns {
+		messages = append(messages, in.Message)
+	}
+	input := chatForm(messages)
+	for _, r := range readingsOf(first.Response, chat.OffsetOf(&first)) {
+		first.Response = r
+		id, _ := c.identify(&first, nil, input)
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// readingsOf returns what contentOf reads of a response, with and without each of its token counts, its model, and its zone or
+// else its time: at most 16 versions.
+func readingsOf(r *pb.ResponseNode, offset time.Duration) (all []*pb.ResponseNode) {
+	times := []*timestamppb.Timestamp{r.Timestamp, nil}
+	if offset != 0 {
+		times[1] = timestamppb.New(r.Timestamp.AsTime().Add(offset))
+	}
+	totals := slices.Compact([]int64{r.TokenUsage.TotalTokens, r.TokenUsage.PromptTokens, r.TokenUsage.CompletionTokens, 0})
+	for _, at := range slices.Compact(times) {
+		for _, model := range slices.Compact([]string{r.Metadata.Model, records.Unknown}) {
+			for _, total := range totals {
+				all = append(all, &pb.ResponseNode{
+					Content: r.Content, Timestamp: at, TokenUsage: &pb.TokenUsage{TotalTokens: total},
+					Metadata: &pb.ResponseMetadata{Model: model, Custom: r.Metadata.Custom},
+				})
+			}
+		}
+	}
+	return all
+}
+
 // AsCalls returns an event for each answer of a chat, and the number of user messages that lead to no answer. agents has the
 // name of each response's agent.
 func AsCalls(chat *records.Chat, where string, agents map[string]string) (events []records.Event, unanswered int) {
-	c := &callChain{Chat: chat, ids: map[*records.Turn]string{}, occurrences: map[string]int{}, sent: map[*records.Turn]bool{}}
-	c.chooseKey()
+	c := newCallChain(chat)
 	settings := chatSettings(chat.Settings)
 	for _, t := range chat.Turns {
 		if t.Response == nil {
@@ -51,7 +99,7 @@ func AsCalls(chat *records.Chat, where string, agents map[string]string) (events
 		a.Call.Parameters = settings.Parameters
 		a.Call.OrderJson = settings.OrderJson
 		c.label(a.Call, t)
-		events = append(events, records.Event{Where: where, Answer: a, Time: t.Response.Timestamp})
+		events = append(events, records.Event{Where: where, Answer: a, Time: t.Response.Timestamp, Turn: t})
 	}
 	for _, t := range chat.Turns {
 		if t.Role == message.User && !c.sent[t] {

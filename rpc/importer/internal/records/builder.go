@@ -88,6 +88,8 @@ type Builder struct {
 	// tooLong is a session with more than MaxSessionNodes nodes, which release reports and drops.
 	tooLong *Session
 	Err     error
+	// offsets becomes Chat.Offsets.
+	offsets Offsets
 }
 
 // NewBuilder returns the builder of a file. It passes problems to report, and finished sessions to yield.
@@ -277,6 +279,7 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 func (s *Session) close() Batch {
 	s.InstantiateWaiting(s.Last)
 	s.fillTimes()
+	s.Graph.Chat.Offsets = s.offsets
 	s.Graph.Where = s.Position("")
 	return s.Graph
 }

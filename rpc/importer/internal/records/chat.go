@@ -1,7 +1,9 @@
 package records
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
@@ -18,6 +20,8 @@ type Chat struct {
 	Settings jsonvalue.Fields
 	// Turns has each message after its parent.
 	Turns []*Turn
+	// Offsets are those of its file.
+	Offsets Offsets
 	// opening is the last of the system messages that begin the chat. The later ones wait for the next message.
 	opening    *Turn
 	waiting    []*Turn
@@ -34,6 +38,11 @@ type Turn struct {
 	Response *pb.ResponseNode
 	Spec     *ResponseSpec
 	Calls    []*CallRef
+}
+
+// OffsetOf returns the entry of Offsets for an answer, whose time may derive from that of its prompt.
+func (c *Chat) OffsetOf(t *Turn) time.Duration {
+	return cmp.Or(c.Offsets.At(t.Response.Timestamp.AsTime()), c.Offsets.At(t.Prompt.Timestamp.AsTime()))
 }
 
 func newTurn(role message.Role, text string, parsed message.Message) *Turn {

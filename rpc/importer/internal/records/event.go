@@ -19,6 +19,8 @@ type Event struct {
 	Logs     *logspb.ResourceLogs
 	// Time is that of Answer, if the file states it.
 	Time *timestamppb.Timestamp
+	// Turn is the message of Answer.
+	Turn *Turn
 	// Scope is the name of the instrumentation that made Span, if the file has it.
 	Scope string
 	Trace string

@@ -102,6 +102,8 @@ type NodeFacts struct {
 	// Response is nil for other nodes. Model is its model, if that is stated.
 	Response *pb.ResponseNode
 	Model    string
+	// Call is the node of a response that counts as a call, or nil.
+	Call *pb.Node
 	// Updated says that the stored node was changed after its import.
 	Updated  bool
 	revision uint64
@@ -138,6 +140,9 @@ func FactsOf(n *pb.Node) *NodeFacts {
 		f.Text = r.Content
 		f.Tokens = r.TokenUsage.GetTotalTokens()
 		f.Response = r
+		if stored.Call(n) != nil && !n.Recording.Inferred {
+			f.Call = n
+		}
 		if model := r.Metadata.GetModel(); model != Unknown {
 			f.Model = model
 		}
@@ -200,6 +205,9 @@ func (s *StoredGraph) Load(sessions map[string]*StoredSession) error {
 		var part *pb.ExportResponse
 		part, err = stream.Recv()
 		for _, n := range part.GetNodes() {
+			if one := sessions[n.Id]; one != nil && one.Metadata == nil {
+				one.Metadata = n.GetSession().GetMetadata()
+			}
 			if one, f := sessions[n.SessionId], FactsOf(n); one != nil && f != nil {
 				one.Nodes = append(one.Nodes, f)
 				byID[f.ID] = f

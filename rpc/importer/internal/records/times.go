@@ -70,9 +70,29 @@ func (s *Builder) TimeAndKey(f jsonvalue.Fields, keys ...string) (*timestamppb.T
 			c.noted = true
 			s.Note(s.where, "times without a zone, such as %q, are taken as UTC; --timezone names another", CutLong(f.Value(key)))
 		}
+		if zoneless && c.Zone != nil {
+			s.keepOffset(t.AsTime().In(c.Zone))
+		}
 		return t, key
 	}
 	return nil, ""
+}
+
+// Offsets has what --timezone subtracted from the times of a file, for each offsetPeriod that has a time without a zone.
+type Offsets map[int64]time.Duration
+
+// offsetPeriod is a period within which no zone changes its offset.
+const offsetPeriod = 15 * time.Minute
+
+// At returns the offset that was subtracted to give a time, or 0.
+func (o Offsets) At(t time.Time) time.Duration { return o[t.Truncate(offsetPeriod).Unix()] }
+
+func (s *Builder) keepOffset(local time.Time) {
+	if s.offsets == nil {
+		s.offsets = Offsets{}
+	}
+	_, seconds := local.Zone()
+	s.offsets[local.Truncate(offsetPeriod).Unix()] = time.Duration(seconds) * time.Second
 }
 
 // TimeIn is [Builder.time] for formats whose times always have a zone.
