@@ -1934,7 +1934,7 @@ type CompareDatasetRunsResponse struct {
 	NextPageToken string                 `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Of all pairs. Absent from later pages.
 	Verdict *DatasetVerdict `protobuf:"bytes,100,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// Names the archived sessions that have outputs which this page lacks.
+	// Names the archived sessions that have outputs which this page lacks, and the scores whose judges differ between the runs.
 	Warnings      []string `protobuf:"bytes,190,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
