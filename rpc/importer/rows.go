@@ -30,6 +30,8 @@ type Row struct {
 	JSON json.RawMessage
 	// Values has each value under its column. Empty cells of CSV are left out.
 	Values map[string]json.RawMessage
+	// Header has the named columns of CSV or a sheet, sorted and spelled as in Values. The rows of a table share it.
+	Header []string
 	// FromCSV means that all values are strings, as in CSV and workbooks.
 	FromCSV bool
 	// FromParquet means that the values have the types of their columns. Nulls are left out.
@@ -95,10 +97,15 @@ func readTable(ctx context.Context, s Source, o RowOptions, visit func(Row) erro
 	}
 	last := &input.Item{}
 	var refusal error // of the last row
-	err := eachItem(ctx, s, problem, func(it *input.Item, fromCSV bool) {
+	var header []string
+	err := eachItem(ctx, s, problem, func(it *input.Item, table *split.Table) {
+		fromCSV := table != nil
+		if fromCSV && header == nil {
+			header = o.header(table, s.columns)
+		}
 		if refusal == nil {
 			last = it
-			refusal = o.visitItem(it, Row{FromCSV: fromCSV, FromParquet: s.converted && !fromCSV}, visit)
+			refusal = o.visitItem(it, Row{Header: header, FromCSV: fromCSV, FromParquet: s.converted && !fromCSV}, visit)
 		}
 		mayBeTotal := last == it && it.Total && o.Note != nil
 		if refusal != nil && !mayBeTotal {
@@ -117,6 +124,16 @@ func readTable(ctx context.Context, s Source, o RowOptions, visit func(Row) erro
 		o.note(last.Where + ": " + totalNote)
 	}
 	return nil
+}
+
+func (o RowOptions) header(table *split.Table, stated *input.Columns) []string {
+	names := jsonvalue.Fields{}
+	for _, name := range table.Columns {
+		if name != "" {
+			names[stated.HeaderName(name)] = json.RawMessage(`""`)
+		}
+	}
+	return slices.Sorted(maps.Keys(names.Renamed(o.Columns...)))
 }
 
 // visitItem completes a row from an item, and passes it to visit.
@@ -139,7 +156,7 @@ func (o RowOptions) visitItem(it *input.Item, row Row, visit func(Row) error) er
 
 var errNoHeader = errors.New("line 1: is neither JSON nor a table (CSV) with a header")
 
-func eachItem(ctx context.Context, s Source, problem func(where, format string, args ...any), visit func(it *input.Item, fromCSV bool)) error {
+func eachItem(ctx context.Context, s Source, problem func(where, format string, args ...any), visit func(*input.Item, *split.Table)) error {
 	layout, err := input.Inspect(s.input())
 	if err != nil || layout.Empty {
 		return err
@@ -166,7 +183,7 @@ func eachItem(ctx context.Context, s Source, problem func(where, format string, 
 		if err != nil {
 			return err
 		}
-		visit(it, settings.CSV != nil)
+		visit(it, settings.CSV)
 	}
 }
 
@@ -223,7 +240,7 @@ func columnOrder(ctx context.Context, s Source, stated records.DateOrder) func(s
 	scan := sync.OnceValue(func() dateOrders {
 		orders := dateOrders{}
 		ignore := func(string, string, ...any) {} // the import itself reports problems and errors
-		_ = eachItem(ctx, s, ignore, func(it *input.Item, _ bool) { orders.add("", it.Raw, 0) })
+		_ = eachItem(ctx, s, ignore, func(it *input.Item, _ *split.Table) { orders.add("", it.Raw, 0) })
 		for column, order := range maps.Clone(orders) {
 			orders[jsonvalue.PlainKey(s.columns.Name(column))] |= order
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/split"
 )
 
 func tableSource(text string) Source {
@@ -56,7 +57,7 @@ func TestTheColumnDecidesTheOrderOfDayAndMonth(t *testing.T) {
 		}
 		var items []*input.Item
 		problem := func(_, format string, args ...any) { t.Errorf(format, args...) }
-		if err := eachItem(t.Context(), tableSource(text), problem, func(it *input.Item, _ bool) { items = append(items, it) }); err != nil {
+		if err := eachItem(t.Context(), tableSource(text), problem, func(it *input.Item, _ *split.Table) { items = append(items, it) }); err != nil {
 			t.Fatal(err)
 		}
 		out := &records.Builder{ColumnOrder: columnOrder(t.Context(), tableSource(text), c.stated)}
@@ -77,7 +78,7 @@ func TestAMemoryKeepsItsDateInEveryZone(t *testing.T) {
 	for _, hours := range []int{-8, 0, 1, 14} {
 		zone := time.FixedZone("", hours*3600)
 		midnight := time.Date(2025, 3, 25, 0, 0, 0, 0, zone).Format(time.RFC3339)
-		check := func(it *input.Item, _ bool) {
+		check := func(it *input.Item, _ *split.Table) {
 			put, err := readMemory(&records.Builder{Clock: &records.Clock{Zone: zone}}, it, nil)
 			if got := put.GetSaidAt().AsTime(); err != nil || got.Day() != 25 || got.In(zone).Day() != 25 {
 				t.Errorf("%s at UTC%+d: got %v, %v", it.Where, hours, got, err)

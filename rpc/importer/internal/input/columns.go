@@ -79,6 +79,14 @@ func (c *Columns) Name(name string) string {
 	return one.target
 }
 
+// HeaderName is Name for a column that may have no value, and so does not count as used.
+func (c *Columns) HeaderName(name string) string {
+	if one := c.find(name); one != nil {
+		return one.target
+	}
+	return name
+}
+
 // Rename returns a row under the names that readers know. A member that had such a name gets the prefix "original_".
 // A nested member, which is named by its dotted path, is copied.
 func (c *Columns) Rename(f jsonvalue.Fields) jsonvalue.Fields {

@@ -47,7 +47,7 @@ func UsualColumns() []string {
 func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
-	usual := UsualColumns()
+	usual := append(UsualColumns(), "expected", "expectedanswer", "groundtruth", "jsoncolumns") // of datasets
 	plain := strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
 		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr, Spaced: true}
