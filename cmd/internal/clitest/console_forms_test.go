@@ -169,7 +169,7 @@ func TestConsoleFormsTakeTheLargestPromptOnlyFromWriters(t *testing.T) {
 func TestConsoleFormsUploadAndDownload(t *testing.T) {
 	u, _ := startForms(t)
 	const table = "Fall;Soll;team\nGr\xfc\xdfe;Hallo;red\n"
-	u.upload("a.csv", table, "encoding", "windows-1252").want(400, "Fall")
+	u.upload("a.csv", table, "encoding", "windows-1252", "dataset", "other").want(200, "no input column", "Fall")
 	for range 2 {
 		u.upload("a.csv", table, "encoding", "windows-1252", "input", "Fall", "expected_output", "Soll").
 			want(200, "Read 1 row. The dataset now has 2 items.", "become metadata")

@@ -6,5 +6,5 @@ import (
 
 // consoleCommands returns the code of the commands that the console runs.
 func consoleCommands() rpc.Commands {
-	return rpc.Commands{ImportItems: importItems, ExportList: exportList, Evaluate: evaluateForConsole}
+	return rpc.Commands{ImportItems: itemUpload{}.store, ReplaceItems: itemUpload{replace: true}.store, ExportList: exportList, Evaluate: evaluateForConsole}
 }

@@ -51,7 +51,9 @@ func (n *fileNotes) newCall(conn grpc.ClientConnInterface, out io.Writer) *cli.C
 	return c
 }
 
-func importItems(
+type itemUpload struct{ replace bool }
+
+func (u itemUpload) store(
 	ctx context.Context, conn grpc.ClientConnInterface, dataset string, upload *multipart.FileHeader, encoding string, columns []string,
 ) (int, []string, error) {
 	file := improve.ItemFile{
@@ -59,6 +61,7 @@ func importItems(
 		Options:  importer.RowOptions{Encoding: encoding, Meanings: columns},
 		MaxBytes: maxUploadRowBytes,
 		MaxRows:  maxUploadRows,
+		Replace:  u.replace,
 	}
 	var notes fileNotes
 	rows, err := improve.ImportItems(ctx, notes.newCall(conn, io.Discard), dataset, file)
@@ -76,8 +79,10 @@ func exportList(ctx context.Context, conn grpc.ClientConnInterface, list proto.M
 		err = improve.ExportItems(ctx, c, items, "items")
 	case ending == "chat.jsonl":
 		err = improve.ExportItems(ctx, c, items, "chat")
+	case ending == "xlsx":
+		err = improve.ExportItems(ctx, c, items, "xlsx")
 	default:
-		err = cli.Usagef("format %.40q: want jsonl or chat.jsonl", ending)
+		err = cli.Usagef("format %.40q: want xlsx, jsonl or chat.jsonl", ending)
 	}
 	return notes, usageAsStatus(err)
 }

@@ -1,5 +1,5 @@
-// Package tablefile writes rows of typed columns as Parquet, CSV or JSON Lines, in bounded memory. It does not know what
-// the rows mean.
+// Package tablefile writes rows of typed columns as Parquet, CSV or JSON Lines, in bounded memory. It also writes texts
+// as an Excel workbook. It does not know what the rows mean.
 package tablefile
 
 import (

@@ -265,7 +265,7 @@ var layers = []layer{
 		dir: "cmd", dirs: []string{"cmd", "rpc", "cluster", "fsm", "graph", "proto", "deploy"},
 		modules: []string{protobuf, grpcModule, googleRPC, prometheus, hclog, cobra, pflag, goPretty, progress, yaml, term, xnet, otel, logr, udiff},
 	},
-	{dir: "cmd/internal/tablefile", dirs: []string{"cmd/internal/render"}, modules: []string{"github.com/parquet-go/parquet-go"}},
+	{dir: "cmd/internal/tablefile", dirs: []string{"cmd/internal/render"}, modules: []string{"github.com/parquet-go/parquet-go", "github.com/xuri/excelize/v2"}},
 	{dir: "cmd/internal/awsenv", dirs: []string{"rpc/integration/outbound", "rpc/integration/s3"}, modules: []string{minioS3, "gopkg.in/ini.v1"}},
 	{dir: "jepsen", dirs: []string{"jepsen", "proto"}, modules: []string{protobuf, grpcModule, googleRPC, uuid}},
 	// Histories and their checkers are pure functions.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
@@ -81,18 +82,24 @@ func exportedLine(item *pb.DatasetItem, format string) any {
 func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 	var format, asOf string
 	return p.Client(cli.Verb{
-		Use: "export DATASET", Short: "Write a dataset as chat JSONL", Kind: cli.Download, Args: cobra.ExactArgs(1),
+		Use: "export DATASET", Short: "Write a dataset as JSONL or as an Excel workbook", Kind: cli.Download, Args: cobra.ExactArgs(1),
 		Long: `Write one line for each item to standard output, oldest first. In the format chat, a line has the "messages" and
-"tools" that the model saw, with the expected output as the last message.`,
+"tools" that the model saw, with the expected output as the last message.
+
+The format xlsx is a sheet to edit and import again. It holds 32 MiB of items in 1,000,000 cells, each of at most 32,767
+characters. A dataset that exceeds a limit is refused.`,
 		Example: "  memory-graph dataset export support > train.jsonl",
 		Flags: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items for the id, input, expected_output, metadata, variables and source")
+			cmd.Flags().StringVar(&format, "format", "chat", "chat, or items or xlsx for the id, input, expected_output, metadata, variables and source")
 			cmd.Flags().StringVar(&asOf, "as-of", "", "export the items as they were at this time, or this long ago")
 			p.AddTimeZoneFlag(cmd.Flags())
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			if format != "chat" && format != "items" {
-				return cli.Usagef("--format %q: want chat or items", format)
+			if format != "chat" && format != "items" && format != "xlsx" {
+				return cli.Usagef("--format %q: want chat, items or xlsx", format)
+			}
+			if format == "xlsx" && p.TerminalWidth() > 0 {
+				return cli.Usagef("a workbook is binary: redirect it to a file, as in > cases.xlsx")
 			}
 			if args[0] == "" {
 				return cli.Usagef("the name of the dataset is empty")
@@ -106,12 +113,14 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-// ExportItems writes the items that a request selects to standard output, in the format chat or items.
+// ExportItems writes the items that a request selects to standard output, in the format chat, items or xlsx.
 func ExportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsRequest, format string) error {
 	req.AsJson = true
 	req.Limit = itemsPerPage
 	out := json.NewEncoder(c.Stdout)
 	out.SetEscapeHTML(false)
+	var sheet []*pb.DatasetItem
+	sheetBytes := 0
 	for reply, err := range client.Pages(ctx, datasets(c).ListItems, req) {
 		if err != nil {
 			return err
@@ -120,10 +129,19 @@ func ExportItems(ctx context.Context, c *cli.Call, req *pb.ListDatasetItemsReque
 			if item.Incomplete {
 				fmt.Fprintf(c.Stderr, "warning: item %q lacks a part of what the model saw\n", item.Id)
 			}
-			if err := out.Encode(exportedLine(item, format)); err != nil {
+			if format == "xlsx" {
+				sheet = append(sheet, item)
+				sheetBytes += proto.Size(item)
+			} else if err := out.Encode(exportedLine(item, format)); err != nil {
 				return fmt.Errorf("write item %q: %w", item.Id, err)
 			}
 		}
+		if sheetBytes > maxSheetBytes {
+			return cli.Usagef("cannot write .xlsx: the items have more than %d MiB; %s", maxSheetBytes>>20, sheetAlternative)
+		}
+	}
+	if format == "xlsx" {
+		return writeSheet(c.Stdout, sheet)
 	}
 	return nil
 }

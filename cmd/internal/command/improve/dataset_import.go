@@ -31,6 +31,29 @@ var (
 	expectedColumns = []string{"expected_output", "expected", "expected_answer", "ground_truth", "reference", "ideal", "answer", "output", "outputs"}
 )
 
+var (
+	// caseColumns say what an item asks. A file without any of them is a table of variables.
+	caseColumns = slices.Concat(inputColumns, []string{"messages", "tools", "variables"})
+	itemColumns = slices.Concat(caseColumns, expectedColumns, []string{
+		"id", "metadata", marksColumn, "source_response_id", "source_trace_id", "source_span_id",
+	})
+)
+
+func containsAny(names, wanted []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(wanted, name) })
+}
+
+// asVariables returns cells as an object, in which the other columns of the header are empty texts.
+func asVariables(cells map[string]json.RawMessage, header []string) string {
+	variables := maps.Clone(cells)
+	for _, name := range header {
+		if variables[name] == nil && !slices.Contains(itemColumns, name) {
+			variables[name] = json.RawMessage(`""`)
+		}
+	}
+	return render.CompactJSON(variables)
+}
+
 // An itemRow is a row whose values are removed as they are read. Those that remain become metadata.
 type itemRow importer.Row
 
@@ -63,7 +86,10 @@ func textOf(value json.RawMessage) (text string) {
 }
 
 // item reads a row. Without an id, its content and its dataset decide the id.
-func (r itemRow) item(dataset string) (*pb.DatasetItem, error) {
+func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
+	if err := r.decodeMarked(); err != nil {
+		return nil, err
+	}
 	id := textOf(r.take("id"))
 	item := &pb.DatasetItem{
 		Dataset:          dataset,
@@ -86,6 +112,9 @@ func (r itemRow) item(dataset string) (*pb.DatasetItem, error) {
 		values.Input = render.CompactJSON(chat)
 	} else {
 		values.Input = string(r.take(inputColumns...))
+		if !hasCaseColumn && len(r.Values) > 0 {
+			values.Variables = asVariables(r.Values, r.Header)
+		}
 		isUpdate := id != "" && len(r.Values) == 0
 		if last >= 0 || chat.Tools != nil || values.Input+values.Variables == "" && !isUpdate {
 			return nil, fmt.Errorf(`needs either "input", or "messages" with optional "tools" (other columns: %.40q); `+
@@ -112,6 +141,9 @@ type fileItem struct {
 	where string
 	// isChat is set for a row with "messages".
 	isChat bool
+	// isVariables is set if the columns became variables.
+	isVariables bool
+	header      []string
 }
 
 // An ItemFile is a file of dataset items.
@@ -120,31 +152,37 @@ type ItemFile struct {
 	Options importer.RowOptions
 	// MaxBytes and MaxRows bound its decoded rows.
 	MaxBytes, MaxRows int
+	// Replace restores the archived items that it has, and archives those that it lacks.
+	Replace bool
 }
 
 func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) (items []fileItem, err error) {
 	options := file.Options
-	options.Columns = slices.Concat(inputColumns, expectedColumns, []string{
-		"id", "messages", "tools", "metadata", "variables", "source_response_id", "source_trace_id", "source_span_id",
-	})
+	options.Columns = itemColumns
 	options.Note = func(text string) { fmt.Fprintf(c.Stderr, "note: %s\n", render.Sanitize(text)) }
 	others := map[string]json.RawMessage{}
 	var repeats repeatedIDs
 	size := 0
+	hasCaseColumn := false
 	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
-		size += len(row.JSON)
-		if size > file.MaxBytes {
-			return fmt.Errorf("the rows have more than %d bytes: split the file", file.MaxBytes)
-		}
 		if len(items) == file.MaxRows {
 			return fmt.Errorf("there are more than %d rows: split the file", file.MaxRows)
 		}
 		isChat := row.Values["messages"] != nil
-		item, err := itemRow(row).item(dataset)
+		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
+		item, err := itemRow(row).item(dataset, hasCaseColumn)
 		if err != nil {
 			return err
 		}
-		items = append(items, fileItem{item, row.Where, isChat})
+		size += len(row.JSON)
+		isVariables := !hasCaseColumn && hasCase(item)
+		if isVariables {
+			size += len(item.Json.Variables)
+		}
+		if size > file.MaxBytes {
+			return fmt.Errorf("the rows have more than %d bytes: split the file", file.MaxBytes)
+		}
+		items = append(items, fileItem{item, row.Where, isChat, isVariables, row.Header})
 		maps.Copy(others, row.Values)
 		repeats.add(item.Id, row)
 		return nil
@@ -152,7 +190,14 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	if err != nil {
 		return nil, cli.Usagef("%s, %w", file.Source.Name, err)
 	}
-	if len(others) > 0 {
+	withoutInput := slices.IndexFunc(items, func(item fileItem) bool { return item.isVariables })
+	switch {
+	case withoutInput >= 0 && hasCaseColumn:
+		return nil, cli.Usagef(`%s, %s: needs "input" or "messages", as later rows have`, file.Source.Name, items[withoutInput].where)
+	case withoutInput >= 0:
+		fmt.Fprintf(c.Stderr, "note: there is no input column, so these columns become a prompt's variables, and metadata: %.40q; "+
+			"if one is the input, name it with --column NAME=input\n", slices.Sorted(maps.Keys(others)))
+	case len(others) > 0:
 		fmt.Fprintf(c.Stderr, "note: these columns become metadata: %.40q\n", slices.Sorted(maps.Keys(others)))
 	}
 	if repeats.count > 0 {
@@ -182,14 +227,25 @@ func (r *repeatedIDs) add(id string, row importer.Row) {
 }
 
 // storeItems creates the dataset if it is new, adds the items, and returns the number of those whose source exists.
-func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem) (linked int, err error) {
+func storeItems(ctx context.Context, c *cli.Call, dataset string, items []fileItem, replace bool) (linked int, err error) {
+	if replace && len(items) == 0 {
+		return 0, cli.Usagef("the file has no rows, so --replace would archive every item")
+	}
 	if _, err := datasets(c).PutDataset(ctx, &pb.Dataset{Name: dataset}); err != nil {
 		return 0, err
 	}
 	if err := findChatSources(ctx, c, items); err != nil {
 		return 0, err
 	}
-	return putItems(ctx, c, items)
+	m := &merge{Call: c, dataset: dataset, replace: replace, stored: map[string]*itemState{}}
+	if err := m.match(ctx, items); err != nil {
+		return 0, err
+	}
+	linked, err = m.putItems(ctx, items)
+	if err != nil {
+		return 0, err
+	}
+	return linked, m.finish(ctx, items)
 }
 
 // ImportItems adds the rows of a file to a dataset, and returns their number. It stores nothing unless it can read all.
@@ -201,22 +257,28 @@ func ImportItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile
 	if len(items) == 0 {
 		return 0, cli.Usagef("%s has no rows", file.Source.Name)
 	}
-	_, err = storeItems(ctx, c, dataset, items)
+	_, err = storeItems(ctx, c, dataset, items, file.Replace)
 	return len(items), err
 }
 
 func newDatasetImportCommand(p *cli.Program) *cobra.Command {
 	var options importer.RowOptions
+	var replace bool
 	return p.Client(cli.Verb{
 		Use: "import DATASET FILE", Short: "Add the rows of a CSV, Excel, Parquet or JSON file to a dataset", Kind: cli.Upload, Args: cobra.ExactArgs(2),
 		Long: `Add the rows of a file, and create the dataset if it is new. A row has "input" and "expected_output", or the
 "messages" of "dataset export". Columns other than these, "id", "tools" and "variables" become metadata. FILE - reads
 standard input. Equal rows are one item, so repeating an import changes nothing.
 
+Without an input column, the other columns also become the variables of a prompt. An id that another dataset has gets
+a suffix. An empty cell leaves the stored expected output, variables or metadata, but with --replace it clears them.
+
 An item is erased with the call or trace that its row names in "source_response_id" or "source_trace_id". A row of
 "messages" takes the source of the stored item that has the same messages.`,
 		Example: "  memory-graph dataset import support cases.csv",
 		Flags: func(cmd *cobra.Command) {
+			cmd.Flags().BoolVar(&replace, "replace", false,
+				"restore the archived items that the file has, then archive those that it lacks, except items collected from traces")
 			cmd.Flags().StringVar(&options.Encoding, "encoding", "", "character encoding of a file without a byte order mark, such as windows-1252 (default UTF-8)")
 			cmd.Flags().StringArrayVar(&options.Meanings, "column", nil,
 				"NAME=MEANING: read a column as input, expected_output, id, messages, tools, variables or metadata; may be repeated")
@@ -231,7 +293,7 @@ An item is erased with the call or trace that its row names in "source_response_
 			if err != nil {
 				return err
 			}
-			linked, err := storeItems(ctx, c, args[0], items)
+			linked, err := storeItems(ctx, c, args[0], items, replace)
 			if err != nil {
 				return err
 			}

@@ -65,20 +65,20 @@ func findChatSources(ctx context.Context, c *cli.Call, items []fileItem) error {
 }
 
 // putItems stores the items, warns of missing sources, and returns the number of items whose source exists.
-func putItems(ctx context.Context, c *cli.Call, items []fileItem) (linked int, _ error) {
+func (m *merge) putItems(ctx context.Context, items []fileItem) (linked int, _ error) {
 	var missing []string
 	defer func() {
 		if len(missing) > 0 {
-			fmt.Fprintf(c.Stderr, "warning: the source of %d of %d rows is not in this cluster (first: %s). They are stored, but an "+
+			fmt.Fprintf(m.Stderr, "warning: the source of %d of %d rows is not in this cluster (first: %s). They are stored, but an "+
 				"erasure of their user may miss them; delete them if that user was erased\n", len(missing), len(items), missing[0])
 		}
 	}()
 	for _, item := range items {
 		namesSource := hasSource(item.DatasetItem)
-		found, err := putItem(ctx, c, item.DatasetItem)
+		found, err := m.putItem(ctx, item)
 		switch {
 		case err != nil:
-			fmt.Fprintf(c.Stderr, "stopped at %s; the rows before it are stored\n", item.where)
+			fmt.Fprintf(m.Stderr, "stopped at %s; the rows before it are stored\n", item.where)
 			return 0, err
 		case found:
 			linked++
@@ -90,22 +90,25 @@ func putItems(ctx context.Context, c *cli.Call, items []fileItem) (linked int, _
 }
 
 // putItem stores an item without the sources that the server refuses, and reports whether any of its sources exists.
-func putItem(ctx context.Context, c *cli.Call, item *pb.DatasetItem) (found bool, err error) {
-	_, err = datasets(c).PutItem(ctx, item)
+func (m *merge) putItem(ctx context.Context, row fileItem) (found bool, err error) {
+	item := row.DatasetItem
+	if m.reduce(row) {
+		err = m.put(ctx, item)
+	}
 	if item.SourceResponseId != "" && status.Code(err) == codes.NotFound {
 		item.SourceResponseId = ""
-		_, err = datasets(c).PutItem(ctx, item)
+		err = m.put(ctx, item)
 	}
 	if item.SourceTraceId != "" && cli.ReasonOf(status.Convert(err)) == "SESSION_ERASED" {
 		item.SourceTraceId = ""
-		_, err = datasets(c).PutItem(ctx, item)
+		err = m.put(ctx, item)
 	}
 	if err != nil || item.SourceResponseId != "" || item.SourceTraceId == "" {
 		return item.SourceResponseId != "", err
 	}
 	// The server accepts an unknown trace, which may arrive later.
 	trace := &pb.GetTraceRequest{TraceId: item.SourceTraceId, PageSize: 1, WithoutContent: true}
-	_, err = graphgrpc.NewTraceServiceClient(c.Conn).GetTrace(ctx, trace)
+	_, err = graphgrpc.NewTraceServiceClient(m.Conn).GetTrace(ctx, trace)
 	if status.Code(err) == codes.NotFound {
 		return false, nil
 	}

@@ -18,6 +18,10 @@ type Commands struct {
 	ImportItems func(
 		ctx context.Context, conn grpc.ClientConnInterface, dataset string, file *multipart.FileHeader, encoding string, columns []string,
 	) (rows int, notes []string, err error)
+	// ReplaceItems is ImportItems with --replace. Its notes have the counts.
+	ReplaceItems func(
+		ctx context.Context, conn grpc.ClientConnInterface, dataset string, file *multipart.FileHeader, encoding string, columns []string,
+	) (rows int, notes []string, err error)
 	// ExportList writes all pages of a list of traces, calls, scores or dataset items, in the format of a file name's ending.
 	ExportList func(ctx context.Context, conn grpc.ClientConnInterface, list proto.Message, ending string, w io.Writer) (warnings []string, err error)
 	// Evaluate runs a command that calls a model, and returns what it prints with `-o json`. A command that stops early may

@@ -84,7 +84,14 @@ func (c *console) uploadItems(v *visit) (string, error) {
 			columns = append(columns, column+"="+meaning)
 		}
 	}
-	rows, notes, err := c.cfg.Commands.ImportItems(v.ctx, c.cfg.Conn, name, file, v.trimmed("encoding"), columns)
+	store := c.cfg.Commands.ImportItems
+	if v.Submitted("replace") {
+		store = c.cfg.Commands.ReplaceItems
+	}
+	if store == nil {
+		return "", badRequest("This server cannot replace items.")
+	}
+	rows, notes, err := store(v.ctx, c.cfg.Conn, name, file, v.trimmed("encoding"), columns)
 	v.Data = notes
 	if err != nil {
 		return "", err
