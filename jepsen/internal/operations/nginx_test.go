@@ -204,6 +204,29 @@ func TestNginxKeepsNodesInService(t *testing.T) {
 	}
 }
 
+func TestNginxKeepsOnlyABrowserOnOneNode(t *testing.T) {
+	p := newProxied(t)
+	certificate := must(tls.LoadX509KeyPair(filepath.Join(p.dir, "server.pem"), filepath.Join(p.dir, "server.key")))(t)
+	var nodes []string
+	for _, name := range []string{"a", "b", "c"} {
+		node := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, name) }))
+		node.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
+		node.StartTLS()
+		t.Cleanup(node.Close)
+		nodes = append(nodes, node.Listener.Addr().String())
+	}
+	p.startNginx(t, nodes...)
+	for path, want := range map[string]int{"/ui/try?call=": 1, "/v1/search?query=/ui/": 3} {
+		reached := map[string]bool{}
+		for i := range 60 {
+			reached[readReply(t, p.open(t, "GET "+path+strings.Repeat("x", i), "", "*/*"))] = true
+		}
+		if len(reached) != want {
+			t.Errorf("%s reached %v, want %d nodes", path, reached, want)
+		}
+	}
+}
+
 func (p *proxied) testHTTP(t *testing.T) {
 	const toolsList = `{"jsonrpc":"2.0","id":1,"method":"tools/list"}`
 	media := `{"traceId":"t","contentType":"image/png","contentLength":1,"sha256Hash":"` + strings.Repeat("A", 43) + `="}`

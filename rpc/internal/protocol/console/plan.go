@@ -152,7 +152,8 @@ func (c *console) findWork(v *visit) (*work, error) {
 		}
 	}
 	if node := v.Param("node"); node != c.cfg.NodeID {
-		const format = "This work was started on node %.64q, and you have reached node %q. Open the same path there."
+		const format = "This work was started on node %.64q, and you have reached node %q. " +
+			"Open the same path there, or enable sticky sessions in your load balancer."
 		return nil, &pageError{http.StatusMisdirectedRequest, fmt.Sprintf(format, node, c.cfg.NodeID)}
 	}
 	return nil, &pageError{http.StatusNotFound, "This result has expired, or the node has restarted. The results of a run remain under Datasets."}
