@@ -13,6 +13,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/render"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/rating"
 )
 
@@ -71,14 +72,13 @@ func (j *Judge) Verdict(result spend.Result) (Verdict, error) {
 	return j.parse(result.Text + result.Refusal)
 }
 
-// parse reads a reply: one JSON object, which may follow a <think> block and be in a code fence. It does not search prose for
+// parse reads a reply: one JSON object, which may follow reasoning and be in a code fence. It does not search prose for
 // an object, because that could be a quotation from the judged text.
 func (j *Judge) parse(reply string) (Verdict, error) {
-	text := strings.TrimSpace(reply)
-	if strings.HasPrefix(text, "<think>") {
-		_, text, _ = strings.Cut(text, "</think>")
+	text := withoutFence(reply)
+	if !json.Valid([]byte(text)) { // the reason in a valid reply may quote a tag
+		text = withoutFence(chat.WithoutReasoning(reply))
 	}
-	text = strings.TrimPrefix(strings.Trim(text, "` \r\n"), "json")
 	var fields struct {
 		Reason *string
 		Score  any
@@ -94,6 +94,10 @@ func (j *Judge) parse(reply string) (Verdict, error) {
 	reason := fmt.Sprintf("%.*s", maxReasonCharacters, *fields.Reason)
 	bad, _ := rating.IsBad(j.Definition, &pb.Score{Value: value})
 	return Verdict{Value: value, Reason: reason, Bad: bad}, nil
+}
+
+func withoutFence(text string) string {
+	return strings.TrimPrefix(strings.Trim(strings.TrimSpace(text), "` \r\n"), "json")
 }
 
 // value returns a score in the definition's data type, or nil if it is not valid.

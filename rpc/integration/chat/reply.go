@@ -3,6 +3,7 @@ package chat
 import (
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -117,3 +118,11 @@ func (c *content) UnmarshalJSON(data []byte) error {
 	*c = content(text.String())
 	return nil
 }
+
+const reasoningTag = `(?:think|thinking|thought|reasoning)[>\]]`
+
+// A whole <think> block may quote other tags. The opening tag may be part of the prompt template, and the closing one cut off.
+var leadingReasoning = regexp.MustCompile(`(?is)^\s*<think>.*?</think>|^.*?[<\[]/` + reasoningTag + `|^\s*[<\[]` + reasoningTag + `.*`)
+
+// WithoutReasoning removes the reasoning that some models write before their answer, in tags such as <think>.
+func WithoutReasoning(text string) string { return leadingReasoning.ReplaceAllString(text, "") }

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/integration/chat"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
@@ -28,13 +29,9 @@ func (a answer) tokens() int64 {
 	return int64(a.usage.Prompt) + int64(a.usage.Completion)
 }
 
-const reasoningTag = `(?:think|thinking|thought|reasoning)[>\]]`
-
 var (
-	// The opening tag may be part of the prompt template, and the closing one cut off.
-	leadingReasoning = regexp.MustCompile(`(?is)^.*?[<\[]/` + reasoningTag + `|^\s*[<\[]` + reasoningTag + `.*`)
-	factsMember      = regexp.MustCompile(`"facts"\s*:\s*\[`)
-	outputStart      = regexp.MustCompile(`\{\s*"(?:facts|forget)"\s*:`)
+	factsMember = regexp.MustCompile(`"facts"\s*:\s*\[`)
+	outputStart = regexp.MustCompile(`\{\s*"(?:facts|forget)"\s*:`)
 )
 
 // withoutReasoning returns the last output after any reasoning, as JSON, or else the text that remains. Reasoning is
@@ -43,7 +40,7 @@ func (a answer) withoutReasoning() string {
 	if _, err := parseOutput(a.text); err == nil {
 		return a.text
 	}
-	text := leadingReasoning.ReplaceAllString(a.text, "")
+	text := chat.WithoutReasoning(a.text)
 	found := factsMember.FindAllStringIndex(text, -1)
 	if found == nil || a.finishReason == "length" { // then the last list may be a draft
 		return text
