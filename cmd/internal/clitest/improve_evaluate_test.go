@@ -114,7 +114,7 @@ func (e *evaluation) interruptAt(line string, requests int) {
 
 func TestScoreRunPaysOnlyForMissingScores(t *testing.T) {
 	e := newEvaluation(t, nil, map[int]spendtest.Reply{
-		1: {Status: http.StatusInternalServerError},
+		1: {Status: http.StatusGatewayTimeout},
 		2: {Text: `{"reason": "r", "score": 1}`, CutOff: true},
 		3: {Text: `{"reason": "r", "score": 7}`},
 		4: {Status: http.StatusTooManyRequests},
@@ -220,7 +220,7 @@ func TestScoreRunKeepsTheUsersJudgeAndNeedsOnlyAWriter(t *testing.T) {
 func TestDatasetRunPaysOnlyForMissingResults(t *testing.T) {
 	e := newEvaluation(t, nil, map[int]spendtest.Reply{
 		2:  {Stall: true},
-		4:  {Status: http.StatusInternalServerError},
+		4:  {Status: http.StatusGatewayTimeout},
 		6:  {Text: "no verdict"},
 		18: {Text: "Half an", CutOff: true},
 	})

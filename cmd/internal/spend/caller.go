@@ -53,6 +53,9 @@ type Result struct {
 	RecordErr error
 }
 
+// isBilled reports whether the reply has tokens, as even a failure may.
+func (r Result) isBilled() bool { return r.Tokens != nil && r.Tokens.Prompt+r.Tokens.Completion > 0 }
+
 // A Caller makes the model calls of one command, one at a time.
 type Caller struct {
 	server *cli.Call
@@ -64,8 +67,11 @@ type Caller struct {
 	highestCost  float64
 	health       health
 	lastProgress time.Time
+	step         string
 
-	warnings, reasoningModels []string
+	warnings []string
+	// raisedLimits has the output limit of each model whose reasoning has used up a lower one.
+	raisedLimits map[string]int64
 }
 
 // Close closes the connections to the endpoint.
@@ -78,7 +84,8 @@ func (c *Caller) Close() {
 // Progress prints how far the command is and what it has spent, unless it has just done so.
 func (c *Caller) Progress(format string, args ...any) {
 	if c.flags.OnProgress != nil {
-		c.flags.OnProgress(fmt.Sprintf(format, args...), c.totals)
+		c.step = fmt.Sprintf(format, args...)
+		c.flags.OnProgress(c.step, c.totals)
 		return
 	}
 	if time.Since(c.lastProgress) < progressInterval {
@@ -110,7 +117,8 @@ func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	for retries := 0; ; retries++ {
+	var history retries
+	for {
 		if err := cmp.Or(ctx.Err(), c.checkLimits(expected)); err != nil {
 			return Result{}, err
 		}
@@ -118,18 +126,28 @@ func (c *Caller) send(ctx context.Context, call Call) (Result, error) {
 		if isUnsent(result.Failure) {
 			return unsentOutcome(result.Failure)
 		}
-		pause, busy := retryPause(result.Failure, retries)
-		if !busy || retries == maxRetries || c.health.expectsOutages {
+		pause, repeat := history.next(result, c.health)
+		if !repeat {
 			return result, nil
 		}
 		if err := c.checkLimits(expected); err != nil {
 			return Result{}, fmt.Errorf("%w; the last call failed: %w", err, result.Failure)
 		}
-		fmt.Fprintf(c.server.Stderr, "retrying in %s: %s\n", pause, render.Sanitize(result.Failure.Error()))
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		c.wait(ctx, pause, result.Failure)
+	}
+}
+
+// wait pauses before a retry, and says so. Progress omits the endpoint's text, which may quote the request.
+func (c *Caller) wait(ctx context.Context, pause time.Duration, failure error) {
+	fmt.Fprintf(c.server.Stderr, "retrying in %s: %s\n", pause, render.Sanitize(failure.Error()))
+	if report := c.flags.OnProgress; report != nil {
+		step := cmp.Or(c.step, "the first call")
+		report(fmt.Sprintf("%s, waiting %s because the endpoint is busy", step, pause), c.totals)
+		defer report(step, c.totals)
+	}
+	select {
+	case <-time.After(pause):
+	case <-ctx.Done():
 	}
 }
 
@@ -149,7 +167,7 @@ func (c *Caller) attempt(ctx context.Context, call Call, expected quote) Result 
 	if err != nil {
 		c.totals.Failed++
 	}
-	billed := reply.Tokens != nil && reply.Tokens.Prompt+reply.Tokens.Completion > 0 // also beside an error
+	billed := result.isBilled()
 	if chat.IsOutage(err) && !billed {
 		return result
 	}

@@ -65,7 +65,7 @@ func (f *Flags) given(flag string) bool { return f.changed != nil && f.changed(f
 // Open checks the flags and returns a caller, which must be closed. A dry run needs no endpoint.
 func (f *Flags) Open(c *cli.Call) (*Caller, error) {
 	address := cmp.Or(f.url, c.Getenv(urlVariable))
-	caller := &Caller{server: c, flags: f, totals: Totals{DryRun: f.DryRun}}
+	caller := &Caller{server: c, flags: f, totals: Totals{DryRun: f.DryRun}, raisedLimits: map[string]int64{}}
 	switch {
 	case f.Account != nil:
 		caller.client = f.Account

@@ -3,7 +3,6 @@ package spend
 // This file decides whether a failure concerns one call, is an outage, or ends the command.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +16,16 @@ import (
 )
 
 const (
-	// A busy endpoint is asked again maxRetries times. Without Retry-After, the pause doubles from firstPause.
-	maxRetries     = 4
+	// A busy endpoint is asked again at least minRetries times, and until the pauses add up to busyWait, which outlasts a
+	// limit per minute. The pause doubles from firstPause.
+	minRetries     = 4
+	busyWait       = 90 * time.Second
 	firstPause     = 250 * time.Millisecond
 	maxOutagePause = 30 * time.Second
+	// maxErrorRetries is how often a call is repeated after status 500.
+	maxErrorRetries = 2
+	// After persistentFailures calls in a row have failed, server errors no longer count as temporary.
+	persistentFailures = 2
 	// maxFailures calls in a row that fail, other than for their content, end the command.
 	maxFailures = 10
 	// statusOverloaded is Anthropic's status for a busy endpoint.
@@ -45,7 +50,11 @@ func (c *Caller) ExpectOutages() { c.health.expectsOutages = true }
 
 // OutagePause returns how long to wait after an [ErrOutage].
 func (c *Caller) OutagePause(err error) time.Duration {
-	backoff := firstPause << min(c.health.failures, maxFailures)
+	return pauseAfter(err, c.health.failures)
+}
+
+func pauseAfter(err error, failures int) time.Duration {
+	backoff := firstPause << min(failures, maxFailures)
 	return max(min(backoff, maxOutagePause), refusalOf(err).RetryAfter)
 }
 
@@ -57,18 +66,41 @@ func refusalOf(failure error) outbound.StatusError {
 	return outbound.StatusError{}
 }
 
-// retryPause reports whether the endpoint was too busy for a call, and how long to wait. A call that timed out may have
-// been paid for, and is not repeated.
-func retryPause(failure error, retries int) (pause time.Duration, busy bool) {
+// retries is the history of one call's attempts.
+type retries struct {
+	count, serverErrors int
+	waited              time.Duration
+}
+
+// next reports whether to repeat a call, and after which pause. A call that timed out may have been paid for, and is not repeated.
+func (r *retries) next(result Result, h health) (pause time.Duration, repeat bool) {
+	status := refusalOf(result.Failure).Status
+	isTemporary := h.failures < persistentFailures || status == http.StatusTooManyRequests
+	switch {
+	case isBusy(result.Failure):
+		mayWait := isTemporary && !result.isBilled() && r.waited < busyWait
+		repeat = mayWait || r.count < minRetries
+	case status == http.StatusInternalServerError:
+		repeat = isTemporary && r.serverErrors < maxErrorRetries
+		r.serverErrors++
+	}
+	pause = pauseAfter(result.Failure, r.count)
+	r.count++
+	r.waited += pause
+	return pause, repeat && !h.expectsOutages
+}
+
+func isBusy(failure error) bool {
 	s := refusalOf(failure)
 	if s.Code == "insufficient_quota" || exceedsRateLimit(failure) {
-		return 0, false
+		return false
 	}
 	switch s.Status {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, statusOverloaded:
-		return cmp.Or(s.RetryAfter, firstPause<<retries), true
+		return true
 	}
-	return s.RetryAfter, s.RetryAfter > 0
+	// On a server, the Retry-After that other work has received also holds back this call.
+	return s.RetryAfter > 0 || errors.Is(failure, outbound.ErrOpen)
 }
 
 // exceedsRateLimit recognizes OpenAI's refusal of a call that alone has more tokens than a minute allows.
