@@ -219,7 +219,7 @@ func TestConsoleTestsACauseAndRunsADataset(t *testing.T) {
 	s.wantCalls(0)
 	result := form.press("start=1").finish().want(200, "Cause: document", "bad in 10 of 10", "without document new.md", "An admin can")
 	s.signIn("default", "admin").open(result.path).want(200, "quarantines?source="+url.QueryEscape(wrongPage))
-	s.wantCalls(30)
+	s.wantCalls(26)
 
 	const choice = "dataset=cases&judge=relevance&judge_model=judge"
 	form = form.open("run?name=support&version=2").without("Start the run")
@@ -227,7 +227,7 @@ func TestConsoleTestsACauseAndRunsADataset(t *testing.T) {
 	form.press(choice+"&repetitions=0").want(200, "Repetitions must be")
 	form.press(choice).want(200, "Estimate: 4 model calls").press("start=1").finish().want(200, "Compare runs", "support-v1-m", "support-v2-m")
 	form.press(choice).want(200, "Estimate: 0 model calls").press("start=1").finish().want(200, "Compare runs")
-	s.wantCalls(34)
+	s.wantCalls(30)
 	failed := form.press("dataset=cases&judge=relevance&run=unjudged").press("start=1").finish().want(200, "1 failed", "judge relevance:", "&candidate=")
 	s.command("dataset", "delete", "cases")
 	failed.open(failed.path).want(200).without("judge relevance:")
@@ -269,7 +269,7 @@ func TestConsoleWorkIsPrivateAndStops(t *testing.T) {
 	writer.open("prompt?name=support").want(200).without("Version 3")
 	reader.open(try.path).want(200, "needs the role writer", "memory-graph replay").open(running.path).want(403)
 	stranger.open(running.path).want(404).open("t/default/" + running.path).want(403)
-	writer.open("cause?call=bad&work=1&node=n2").want(421, `started on node "n2"`)
+	writer.open("cause?call=bad&work=1&node=n2").want(421, `started on node "n2"`, "sticky sessions")
 	writer.open(cause.path).want(200, "Also running").press("start=1").want(200, "replay 1 of 10")
 	writer.request("POST", running.path, stop).finish().want(200, "Stopped.")
 	s.wantCalls(1)

@@ -17,6 +17,8 @@ type TestOptions struct {
 	BadIf, Judge, JudgeModel, Expected string
 	// Repeat is the number of replays of each variant; 0 for the default.
 	Repeat int
+	// Sources has the keys of the sources to test; none for all.
+	Sources []string
 }
 
 // A tester makes the replays of an experiment.
@@ -55,10 +57,9 @@ func (r *Replayer) newTester(ctx context.Context, o TestOptions) (*tester, error
 		return nil, err
 	}
 	t := &tester{Replayer: r, original: original}
-	for _, source := range original.page.Sources {
-		if source.Located {
-			t.keys = append(t.keys, source.Key)
-		}
+	t.keys, err = keysToTest(original.page.Sources, o.Sources)
+	if err != nil {
+		return nil, err
 	}
 	t.replays = cmp.Or(o.Repeat, max(defaultReplays, t.minReplays()))
 	t.mayDouble = o.Repeat == 0
@@ -74,6 +75,29 @@ func (r *Replayer) newTester(ctx context.Context, o TestOptions) (*tester, error
 	return t, err
 }
 
+// keysToTest returns the tool results, newest first, and then the documents and memories, which keep the order of their retrieval.
+func keysToTest(sources []*pb.ContextSource, selected []string) ([]string, error) {
+	var results, others []string
+	for _, source := range sources {
+		isSelected := len(selected) == 0 || slices.Contains(selected, source.Key)
+		switch {
+		case !source.Located || !isSelected:
+		case source.Kind == "tool_result":
+			results = append(results, source.Key)
+		default:
+			others = append(others, source.Key)
+		}
+	}
+	slices.Reverse(results)
+	keys := slices.Concat(results, others)
+	for _, key := range selected {
+		if !slices.Contains(keys, key) {
+			return nil, cli.Usagef("--only-source %.100q is not the key of a source in the call's input", key)
+		}
+	}
+	return keys, nil
+}
+
 func (t *tester) replayOnce(ctx context.Context, v *variant) (sample, error) {
 	// Each replay reads the call again, so that text is not sent after its erasure.
 	q, err := t.read(ctx, &pb.GetContextRequest{WithoutSources: v.Without})
@@ -83,7 +107,11 @@ func (t *tester) replayOnce(ctx context.Context, v *variant) (sample, error) {
 	delete(q.Body, "seed") // with it, all replays would be one sample
 	delete(q.Body, "n")    // only the first choice is read
 	q.OutputTokens = t.original.OutputTokens
-	t.Caller.Progress("variant %d of %d, replay %d of %d", len(t.variants), t.expectedVariants(), v.Decided+1, t.replays)
+	step := fmt.Sprintf("variant %d of %d, replay %d of %d", len(t.variants), t.expectedVariants(), v.Decided+1, t.replays)
+	if len(t.causes) > 0 {
+		step += "; a cause has been found, and is shown if you stop"
+	}
+	t.Caller.Progress("%s", step)
 	result, err := t.Caller.Complete(ctx, q.Call)
 	if err != nil {
 		return sample{}, err

@@ -127,13 +127,18 @@ func (e *experiment) minReplays() int {
 
 // measure returns a variant, after making the replays that it lacks. It repeats undecided ones, up to half as many.
 func (e *experiment) measure(without ...string) (*variant, error) {
+	return e.measureWhile(func(*variant) bool { return true }, without...)
+}
+
+// measureWhile is like measure, and stops once no further replay can change the verdict.
+func (e *experiment) measureWhile(isOpen func(*variant) bool, without ...string) (*variant, error) {
 	at := slices.IndexFunc(e.variants, func(v *variant) bool { return slices.Equal(v.Without, without) })
 	if at < 0 {
 		at = len(e.variants)
 		e.variants = append(e.variants, &variant{Without: append([]string{}, without...), Answers: []sample{}})
 	}
 	v := e.variants[at]
-	for v.Decided < e.replays && 2*v.Undecided <= e.replays {
+	for v.Decided < e.replays && 2*v.Undecided <= e.replays && isOpen(v) {
 		s, err := e.replay(v)
 		if err != nil {
 			return v, err
@@ -172,7 +177,7 @@ func (e *experiment) run() (outcome, error) {
 		return inconclusive, nil
 	}
 	for _, key := range e.keys {
-		without, err := e.measure(key)
+		without, err := e.measureWhile(func(v *variant) bool { return e.mightBeWorse(control, v) }, key)
 		if err != nil {
 			return stopped, err
 		}
@@ -201,7 +206,8 @@ func (e *experiment) keepOneAtATime(control *variant) (outcome, error) {
 	}
 	var candidates []cause
 	for i, key := range e.keys {
-		alone, err := e.measure(slices.Concat(e.keys[:i], e.keys[i+1:])...)
+		others := slices.Concat(e.keys[:i], e.keys[i+1:])
+		alone, err := e.measureWhile(func(v *variant) bool { return e.mightBeWorse(v, none) }, others...)
 		if err != nil {
 			return stopped, err
 		}

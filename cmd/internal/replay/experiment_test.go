@@ -46,18 +46,18 @@ func TestAnExperimentNamesOnlyWhatItProves(t *testing.T) {
 		causes, undecided string
 		calls             int
 	}{
-		"one cause":        {guilty("b"), found, "b", "", 40},
-		"two that agree":   {guilty("ac"), found, "ac", "", 80},
-		"any source":       {guilty("abc"), notIsolated, "", "", 80},
+		"one cause":        {guilty("b"), found, "b", "", 32},
+		"two that agree":   {guilty("ac"), found, "ac", "", 64},
+		"any source":       {guilty("abc"), notIsolated, "", "", 68},
 		"a good control":   {guilty(""), notReproduced, "", "", 10},
-		"always bad":       {func(string, int) verdict { return bad }, staysBad, "", "", 50},
-		"a small drop":     {func(has string, n int) verdict { return badIf(has != "" || n > 3) }, inconclusive, "", "", 50},
-		"no drop":          {func(_ string, n int) verdict { return badIf(n > 1) }, staysBad, "", "", 50},
+		"always bad":       {func(string, int) verdict { return bad }, staysBad, "", "", 38},
+		"a small drop":     {func(has string, n int) verdict { return badIf(has != "" || n > 3) }, inconclusive, "", "", 38},
+		"no drop":          {func(_ string, n int) verdict { return badIf(n > 1) }, staysBad, "", "", 35},
 		"rarely bad":       {func(_ string, n int) verdict { return badIf(n == 3) }, notReproduced, "", "", 20},
-		"bad half of time": {func(has string, n int) verdict { return badIf(has[0] == 'a' && n%2 == 0) }, found, "a", "", 80},
-		"innocent cut off": {guilty("a").undecidedIf(withoutB), found, "a", "b", 36},
-		"culprit cut off":  {guilty("b").undecidedIf(withoutB), inconclusive, "", "b", 36},
-		"a third fails":    {guilty("ac").undecidedIf(func(_ string, n int) bool { return n%3 == 0 }), found, "ac", "", 120},
+		"bad half of time": {func(has string, n int) verdict { return badIf(has[0] == 'a' && n%2 == 0) }, found, "a", "", 50},
+		"innocent cut off": {guilty("a").undecidedIf(withoutB), found, "a", "b", 32},
+		"culprit cut off":  {guilty("b").undecidedIf(withoutB), inconclusive, "", "b", 28},
+		"a third fails":    {guilty("ac").undecidedIf(func(_ string, n int) bool { return n%3 == 0 }), found, "ac", "", 96},
 		"all fail":         {func(string, int) verdict { return undecided }, inconclusive, "", "", 6},
 	} {
 		e := scripted(c.script)

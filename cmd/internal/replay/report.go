@@ -67,12 +67,16 @@ func (t *tester) report(ctx context.Context, result outcome) *report {
 	if t.insignificantDrop {
 		r.Summary = insignificantDropSummary
 	}
-	for _, source := range t.original.page.Sources {
+	position := map[string]int{}
+	for i, source := range t.original.page.Sources {
+		position[source.Key] = i
 		r.sources[source.Key] = source
-		if !source.Located {
+		if !slices.Contains(t.keys, source.Key) {
 			r.Untested = append(r.Untested, source.Key)
 		}
 	}
+	slices.SortFunc(t.causes, func(a, b cause) int { return position[a.key] - position[b.key] })
+	slices.SortFunc(r.Undecided, func(a, b string) int { return position[a] - position[b] })
 	for _, v := range r.Variants {
 		v.Name = r.variantName(v)
 		v.UsualAnswer = render.Truncate(v.commonest(bad, notBad), maxShownWidth)
@@ -156,7 +160,11 @@ func (r *report) text() string {
 		notes = append(notes, "not ruled out", r.sourceName(key))
 	}
 	for _, key := range r.Untested {
-		notes = append(notes, "untested", r.sourceName(key)+": its text was not found in the input")
+		reason := "its text was not found in the input"
+		if r.sources[key].Located {
+			reason = "it was not selected, and stays in every replay"
+		}
+		notes = append(notes, "untested", r.sourceName(key)+": "+reason)
 	}
 	if len(rows) > 0 {
 		parts = append(parts, render.TableWithCellWidth([]string{"variant", "bad", "most frequent answer"}, rows, maxShownWidth)+"\n")

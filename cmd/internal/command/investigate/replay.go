@@ -71,6 +71,7 @@ func (t *causeTest) addFlags(cmd *cobra.Command) {
 	f.StringVar(&t.options.JudgeModel, "judge-model", "", "model of the judge (default: that of its prompt, or of the replays)")
 	f.StringVar(&t.options.Expected, "expected", "", "the right answer for a judge such as correctness, or the wrong claim for same-claim")
 	f.IntVar(&t.options.Repeat, "repeat", 0, "replays of each variant, at most 1000 (default 10, or 20 if the control is bad in fewer than 7)")
+	f.StringArrayVar(&t.options.Sources, "only-source", nil, "test only this source: a document's source or id, or else a node id (repeatable)")
 	cmd.Flags().AddFlagSet(f)
 	cmd.Flags().BoolVar(&t.enabled, "test", false, "replay the call without each of its sources, to find the cause of a bad answer")
 	for _, name := range []string{"downstream", "depth", "limit", "recorded-only", "history"} {

@@ -44,6 +44,7 @@ type ReplayTask struct {
 type TestTask struct {
 	BadIf, Judge, JudgeModel, Expected string
 	Repeat                             int
+	Sources                            []string
 }
 
 // A RunTask has the arguments of `dataset run`.
