@@ -15,6 +15,7 @@ import (
 type testReport struct {
 	Summary   string
 	Undecided []string
+	MaxCalls  int `json:"max_calls"`
 	Findings  []struct {
 		Key, Evidence string
 		AnswerWithout string `json:"answer_without"`
@@ -27,13 +28,16 @@ type testReport struct {
 		Name                    string
 		UsualAnswer             string `json:"usual_answer"`
 		UndecidedReason         string `json:"undecided_reason"`
+		Without                 []string
 		Bad, Decided, Undecided int
 	}
 }
 
 type causeForm struct {
 	*pb.GetContextResponse
-	Judge string
+	Judge      string
+	Excerpts   map[string]string
+	Unselected map[string]bool
 }
 
 // Source returns the source that has a key.
@@ -46,8 +50,66 @@ func (f causeForm) Source(key string) *pb.ContextSource {
 	return &pb.ContextSource{Key: key}
 }
 
-// Answer returns the text of the recorded answer.
-func (f causeForm) Answer() string { return f.Output.GetFields()["content"].GetStringValue() }
+// Answer returns the recorded answer, with its tool calls.
+func (f causeForm) Answer() *contextPart { return newContextPart(f.Output, f.ResponseId) }
+
+// sourceExcerpts returns the beginnings of the last sources, by key.
+func (b *builder) sourceExcerpts(sources []*pb.ContextSource) map[string]string {
+	const maxExcerpts = 100
+	excerpts := map[string]string{}
+	for _, source := range sources[max(0, len(sources)-maxExcerpts):] {
+		n := b.node(cmp.Or(source.NodeIds...))
+		tool := n.GetToolInvocation()
+		text := excerpt(cmp.Or(textOf(n), tool.GetError()), 140)
+		if tool.GetParameters() != "" {
+			text = excerpt(tool.Parameters, 80) + " → " + text
+		}
+		excerpts[source.Key] = text
+	}
+	return excerpts
+}
+
+// selectSources reads the checkboxes. It returns the selected keys, or none if all sources are selected.
+func (f causeForm) selectSources(v *visit) (keys []string, err error) {
+	for i, source := range f.Sources {
+		switch {
+		case !source.Located:
+		case !v.Submitted("has_selection"), slices.Contains(v.r.PostForm["source"], strconv.Itoa(i)):
+			keys = append(keys, source.Key)
+		default:
+			f.Unselected[source.Key] = true
+		}
+	}
+	if len(f.Unselected) == 0 {
+		return nil, nil
+	}
+	if len(keys) == 0 {
+		return nil, badRequest("Select at least one source.")
+	}
+	return keys, nil
+}
+
+// causeCommand returns the command that makes the same test as the page.
+func causeCommand(v *visit, task Task) string {
+	words := []string{"why", task.Call.ResponseId, "--test"}
+	add := func(flag, value string) {
+		if value != "" {
+			words = append(words, flag, value)
+		}
+	}
+	add("--judge", task.Test.Judge)
+	add("--judge-model", task.Test.JudgeModel)
+	add("--expected", task.Test.Expected)
+	add("--bad-if", task.Test.BadIf)
+	add("--model", task.Model)
+	if task.Test.Repeat != 0 {
+		add("--repeat", strconv.Itoa(task.Test.Repeat))
+	}
+	for _, key := range task.Test.Sources {
+		add("--only-source", key)
+	}
+	return v.Command(words...)
+}
 
 // QuarantineLink returns the page that previews the quarantine of a source.
 func (causeForm) QuarantineLink(source *pb.ContextSource) string {
@@ -63,13 +125,15 @@ func (c *console) planCause(v *visit) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	form := causeForm{GetContextResponse: call, Judge: strings.TrimSpace(v.Typed("judge", "same-claim"))}
+	form := causeForm{
+		GetContextResponse: call, Judge: strings.TrimSpace(v.Typed("judge", "same-claim")),
+		Excerpts: c.newBuilder(v, previewLimits).sourceExcerpts(call.Sources), Unselected: map[string]bool{},
+	}
 	p := c.newPlan(v, "cause", "Test the cause", call.RequestedModel, call.Model)
 	p.auditMethod = "ConsoleTestCause"
 	p.nodeIDs = []string{call.ResponseId}
 	p.subject = quotable(call)
 	p.Form = form
-	p.Command = v.Command("why", call.ResponseId, "--test", "--judge", "same-claim")
 	test := &TestTask{Judge: form.Judge, JudgeModel: v.field("judge_model"), Expected: v.field("expected")}
 	if pattern := v.field("bad_if"); pattern != "" {
 		test = &TestTask{BadIf: pattern}
@@ -80,6 +144,9 @@ func (c *console) planCause(v *visit) (*plan, error) {
 	if err != nil {
 		p.invalid = badRequest("Repeat must be a whole number.")
 	}
+	test.Sources, err = form.selectSources(v)
+	p.invalid = cmp.Or(p.invalid, err)
 	p.tasks = []Task{{Test: test, Model: p.Model, Call: call}}
+	p.Command = causeCommand(v, p.tasks[0])
 	return p, nil
 }

@@ -62,6 +62,16 @@ func (t *turn) Tools() (tools []*entry) {
 	return tools
 }
 
+// CallToReplay returns the id of the last response that requested a failed tool call, or else that of the answer.
+func (t *turn) CallToReplay() string {
+	for _, e := range slices.Backward(append(slices.Clip(t.Work), t.Answered)) {
+		if slices.ContainsFunc(e.Tools, func(tool *entry) bool { return tool.Status == "failed" }) {
+			return e.ID
+		}
+	}
+	return t.ResponseId
+}
+
 // turn reads the turn of a trace. It returns nil if the trace is not listed.
 func (b *builder) turn(traceID string) *turn {
 	list, err := b.traces.ListTraces(b.v.ctx, &pb.ListTracesRequest{TraceIds: []string{traceID}, WholeTexts: true, WithGraph: true, InferAgents: true})
