@@ -68,7 +68,7 @@ func showComparison(c *cli.Call, reply *pb.CompareDatasetRunsResponse, check *ru
 	c.PrintWarnings(gaps)
 	result, failure := check.result(reply, len(gaps) == 0)
 	if isMarkdown {
-		return cmp.Or(c.Out.Text(render.RunComparisonMarkdown(reply, append([]string{result}, gaps...))), failure)
+		return cmp.Or(c.Out.Text(render.RunComparisonMarkdown(reply, slices.Concat([]string{result}, gaps, reply.Warnings))), failure)
 	}
 	if assumption := reply.Verdict.GetAssumption(); assumption != "" && c.Out.Format == render.FormatCSV {
 		c.PrintWarnings([]string{assumption})

@@ -3,6 +3,7 @@ package dataset
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -63,6 +64,7 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		if isFirst {
 			r.ok(c.checkNames(reply.Baseline.Summary, reply.Candidate.Summary))
 			reply.Verdict = c.verdict()
+			r.warnings = append(r.warnings, c.judgeWarnings(reply.Baseline, reply.Candidate)...)
 		}
 		r.fits(reply)
 		keys := slices.Collect(maps.Keys(byKey))
@@ -76,6 +78,21 @@ func (s *Service) CompareRuns(ctx context.Context, req *pb.CompareDatasetRunsReq
 		reply.Warnings = r.warnings
 		return reply
 	})
+}
+
+// judgeWarnings names the compared scores that two judges gave. `dataset run` stores a digest of each judge in the run's metadata.
+func (c *comparison) judgeWarnings(baseline, candidate *pb.DatasetRun) (warnings []string) {
+	const format = "The judge %q had another model or prompt in each run, so its scores are not comparable. " +
+		"Repeat a run under a new name with the other's judge and --judge-model."
+	for _, name := range slices.Sorted(maps.Keys(c.scores)) {
+		before := baseline.Metadata.GetStructValue().GetFields()["judge "+name].GetStringValue()
+		after := candidate.Metadata.GetStructValue().GetFields()["judge "+name].GetStringValue()
+		differs := before != "" && after != "" && before != after
+		if differs && c.scores[name].paired > 0 {
+			warnings = append(warnings, fmt.Sprintf(format, name))
+		}
+	}
+	return warnings
 }
 
 // scoreDefinition returns an empty definition if a score has none.
