@@ -31,6 +31,8 @@ type DatasetOptions struct {
 	Repetitions int32
 	Judges      []string
 	JudgeModel  string
+	// DefaultJudgeModel is for the judges that name no model, in place of that of the run.
+	DefaultJudgeModel string
 }
 
 type resultKey struct {
@@ -100,7 +102,7 @@ func (e *experiment) load(ctx context.Context) error {
 		return cli.Usagef("name a model with --model, or in the prompt's config")
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(e.Judges))) {
-		j, err := e.loadJudge(ctx, name, e.JudgeModel, e.model)
+		j, err := e.loadJudge(ctx, name, e.JudgeModel, cmp.Or(e.DefaultJudgeModel, e.model))
 		if err != nil {
 			return err
 		}

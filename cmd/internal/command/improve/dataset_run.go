@@ -38,6 +38,7 @@ and the model. Repeat the command to continue a run; it does not pay for stored 
 			f.Int32Var(&o.Repetitions, "repetitions", 1, "answers for each item, at most 1000")
 			f.StringArrayVar(&o.Judges, "judge", nil, "faithfulness, relevance, correctness, or the name of your own judge; may be repeated")
 			f.StringVar(&o.JudgeModel, "judge-model", "", "model of the judges (default: the one in a judge's config, or else that of the run)")
+			f.StringVar(&o.DefaultJudgeModel, "default-judge-model", "", "model of the judges whose config names none, in place of that of the run")
 		},
 		Run: func(ctx context.Context, c *cli.Call, args []string) (err error) {
 			switch {
