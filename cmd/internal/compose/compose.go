@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -58,6 +59,12 @@ func Configure(body map[string]any, prompt *pb.Prompt) {
 			body[name] = config[name]
 		}
 	}
+}
+
+// Ignored returns the members of a config that are neither a setting nor the model, sorted.
+func Ignored(config string) []string {
+	isUsed := func(name string) bool { return name == "model" || slices.Contains(settings, name) }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(Members(config))), isUsed)
 }
 
 // Model returns the model that a prompt's config names, or "". The prompt may be nil.

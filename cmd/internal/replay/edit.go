@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -30,6 +31,9 @@ func (r *Replayer) ReplayEdited(ctx context.Context, edit Edit) error {
 		return err
 	}
 	compose.Configure(q.Body, &pb.Prompt{ConfigJson: edit.Config})
+	if ignored := compose.Ignored(edit.Config); len(ignored) > 0 {
+		r.warn("these members of the config are ignored: %s", strings.Join(ignored, ", "))
+	}
 	return r.compare(ctx, q)
 }
 
