@@ -223,7 +223,7 @@ func TestConsoleTestsACauseAndRunsADataset(t *testing.T) {
 
 	const choice = "dataset=cases&judge=relevance&judge_model=judge"
 	form = form.open("run?name=support&version=2").without("Start the run")
-	form.press("dataset=cases&repetitions=3").want(200, "correctness needs an expected output", "3 times")
+	form.press("dataset=cases&judge=correctness&repetitions=3").want(200, "correctness needs an expected output", "3 times")
 	form.press(choice+"&repetitions=0").want(200, "Repetitions must be")
 	form.press(choice).want(200, "Estimate: 4 model calls").press("start=1").finish().want(200, "Compare runs", "support-v1-m", "support-v2-m")
 	form.press(choice).want(200, "Estimate: 0 model calls").press("start=1").finish().want(200, "Compare runs")

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -140,7 +139,8 @@ func (c *console) labelPrompt(v *visit) (string, error) {
 	return promptLink(p), err
 }
 
-// revisePrompt creates a version from the form. It has no labels, so applications do not get it yet.
+// revisePrompt creates a version from the form, with the model that it may have tried. It has no labels, so
+// applications do not get it yet.
 func (c *console) revisePrompt(v *visit) (string, error) {
 	text, err := v.submittedPrompt()
 	if err != nil {
@@ -148,7 +148,7 @@ func (c *console) revisePrompt(v *visit) (string, error) {
 	}
 	p, err := c.prompts().CreatePrompt(v.ctx, &pb.Prompt{
 		Name: cmp.Or(v.field("name"), v.Param("name")), Type: v.field("type"), Text: text,
-		ConfigJson: strings.TrimSpace(v.field("config")), CommitMessage: v.field("message"),
+		ConfigJson: withModel(v.trimmed("config"), v.field("model"), c.models()), CommitMessage: v.field("message"),
 	})
 	return promptLink(p), err
 }

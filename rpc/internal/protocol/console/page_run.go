@@ -1,9 +1,10 @@
 package console
 
-// This file serves Run on dataset: the runs of a prompt version and of its baseline, which end on their comparison.
+// This file serves Run on dataset: the runs of a prompt version or a model and of its baseline, which end on their comparison.
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -44,8 +45,13 @@ func (reports taskReports) ResultsLink() string {
 }
 
 type runForm struct {
+	// Prompt is nil to send the items as they are. Prompts are then offered.
 	Prompt   *pb.Prompt
+	Prompts  []*pb.PromptSummary
 	Datasets []*pb.Dataset
+	Dataset  string
+	// Preselected is the judge that suits the dataset, or "".
+	Preselected string
 	// Versions are the prompt's other versions, newest first.
 	Versions   []int32
 	Production int32
@@ -56,14 +62,12 @@ type runForm struct {
 // HasJudge reports whether a judge is selected.
 func (f runForm) HasJudge(name string) bool { return slices.Contains(f.judges, name) }
 
+// LatestVersion returns the highest version of a prompt.
+func (runForm) LatestVersion(p *pb.PromptSummary) int32 {
+	return slices.Max(append([]int32{0}, p.Versions...))
+}
+
 func (c *console) readRunForm(v *visit) (form runForm, err error) {
-	form.Prompt, err = c.findVersion(v, nil, v.Param("version"))
-	if err != nil {
-		return form, err
-	}
-	if form.Prompt.Version == 0 {
-		return form, badRequest("This is a plain template. Save it as a version first.")
-	}
 	datasets, err := c.datasets().ListDatasets(v.ctx, &pb.ListDatasetsRequest{Limit: maxRunChoices})
 	if err != nil {
 		return form, err
@@ -72,13 +76,54 @@ func (c *console) readRunForm(v *visit) (form runForm, err error) {
 		v.noteCut("Only the first %s datasets are offered.", count(len(datasets.Datasets)))
 	}
 	form.Datasets = datasets.Datasets
+	initial := cmp.Or(form.Datasets...)
+	if v.Param("dataset") != "" {
+		initial, err = c.datasets().GetDataset(v.ctx, &pb.DatasetRequest{Dataset: v.Param("dataset")})
+		if err != nil {
+			return form, err
+		}
+		form.Datasets = []*pb.Dataset{initial}
+	}
+	form.Dataset = v.Typed("dataset", initial.GetName())
+	if c.expectsOutputs(v, form.Dataset) {
+		form.Preselected = "correctness"
+	}
+	form.judges = selectedJudges(v, form.Preselected)
+	if v.Param("name") != "" || v.Param("version") != "" {
+		return c.withVersions(v, form)
+	}
+	v.Section = "datasets"
+	form.Baseline = baselineNone
+	if v.field("baseline_model") != "" {
+		form.Baseline = baselineItems
+	}
+	list, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Limit: promptsPerPage})
+	form.Prompts = list.GetPrompts()
+	return form, err
+}
+
+// expectsOutputs reports whether an item on the first page of a dataset has an expected output.
+func (c *console) expectsOutputs(v *visit, dataset string) bool {
+	req := &pb.ListDatasetItemsRequest{Dataset: dataset, AsJson: true, Limit: maxRunChoices}
+	list, _ := c.datasets().ListItems(v.ctx, req) // the estimate reports a failure
+	return slices.ContainsFunc(list.GetItems(), func(item *pb.DatasetItem) bool { return unquoted(item.Json.GetExpectedOutput()) != "" })
+}
+
+// withVersions adds the version that the address names, and its possible baselines.
+func (c *console) withVersions(v *visit, form runForm) (_ runForm, err error) {
+	form.Prompt, err = c.findVersion(v, nil, v.Param("version"))
+	if err != nil {
+		return form, err
+	}
+	if form.Prompt.Version == 0 {
+		return form, badRequest("This is a plain template. Save it as a version first.")
+	}
 	list, err := c.prompts().ListPrompts(v.ctx, &pb.ListPromptsRequest{Name: form.Prompt.Name, Limit: 1})
 	summary := cmp.Or(list.GetPrompts()...)
 	form.Production = summary.GetLabels()["production"]
 	form.Versions = slices.DeleteFunc(summary.GetVersions(), func(version int32) bool { return version == form.Prompt.Version })
 	slices.Reverse(form.Versions)
 	form.Baseline = v.Typed("baseline", form.defaultBaseline())
-	form.judges = selectedJudges(v)
 	return form, err
 }
 
@@ -98,14 +143,16 @@ func (f runForm) defaultBaseline() string {
 	return baselineItems
 }
 
-func selectedJudges(v *visit) (judges []string) {
-	if !v.Submitted("dataset") {
-		return []string{"correctness"}
-	}
+// selectedJudges lets a preselection that the user has not changed follow the dataset.
+func selectedJudges(v *visit, preselected string) (judges []string) {
 	for _, name := range slices.Concat(v.r.PostForm["judge"], strings.Split(v.field("other_judges"), ",")) {
 		if strings.TrimSpace(name) != "" {
 			judges = append(judges, strings.TrimSpace(name))
 		}
+	}
+	isUnchanged := v.Submitted("preselected") && v.field("preselected") == strings.Join(judges, ",")
+	if isUnchanged || !v.Submitted("dataset") {
+		return strings.Fields(preselected)
 	}
 	return judges
 }
@@ -117,33 +164,29 @@ func (c *console) planRun(v *visit) (*plan, error) {
 		return nil, err
 	}
 	version := form.Prompt
-	p := c.newPlan(v, "run", "Run on dataset", configuredModel(version))
+	own := c.ownModel(v, version)
+	p := c.newPlan(v, "run", "Run on dataset", own)
+	p.Model = cmp.Or(p.Model, own, "MODEL") // for the command, if there is no endpoint
 	p.auditMethod = "ConsoleRunDataset"
-	p.nodeIDs = []string{version.Id}
-	p.subject = []any{version.Id, version.CreatedAt}
+	p.nodeIDs = []string{version.GetId()}
+	p.subject = []any{version.GetId(), version.GetCreatedAt()}
 	p.conclude = func(state *workState) string { return c.concludeRun(v, state) }
 	p.Form = form
-	words := []string{
-		"dataset", "run", v.Typed("dataset", "DATASET"),
-		"--prompt", version.Name, "--prompt-version", version.TemplateVersion, "--model", cmp.Or(p.Model, "MODEL"),
-	}
-	for _, name := range form.judges {
-		words = append(words, "--judge", name)
-	}
-	p.Command = v.Command(words...)
 	for _, dataset := range form.Datasets {
 		if dataset.Name == v.field("dataset") {
 			p.nodeIDs = append(p.nodeIDs, dataset.Id)
 		}
 	}
-	if v.Submitted("dataset") {
-		p.tasks, p.invalid = form.tasks(v, p.Model)
+	p.tasks, p.invalid = c.planRuns(v, p, form)
+	p.Command = runCommands(v, p.tasks)
+	if !v.Submitted("dataset") {
+		p.tasks = nil // an estimate reads the whole dataset
 	}
 	return p, nil
 }
 
-// tasks returns the run of the baseline, if there is one, and that of the version.
-func (f runForm) tasks(v *visit, model string) ([]Task, error) {
+// planRuns returns the run of the baseline, if there is one, and that of the candidate.
+func (c *console) planRuns(v *visit, p *plan, f runForm) ([]Task, error) {
 	repetitions, err := strconv.ParseInt(v.Typed("repetitions", "1"), 10, 32)
 	if err != nil || repetitions < 1 || repetitions > maxRepetitions {
 		return nil, badRequest("Repetitions must be 1 to %d.", maxRepetitions)
@@ -151,27 +194,101 @@ func (f runForm) tasks(v *visit, model string) ([]Task, error) {
 	if len(f.judges) > maxRunJudges {
 		return nil, badRequest("A run takes at most %d judges.", maxRunJudges)
 	}
-	candidate := RunTask{
-		Dataset: v.field("dataset"), Name: v.trimmed("run"), Repetitions: int32(repetitions),
-		Prompt: &pb.PromptRequest{Name: f.Prompt.Name, Version: &f.Prompt.Version},
+	run := RunTask{
+		Dataset: cmp.Or(f.Dataset, "DATASET"), Name: v.trimmed("run"), Repetitions: int32(repetitions),
 		Judges: f.judges, JudgeModel: v.field("judge_model"),
 	}
-	baseline := candidate
-	if candidate.Name != "" {
-		baseline.Name += "-baseline"
+	candidate := p.newRun(run, f.Prompt, p.Model)
+	if f.Baseline == baselineNone {
+		return []Task{candidate}, nil
+	}
+	version, err := c.readBaseline(v, f)
+	if err != nil {
+		return nil, err
+	}
+	model := c.baselineModel(v, p, version, f.Prompt)
+	if f.Prompt == nil && model == p.Model {
+		return nil, badRequest("Choose another model for the baseline, or none.")
+	}
+	if model != p.Model {
+		candidate.Run.DefaultJudgeModel = model
+	}
+	if run.Name != "" {
+		run.Name += "-baseline"
+	}
+	return []Task{p.newRun(run, version, model), candidate}, nil
+}
+
+// readBaseline returns nil for the items' own messages.
+func (c *console) readBaseline(v *visit, f runForm) (*pb.Prompt, error) {
+	if f.Baseline == baselineItems {
+		return nil, nil
 	}
 	version, err := strconv.ParseInt(f.Baseline, 10, 32)
-	switch {
-	case f.Baseline == baselineNone:
-		return []Task{{Run: &candidate, Model: model}}, nil
-	case f.Baseline == baselineItems:
-		baseline.Prompt = nil
-	case err != nil:
+	if err != nil {
 		return nil, badRequest("The baseline must be a version's number, not %.40q.", f.Baseline)
-	default:
-		baseline.Prompt = &pb.PromptRequest{Name: f.Prompt.Name, Version: new(int32(version))}
 	}
-	return []Task{{Run: &baseline, Model: model}, {Run: &candidate, Model: model}}, nil
+	return c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: f.Prompt.Name, Version: new(int32(version))})
+}
+
+// baselineModel prefers the form's model to the baseline's own, and that to the candidate's.
+func (c *console) baselineModel(v *visit, p *plan, baseline, candidate *pb.Prompt) string {
+	own := c.ownModel(v, baseline)
+	if len(p.Models) == 0 {
+		return cmp.Or(own, p.Model)
+	}
+	typed := v.field("baseline_model")
+	if typed == "" && own == "" && configuredModel(candidate) != "" {
+		p.warn("The baseline names no model, so it also runs on %.80q. To test a change of model, choose the baseline's.", p.Model)
+	}
+	return p.chooseModel(typed, p.Model, own)
+}
+
+// newRun returns the task for a version, which may be nil. The default name is that of `dataset run`.
+func (p *plan) newRun(run RunTask, version *pb.Prompt, model string) Task {
+	name := model
+	if version != nil {
+		run.Prompt = &pb.PromptRequest{Name: version.Name, Version: &version.Version}
+		name = fmt.Sprintf("%s-v%d-%s", version.Name, version.Version, model)
+	}
+	run.Name = cmp.Or(run.Name, name)
+	if own := allowedModel(p.Models, configuredModel(version)); own != "" && own != model {
+		p.warn("Version %d names the model %q, but runs on %.80q.", version.GetVersion(), own, model)
+	}
+	return Task{Run: &run, Model: model}
+}
+
+// runCommands returns a line for each run, and one that compares two.
+func runCommands(v *visit, tasks []Task) string {
+	var lines []string
+	for _, task := range tasks {
+		lines = append(lines, v.Command(task.Run.words(task.Model)...))
+	}
+	if len(tasks) == 2 {
+		lines = append(lines, v.Command("dataset", "compare", tasks[0].Run.Dataset, tasks[0].Run.Name, tasks[1].Run.Name))
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (r *RunTask) words(model string) []string {
+	words := []string{"dataset", "run", r.Dataset, r.Name, "--model", model}
+	if r.Prompt != nil {
+		words = append(words, "--prompt", r.Prompt.Name, "--prompt-version", fmt.Sprint(r.Prompt.GetVersion()))
+	}
+	if r.Repetitions > 1 {
+		words = append(words, "--repetitions", fmt.Sprint(r.Repetitions))
+	}
+	for _, name := range r.Judges {
+		words = append(words, "--judge", name)
+	}
+	switch {
+	case len(r.Judges) == 0:
+	case r.JudgeModel != "":
+		words = append(words, "--judge-model", r.JudgeModel)
+	case r.DefaultJudgeModel != "":
+		words = append(words, "--default-judge-model", r.DefaultJudgeModel)
+	}
+	return words
 }
 
 // concludeRun leads to the comparison, unless there is a failure to show. A warning may quote its item, so it goes with the item.

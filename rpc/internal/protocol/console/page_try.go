@@ -5,6 +5,7 @@ package console
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -48,10 +49,6 @@ func (c *console) readReplayable(v *visit, id string) (*pb.GetContextResponse, e
 // quotable returns what the replay of a call, which may be nil, can quote.
 func quotable(call *pb.GetContextResponse) []any {
 	return []any{call.GetResponseId(), call.GetChatRequest().GetJson(), call.GetOutput(), call.GetError(), call.GetSources()}
-}
-
-func configuredModel(p *pb.Prompt) string {
-	return p.GetConfig().GetStructValue().GetFields()["model"].GetStringValue()
 }
 
 // tryPage first puts a prompt's example call into the address, so that new traffic does not change it.
@@ -113,26 +110,41 @@ func (c *console) planTry(v *visit) (*plan, error) {
 	p.nodeIDs = []string{call.GetResponseId(), form.Prompt.GetId()}
 	p.subject = append(quotable(call), call.GetVariablesJson(), form.Prompt.GetId(), form.Prompt.GetCreatedAt())
 	p.Form = &form
-	words := []string{"replay", cmp.Or(call.GetResponseId(), "CALL")}
-	if form.Prompt.GetVersion() > 0 {
-		words = append(words, "--prompt", form.Prompt.Name, "--prompt-version", form.Prompt.TemplateVersion)
-	}
-	p.Command = v.Command(words...)
 
 	task := &ReplayTask{Config: strings.TrimSpace(v.Typed("config", form.Prompt.GetConfigJson())), Question: v.field("question")}
 	switch {
 	case form.Prompt != nil:
 		p.invalid = form.editPrompt(v, task)
 	case len(call.Messages) > maxTriedMessages || len(call.ChatRequest.Json) > maxWorkFormBytes:
-		return nil, badRequest("The editor takes at most %s messages and 1 MiB. Replay this call with: %s", count(maxTriedMessages), p.Command)
+		return nil, badRequest("The editor takes at most %s messages and 1 MiB. Replay this call with: %s",
+			count(maxTriedMessages), form.command(v, p.Model, nil))
 	default:
 		p.invalid = form.editMessages(v, task)
 	}
 	if err := json.Unmarshal([]byte(cmp.Or(task.Config, "{}")), new(any)); err != nil {
 		p.invalid = badRequest("The config is not valid JSON: %v.", err)
 	}
+	if withModel(task.Config, p.Model, p.Models) != task.Config {
+		p.warn(`Try ignores the config's "model", and calls %.80q. Save as version stores that model.`, p.Model)
+	}
 	p.tasks = []Task{{Replay: task, Model: p.Model, Call: call}}
+	p.Command = form.command(v, p.Model, task.Variables)
+	p.CommandNote = "The command replays a recorded call with stored text. To include an edited text or config, save it as a version, and try that."
 	return p, nil
+}
+
+func (f *tryForm) command(v *visit, model string, variables map[string]string) string {
+	words := []string{"replay", cmp.Or(f.Call.GetResponseId(), "CALL")}
+	if f.Prompt.GetVersion() > 0 {
+		words = append(words, "--prompt", f.Prompt.Name, "--prompt-version", f.Prompt.TemplateVersion)
+	}
+	if model != "" {
+		words = append(words, "--model", model)
+	}
+	for _, name := range slices.Sorted(maps.Keys(variables)) {
+		words = append(words, "--var", name+"="+variables[name])
+	}
+	return v.Command(words...)
 }
 
 // instructionsOf returns the leading system messages, or else the first message.
@@ -236,7 +248,7 @@ func (c *console) saveTried(v *visit) (string, error) {
 	if err != nil && !hasStatus(err, http.StatusNotFound) {
 		return "", err
 	}
-	version.ConfigJson = cmp.Or(version.ConfigJson, latest.GetConfigJson())
+	version.ConfigJson = withModel(cmp.Or(version.ConfigJson, latest.GetConfigJson()), v.field("model"), c.models())
 	isOneText := len(instructions) == 1 && instructions[0].Role != jsonChoice
 	if latest.GetType() == "text" && isOneText {
 		version.Type = "text"

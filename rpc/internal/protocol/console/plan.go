@@ -41,9 +41,12 @@ type plan struct {
 
 	Form    any
 	Command string
+	// CommandNote says what the page does and the command cannot.
+	CommandNote string
 	// Models is empty if the server has no evaluation endpoint.
 	Models   []string
 	Model    string
+	Warnings []string
 	Token    string
 	Estimate *estimate
 	Work     *workState
@@ -78,8 +81,7 @@ func (c *console) models() []string {
 // newPlan selects the form's model, or else the first preferred one that is allowed.
 func (c *console) newPlan(v *visit, template, title string, preferred ...string) *plan {
 	p := &plan{template: template, title: title, Token: rand.Text(), Models: c.models()}
-	preferred = slices.DeleteFunc(preferred, func(model string) bool { return !slices.Contains(p.Models, model) })
-	p.Model = v.Typed("model", cmp.Or(append(preferred, p.Models...)...))
+	p.Model = p.chooseModel(v.field("model"), cmp.Or(p.Models...), preferred...)
 	return p
 }
 

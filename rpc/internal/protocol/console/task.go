@@ -55,6 +55,8 @@ type RunTask struct {
 	Judges      []string
 	JudgeModel  string
 	Repetitions int32
+	// DefaultJudgeModel is for the judges that name no model, in place of that of the run.
+	DefaultJudgeModel string
 }
 
 // A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already.
