@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +12,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/textdiff"
 )
@@ -131,6 +133,9 @@ type runsView struct {
 	Pairs         []*pb.DatasetRunPair
 	Verdict       *pb.DatasetVerdict
 	lowerIsBetter []string
+	Warnings      []string
+	// Tested is the prompt version of the candidate, or nil.
+	Tested *pb.Prompt
 }
 
 // A resultRow is an item with its result in each run.
@@ -258,11 +263,64 @@ func (c *console) resultsPage(v *visit) error {
 	view := runsView{
 		Runs: []*pb.DatasetRun{reply.Baseline, reply.Candidate}, Next: reply.NextPageToken,
 		Pairs: reply.Pairs, Verdict: reply.Verdict, lowerIsBetter: lower,
+		Warnings: reply.Warnings, Tested: c.testedVersion(v, reply.Pairs),
 	}
 	b := c.newBuilder(v, wholeLimits)
 	for _, pair := range reply.Pairs {
 		view.addRow(b, pair.Baseline, pair.Candidate)
 	}
-	v.Cuts = append(v.Cuts, reply.Warnings...)
+	ranOn := reply.Candidate.Metadata.GetStructValue().GetFields()["model"].GetStringValue()
+	named := configuredModel(view.Tested)
+	if ranOn != "" && named != "" && allowedModel([]string{ranOn}, named) == "" {
+		view.Warnings = append(view.Warnings, fmt.Sprintf("Version %d names the model %.80q, but ran on %.80q.", view.Tested.Version, named, ranOn))
+	}
 	return v.show("dataset_results", "Compare runs", view)
+}
+
+// testedVersion returns the managed prompt of the candidate's first call, or nil.
+func (c *console) testedVersion(v *visit, pairs []*pb.DatasetRunPair) *pb.Prompt {
+	at := slices.IndexFunc(pairs, func(p *pb.DatasetRunPair) bool { return p.Candidate.GetResponseId() != "" })
+	if at < 0 {
+		return nil
+	}
+	node, _ := c.graph.GetNode(v.ctx, &pb.GetNodeRequest{NodeId: pairs[at].Candidate.ResponseId}) // it may be archived
+	call := stored.Call(node)
+	number, err := strconv.ParseInt(call.GetPromptVersion(), 10, 32)
+	if err != nil {
+		return nil
+	}
+	version, _ := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: call.GetPromptName(), Version: new(int32(number))}) // it may be deleted
+	return version
+}
+
+// IsPromoted reports whether the tested version is in production.
+func (view runsView) IsPromoted() bool { return slices.Contains(view.Tested.GetLabels(), "production") }
+
+// IsUnscored reports whether a pair is the same only because it has no score to compare.
+func (runsView) IsUnscored(p *pb.DatasetRunPair) bool {
+	return p.Change == "same" && len(p.Baseline.GetScores()) == 0
+}
+
+// Unchanged divides the verdict's count of same pairs by whether they are scored, as far as the first page shows that.
+func (view runsView) Unchanged() map[string]int32 {
+	same := view.Verdict.Same
+	var scored int64
+	var unscored int32
+	for _, score := range view.Runs[0].Summary.GetScores() {
+		scored = max(scored, score.Count)
+	}
+	for _, pair := range view.Pairs {
+		if view.IsUnscored(pair) {
+			unscored++
+		}
+	}
+	switch {
+	case scored == 0:
+		return map[string]int32{"Not scored": same}
+	case view.Next != "" && scored < int64(view.Runs[0].ItemCount):
+		return map[string]int32{"Same or not scored": same}
+	case unscored > 0:
+		return map[string]int32{"Same": same - unscored, "Not scored": unscored}
+	}
+	return map[string]int32{"Same": same}
 }
