@@ -50,13 +50,13 @@ FUZZARGS :=
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help help-all build run cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
+.PHONY: help help-all build run tutorial cluster test-long test-unit test-integration test-npm test-s3 test-tools cover fuzz gen clean \
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
 	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
-MAIN_TARGETS := run build test test-e2e lint check bench gen cluster clean
+MAIN_TARGETS := run tutorial build test test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
 describe = sed -n "s/^\($(1)\):[^\#]*\#\# /  make \1$$(printf '\t')/p" $(MAKEFILE_LIST)
 
@@ -74,6 +74,11 @@ build: ## build bin/memory-graph
 # ARGS are flags of `memory-graph dev`, such as --in-memory.
 run: build ## start a dev server with sample data
 	exec bin/memory-graph dev --sample $(ARGS)
+
+# The data stays in memory, so that the stand-in never scores the traces of `make run`.
+STAND_IN_PORT := 50080
+tutorial: build ## start the sample in memory, with a stand-in for a model (needs Python 3)
+	exec python3 docs/start/stand_in.py $(STAND_IN_PORT) bin/memory-graph dev --sample --in-memory $(ARGS)
 
 # ARGS are flags of `memory-graph cluster local`, such as --nodes 5 or --any-port.
 cluster: build ## start three local nodes

@@ -1,4 +1,4 @@
-"""Runs the program and the console blocks of each tutorial. The test's servers and packages replace its step 1."""
+"""Runs the program and the console blocks of each tutorial. The test's servers and packages replace its setup."""
 
 import os
 import re
@@ -52,7 +52,7 @@ def test_the_tutorial_prints_what_it_shows(tmp_path: Path, stand_in: str, name: 
     path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
     steps = re.split(r"^\$ ", "".join(blocks(page, "console")), flags=re.MULTILINE)[1:]
     assert len(steps) == page.count("\n$ ") > 0
-    assert len(blocks(page, "sh")) == 2, "only step 1 may have commands that are not run"
+    assert len(blocks(page, "sh")) == 2, "only the setup may have commands that are not run"
 
     data = str(tmp_path / "data")
     with servers.memory_graph("dev", "--data-dir", data, "--grpc-port", "0", "--metrics-port", "0", *flags) as url:
