@@ -54,6 +54,9 @@ type plan struct {
 	Others []*work
 }
 
+// Page names the page that the plan belongs to.
+func (p *plan) Page() string { return p.template }
+
 type estimate struct {
 	Reports    taskReports
 	Problem    string
