@@ -92,9 +92,12 @@ func (r *Replayer) warn(format string, args ...any) {
 }
 
 // answerText returns the text and the tool calls of a new answer, in the same form as those of a recorded one.
+func answerMessage(result spend.Result) map[string]any {
+	return map[string]any{"role": "assistant", "content": result.Text, "refusal": result.Refusal, "tool_calls": result.ToolCalls}
+}
+
 func answerText(result spend.Result) string {
-	message := map[string]any{"content": result.Text, "refusal": result.Refusal, "tool_calls": result.ToolCalls}
-	fields, _ := structpb.NewStruct(message) // it was decoded from JSON
+	fields, _ := structpb.NewStruct(answerMessage(result)) // it was decoded from JSON
 	return judge.Text(fields)
 }
 
@@ -103,6 +106,8 @@ type answer struct {
 	Text         string `json:"text"`
 	FinishReason string `json:"finish_reason,omitempty"`
 	Error        string `json:"error,omitempty"`
+	// Message is a new answer as a chat message, with its tool calls apart from its text.
+	Message map[string]any `json:"message,omitempty"`
 }
 
 type comparison struct {
@@ -155,7 +160,10 @@ func (r *Replayer) send(ctx context.Context, q request) (*answer, error) {
 	if result.CutOff() {
 		r.warn("the new answer was cut off (%s)", result.FinishReason)
 	}
-	return &answer{Model: cmp.Or(result.Model, q.model()), Text: answerText(result), FinishReason: result.FinishReason}, nil
+	return &answer{
+		Model: cmp.Or(result.Model, q.model()), Text: answerText(result), FinishReason: result.FinishReason,
+		Message: answerMessage(result),
+	}, nil
 }
 
 func (c comparison) text() string {

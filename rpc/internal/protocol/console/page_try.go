@@ -23,7 +23,10 @@ const (
 )
 
 type replayReport struct {
-	Recorded, Replayed struct{ Model, Text, Error string }
+	Replayed struct {
+		Model   string
+		Message map[string]any
+	}
 }
 
 type tryForm struct {
@@ -162,6 +165,7 @@ func (f *tryForm) editMessages(v *visit, task *ReplayTask) (err error) {
 		return err
 	}
 	all := v.EditedMessages(string(request.Messages))
+	addPreviews(all)
 	f.Instructions = instructionsOf(all)
 	rest := all[len(f.Instructions):]
 	question := lastQuestionIndex(rest)

@@ -19,7 +19,11 @@ const (
 
 // An editedMessage is one message of the form. Members is a JSON object of what the form has no field for, or empty.
 // It includes the exact content if a textarea would alter that.
-type editedMessage struct{ Role, Content, Members string }
+type editedMessage struct {
+	Role, Content, Members string
+	// Preview is set only by addPreviews.
+	Preview *entry
+}
 
 // Roles returns the choices, which include the message's own role.
 func (m editedMessage) Roles() []string {
@@ -49,7 +53,7 @@ func (v *visit) BlankMessages() []editedMessage {
 func (v *visit) typedMessages() (all []editedMessage) {
 	form := v.r.PostForm
 	for i := range min(len(form["role"]), len(form["content"]), len(form["members"])) {
-		all = append(all, editedMessage{form["role"][i], asField(form["content"][i]), form["members"][i]})
+		all = append(all, editedMessage{Role: form["role"][i], Content: asField(form["content"][i]), Members: form["members"][i]})
 	}
 	return all
 }

@@ -184,11 +184,13 @@ function editMessages(event) {
   }
   if (button.dataset.edit === "add" || message.matches(":only-child")) {
     const added = /** @type {Element} */ (message.cloneNode(true));
+    added.replaceChildren(...added.querySelectorAll(".filters, input, textarea")); // without the preview and its folds
     for (const field of [...added.querySelectorAll("textarea"), ...inputs("input", added)]) field.value = "";
     for (const role of added.querySelectorAll("select")) role.value = "user";
     message.after(added);
   }
-  (message.nextElementSibling ?? message.previousElementSibling)?.querySelector("textarea")?.focus();
+  const next = (message.nextElementSibling ?? message.previousElementSibling)?.querySelector("summary, textarea");
+  if (next instanceof HTMLElement) next.focus();
   if (button.dataset.edit === "remove") message.remove();
 }
 
