@@ -221,7 +221,7 @@ func (w *Watcher) load(ctx context.Context) (err error) {
 		}
 		w.caller.ExpectOutages()
 	}
-	w.report = trafficReport{Traces: map[outcome]int{}}
+	w.report = newTrafficReport(w.Judge)
 	w.judge, err = w.loadJudge(ctx, w.Judge, w.rule.Model, "")
 	if err != nil {
 		return err

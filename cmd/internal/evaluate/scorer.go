@@ -3,6 +3,7 @@ package evaluate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/rating"
 )
 
+// judgeSource marks the scores that a judge may replace.
+const judgeSource = "judge"
+
 // A scorer judges single traces.
 type scorer struct {
 	runner
@@ -36,8 +40,15 @@ type traceScores struct {
 	own     *pb.Score
 	reviews []*pb.Score
 	// foreign is true if another evaluator has scored the trace under the judge's name.
-	foreign    bool
+	foreign bool
+	// overruled is true if a score of another source has the id of the judge's own.
+	overruled  bool
 	correction string
+}
+
+// cover reports whether an answer needs no new score.
+func (t traceScores) cover(responseID string) bool {
+	return t.foreign || t.overruled || isCurrent(t.own, responseID)
 }
 
 func (s *scorer) scoreID(traceID string) string { return "judge-" + digest(s.Judge, traceID) }
@@ -51,8 +62,9 @@ func (s *scorer) score(ctx context.Context, c *candidate) (outcome, error) {
 	if err != nil {
 		return "", err
 	}
-	hasScore := found.foreign || isCurrent(found.own, c.responseID)
-	if hasScore && !s.IgnoreScores {
+	s.noteOutdated(c, found.own)
+	replaces := s.Replace && c.outdatedBy != ""
+	if found.cover(c.responseID) && !s.IgnoreScores && !replaces {
 		s.compare(found)
 		return alreadyScored, nil
 	}
@@ -113,7 +125,7 @@ func (s *scorer) ask(ctx context.Context, trace *pb.TraceSummary, found traceSco
 	defer cancel()
 	// The target is the trace, because a score of the call would change which answer the trace shows.
 	found.own, err = s.scores.Put(ctx, &pb.Score{
-		Id: s.scoreID(trace.TraceId), Name: s.Judge, Value: verdict.Value, Comment: verdict.Reason, Source: "judge",
+		Id: s.scoreID(trace.TraceId), Name: s.Judge, Value: verdict.Value, Comment: verdict.Reason, Source: judgeSource,
 		TraceId: trace.TraceId, Metadata: metadata, KeepsRetention: true,
 	})
 	if status.Code(err) == codes.Unavailable && s.Follow {
@@ -136,6 +148,21 @@ func isCurrent(own *pb.Score, responseID string) bool {
 	return own != nil && (judged == responseID || unknown)
 }
 
+// noteOutdated counts a judge's score that another version or model gave. Archived or masked metadata counts as current.
+func (s *scorer) noteOutdated(c *candidate, own *pb.Score) {
+	fields := own.GetMetadata().GetStructValue().GetFields()
+	version := int32(fields["prompt_version"].GetNumberValue())
+	model := fields["model"].GetStringValue()
+	isMasked := strings.ContainsAny(model, "[<*")
+	otherModel := s.judge.model != "" && model != s.judge.model && !isMasked
+	otherVersion := version != s.judge.Prompt.Version
+	origin := ""
+	if model != "" && (otherModel || otherVersion) {
+		origin = fmt.Sprintf("version %d with %s", version, model)
+	}
+	s.report.setOutdated(c, origin)
+}
+
 func (s *scorer) readScores(ctx context.Context, traceID string) (found traceScores, err error) {
 	for page, err := range client.Pages(ctx, s.scores.List, &pb.ListScoresRequest{TraceId: traceID}) {
 		if err != nil {
@@ -143,8 +170,12 @@ func (s *scorer) readScores(ctx context.Context, traceID string) (found traceSco
 		}
 		for _, score := range page.Scores {
 			human := slices.ContainsFunc(s.ReviewSources, func(source string) bool { return strings.EqualFold(source, score.Source) })
+			hasOwnID := score.Id == s.scoreID(traceID)
+			if hasOwnID {
+				found.overruled = score.Source != judgeSource
+			}
 			switch {
-			case score.Id == s.scoreID(traceID):
+			case hasOwnID && !found.overruled:
 				found.own = score
 			case score.DataType == "correction":
 				found.correction = cmp.Or(found.correction, score.Value.GetStringValue())

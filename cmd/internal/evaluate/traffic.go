@@ -52,6 +52,8 @@ type TrafficOptions struct {
 	Follow bool
 	// IgnoreScores treats scored traces as new, to estimate the cost of future ones.
 	IgnoreScores bool
+	// Replace judges a trace again if the judge's own score is of another version or model.
+	Replace bool
 	// A trace is judged Settle after its last step, or MaxWait after it if it looks unfinished.
 	Settle, MaxWait time.Duration
 	// Human reviews are the scores with the name ReviewScore and one of ReviewSources.
@@ -67,6 +69,8 @@ type candidate struct {
 	failures       int
 	// interruptions counts its visits that an error such as an outage ended. It is visited after the others, in case it is the cause.
 	interruptions int
+	// outdatedBy names the version and model of its score, if they are not the present ones.
+	outdatedBy string
 	// notBefore is the earliest time for a rule's next visit.
 	notBefore time.Time
 	// done is true if the trace needs no attention until it gets another step.
@@ -88,21 +92,14 @@ func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o Traffic
 		return err
 	}
 	defer caller.Close()
-	s := &scorer{
-		runner: runner{server: c, caller: caller, flags: flags}, TrafficOptions: o,
-		traces: graphgrpc.NewTraceServiceClient(c.Conn), scores: graphgrpc.NewScoreServiceClient(c.Conn),
-		report: trafficReport{Judge: o.Judge, Traces: map[outcome]int{scored: 0}},
-	}
-	s.judge, err = s.loadJudge(ctx, o.Judge, flags.Model, "")
+	r := runner{server: c, caller: caller, flags: flags}
+	j, err := r.loadJudge(ctx, o.Judge, flags.Model, "")
 	if err != nil {
 		return err
 	}
-	s.reviewDefinition = s.judge.Definition
-	if o.ReviewScore != o.Judge {
-		s.reviewDefinition, err = judge.Definition(ctx, c.Conn, o.ReviewScore)
-		if err != nil {
-			return err
-		}
+	s, err := r.newScorer(ctx, j, o)
+	if err != nil {
+		return err
 	}
 	if err := s.prepare(ctx, s.judge); err != nil {
 		return err
@@ -114,6 +111,44 @@ func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o Traffic
 		return err
 	}
 	return cmp.Or(s.exitError(stopped, s.report.Traces[failed]), err)
+}
+
+func (r runner) newScorer(ctx context.Context, j modelJudge, o TrafficOptions) (s *scorer, err error) {
+	s = &scorer{
+		runner: r, TrafficOptions: o, judge: j, reviewDefinition: j.Definition, report: newTrafficReport(o.Judge),
+		traces: graphgrpc.NewTraceServiceClient(r.server.Conn), scores: graphgrpc.NewScoreServiceClient(r.server.Conn),
+	}
+	if o.ReviewScore != o.Judge {
+		s.reviewDefinition, err = judge.Definition(ctx, r.server.Conn, o.ReviewScore)
+	}
+	return s, err
+}
+
+// CompareScores prints the part of the report that needs no endpoint: the agreement and the outdated scores. model may be empty.
+func CompareScores(ctx context.Context, c *cli.Call, model string, o TrafficOptions) error {
+	j, err := judge.Load(ctx, c.Conn, o.Judge)
+	if err != nil {
+		return err
+	}
+	s, err := runner{server: c}.newScorer(ctx, modelJudge{Judge: j, model: model}, o)
+	if err != nil {
+		return err
+	}
+	f := &follower{scorer: s}
+	if err := f.list(ctx); err != nil {
+		return err
+	}
+	for _, trace := range f.candidates {
+		found, err := s.readScores(ctx, trace.id)
+		if err != nil {
+			return err
+		}
+		s.noteOutdated(trace, found.own)
+		if found.cover(trace.responseID) {
+			s.compare(found)
+		}
+	}
+	return c.Out.ShowValue(s.report, s.report.text)
 }
 
 // hasEnded also reads the deadline, which a server may report before the context does.

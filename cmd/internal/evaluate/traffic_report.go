@@ -2,6 +2,7 @@ package evaluate
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -33,10 +34,44 @@ type trafficReport struct {
 	SkipReasons []string     `json:"skip_reasons,omitempty"`
 	Agreement   *agreement   `json:"agreement,omitempty"`
 	Spending    spend.Totals `json:"spending"`
+	// Outdated counts the judge's remaining scores of another version or model, by their origin.
+	Outdated map[string]int `json:"outdated_scores,omitempty"`
+	Replaced int            `json:"replaced_scores,omitempty"`
+}
+
+func newTrafficReport(judgeName string) trafficReport {
+	return trafficReport{Judge: judgeName, Traces: map[outcome]int{scored: 0}, Outdated: map[string]int{}}
+}
+
+// setOutdated replaces the origin of a trace's outdated score, which is "" if it has none.
+func (r *trafficReport) setOutdated(c *candidate, origin string) {
+	r.Outdated[c.outdatedBy]--
+	if r.Outdated[c.outdatedBy] <= 0 {
+		delete(r.Outdated, c.outdatedBy)
+	}
+	c.outdatedBy = origin
+	if origin != "" {
+		r.Outdated[origin]++
+	}
+}
+
+func (r *trafficReport) outdatedText() string {
+	if len(r.Outdated) == 0 {
+		return ""
+	}
+	var lines []string
+	for _, origin := range slices.Sorted(maps.Keys(r.Outdated)) {
+		lines = append(lines, fmt.Sprintf("%d by %s", r.Outdated[origin], origin))
+	}
+	return strings.Join(examples(lines), "\n") + "\nthese verdicts count until --replace scores them again"
 }
 
 // count replaces the outcome of a trace, unless this run has scored it.
 func (r *trafficReport) count(c *candidate, result outcome) {
+	if result == scored && c.outdatedBy != "" {
+		r.Replaced++
+		r.setOutdated(c, "")
+	}
 	if c.outcome == scored {
 		return
 	}
@@ -62,6 +97,7 @@ func (r *trafficReport) text() string {
 		fields = append(fields, strings.ReplaceAll(string(o), "_", " "), cli.CountIfAny(int64(r.Traces[o])))
 	}
 	fields = append(fields, "skipped because", strings.Join(r.SkipReasons, "; "))
+	fields = append(fields, "replaced", cli.CountIfAny(int64(r.Replaced)), "outdated", r.outdatedText())
 	if r.Agreement != nil {
 		fields = append(fields, r.Agreement.fields()...)
 	}

@@ -33,6 +33,7 @@ An invalid reply stores nothing. Repeat the command to continue; it does not pay
 			selection.ExcludeExperiments()
 			f.Var(cli.OptionalText{Value: &req.Model}, "trace-model", "only traces that have a call of this model")
 			f.Float64Var(&o.Sample, "sample", 1, "share of the traces to score, such as 0.1; every run picks the same ones")
+			f.BoolVar(&o.Replace, "replace", false, "score again where the judge's own score is of another version or model; other scores stay")
 			f.BoolVar(&o.Follow, "follow", false, "keep scoring new traces until interrupted")
 			f.DurationVar(&o.Settle, "settle", 0, "time without a new step before a trace is scored (default 10s with --follow)")
 			f.DurationVar(&o.MaxWait, "max-wait", evaluate.DefaultMaxWait, "the same for a trace that lacks its root span, or ends in a tool call")
