@@ -24,8 +24,9 @@ import (
 )
 
 const (
+	day = 24 * time.Hour
 	// maxTraceAge is how long after its start a rule may judge a trace.
-	maxTraceAge = 7 * 24 * time.Hour
+	maxTraceAge = 7 * day
 	// stepDuration is the time after which a rule interrupts its backlog to look for new traces and a new version of the judge.
 	stepDuration = 5 * time.Second
 	// revisitInterval is the time between two visits of a trace that is running or has failed.
@@ -53,6 +54,8 @@ type Watcher struct {
 	stale       bool
 	nextListing time.Time
 	backoff     time.Duration
+	// budgetDay is the UTC day of the last step.
+	budgetDay time.Time
 }
 
 // CheckRule returns an error if a rule's judge or selection cannot be used.
@@ -127,6 +130,7 @@ func (w *Watcher) work(ctx context.Context) (more bool, err error) {
 	if err := w.refresh(ctx); err != nil {
 		return false, err
 	}
+	w.resetInterruptionsDaily()
 	due := w.dueCandidates()
 	if err := cmp.Or(w.writer.flush(ctx), w.host.CheckModel(w.rule.Model)); err != nil || len(due) == 0 {
 		return false, err
@@ -187,10 +191,40 @@ func (w *Watcher) refresh(ctx context.Context) error {
 	if since := began.Add(-overlap); since.After(w.since) {
 		w.since = since
 	}
+	if earlier == nil {
+		w.finishScored(ctx)
+	}
 	return nil
 }
 
-// dueCandidates finishes the traces that must not be judged, and returns those to visit now, oldest first.
+// finishScored finds the traces that an earlier leader scored ahead of the backlog. Over budget, no visit would reach them.
+func (w *Watcher) finishScored(ctx context.Context) {
+	for _, c := range w.candidates {
+		if c.began.Before(w.rule.CreatedAt.AsTime()) {
+			continue
+		}
+		found, err := w.readScores(ctx, c.id) // its visit reports an error
+		if err == nil && found.cover(c.responseID) {
+			c.outcome = alreadyScored
+			c.done = true
+		}
+	}
+}
+
+// resetInterruptionsDaily keeps the refusals of a spent budget from deciding which traces get the next one.
+func (w *Watcher) resetInterruptionsDaily() {
+	today := time.Now().Truncate(day)
+	if today.Equal(w.budgetDay) {
+		return
+	}
+	w.budgetDay = today
+	for _, c := range w.candidates {
+		c.interruptions = 0
+	}
+}
+
+// dueCandidates finishes the traces that must not be judged, and returns those to visit now: the last 24 hours first,
+// then each day before, and the oldest first within a day.
 func (w *Watcher) dueCandidates() (due []*candidate) {
 	now := time.Now()
 	for _, c := range w.candidates {
@@ -207,7 +241,8 @@ func (w *Watcher) dueCandidates() (due []*candidate) {
 		}
 	}
 	slices.SortFunc(due, func(a, b *candidate) int {
-		return cmp.Or(cmp.Compare(a.interruptions, b.interruptions), a.arrived.Compare(b.arrived))
+		byDay := cmp.Compare(now.Sub(a.arrived)/day, now.Sub(b.arrived)/day)
+		return cmp.Or(cmp.Compare(a.interruptions, b.interruptions), byDay, a.arrived.Compare(b.arrived))
 	})
 	return due
 }

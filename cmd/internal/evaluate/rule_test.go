@@ -34,6 +34,8 @@ type ruleServer struct {
 	changed               bool
 	modelErr, putErr      error
 	requests, paid, saves int
+	// maxPaid is the budget in calls, unless it is 0.
+	maxPaid int
 }
 
 func withRule(t *testing.T, test func(*testing.T, *ruleServer)) {
@@ -64,6 +66,9 @@ func (s *ruleServer) Save(_ context.Context, c *pb.ScoreRuleCheckpoint) error {
 func (s *ruleServer) Complete(_ context.Context, r chat.Request) (chat.Reply, error) {
 	if s.modelErr != nil {
 		return chat.Reply{}, s.modelErr
+	}
+	if s.maxPaid > 0 && s.paid >= s.maxPaid {
+		return chat.Reply{}, &graph.Error{Kind: graph.Exhausted, Message: "no budget"}
 	}
 	s.paid++
 	if strings.Contains(render.CompactJSON(r.Body), "confusing") {
@@ -149,6 +154,37 @@ func TestSpentBudgetDelaysScoresForAWeek(t *testing.T) {
 		if got := s.checkpoint.Status; got.Failing || got.LastError != "no budget" {
 			t.Errorf("after the recovery: %v", got)
 		}
+	})
+}
+
+func TestRuleOverItsBudgetScoresTheLastDayFirst(t *testing.T) {
+	withRule(t, func(t *testing.T, s *ruleServer) {
+		s.maxPaid = 1
+		s.record("first", 0)
+		s.run(time.Minute)
+		for date := range 4 {
+			<-time.After(12 * time.Hour)
+			for i := range 10 {
+				s.record(fmt.Sprint(date, "-", i), 0)
+			}
+			s.run(6 * time.Minute) // the budget refuses each new trace
+			<-time.After(12 * time.Hour)
+			s.maxPaid += 3
+			s.run(time.Second)
+			today := 0
+			for i := range 10 {
+				today += len(s.scores[fmt.Sprint(date, "-", i)])
+			}
+			if today != 3 {
+				t.Errorf("day %d got %d of the 3 scores", date, today)
+			}
+		}
+		s.failOver()
+		s.run(time.Second)
+		s.want(13, 28, map[string]int64{"scored": 13})
+		s.maxPaid = 0
+		s.run(time.Minute)
+		s.want(41, 0, map[string]int64{"scored": 41})
 	})
 }
 
