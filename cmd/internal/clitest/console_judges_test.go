@@ -1,9 +1,14 @@
 package clitest
 
 import (
+	"fmt"
+	"html"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/spend/spendtest"
 )
 
 func TestConsoleStartsAndStopsAJudge(t *testing.T) {
@@ -47,4 +52,135 @@ func TestConsoleStartsAndStopsAJudge(t *testing.T) {
 func TestConsoleSaysThatJudgesNeedAnEndpoint(t *testing.T) {
 	s := startDevWith(t, nil, on(t.TempDir(), "--in-memory")...)
 	newTryPage(t, s.api).open("scores").want(200, "--evaluation-url", "--follow").without("Estimate cost")
+}
+
+// startReviewed has three answers that people rejected, and a model that rejects them only for a strict judge.
+func startReviewed(t *testing.T) tryServer {
+	s := startTryServer(t, func(r spendtest.Request) spendtest.Reply {
+		if strings.Contains(r.Body, "Refuse") {
+			return spendtest.Reply{Status: 400, Text: "quoted secret"}
+		}
+		return spendtest.Reply{Text: fmt.Sprintf(`{"reason": "r", "score": %d}`, 1-strings.Count(r.Body, "Be strict"))}
+	})
+	for _, source := range []string{"annotation", "ANNOTATION", "user"} {
+		s.recordRudeAnswer(source)
+		s.putScore(`{"name": "polite", "value": 0, "source": %q, "call_id": %[1]q}`, source)
+	}
+	return s
+}
+
+func (s tryServer) recordRudeAnswer(id string) {
+	const call = `{"session_key": %q, "call_id": %[1]q, "environment": "shop", "model": "m", "tags": ["t"], "session_metadata": {"k": "v"},
+ "input": "Help?", "output": "Go away."}`
+	replayServer(s.api).must(s.t, fmt.Sprintf(call, id), "record")
+}
+
+func (s tryServer) putScore(format string, args ...any) {
+	s.t.Helper()
+	body := strings.NewReader(fmt.Sprintf(format, args...))
+	reply, err := newTryPage(s.t, s.api).client.Post("http://"+s.api+"/v1/scores", "application/json", body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != 200 {
+		s.t.Fatal(reply.Status)
+	}
+}
+
+func submatchOf(t *testing.T, text, pattern string) string {
+	t.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if match == nil {
+		t.Fatalf("no match of %s in:\n%s", pattern, text)
+	}
+	return html.UnescapeString(match[len(match)-1])
+}
+
+func (p tryPage) openLink(label string) tryPage {
+	p.t.Helper()
+	return p.open(submatchOf(p.t, p.text, `href="([^"]*)">`+label))
+}
+
+func TestConsoleChecksAndCorrectsAJudge(t *testing.T) {
+	s := startReviewed(t)
+	s.command("tenant", "create", "other")
+	reviews := s.command("score", "list", "--source", "annotation", "-o", "json")
+	writer := s.signIn("default", "writer")
+	reader := s.signIn("default", "reader")
+	other := s.signIn("other", "admin")
+
+	const filter = "traces?environment=shop&model=m&tag=t&metadata=k%3Dv&failed=0&after=1d"
+	editor := writer.request("POST", filter, url.Values{"judge": {""}}).want(200, "3 to score").openLink("New judge")
+	editor.want(200, "{{expected}}").press("name=support").want(400, "exists")
+	form := editor.press("name=polite").want(200, `"polite" selected`, "Estimate: 3 model calls").without(`value="support"`)
+	command := strings.ReplaceAll(submatchOf(t, form.text, `memory-graph (score run .*?) --address`), "'", "")
+	submatchOf(t, s.command(strings.Fields(command+" --dry-run")...), `to score +3\n`)
+	s.recordRudeAnswer("after the estimate")
+	form.press("start=1").finish().want(200, "3 scored", "on 0 of 3 traces")
+	page := reader.open("scores?name=polite").want(200, "on 0 of 3 traces", "0 of the 3 answers").without("Outdated").without("Edit the judge")
+	page.openLink("Read 3 disagreements").want(200, "3 traces", "Go away.").without(`name="judge"`)
+
+	s.command("prompt", "create", "polite", "--text", "Be strict about {{answer}}.")
+	form = writer.open("scores?name=polite").want(200, "3 scores by version 1 with m").openLink("Judge the reviewed traces")
+	form = form.want(200, "Estimate: 0 model calls").press("replace=1&start=1").want(409, "Estimate: 3 model calls", "--replace")
+	reader.text = form.text
+	reader.press("start=1").want(403)
+	reader.request("POST", "new-judge", url.Values{"name": {"n"}, "text": {"t"}}).want(403)
+	s.command("prompt", "create", "polite", "--text", "Be strict about {{answer}}.", "--tenant", "other")
+	other.text = form.text
+	other.press("start=1").finish().want(200, "Spent: 0 model calls").without("agrees")
+	other.request("POST", "t/default/judge", url.Values{"start": {"1"}, "replace": {"1"}}).want(403)
+	writer.open("judge?environment=none").press("start=1").want(400, "Select 1 to")
+	s.wantCalls(3)
+
+	form.press("start=1").finish().want(200, "3 replaced", "on 3 of 3 traces").without("Outdated").press("").want(200, "Estimate: 0 model calls")
+	s.wantCalls(6)
+	if after := s.command("score", "list", "--source", "annotation", "-o", "json"); after != reviews {
+		t.Errorf("the reviews changed from %s to %s", reviews, after)
+	}
+	writer.open("judge?reviewed=polite").press("start=1").finish().openLink("Open the scores").want(200, "on 0 of 3 traces")
+}
+
+func TestScoreRunReplacesOnlyTheJudgesOwnScores(t *testing.T) {
+	s := startReviewed(t)
+	s.putScore(`{"name": "relevance", "value": 0, "source": "eval", "call_id": "user"}`)
+	run := func(flags ...string) string {
+		return s.command(append([]string{"score", "run", "relevance", "--environment", "shop", "--model-url", s.model.URL}, flags...)...)
+	}
+	run("--model", "m")
+	submatchOf(t, run("--model", "judge"), `outdated +2 by version 1 with m`)
+	s.wantCalls(2)
+
+	own := s.command("score", "list", "--source", "judge", "-o", "json")
+	s.putScore(`{"id": %q, "trace_id": %q, "name": "relevance", "value": 0, "source": "human", "comment": "overruled",
+ "metadata": {"model": "m", "prompt_version": 1}}`, submatchOf(t, own, `judge-\w+`), submatchOf(t, own, `"trace_id": *"(.*?)"`))
+	submatchOf(t, run("--model", "judge", "--replace"), `replaced +1\n`)
+	submatchOf(t, run("--model", "judge", "--replace"), `already scored +3\n`)
+	submatchOf(t, s.command("score", "list", "--source", "human", "-o", "json"), "overruled")
+	s.wantCalls(3)
+}
+
+func TestConsoleShowsAFailingJudgeButNoDeletedText(t *testing.T) {
+	s := startReviewed(t)
+	admin := s.signIn("default", "admin")
+	s.command("prompt", "create", "polite", "--text", "Refuse {{answer}}.")
+	result := admin.open("judge?judge=polite&environment=shop").press("start=1").finish().want(200, "quoted secret")
+	session := submatchOf(t, admin.open("scores?session=user").text, `sessions/[\w-]+`)
+	admin.request("POST", session+"/delete", nil).want(200)
+	admin.open(result.path).want(200, "have been deleted").without("quoted secret")
+
+	s.command("score", "watch", "polite", "--model", "m", "--settle", "0s")
+	admin.open("health").want(200).without("has stopped")
+	s.command("prompt", "create", "polite", "--text", "{{unknown}}")
+	s.recordRudeAnswer("new")
+	eventually(t, "Health names the judge", func() bool { return strings.Contains(admin.open("health").text, "polite has stopped, with 1 trace") })
+}
+
+func TestConsoleShowsScoresByNameAndOfConversations(t *testing.T) {
+	s := startReviewed(t)
+	s.putScore(`{"name": "a<b", "value": 0, "session_key": "user", "comment": "unsolved"}`)
+	page := s.signIn("default", "reader").open("scores").want(200, `polite</a></td><td class="number">3<`, `a<b</a></td><td class="number">1<`)
+	page.open("traces?score="+url.QueryEscape(`"a<b"<1`)).want(200, "1 trace", "a<b</bdi> <b>0", "of the conversation", "unsolved")
+	page.open("traces?score=polite").want(200, "3 traces").without("of the conversation")
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,10 +42,8 @@ func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) erro
 			Judges: run.Judges, JudgeModel: run.JudgeModel, DefaultJudgeModel: run.DefaultJudgeModel,
 		})
 	}
-	if score := task.Score; score != nil {
-		return evaluate.ScoreTraces(ctx, c, flags, evaluate.TrafficOptions{
-			Judge: score.Judge, Selection: &pb.ListTracesRequest{TraceIds: score.TraceIDs}, Sample: 1, IgnoreScores: task.DryRun,
-		})
+	if task.Score != nil {
+		return runScoreTask(ctx, c, flags, task)
 	}
 	caller, err := flags.Open(c)
 	if err != nil {
@@ -56,4 +55,20 @@ func runConsoleTask(ctx context.Context, c *cli.Call, task rpc.ConsoleTask) erro
 		return r.Test(ctx, replay.TestOptions(*task.Test))
 	}
 	return r.ReplayEdited(ctx, replay.Edit(*task.Replay))
+}
+
+func runScoreTask(ctx context.Context, c *cli.Call, flags *spend.Flags, task rpc.ConsoleTask) error {
+	score := task.Score
+	o := evaluate.TrafficOptions{
+		Judge: score.Judge, Selection: &pb.ListTracesRequest{TraceIds: score.TraceIDs}, Sample: 1, Replace: score.Replace,
+		ReviewScore: cmp.Or(score.ReviewScore, score.Judge), ReviewSources: evaluate.HumanSources(),
+		IgnoreScores: task.DryRun && !score.ExactEstimate,
+	}
+	if score.CompareOnly {
+		return evaluate.CompareScores(ctx, c, task.Model, o)
+	}
+	if !o.IgnoreScores {
+		o.MaxWait = evaluate.DefaultMaxWait
+	}
+	return evaluate.ScoreTraces(ctx, c, flags, o)
 }

@@ -27,6 +27,8 @@ type Commands struct {
 	// Evaluate runs a command that calls a model, and returns what it prints with `-o json`. A command that stops early may
 	// return both that and an error.
 	Evaluate func(context.Context, grpc.ClientConnInterface, Task) ([]byte, error)
+	// HumanSources are the sources of the scores that `score run` takes for reviews.
+	HumanSources []string
 }
 
 var plainShellWord = regexp.MustCompile(`^[\w./:-]+$`)

@@ -173,6 +173,11 @@ func (c *console) pageRoutes() routeTable {
 		"GET run":    c.planPage(c.planRun),
 		"POST run":   c.planForm(c.planRun),
 
+		"GET judge":      c.planPage(c.planJudge),
+		"POST judge":     c.planForm(c.planJudge),
+		"GET new-judge":  c.newJudgePage,
+		"POST new-judge": submit(c.createJudge, c.newJudgePage),
+
 		"GET datasets":                   c.datasetsPage,
 		"POST datasets":                  submit(c.addToDataset, c.datasetsPage),
 		"GET datasets/{id}":              c.datasetPage,

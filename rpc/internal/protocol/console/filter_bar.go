@@ -51,6 +51,7 @@ var filterFields = map[string]filterField{
 	"type":             {Choices: options("=Any", "prompt", "response", "tool_invocation", "memory", "session", "template", "message", "document")},
 
 	"sessions.failed":   {Label: "With failures", Type: "checkbox"},
+	"review_score":      {Label: "Reviews named"},
 	"scores.source":     {Label: "Given by"},
 	"memories.metadata": {Hint: "team=red"},
 }
@@ -75,7 +76,7 @@ var pageFilters = map[string][2]string{
 	"calls":      {"from to user model score group_by", "failed lacks_score" + callFields},
 	"tool-calls": {"from to user contains group_by", "failed model score lacks_score" + callFields},
 	"sessions":   {"from to user model score failed", "lacks_score requested_model agent tool template service environment" + selectionFields + " experiments"},
-	"scores":     {"from to user name source low", "service environment" + selectionFields + " experiments"},
+	"scores":     {"from to user name source low review_score", "service environment" + selectionFields + " experiments"},
 	"search":     {"from to user type status order", "model agent service environment" + selectionFields},
 	"health":     {"from to user service environment", "low_score" + selectionFields + " experiments"},
 	"usage":      {"from to user service environment", selectionFields + " experiments"},

@@ -33,6 +33,7 @@ type healthView struct {
 	Charts []*trend
 	Marks  []trendMark
 	Latest []*pb.TraceSummary
+	Judges *judgesPanel
 	// Changes is nil if they are loaded separately, or if there is a Problem.
 	Changes *pb.ListChangesResponse
 	Problem string
@@ -104,6 +105,7 @@ func (c *console) healthPage(v *visit) error {
 		view.Changes, err = c.usage.ListChanges(v.ctx, view.Period)
 		view.Problem = problem(err)
 	}
+	view.Judges = c.judges(v)
 	view.Marks = view.marks(c)
 	view.Charts = view.trends()
 	return v.show("health", "Health", view)

@@ -92,6 +92,22 @@ func (c *console) judges(v *visit) *judgesPanel {
 	return panel
 }
 
+// Stopped says which rules score nothing now, and why.
+func (p *judgesPanel) Stopped() (reasons []string) {
+	if p == nil || len(p.Rules) == 0 {
+		return nil
+	}
+	for _, warning := range p.Warnings {
+		reasons = append(reasons, "Judging has stopped: "+warning)
+	}
+	for _, rule := range p.Rules {
+		if s := rule.GetStatus(); s.GetFailing() {
+			reasons = append(reasons, fmt.Sprintf("The judge %s has stopped, with %s waiting: %s", rule.Name, plural(s.Backlog, "trace"), s.LastError))
+		}
+	}
+	return reasons
+}
+
 func typedRule(v *visit) (*pb.ScoreRule, error) {
 	percent, err := strconv.ParseFloat(strings.Trim(v.field("percent"), " %"), 64)
 	sample := percent / 100

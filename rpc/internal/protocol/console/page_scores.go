@@ -144,9 +144,14 @@ func (c *console) scoresPage(v *visit) error {
 		Answers                string // the URL of the traces that scored low
 		Warnings               []string
 		Judges                 *judgesPanel
+		Agreement              *agreementPanel
+		Names                  []scoreName
 	}{Judges: c.judges(v), NextPageToken: list.NextPageToken, Warnings: list.Warnings}
 	for _, s := range list.Scores {
 		view.Rows = append(view.Rows, newScoreRow(v, s))
+	}
+	if v.Param("name")+v.Param("page")+v.Param("source") == "" {
+		view.Names = c.scoreNames(v, selected)
 	}
 	if v.Param("name") != "" && v.Param("page")+v.Param("source") == "" {
 		req := selection.Copy(&pb.ScoreSourcesRequest{Name: v.Param("name"), TimeOf: "call", WithSessionScores: true}, selected)
@@ -156,8 +161,29 @@ func (c *console) scoresPage(v *visit) error {
 		if view.Sources.GetLowResponses() > 0 {
 			view.Answers = figures{filters: v.selected}.ofAllTime().To("traces", "score", view.Sources.Condition)
 		}
+		view.Agreement = c.agreementOf(v, v.Param("name"), selected)
 	}
 	return v.show("scores", "Scores", view)
+}
+
+// A scoreName sums up the scores with one name.
+type scoreName struct {
+	Name    string
+	Count   int64
+	Figures []scoreFigure
+}
+
+func (c *console) scoreNames(v *visit, selected *pb.UsageRequest) (names []scoreName) {
+	usage, err := c.usage.Usage(v.ctx, selected)
+	if err != nil {
+		v.noteCut("The totals by name are not shown: %s", problem(err))
+	}
+	all := usage.GetTotal().GetScores()
+	for _, name := range byFrequency(all) {
+		row := &pb.UsageRow{Scores: map[string]*pb.ScoreSummary{name: all[name]}}
+		names = append(names, scoreName{Name: name, Count: all[name].Count, Figures: v.Figures(row).ScoreFigures()})
+	}
+	return names
 }
 
 // setLow reads what counts as a low score: <3, >0.8 or a label.

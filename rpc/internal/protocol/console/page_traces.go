@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
@@ -23,6 +25,8 @@ type traceRow struct {
 	*pb.TraceSummary
 	Scores     []scoreRow
 	MoreScores bool
+	// SessionScores are the scores of its whole conversation that the filter names.
+	SessionScores []scoreRow
 }
 
 // Duration formats how long the trace took.
@@ -35,7 +39,7 @@ func (t traceRow) Duration() string {
 
 // Comment returns the newest comment of its scores.
 func (t traceRow) Comment() (comment string) {
-	for _, s := range t.Scores {
+	for _, s := range slices.Concat(t.SessionScores, t.Scores) {
 		comment = cmp.Or(comment, s.Comment)
 	}
 	return comment
@@ -82,6 +86,32 @@ func (c *console) withScores(v *visit, t *pb.TraceSummary, limit int32) (traceRo
 	return row, err
 }
 
+// conditionName matches the quoted or plain name in a condition on a score.
+var conditionName = regexp.MustCompile(`(?s)^\s*(?:"(.+?)"|(.*?))\s*(?:!=|[<>=]|$)`)
+
+// sessionScores returns the scores of a whole session that the filter names.
+func (c *console) sessionScores(v *visit, sessionID string) (rows []scoreRow) {
+	var names []string
+	for _, condition := range v.filterList("score") {
+		match := conditionName.FindStringSubmatch(condition) // every text matches
+		names = append(names, match[1]+match[2])
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		req := &pb.ListScoresRequest{SessionId: sessionID, Name: name, Limit: maxSessionScores}
+		list, err := graphgrpc.NewScoreServiceClient(c.cfg.Conn).List(v.ctx, req)
+		if err != nil {
+			v.noteCut("The scores of some conversations are not shown: %s", problem(err))
+		}
+		for _, s := range list.GetScores() {
+			if s.ResponseId+s.TraceId == "" && len(rows) < maxRowScores {
+				rows = append(rows, newScoreRow(v, s))
+			}
+		}
+	}
+	return rows
+}
+
 func (c *console) tracesPage(v *visit) error {
 	v.Section = "traces"
 	list, err := c.listTraces(v, tracesPerPage)
@@ -94,11 +124,16 @@ func (c *console) tracesPage(v *visit) error {
 		return nil
 	}
 	rows := make([]traceRow, len(list.Traces))
+	ofSession := map[string][]scoreRow{}
 	for i, t := range list.Traces {
 		rows[i], err = c.withScores(v, t, maxRowScores)
 		if err != nil {
 			return err
 		}
+		if _, isRead := ofSession[t.SessionId]; !isRead {
+			ofSession[t.SessionId] = c.sessionScores(v, t.SessionId)
+		}
+		rows[i].SessionScores = ofSession[t.SessionId]
 	}
 	ticked := map[string]bool{}
 	for _, id := range v.r.PostForm["trace_id"] {
@@ -112,16 +147,20 @@ func (c *console) suggestedDatasets(v *visit) []*pb.Dataset {
 	return list.GetDatasets()
 }
 
-// actOnTraces opens the review of the ticked traces, or adds them to a dataset. Without any, it takes all that the address selects.
+// actOnTraces opens Review or Judge for the ticked traces, or adds them to a dataset. Without any, it takes all that the address selects.
 func (c *console) actOnTraces(v *visit) (string, error) {
 	ids := v.r.PostForm["trace_id"]
+	page := "review"
+	if v.Submitted("judge") {
+		page = "judge"
+	}
 	switch {
-	case !v.Submitted("review"):
+	case !v.Submitted(page):
 		return "", c.addTraces(v, ids)
 	case len(ids) > 0:
-		return "review?" + url.Values{"trace_id": ids}.Encode(), nil
+		return page + "?" + url.Values{"trace_id": ids}.Encode(), nil
 	}
-	return v.AsTraces("review"), nil
+	return v.AsTraces(page), nil
 }
 
 func (c *console) addTraces(v *visit, ids []string) error {

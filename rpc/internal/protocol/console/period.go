@@ -28,7 +28,7 @@ var (
 	// placeParameters say where the user is in a list or a review.
 	placeParameters = []string{"page", "seen", "of", "done", "trace", "previous", "span", "only", "start", "all"}
 	// neutralParameters neither filter nor sort.
-	neutralParameters = slices.Concat(placeParameters, []string{"time_zone", "experiments", "infer_agents", "criteria", "format", "anyway"})
+	neutralParameters = slices.Concat(placeParameters, judgeParameters, []string{"time_zone", "experiments", "infer_agents", "criteria", "format", "anyway"})
 	// groupsWithoutRollups read each call or session, as a group by a metadata key may.
 	groupsWithoutRollups = []string{"session", "minute"}
 	// sectionsWithDays have pages that take the parameter `days`.

@@ -25,7 +25,7 @@ var (
 	// selectionParameters mean the same on all selectionPages, and the links between those keep them.
 	selectionParameters = slices.Concat([]string{"user", "metadata", "time_zone", "experiments"}, sessionParameters, labelDimensions, timeParameters)
 	selectionPages      = []string{
-		"health", "changes", "traces", "graph", "review", "sessions", "calls", "tool-calls", "search", "memories", "usage", "cache", "scores",
+		"health", "changes", "traces", "graph", "review", "sessions", "calls", "tool-calls", "search", "memories", "usage", "cache", "scores", "judge",
 	}
 )
 

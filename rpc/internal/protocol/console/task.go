@@ -59,10 +59,15 @@ type RunTask struct {
 	DefaultJudgeModel string
 }
 
-// A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already.
+// A ScoreTask is `score run` on some traces. Its dry run also counts those that have the score already, unless ExactEstimate is set.
 type ScoreTask struct {
-	Judge    string
-	TraceIDs []string
+	Judge         string
+	TraceIDs      []string
+	ReviewScore   string
+	Replace       bool
+	ExactEstimate bool
+	// CompareOnly reports on the stored scores, and needs no Account.
+	CompareOnly bool
 }
 
 const (
@@ -75,6 +80,7 @@ type taskReport struct {
 	replayReport
 	testReport
 	runReport
+	scoreReport
 	SkipReasons []string `json:"skip_reasons"`
 	Spending    spending
 	Warnings    []taskWarning `json:"-"`

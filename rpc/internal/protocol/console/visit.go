@@ -42,6 +42,7 @@ type visit struct {
 	// selected has the parameters of the selection, on a page that takes one.
 	selected    url.Values
 	definitions definitionReader
+	ownJudges   func() []string
 
 	// origin is the URL of the server, as the browser reaches it.
 	origin   string
@@ -115,6 +116,7 @@ func (c *console) serve(page func(*visit) error) http.HandlerFunc {
 			origin: c.cfg.origin(r), OffersFiles: c.cfg.Commands.hasFiles(),
 		}
 		v.definitions = newDefinitionReader(v, c.cfg)
+		v.ownJudges = sync.OnceValue(func() []string { return c.readOwnJudges(v) })
 		body, err := c.render(v, func(v *visit) error {
 			if formErr != nil {
 				return formErr
@@ -201,7 +203,15 @@ func (v *visit) unchanged(version string) bool {
 // readLocally makes further reads skip the round trip to the leader. Call it after a linearizable read: this node is
 // then at least as fresh as the request.
 func (v *visit) readLocally() {
-	v.ctx = metadata.AppendToOutgoingContext(v.ctx, "memory-graph-consistency", "local")
+	v.ctx = withLocalReads(v.ctx)
+}
+
+func withLocalReads(ctx context.Context) context.Context {
+	const key = "memory-graph-consistency"
+	if md, _ := metadata.FromOutgoingContext(ctx); len(md[key]) > 0 { // the API refuses a repeated header
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, key, "local")
 }
 
 // Root returns [Path] as the browser sees it.
