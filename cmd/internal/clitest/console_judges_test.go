@@ -114,6 +114,9 @@ func TestConsoleChecksAndCorrectsAJudge(t *testing.T) {
 	editor := writer.request("POST", filter, url.Values{"judge": {""}}).want(200, "3 to score").openLink("New judge")
 	editor.want(200, "{{expected}}").press("name=support").want(400, "exists")
 	form := editor.press("name=polite").want(200, `"polite" selected`, "Estimate: 3 model calls").without(`value="support"`)
+	for _, path := range []string{"run?name=support&version=2", "cause?call=bad"} {
+		writer.open(path).want(200, `value="polite"`)
+	}
 	command := strings.ReplaceAll(submatchOf(t, form.text, `memory-graph (score run .*?) --address`), "'", "")
 	submatchOf(t, s.command(strings.Fields(command+" --dry-run")...), `to score +3\n`)
 	s.recordRudeAnswer("after the estimate")

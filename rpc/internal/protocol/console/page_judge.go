@@ -43,7 +43,7 @@ func (c *console) planJudge(v *visit) (*plan, error) {
 	labels := cmp.Or(prompts.Prompts...).GetLabels()
 	version := cmp.Or(labels["production"], labels["latest"])
 	prompt, _ := c.prompts().GetPrompt(v.ctx, &pb.PromptRequest{Name: task.Judge, Version: &version}) // a built-in judge needs none
-	p := c.newPlan(v, "judge", "Judge traces", cmp.Or(configuredModel(cmp.Or(prompt, &pb.Prompt{})), v.Param("judge_model")))
+	p := c.newPlan(v, "judge", "Judge traces", cmp.Or(configuredModel(prompt), v.Param("judge_model")))
 	p.auditMethod = "ConsoleJudge"
 	p.nodeIDs = nonEmpty([]string{prompt.GetId()})
 	p.Form = judgeForm{ScoreTask: task, Labels: labels}
