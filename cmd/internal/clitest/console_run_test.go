@@ -118,6 +118,8 @@ func TestConsoleShowsCommandsThatDoTheSame(t *testing.T) {
 		{"run?name=help&version=2", "dataset=open&other_judges=tone&judge_model=large&baseline_model=m"},
 		{"run?dataset=open", "baseline_model=large&judge_model=m"},
 		{"try?name=support&version=1", "model=large&variable.company=Initech"},
+		{"cause?call=bad", "model=large&bad_if=Paris&repeat=5"},
+		{"cause?call=bad", "model=large&judge=correctness&judge_model=m&expected=Lyon&repeat=5"},
 	} {
 		form := page.open(c.path)
 		byPage := s.sentDuring(func() { form.press(fmt.Sprint(c.fields, "&run=page", i)).press("start=1").finish() })
