@@ -121,6 +121,8 @@ func (w *world) shareDataset(users []string) {
 		})
 		w.post("/v1/calls", object{"session_key": dataset, "call_id": id, "input": input, "output": w.sharedText("experiment", user)})
 	}
+	sheet := w.tempFile("cases.xlsx", w.command("dataset", "export", dataset, "--format", "xlsx"))
+	w.command("dataset", "import", dataset+"-copy", sheet, "--replace") // the copies belong to the same users
 	deleted := w.sharedName("deleted")
 	w.post("/v1/datasets", object{"name": deleted})
 	for _, user := range users {
