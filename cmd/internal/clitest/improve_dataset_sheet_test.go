@@ -36,6 +36,7 @@ func TestSheetUploadedUnchangedCreatesNoVersion(t *testing.T) {
 		`{"Question":"q","a":7,"a,b":null,"e":"","z":"NULL"}`, `"source_response_id"`, `"source_span_id":"s"`)
 
 	u.upload("a.csv", "input,json_columns\n{,input\n").want(400, "line 2", "not valid JSON")
+	u.upload("a.csv", "input,json_columns\n4,inptu\n").want(200, "inptu", "is not a column")
 	u.upload("a.csv", "id,input\nlong,"+strings.Repeat("😀", 16384)).want(200)
 	u.open(casesAsSheet).want(400, "long", "32768 characters", "JSONL")
 }

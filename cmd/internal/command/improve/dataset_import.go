@@ -87,9 +87,6 @@ func textOf(value json.RawMessage) (text string) {
 
 // item reads a row. Without an id, its content and its dataset decide the id.
 func (r itemRow) item(dataset string, hasCaseColumn bool) (*pb.DatasetItem, error) {
-	if err := r.decodeMarked(); err != nil {
-		return nil, err
-	}
 	id := textOf(r.take("id"))
 	item := &pb.DatasetItem{
 		Dataset:          dataset,
@@ -161,12 +158,16 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 	options.Columns = itemColumns
 	options.Note = func(text string) { fmt.Fprintf(c.Stderr, "note: %s\n", render.Sanitize(text)) }
 	others := map[string]json.RawMessage{}
+	unknownMarks := map[string]bool{}
 	var repeats repeatedIDs
 	size := 0
 	hasCaseColumn := false
 	err = importer.ReadRows(ctx, file.Source, options, func(row importer.Row) error {
 		if len(items) == file.MaxRows {
 			return fmt.Errorf("there are more than %d rows: split the file", file.MaxRows)
+		}
+		if err := itemRow(row).decodeMarked(unknownMarks); err != nil {
+			return err
 		}
 		isChat := row.Values["messages"] != nil
 		hasCaseColumn = hasCaseColumn || containsAny(row.Header, caseColumns) || containsAny(slices.Collect(maps.Keys(row.Values)), caseColumns)
@@ -199,6 +200,10 @@ func readItems(ctx context.Context, c *cli.Call, dataset string, file ItemFile) 
 			"if one is the input, name it with --column NAME=input\n", slices.Sorted(maps.Keys(others)))
 	case len(others) > 0:
 		fmt.Fprintf(c.Stderr, "note: these columns become metadata: %.40q\n", slices.Sorted(maps.Keys(others)))
+	}
+	if len(unknownMarks) > 0 {
+		fmt.Fprintf(c.Stderr, "warning: %s names %.40q, which is not a column; unmarked cells are read as text\n",
+			marksColumn, slices.Sorted(maps.Keys(unknownMarks))[0])
 	}
 	if repeats.count > 0 {
 		fmt.Fprintf(c.Stderr, "warning: %d rows overwrite an earlier row with the same id, first %s\n", repeats.count, repeats.first)

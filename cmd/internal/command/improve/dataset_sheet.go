@@ -58,13 +58,16 @@ func cellOf(value string) (cell string, isJSON bool) {
 	return text, false
 }
 
-// decodeMarked replaces the text of each marked cell with the value that it holds.
-func (r itemRow) decodeMarked() error {
+// decodeMarked replaces the text of each marked cell with the value that it holds. It adds marks that name no column to unknown.
+func (r itemRow) decodeMarked(unknown map[string]bool) error {
 	if !r.FromCSV {
 		return nil
 	}
 	for name := range strings.SplitSeq(textOf(r.take(marksColumn)), ",") {
 		name = strings.TrimSpace(name)
+		if name != "" && !slices.Contains(r.Header, name) {
+			unknown[name] = true
+		}
 		if r.Values[name] == nil {
 			continue
 		}
