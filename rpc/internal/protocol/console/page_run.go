@@ -150,6 +150,7 @@ func selectedJudges(v *visit, preselected string) (judges []string) {
 			judges = append(judges, strings.TrimSpace(name))
 		}
 	}
+	judges = slices.Compact(slices.Sorted(slices.Values(judges))) // a typed judge may also be ticked
 	isUnchanged := v.Submitted("preselected") && v.field("preselected") == strings.Join(judges, ",")
 	if isUnchanged || !v.Submitted("dataset") {
 		return strings.Fields(preselected)
