@@ -11,7 +11,7 @@ type Request struct {
 	Messages []Message
 	// The other fields are set only if the value was a whole request body.
 	Model string
-	// PreviousID is previous_response_id of the Responses API.
+	// PreviousID is previous_response_id of the Responses API, or previous_interaction_id of Gemini's Interactions API.
 	PreviousID string
 	// User is the end user that the request names to the provider.
 	User  string
@@ -28,11 +28,17 @@ var systemMembers = []string{"system", "instructions", "systemInstruction", "sys
 func ParseRequest(v any) (Request, error) {
 	o, _ := asObject(v)
 	key := firstMember(o, "messages", "contents", "input", "prompt")
+	if key == "" && o["previous_interaction_id"] != nil { // it resumes a long answer
+		key = "input"
+	}
 	if key == "" || o.value("role", "type") != nil {
 		messages, err := Parse(v, User)
 		return Request{Messages: messages}, err
 	}
 	list := o[key]
+	if key == "input" {
+		list = joinContent(list)
+	}
 	isStored := Referenced(o) == "prompt"
 	if isStored && key == "prompt" {
 		list = nil
@@ -42,7 +48,8 @@ func ParseRequest(v any) (Request, error) {
 		return Request{}, problem.under(".%s", key)
 	}
 	system, err := ParseSystem(o.value(systemMembers...))
-	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId"), PreviousID: o.text("previous_response_id")}
+	r := Request{Messages: slices.Concat(system, messages), Model: o.text("model", "modelId")}
+	r.PreviousID = o.text("previous_response_id", "previous_interaction_id")
 	r.Tools, _ = asList(o.value("tools", "functions"))
 	r.Parameters, r.Omitted = Parameters(o)
 	metadata, _ := asObject(o["metadata"])
@@ -73,6 +80,9 @@ type Response struct {
 // ParseResponse reads a provider's response body, or anything that [Parse] reads. The error is an [*Error].
 func ParseResponse(v any) (Response, error) {
 	o, _ := asObject(v)
+	if isInteraction(o) {
+		return parseInteraction(o)
+	}
 	r := Response{Model: o.text("model", "modelVersion", "model_version")}
 	var problem *Error
 	key := firstMember(o, "choices", "candidates", "output")
@@ -106,14 +116,20 @@ func ParseResponse(v any) (Response, error) {
 	if reason != "" && len(r.Messages) > 0 {
 		r.Messages[0].FinishReason = NormalizeFinishReason(reason)
 	}
-	key = firstMember(o, "usage", "usageMetadata", "usage_metadata")
+	err := r.addUsage(o)
+	return r, err
+}
+
+// addUsage reads the tokens, the cost and the service tier of a response body.
+func (r *Response) addUsage(o object) error {
+	key := firstMember(o, "usage", "usageMetadata", "usage_metadata")
 	counts, problem := readUsage(o.object(key), false)
 	r.Cost = StatedCost(o.object(key))
 	r.Usage = counts.Usage
 	r.UsageProblem = counts.Problem()
 	r.HourWrites = counts.HourWrites
 	r.ServiceTier = ServiceTier(o.text("service_tier"), o.object("serviceTier").text("type"), counts.Tier)
-	return r, problem.under(".%s", key).orNil()
+	return problem.under(".%s", key).orNil()
 }
 
 func firstMember(o object, keys ...string) string {

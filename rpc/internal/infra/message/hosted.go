@@ -76,7 +76,7 @@ func hostedRun(o object) (run HostedRun, ok bool) {
 		if result != nil || run.Failed || isComplete {
 			run.Result = new(cmp.Or(o.object("error").text("message"), JSONText(o["error"]), JSONText(result)))
 		}
-	case strings.HasSuffix(kind, "_tool_result"), strings.HasSuffix(kind, "_call_output"), kind == "server_tool_call_response":
+	case strings.HasSuffix(kind, "_tool_result"), strings.HasSuffix(kind, "_call_output"), kind == "server_tool_call_response", isHostedResult(o):
 		inner, _ := asObject(result)
 		run.Result = new(JSONText(result))
 		hasErrorStatus := status == "failed" || status == "error"

@@ -100,6 +100,8 @@ type Message struct {
 	Omitted []string `json:"-"`
 	// Screened is set on a message that plugins changed or refused while it waited for the rest of its call.
 	Screened *Screened
+	// IsStep marks a step of an interaction. Adjacent steps of the model are one reply, never alternatives.
+	IsStep bool `json:"-"`
 }
 
 // Screened is what is known of a message from before plugins ran.
@@ -188,7 +190,7 @@ func continues(a, b Message) bool {
 	if !bothReplies || bothFinished || otherSpeaker {
 		return false
 	}
-	return len(a.ToolCalls)+len(b.ToolCalls) > 0 || !b.Has(Text) || !a.Has(Text)
+	return b.IsStep || len(a.ToolCalls)+len(b.ToolCalls) > 0 || !b.Has(Text) || !a.Has(Text)
 }
 
 // NormalizeFinishReason translates a provider's finish reason into OpenAI's vocabulary: stop, length, tool_calls or

@@ -220,8 +220,11 @@ func unreadText(o object) string {
 	return ""
 }
 
-// parseItem reads an item of the Responses API, or a bare content block. Neither has a role.
+// parseItem reads an item of the Responses API, a step of an interaction, or a bare content block. None has a role.
 func parseItem(o object, kind string, fallback Role) ([]Message, *Error) {
+	if messages := parseStep(o, kind); messages != nil {
+		return messages, nil
+	}
 	r := reader{message: Message{Role: Assistant}}
 	err := r.part(o)
 	callsTool := len(r.message.ToolCalls) > 0 || strings.HasSuffix(kind, "_call")

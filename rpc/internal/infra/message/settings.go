@@ -27,7 +27,7 @@ var (
 	settingGroups = strings.Fields(`extra_body config options model_kwargs additional_model_request_fields`)
 	// contentMembers are recorded apart from the settings.
 	contentMembers = strings.Fields(`messages contents input prompt system instructions system_instruction tools functions
-		previous_response_id`)
+		previous_response_id previous_interaction_id`)
 	// inertMembers do not shape an answer.
 	inertMembers = strings.Fields(`model model_id model_name stream streaming stream_options user safety_identifier metadata store
 		service_tier include background prompt_cache_key prompt_cache_retention cache_control anthropic_version keep_alive labels

@@ -13,6 +13,8 @@ func IsChunk(v any) bool {
 	kind := o.text("type")
 	hasDelta := func(choice object) bool { return choice["delta"] != nil && choice["message"] == nil }
 	switch {
+	case isInteractionEvent(map[string]any(o)):
+		return true
 	case slices.ContainsFunc(o.objects("choices"), hasDelta), o["object"] == "chat.completion.chunk", // OpenAI chat
 		o["done"] == false && o["model"] != nil,                                        // Ollama
 		strings.HasPrefix(kind, "response."),                                           // Responses API
@@ -26,6 +28,10 @@ func IsChunk(v any) bool {
 // Assemble joins the events of a streamed response: of OpenAI chat and completions, the Responses API, Anthropic, Gemini,
 // Bedrock Converse or Ollama. ok is false if the values are not such events.
 func Assemble(events []any) (r Response, ok bool) {
+	if len(events) > 0 && isInteractionEvent(events[0]) {
+		whole, err := parseInteraction(assembleInteraction(events))
+		return whole, err == nil
+	}
 	s := &stream{choices: map[float64]*streamedChoice{}, usage: object{}}
 	for _, v := range events {
 		o, _ := asObject(v)

@@ -138,7 +138,7 @@ var usageFields = func() map[string]meaning {
 			audio.input_tokens audio.output_tokens`,
 		{field: extraField, beside: true}: `tool_use_prompt_token_count tool total_tool_use_tokens`,
 		{field: shareField}: `prompt_cache_miss_tokens accepted_prediction_tokens rejected_prediction_tokens text_tokens
-			image_tokens`,
+			image_tokens initial_input_tokens`,
 	} {
 		for i, name := range strings.Fields(names) {
 			m.rank = i
