@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import agents
-import httpx2
 import openai
 import pytest
 import servers
@@ -64,18 +63,10 @@ async def live(prepare: Prepare, address: str) -> None:
         await session.send_realtime_input(text="q")
 
 
-async def interaction(prepare: Prepare, address: str) -> None:
-    transport = httpx2.MockTransport(lambda _: httpx2.Response(200, json={"id": "i", "status": "completed"}))
-    options = {"base_url": f"http://{address}", "httpx_client": httpx2.Client(transport=transport)}
-    client = prepare(genai.Client(api_key="none", http_options=options))
-    assert client.interactions.create(model="m", input="q").id == "i"
-
-
-@pytest.mark.parametrize("call", [responses_of_a_copy, realtime, agent, live, interaction])
+@pytest.mark.parametrize("call", [responses_of_a_copy, realtime, agent, live])
 def test_only_a_wrapped_client_warns(call: Any, address: str, graph: Client, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("DEBUG", "memory_graph")  # the level of a repeated warning
     asyncio.run(call(lambda client: wrap(wrap(client, graph), Recorder(graph)), address))
     asyncio.run(call(lambda client: client, address))
-    what = "interactions" if call is interaction else "WebSocket calls"
     logged = [(record.levelname, record.message) for record in caplog.records if record.name == "memory_graph"]
-    assert logged == [("WARNING", f"memory_graph: wrap does not record {what}, so usage and cost lack them")]
+    assert logged == [("WARNING", "memory_graph: wrap does not record WebSocket calls, so usage and cost lack them")]

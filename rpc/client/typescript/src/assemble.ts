@@ -1,5 +1,6 @@
 // Joins the events of a streamed response into the body that the provider returns without streaming.
 import { isObject, type Json, object, objects, parse } from "./json.js";
+import { contentTypes } from "./turn.js";
 
 export interface Assembled {
   body?: Json;
@@ -22,7 +23,8 @@ export function assemble(stream: string): Assembled {
   });
   const failure = events.find((event) => event.error || event.type === "error");
   const error = failure && describe(failure.error ?? failure);
-  for (const { choices, type, candidates, promptFeedback } of events) {
+  for (const { choices, type, candidates, promptFeedback, interaction } of events) {
+    if (interaction) return { ...interactions(events), error };
     if (candidates || promptFeedback) return { ...gemini(events), error };
     if (choices) return { ...chat(events), error };
     if (typeof type === "string" && type.startsWith("response.")) return { ...responses(events), error };
@@ -131,10 +133,12 @@ function anthropic(events: Json[]): Assembled {
       body = { ...body, ...stated(event.delta), usage: { ...stated(body.usage), ...stated(event.usage) } };
     }
   }
-  const content = inOrder(blocks).map(({ partial_json: input, ...block }) =>
-    input && typeof input === "string" ? { ...block, input: parse(input) ?? input } : block,
-  );
+  const content = inOrder(blocks).map((block) => withArguments(block, "input"));
   return { body: { ...body, content: [...objects(body.content), ...content] }, complete: Boolean(body.stop_reason) };
+}
+
+function withArguments({ partial_json: text, ...call }: Json, member: string): Json {
+  return text && typeof text === "string" ? { ...call, [member]: parse(text) ?? text } : call;
 }
 
 function gemini(events: Json[]): Assembled {
@@ -157,4 +161,26 @@ function addPart(parts: Json[], part: Json): void {
   const last = parts.at(-1);
   if (typeof last?.text === "string" && typeof part.text === "string" && last.thought === part.thought) last.text += part.text;
   else parts.push(part);
+}
+
+function interactions(events: Json[]): Assembled {
+  let body: Json = { status: "in_progress", steps: [] };
+  const steps = new Map<number, Json>();
+  for (const event of events) {
+    const usage = event.usage ?? object(event.metadata).total_usage ?? body.usage;
+    body = { ...body, usage, status: event.status ?? body.status, ...stated(event.interaction) };
+    const index = Number(event.index ?? 0);
+    if (event.step) steps.set(index, stated(event.step));
+    else if (event.delta) steps.set(index, extendStep(steps.get(index) ?? { type: "model_output" }, object(event.delta)));
+  }
+  if (steps.size > 0) body.steps = inOrder(steps).map((step) => withArguments(step, "arguments"));
+  return { body, complete: body.status !== "queued" && body.status !== "in_progress" };
+}
+
+function extendStep(step: Json, delta: Json): Json {
+  if (delta.type === "thought_signature" || delta.type === step.type) return { ...step, ...delta, type: step.type };
+  if (contentTypes.includes(delta.type)) addPart((step.content ??= []) as Json[], delta);
+  else if (delta.type === "thought_summary") addPart((step.summary ??= []) as Json[], object(delta.content));
+  else if (delta.type === "arguments_delta") extend(step, { partial_json: delta.arguments ?? "" });
+  return step;
 }

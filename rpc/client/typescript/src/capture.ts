@@ -62,6 +62,12 @@ export class Capture {
     this.finish();
   }
 
+  /** The request was aborted. Google's SDK states the timeout of an interaction as the signal's reason. */
+  abort(signal: AbortSignal, failure?: string): void {
+    const isTimeout = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
+    this.finish(isTimeout && this.request.path.endsWith("/interactions") ? "the request timed out" : failure);
+  }
+
   /** Without a failure, the application has abandoned the call. */
   finish(failure?: unknown): void {
     if (!unfinished.delete(this)) return;

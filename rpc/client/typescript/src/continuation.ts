@@ -1,6 +1,7 @@
 // Shortens a call that continues a recorded one to its new messages. It remembers digests and tokens, never text.
 import { type Json, isObject, object, sha256 } from "./json.js";
 import type { Call } from "./session.js";
+import { isContent, previousId } from "./turn.js";
 
 const maxConversations = 10_000;
 /** The calls that are remembered of a conversation, which may branch, or be shared by several agents. */
@@ -44,7 +45,8 @@ export class Continuations {
   async prepare(call: Call): Promise<Prepared | undefined> {
     const body = call.input;
     // A page that is not served over TLS has no crypto.subtle.
-    if (!isObject(body) || body.previous_response_id || call.previous_call_id || !crypto.subtle) return undefined;
+    if (!isObject(body) || previousId(body) || call.previous_call_id || !crypto.subtle) return undefined;
+    if (isContent(body.input)) return undefined;
     const member = body.messages ? "messages" : "input";
     const list: unknown[] = Array.isArray(body[member]) ? body[member] : [];
     const first = list.findIndex((message) => !isSystem(message));

@@ -15,7 +15,8 @@ export async function recordedFetch(capture: Capture, send: () => Promise<Respon
   try {
     response = await send();
   } catch (failure) {
-    capture.finish(init?.signal?.aborted ? timeoutOf(init, performance.now() - start) : failure);
+    if (init?.signal?.aborted) capture.abort(init.signal, timeoutOf(init, performance.now() - start));
+    else capture.finish(failure);
     throw failure;
   }
   capture.status = response.status;
@@ -23,7 +24,7 @@ export async function recordedFetch(capture: Capture, send: () => Promise<Respon
     capture.finish("the response has no body that can be recorded");
     return response;
   }
-  init?.signal?.addEventListener("abort", capture.finish.bind(capture, undefined), { once: true });
+  init?.signal?.addEventListener("abort", capture.abort.bind(capture, init.signal, undefined), { once: true });
   const { url, redirected, type, headers } = response;
   const isStream = response.ok && !headers.get("content-type")?.includes("json");
   const body = (isStream ? copyOnDemand : copyAtOnce)(response.body.getReader(), capture);

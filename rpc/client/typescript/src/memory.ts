@@ -6,7 +6,7 @@ import { type Json, object, objects, sha256, wellFormed } from "./json.js";
 import type { Queue } from "./queue.js";
 import { openSessionUsers } from "./session.js";
 import type { Target } from "./targets.js";
-import { type Bodies, Turn } from "./turn.js";
+import { type Bodies, previousId, Turn } from "./turn.js";
 
 const maxBlocks = 5000;
 const blockIdleMs = 600_000;
@@ -83,9 +83,9 @@ export async function addMemory(target: Target, request: ModelRequest, init?: Re
 /** Returns the items of the latest block that the provider keeps for a call, unless it may drop earlier input. */
 function followChain(queue: Queue, request: ModelRequest, call: Json): { items: string[] } | undefined {
   const mayTruncate = call.truncation === "auto" || objects(call.context_management).length > 0;
-  if (!request.path.endsWith("/responses") || mayTruncate) return undefined;
+  if (!/\/(responses|interactions)$/.test(request.path) || mayTruncate) return undefined;
   const { chains } = stateOf(queue);
-  const chain = { items: chains.get(call.previous_response_id as string) ?? [] };
+  const chain = { items: chains.get(previousId(call) as string) ?? [] };
   request.onId = (id) => {
     chains.set(id, chain.items);
     if (chains.size > maxResponses) chains.delete(chains.keys().next().value!);

@@ -1,7 +1,9 @@
 // Finds the newest user message in the body of a model call, and adds a block of recalled text to it.
-import { type Json, objects } from "./json.js";
+import { type Json, object, objects } from "./json.js";
 
-const lists = { chat: "messages", responses: "input", anthropic: "messages", gemini: "contents" };
+const lists = { chat: "messages", responses: "input", anthropic: "messages", gemini: "contents", interactions: "input" };
+/** The types of the parts of a step in Gemini's Interactions API. */
+export const contentTypes: unknown[] = ["text", "image", "audio", "video", "document"];
 const blockName = "recalled-context";
 /** Anthropic's limit, which includes the automatic one. */
 const maxCacheBreakpoints = 4;
@@ -26,10 +28,10 @@ export class Turn {
   /** Returns undefined if the request has no user message, as when the provider keeps the conversation. */
   static of(path: string, body: Json): Turn | undefined {
     const api = apiOf(path);
-    const list = body[lists[api]] ?? [];
-    const messages = typeof list === "string" ? [{ role: "user", content: list }] : (list as Json[]);
+    const messages = messagesOf(api, body[lists[api]] ?? []);
     const defaultRole = api === "gemini" ? "user" : undefined;
-    const index = messages.map((message) => (message.role ?? defaultRole) === "user" && !isToolResult(message)).lastIndexOf(true);
+    const isUser = (message: Json): boolean => (message.role ?? defaultRole) === "user" || message.type === "user_input";
+    const index = messages.map((message) => isUser(message) && !isToolResult(message)).lastIndexOf(true);
     return index < 0 ? undefined : new Turn(api, body, messages, index);
   }
 
@@ -43,7 +45,8 @@ export class Turn {
   }
 
   get isInToolLoop(): boolean {
-    return this.messages.slice(this.index + 1).some(isToolResult);
+    const resumesAnswer = Boolean(this.body.continuation_token);
+    return resumesAnswer || this.messages.slice(this.index + 1).some(isToolResult);
   }
 
   /**
@@ -86,8 +89,24 @@ export class Turn {
 function apiOf(path: string): Api {
   if (path.endsWith("/completions")) return "chat";
   if (path.endsWith("/responses")) return "responses";
+  if (path.endsWith("/interactions")) return "interactions";
   return path.endsWith("Content") ? "gemini" : "anthropic";
 }
+
+function messagesOf(api: Api, input: unknown): Json[] {
+  if (typeof input === "string") return [{ role: "user", content: input }];
+  if (api !== "interactions") return input as Json[];
+  const list = [input].flat() as Json[];
+  return isContent(list) ? [{ type: "user_input", content: list }] : list;
+}
+
+/** Reports whether an input lists the parts of one message, which an interaction takes in place of steps. */
+export function isContent(input: unknown): boolean {
+  return Array.isArray(input) && input.length > 0 && input.every((item) => contentTypes.includes(object(item).type));
+}
+
+/** Returns the id of the response or interaction that a request continues. */
+export const previousId = (body: Json): unknown => body.previous_response_id ?? body.previous_interaction_id;
 
 function partsOf(message: Json): Json[] {
   const content = message.content ?? message.parts;
@@ -95,6 +114,8 @@ function partsOf(message: Json): Json[] {
 }
 
 function isToolResult(message: Json): boolean {
-  if (message.role === "tool" || message.role === "function" || String(message.type).endsWith("_output")) return true;
+  const type = String(message.type);
+  const isResultItem = type === "function_result" || (type.endsWith("_output") && type !== "model_output");
+  if (message.role === "tool" || message.role === "function" || isResultItem) return true;
   return partsOf(message).some((part) => part.type === "tool_result" || part.functionResponse);
 }

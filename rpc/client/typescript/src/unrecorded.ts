@@ -34,15 +34,14 @@ export function observeWebSockets(client: object, report: (fetch: object) => voi
   };
 }
 
-/** Reports the use of those parts of a Google client that do not send through its `apiClient`. */
-export function observeGoogle(client: object, report: (what: string) => void): void {
-  for (const [name, what] of Object.entries({ live: "WebSocket calls", interactions: "interactions" })) {
-    const own = Object.getOwnPropertyDescriptor(client, name);
-    const get = (): unknown => {
-      report(what);
-      return own ? own.value : Reflect.get(Object.getPrototypeOf(client) as object, name, client);
-    };
-    const set = (value: unknown) => Object.defineProperty(client, name, { value, writable: true });
-    if (name in client) Object.defineProperty(client, name, { configurable: true, enumerable: false, get, set });
-  }
+/** Reports the use of a Google client's `live`, which does not send through its `apiClient`. */
+export function observeLive(client: object, report: () => void): void {
+  if (!("live" in client)) return;
+  const { live } = client;
+  const get = (): unknown => {
+    report();
+    return live;
+  };
+  const set = (value: unknown) => Object.defineProperty(client, "live", { value, writable: true });
+  Object.defineProperty(client, "live", { configurable: true, enumerable: false, get, set });
 }

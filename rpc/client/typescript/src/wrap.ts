@@ -8,7 +8,7 @@ import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { currentFields, type Labels, toFields, users } from "./session.js";
 import { type Target, Targets } from "./targets.js";
-import { observeGoogle, observeWebSockets, unrecorded } from "./unrecorded.js";
+import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
 
 export interface WrapOptions extends Labels {
   sessionKey?: string | number;
@@ -94,7 +94,12 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
  */
 export function wrapFetch(inner: typeof fetch, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): typeof fetch {
   if (typeof inner !== "function") throw new TypeError("wrapFetch takes a fetch function as its first argument");
-  const record = recording(recordings.get(inner)?.original ?? inner, targetOf(to, options));
+  return recordingAnyRequest(inner, targetOf(to, options));
+}
+
+/** Is `recording` for callers that may pass a Request. */
+function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch {
+  const record = recording(recordings.get(inner)?.original ?? inner, target);
   const normalized: typeof fetch = async (input, init) => {
     const request = input instanceof Request ? input : undefined;
     const { method = request?.method, signal = request?.signal } = init ?? {};
@@ -131,7 +136,32 @@ function wrapGoogle(client: object, api: GoogleApi, target: Target): void {
     const signal = init?.signal ?? rest.find((value) => value instanceof AbortSignal);
     return recording((to, sent) => inner(to, sent, ...rest), targets.current())(url, { ...init, signal });
   };
-  observeGoogle(client, (what) => targets.current().queue.warnUnrecorded(what));
+  observeLive(client, () => targets.current().queue.warnUnrecorded("WebSocket calls"));
+  wrapInteractions(client, targets);
+}
+
+interface GoogleInteractions {
+  getClient?: (...args: unknown[]) => { _httpClient?: { fetcher: typeof fetch } };
+}
+
+/** Interactions have their own HTTP client, and a new one for each call that names an API version. */
+function wrapInteractions({ interactions }: { interactions?: GoogleInteractions }, targets: Targets): void {
+  if (!interactions) return;
+  const warn = (): void => targets.current().queue.warnUnrecorded("the interactions of this version of @google/genai");
+  const getClient = interactions.getClient?.bind(interactions);
+  if (!getClient) return warn();
+  interactions.getClient = (...args) => {
+    const sdk = getClient(...args);
+    const http = sdk._httpClient;
+    if (!http) {
+      warn();
+    } else if (!wrapped.has(http)) {
+      const { fetcher } = http;
+      wrapped.set(http, { targets });
+      http.fetcher = (input, init) => recordingAnyRequest(fetcher, targets.current())(input, init);
+    }
+    return sdk;
+  };
 }
 
 function recording(original: typeof fetch, target: Target): typeof fetch {
@@ -189,9 +219,14 @@ function clientOf(to?: string | string[]): Client {
 
 const modelCall =
   /(?:\/chat\/completions|\/responses|\/v1\/messages|(?<embedding>\/embeddings)|(?<compaction>\/responses\/compact)|\/models\/(?!count-tokens)(?<model>[^/:]+):(?:streamR|r)awPredict)$/;
-const googleCall = /\/(?<model>[^/:]+):(?:(?:streamG|g)enerateContent|(?<embedding>embedContent|batchEmbedContents))$/;
+const googleCall = /\/interactions$|\/(?<model>[^/:]+):(?:(?:streamG|g)enerateContent|(?<embedding>embedContent|batchEmbedContents))$/;
 
 const matchCall = (path: string): RegExpExecArray | null => modelCall.exec(path) ?? googleCall.exec(path);
+
+/** Other services have the path /interactions too. */
+function isInteraction(body: unknown): boolean {
+  return typeof body === "string" && /"(model|agent)"\s*:/.test(body) && /"(input|previous_interaction_id)"\s*:/.test(body);
+}
 
 /** Returns a URL without its query. */
 function pathOf(url: RequestInfo | URL): string {
@@ -211,6 +246,7 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
     if (what) queue.warnUnrecorded(what);
     return undefined;
   }
+  if (match[0] === "/interactions" && !isInteraction(init.body)) return undefined;
   if (typeof init.body !== "string") {
     queue.drop(`to ${match[0]}`, "its request body is not a string");
     return undefined;

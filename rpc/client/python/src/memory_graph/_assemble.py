@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+from ._turn import CONTENT_TYPES
+
 Json = dict[str, Any]
 
 DONE = "[DONE]"
@@ -27,6 +29,8 @@ def assemble(events: list[Json]) -> tuple[Json | None, bool, str]:
             return *_anthropic(events), error
         if "candidates" in event or "promptFeedback" in event:
             return *_gemini(events), error
+        if "interaction" in event:
+            return *_interaction(events), error
     return None, False, error
 
 
@@ -103,13 +107,17 @@ def _anthropic(events: list[Json]) -> tuple[Json, bool]:
         elif kind == "message_delta":
             body |= _stated(event.get("delta")) | {"usage": _stated(body.get("usage")) | _stated(event.get("usage"))}
     for block in blocks.values():
-        if arguments := block.pop("partial_json", ""):
-            try:
-                block["input"] = json.loads(arguments)
-            except ValueError:  # cut off
-                block["input"] = arguments
+        _parse_arguments(block, "input")
     body["content"] = (body.get("content") or []) + [blocks[index] for index in sorted(blocks)]
     return body, bool(body.get("stop_reason"))
+
+
+def _parse_arguments(call: Json, member: str) -> None:
+    if arguments := call.pop("partial_json", ""):
+        try:
+            call[member] = json.loads(arguments)
+        except ValueError:  # cut off
+            call[member] = arguments
 
 
 def _gemini(events: list[Json]) -> tuple[Json, bool]:
@@ -128,3 +136,39 @@ def _gemini(events: list[Json]) -> tuple[Json, bool]:
             candidate |= piece
     body["candidates"] = [candidates[index] for index in sorted(candidates)]
     return body, bool(candidates) and all("finishReason" in candidate for candidate in candidates.values())
+
+
+def _interaction(events: list[Json]) -> tuple[Json, bool]:
+    body: Json = {"status": "in_progress"}
+    steps: dict[int, Json] = {}
+    for event in events:
+        usage = event.get("usage") or _stated(event.get("metadata")).get("total_usage")
+        body |= _stated({"usage": usage, "status": event.get("status")}) | _stated(event.get("interaction"))
+        index = event.get("index", 0)
+        if event.get("step"):
+            steps[index] = _stated(event["step"])
+        elif event.get("delta"):
+            _extend_step(steps.setdefault(index, {"type": "model_output"}), event["delta"])
+    for step in steps.values():
+        _parse_arguments(step, "arguments")
+    body["steps"] = [steps[index] for index in sorted(steps)] or body.get("steps") or []
+    return body, body["status"] not in ("queued", "in_progress")
+
+
+def _extend_step(step: Json, delta: Json) -> None:
+    kind = delta.get("type")
+    if kind in CONTENT_TYPES:
+        _add_content(step.setdefault("content", []), delta)
+    elif kind == "thought_summary" and delta.get("content"):
+        _add_content(step.setdefault("summary", []), delta["content"])
+    elif kind == "arguments_delta":
+        _extend(step, {"partial_json": delta.get("arguments")})
+    elif kind in ("thought_signature", step.get("type")):
+        step.update(delta, type=step.get("type"))
+
+
+def _add_content(parts: list[Json], part: Json) -> None:
+    if parts and parts[-1].get("type") == part.get("type") == "text":
+        _extend(parts[-1], part)
+    else:
+        parts.append(part)

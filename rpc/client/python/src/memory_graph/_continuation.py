@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._scope import Fields
+from ._turn import is_content, previous_id
 
 MAX_CALLS = 10_000
 _LISTS = ("messages", "contents", "input")
@@ -52,10 +53,11 @@ class Conversation:
     @staticmethod
     def of(call: Fields) -> "Conversation | None":
         body = call.get("input")
-        if not isinstance(body, dict) or body.get("previous_response_id") or call.get("previous_call_id"):
+        if not isinstance(body, dict) or previous_id(body) or call.get("previous_call_id"):
             return None
         member = next((name for name in _LISTS if body.get(name) is not None), "")
-        return Conversation(call, member) if isinstance(body.get(member), list) else None
+        has_messages = isinstance(body.get(member), list) and not is_content(body[member])
+        return Conversation(call, member) if has_messages else None
 
     def after(self, count: int, known: _Known) -> Fields:
         """Return the call without its first `count` messages, and without what else the known call had."""

@@ -18,7 +18,7 @@ from ._client import AsyncClient, Client
 from ._errors import InvalidArgument
 from ._recorder import Recorder, log
 from ._retry import Request
-from ._turn import Api, Turn
+from ._turn import Api, Turn, previous_id
 from .types import Json, MemoryOptions, Recall
 
 MAX_BLOCKS = 5000
@@ -86,8 +86,8 @@ class _Chain:
         self._known = _state_of(capture.target.recorder).chains
         self.items: frozenset[int] = frozenset()
         may_truncate = body.get("truncation") == "auto" or body.get("context_management")
-        if api == "responses" and not may_truncate:
-            self.items = self._known.get(body.get("previous_response_id", ""), frozenset())
+        if api in ("responses", "interactions") and not may_truncate:
+            self.items = self._known.get(previous_id(body), frozenset())
             capture.on_id = self._extend
 
     def _extend(self, response_id: str) -> None:

@@ -6,9 +6,17 @@ from typing import Any, Literal
 
 from .types import Json
 
-Api = Literal["chat", "responses", "anthropic", "gemini"]
+Api = Literal["chat", "responses", "anthropic", "gemini", "interactions"]
 
-_LISTS: dict[Api, str] = {"chat": "messages", "responses": "input", "anthropic": "messages", "gemini": "contents"}
+# The types of the parts of a step in Gemini's Interactions API.
+CONTENT_TYPES = ("text", "image", "audio", "video", "document")
+_LISTS: dict[Api, str] = {
+    "chat": "messages",
+    "responses": "input",
+    "anthropic": "messages",
+    "gemini": "contents",
+    "interactions": "input",
+}
 _BLOCK_NAME = "recalled-context"
 _MAX_CACHE_BREAKPOINTS = 4  # Anthropic's limit, which includes the automatic one
 
@@ -28,9 +36,14 @@ class Turn:
         messages = body.get(_LISTS[api]) or []
         if isinstance(messages, str):
             messages = [{"role": "user", "content": messages}]
+        elif api == "interactions":
+            messages = messages if isinstance(messages, list) else [messages]
+            if is_content(messages):
+                messages = [{"type": "user_input", "content": messages}]
         default_role = "user" if api == "gemini" else None
         for index, message in reversed(list(enumerate(messages))):
-            if message.get("role", default_role) == "user" and not _is_tool_result(message):
+            is_user = message.get("role", default_role) == "user" or message.get("type") == "user_input"
+            if is_user and not _is_tool_result(message):
                 return Turn(api, body, messages, index)
         return None
 
@@ -42,7 +55,8 @@ class Turn:
         return self.text().rstrip().endswith(f"</{_BLOCK_NAME}>")
 
     def is_in_tool_loop(self) -> bool:
-        return any(map(_is_tool_result, self.messages[self.index + 1 :]))
+        resumes_answer = bool(self.body.get("continuation_token"))
+        return resumes_answer or any(map(_is_tool_result, self.messages[self.index + 1 :]))
 
     def with_block(self, block: str) -> tuple[Json, Json]:
         """Return the request to send, and the request to record.
@@ -80,15 +94,27 @@ class Turn:
         return message | {"content": [*parts, {"cache_control": control} | last]}
 
 
+def is_content(items: list[Any]) -> bool:
+    """Report whether a list has the parts of one message, which an interaction takes in place of steps."""
+    return bool(items) and all(isinstance(item, dict) and item.get("type") in CONTENT_TYPES for item in items)
+
+
 def _parts(message: Json) -> list[Json]:
     content: Any = message.get("content") or message.get("parts") or []
     return [{"type": "text", "text": content}] if isinstance(content, str) else list(content)
 
 
 def _is_tool_result(message: Json) -> bool:
-    if message.get("role") in ("tool", "function") or str(message.get("type")).endswith("_output"):
+    kind = str(message.get("type"))
+    is_result_item = kind == "function_result" or kind.endswith("_output") and kind != "model_output"
+    if message.get("role") in ("tool", "function") or is_result_item:
         return True
     return any(
         part.get("type") == "tool_result" or part.get("functionResponse") or part.get("function_response")
         for part in _parts(message)
     )
+
+
+def previous_id(body: Json) -> str:
+    """Return the id of the response or interaction that a request continues, or an empty string."""
+    return str(body.get("previous_response_id") or body.get("previous_interaction_id") or "")

@@ -1,6 +1,11 @@
-"""Records a Google GenAI client at its four request methods, which lie above its choice of HTTP library."""
+"""Records a Google GenAI client at its four request methods, which lie above its choice of HTTP library.
 
+Interactions bypass them, and are recorded at their own HTTP client.
+"""
+
+import functools
 import re
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -9,6 +14,7 @@ from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._targets import Targets
 from ._unrecorded import warn_on_use
+from ._wrap_http import recording_client
 from .types import Json
 
 _MODEL_CALL = re.compile(r"([^/:]+):(?:(?:streamG|g)enerateContent|(embedContent|batchEmbedContents))\b")
@@ -25,9 +31,45 @@ def attach(client: Any, target: Target) -> None:
     recording = _Recording({name: getattr(api, name) for name in _METHODS}, target, urlsplit(base_url).hostname)
     for name in _METHODS:
         setattr(api, name, getattr(recording, name))
-    for owner in (type(client), type(getattr(client, "aio", client))):
-        for name, what in {"live": "WebSocket calls", "interactions": "interactions", "decisions": "decisions"}.items():
-            warn_on_use(owner, name, what, lambda sdk: sdk._api_client.request.__self__.targets.current())
+    for owner in (client, getattr(client, "aio", client)):
+        for name, what in {"live": "WebSocket calls", "decisions": "decisions"}.items():
+            warn_on_use(type(owner), name, what, lambda sdk: _targets_of(sdk).current())
+        _observe_interactions(type(owner))
+        if existing := getattr(owner, "_interactions", None):
+            _record_interactions(existing, recording.targets)
+
+
+def _targets_of(sdk: Any) -> Targets:
+    """Raise AttributeError if the client is not wrapped."""
+    targets: Targets = sdk._api_client.request.__self__.targets
+    return targets
+
+
+def _observe_interactions(owner: Any) -> None:
+    """Record `interactions` when it is read, because the SDK creates it only then, with a slow import."""
+    inner = getattr(getattr(owner, "interactions", None), "fget", None)
+    if inner is None or hasattr(inner, "_memory_graph_records"):
+        return
+
+    @functools.wraps(inner)
+    def interactions(client: Any) -> Any:
+        resource = inner(client)
+        with suppress(AttributeError):
+            _record_interactions(resource, _targets_of(client))
+        return resource
+
+    vars(interactions)["_memory_graph_records"] = True
+    owner.interactions = property(interactions)
+
+
+def _record_interactions(resource: Any, targets: Targets) -> None:
+    config = getattr(resource, "sdk_configuration", None)
+    members = [name for name in ("client", "async_client") if getattr(config, name, None)]
+    if not members:
+        targets.current().warn_unrecorded("the interactions of this version of google-genai")
+    for name in members:
+        setattr(config, name, recording_client(getattr(config, name), targets.current))
+    warn_on_use(type(resource), "connect", "WebSocket calls", lambda sdk: _targets_of(sdk).current())
 
 
 def _body(response: Any) -> bytes:

@@ -18,7 +18,7 @@ from .types import Json
 
 _MODEL_CALL = re.compile(
     r"(?:/chat/completions|/responses|/v1/messages|/models/(?!count-tokens)(?P<model>[^/:]+):(?:streamR|r)awPredict"
-    r"|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
+    r"|/interactions|(?P<compaction>/responses/compact)|(?P<embedding>/embeddings))$"
 )
 _UNRECORDED = {
     "batches": r"/batches$",
@@ -44,10 +44,14 @@ def attach(client: Any, target: Target) -> None:
 
 
 def _record(client: Any, target: Callable[[], Target]) -> None:
-    http = client._client
+    client._client = recording_client(client._client, target)
+
+
+def recording_client(http: Any, target: Callable[[], Target]) -> Any:
+    """Return a stand-in for an HTTP client that records its model calls once."""
     if isinstance(http, _Recording):
         http = http._inner
-    client._client = (_AsyncRecording if inspect.iscoroutinefunction(http.send) else _Recording)(http, target)
+    return (_AsyncRecording if inspect.iscoroutinefunction(http.send) else _Recording)(http, target)
 
 
 def _pin_copies(owner: type, name: str) -> None:
@@ -133,6 +137,8 @@ def _memory_api(request: Any, capture: Capture) -> Api | None:
         return None
     if request.url.path.endswith("/responses"):
         return "responses"
+    if request.url.path.endswith("/interactions"):
+        return "interactions"
     return "chat" if request.url.path.endswith("/completions") else "anthropic"
 
 
