@@ -72,11 +72,8 @@ func parseInteraction(o object) (Response, error) {
 	if problem != nil {
 		return Response{}, problem.under(".steps")
 	}
-	r.Messages = withoutInput(messages)
-	if len(r.Messages) == 0 {
-		r.Messages = []Message{{Role: Assistant}}
-	}
-	r.Messages[len(r.Messages)-1].FinishReason = interactionReasons[o.text("status")]
+	r.Messages = asOneReply(withoutInput(messages))
+	r.Messages[0].FinishReason = interactionReasons[o.text("status")]
 	err := r.addUsage(o)
 	return r, err
 }
@@ -90,6 +87,21 @@ func withoutInput(messages []Message) []Message {
 		}
 	}
 	return messages[start:]
+}
+
+// asOneReply joins the steps of the model. The results of the functions that an agent ran between them follow.
+func asOneReply(messages []Message) []Message {
+	replies := []Message{{Role: Assistant}}
+	var results []Message
+	for _, m := range messages {
+		switch m.Role {
+		case Assistant:
+			replies = append(replies, m)
+		case Tool:
+			results = append(results, m)
+		}
+	}
+	return append(Merge(replies), results...)
 }
 
 // interactionError returns why an interaction failed, or "". One that succeeded may list errors too.

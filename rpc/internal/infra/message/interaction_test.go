@@ -74,3 +74,14 @@ func TestTheOutcomesOfAnInteraction(t *testing.T) {
 		}
 	}
 }
+
+func TestTheInteractionOfAnAgentIsOneReply(t *testing.T) {
+	r, err := ParseResponse(decode(t, `{"agent":"research","status":"completed","steps":[{"type":"function_call","id":"c","name":"f"},
+		{"type":"function_result","call_id":"c","result":"R"},{"type":"model_output","content":[{"type":"text","text":"A"}]}]}`))
+	if err != nil || len(r.Messages) != 2 {
+		t.Fatalf("got %+v, %v", r, err)
+	}
+	if diff := cmp.Diff([]string{"research", "A", "R"}, []string{r.Model, r.Messages[0].Text(), r.Messages[1].Text()}); diff != "" {
+		t.Error(diff)
+	}
+}
