@@ -2,6 +2,7 @@ export type { CallOptions, Schemas } from "./api.js";
 export { Client, type ClientOptions, type EventOptions } from "./client.js";
 export { MemoryGraphError } from "./error.js";
 export { type Experiment, runExperiment } from "./experiment.js";
+export { bindLangChain } from "./langchain.js";
 export type { MemoryOptions } from "./memory.js";
 export { Prompt, type PromptMessage, type PromptOptions } from "./prompts.js";
 export type { components, operations, paths } from "./schema.js";

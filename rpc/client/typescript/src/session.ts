@@ -63,6 +63,16 @@ export function withFields<T>(inner: Call, body: () => T): T {
   return Object.assign(result.then(resolved, rejected), Object.fromEntries(Object.entries(result))) as T;
 }
 
+/** Returns a function that runs `job` in the session that is current now, or in none if there is none. */
+export function inCurrentSession(job: (...args: unknown[]) => unknown): typeof job {
+  const fields = storage?.getStore() ?? {};
+  return (...args) => (storage ? storage.run(fields, () => job(...args)) : job(...args));
+}
+
+export function outsideSessions<T>(body: () => T): T {
+  return storage ? storage.run({}, body) : body();
+}
+
 /** Returns the users of the current session, unless it has ended: work that outlives it may serve others. */
 export function openSessionUsers(): unknown[] {
   const fields = storage?.getStore();

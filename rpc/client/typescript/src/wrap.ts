@@ -3,10 +3,11 @@
 import { Capture, type Kind, type ModelRequest } from "./capture.js";
 import { Client } from "./client.js";
 import { recordedFetch } from "./fetch.js";
+import { isUnboundLangChain } from "./langchain.js";
 import { addMemory, type MemoryOptions, recallOptions } from "./memory.js";
 import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
-import { currentFields, type Labels, toFields, users } from "./session.js";
+import { currentFields, type Labels, outsideSessions, toFields, users } from "./session.js";
 import { type Target, Targets } from "./targets.js";
 import { observeLive, observeWebSockets, unrecorded } from "./unrecorded.js";
 
@@ -90,7 +91,7 @@ export function wrap<T extends object>(client: T, to?: string | string[] | Clien
 
 /**
  * Returns a fetch function that treats model calls as `wrap` does, and passes other requests on. It is for frameworks
- * that take one, such as Vercel's AI SDK and LangChain.js.
+ * that take one, such as Vercel's AI SDK and LangChain.js, which also needs `bindLangChain`.
  */
 export function wrapFetch(inner: typeof fetch, to?: string | string[] | Client | Recorder, options: WrapOptions = {}): typeof fetch {
   if (typeof inner !== "function") throw new TypeError("wrapFetch takes a fetch function as its first argument");
@@ -108,7 +109,10 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
     new Headers(init?.headers ?? request?.headers).forEach((value, name) => (headers[name] = value));
     delete headers["content-length"]; // a block changes it
     const body = init?.body ?? (await request?.clone().text());
-    return record(input, { ...init, method, signal, headers, body });
+    const send = (): Promise<Response> => record(input, { ...init, method, signal, headers, body });
+    if (!isUnboundLangChain(headers["user-agent"])) return send();
+    target.queue.warnRarely("langchain", "calls get no session and no memory until you pass your LangChain.js model to bindLangChain");
+    return outsideSessions(send);
   };
   recordings.set(normalized, recordings.get(record)!);
   return normalized;
