@@ -15,7 +15,7 @@ $(CLIENTS)/js/installed: $(LANGFUSE_TESTS)/langfuse.mk jepsen/internal/mcp/mcp.m
 	$(NPM) install --ignore-scripts --prefix $(@D) $(LANGFUSE_js) $(MCP_REFERENCE)
 	touch $@
 
-test-clients: test-langfuse-short test-mcp-short test-console-short ## run short passes of Langfuse's SDKs, an MCP client and a browser (needs Python 3, npm and chromium)
+test-clients: test-langfuse-short test-mcp-short test-console-short ## run short passes of Langfuse's SDKs, an MCP client and a browser (needs Python 3, npm, chromium and nginx)
 
 test-langfuse-short: build client-tools ## run Langfuse's newest Python SDK and its JavaScript SDKs against a server
 	python3 $(LANGFUSE_TESTS)/run.py $(BIN)/memory-graph $(CLIENTS) python js

@@ -14,8 +14,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+from cluster import proxied_cluster
 from forms import use_the_forms
-from loop import close_the_loop, follower
+from loop import close_the_loop
 from playwright.sync_api import expect, sync_playwright
 from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
@@ -234,8 +235,8 @@ def main() -> None:
             if not args.short:
                 read_hostile_text(tour, key)
             edit_a_memory(tour)
-            with follower(args.binary.resolve()) as node:
-                loop = Tour(browser, node, args.axe, args.pictures)
+            with proxied_cluster(args.binary.resolve()) as proxy:
+                loop = Tour(browser, proxy, args.axe, args.pictures)
                 loop.problems = tour.problems
                 close_the_loop(loop, PAYLOADS)
                 loop.page.close()

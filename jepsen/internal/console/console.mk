@@ -4,7 +4,7 @@ CONSOLE_TOOLS := $(BIN)/console
 CONSOLE_CHECK  = $(CONSOLE_TOOLS)/bin/python -B jepsen/internal/console/check.py --binary $(BIN)/memory-graph
 
 .PHONY: test-console screenshot bench-console bench-workflow test-sso
-test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: the review workflow, links, sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm and chromium)
+test-console: build $(CONSOLE_TOOLS)/installed ## drive the console in a browser: the review workflow, links, sign-in, pages, live updates, tenants, hostile text, WCAG AA (needs Python 3, npm, chromium and nginx)
 	$(CONSOLE_TOOLS)/bin/mypy --strict --cache-dir $(CONSOLE_TOOLS)/mypy jepsen/internal/console
 	$(CONSOLE_TOOLS)/node_modules/.bin/tsc --noEmit --allowJs --strict --target es2023 rpc/internal/protocol/console/static/console.js
 	$(CONSOLE_CHECK) --axe $(CONSOLE_TOOLS)/node_modules/axe-core/axe.min.js $(ARGS)

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -17,6 +18,8 @@ from urllib.parse import parse_qs, urldefrag, urljoin, urlsplit
 
 from playwright.sync_api import Browser, expect
 
+ROOT = Path(__file__).resolve().parents[3]
+STAND_IN = ROOT / "docs/start/stand_in.py"
 WAIT_MS = 60_000
 VIEWS: list[tuple[Literal["light", "dark"], int]] = [("light", 1360), ("dark", 1360), ("dark", 375), ("light", 375)]
 WCAG = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
@@ -27,12 +30,17 @@ LINKS_PER_SHAPE = 2
 class Server:
     url: str
     key: str
+    ca: Path | None = None
 
     def post(self, path: str, body: dict[str, Any], key: str = "") -> Any:
         headers = {"Authorization": f"Bearer {key or self.key}"} if self.key else {}
         headers["Content-Type"] = "application/json"
         request = urllib.request.Request(self.url + path, json.dumps(body).encode(), headers)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as reply:
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if self.ca:
+            tls.load_verify_locations(self.ca)
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+        with opener.open(request) as reply:
             return json.load(reply)
 
 
@@ -58,11 +66,13 @@ class Tour:
     """A browser tab that collects everything that goes wrong in it. Without axe, it skips layout and accessibility."""
 
     def __init__(self, browser: Browser, site: Server, axe: Path | None, pictures: Path | None) -> None:
+        self.browser = browser
         self.site = site
         self.axe = axe.read_text() if axe else ""
         self.pictures = pictures
         self.problems: list[str] = []
-        self.page = page = browser.new_page(base_url=site.url, timezone_id="Asia/Tokyo")
+        page = browser.new_page(base_url=site.url + "/", timezone_id="Asia/Tokyo", ignore_https_errors=bool(site.ca))
+        self.page = page
         page.set_default_timeout(WAIT_MS)
         page.on("console", lambda m: self.report(f"console: {m.text}") if m.type in ("error", "warning") else None)
         page.on("pageerror", lambda error: self.report(f"exception: {error}"))
@@ -106,13 +116,21 @@ class Tour:
         with self.page.expect_navigation():
             self.page.keyboard.press("Enter")
 
+    def as_user(self, tenant: str, role: str) -> "Tour":
+        """Returns a tab with its own cookies, signed in with a new key."""
+        other = Tour(self.browser, self.site, None, None)
+        other.problems = self.problems
+        key = self.site.post("/v1/keys", {"tenant": tenant, "role": role})["key"]
+        expect(other.page.request.post("ui/signin", form={"key": key})).to_be_ok()
+        return other
+
     def press(self, button: str) -> None:
         with self.page.expect_navigation():
             self.page.get_by_role("button", name=button, exact=True).click()
 
     def open(self, section: str) -> None:
         """Goes to an entry of the navigation, without the filters of the current page."""
-        self.page.goto("/ui/senders")
+        self.page.goto("ui/senders")
         with self.page.expect_navigation():
             self.page.get_by_label("Main").get_by_role("link", name=section, exact=True).click()
 
