@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -42,6 +43,18 @@ def stand_in() -> Iterator[str]:
             yield next(process.stdout).strip()
         finally:
             process.terminate()
+
+
+def test_ctrl_c_ends_the_stand_in_and_its_server(tmp_path: Path) -> None:
+    script = Path(os.environ["MEMORY_GRAPH_CHECKOUT"], "docs", "start", "stand_in.py")
+    server = [os.environ["MEMORY_GRAPH_BINARY"], "dev", "--in-memory", "--grpc-port=0", "--metrics-port=0"]
+    command = [sys.executable, str(script), "0", *server]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        assert any(line.startswith("ready") for line in process.stdout)
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=120)  # the pipe closes when both have ended
+    assert process.returncode == 0
 
 
 @pytest.mark.parametrize(("name", "flags"), [("tutorial.md", ["--sample"]), ("tutorial-memory.md", [])])
