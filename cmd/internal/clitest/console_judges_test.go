@@ -51,7 +51,7 @@ func TestConsoleStartsAndStopsAJudge(t *testing.T) {
 
 func TestConsoleSaysThatJudgesNeedAnEndpoint(t *testing.T) {
 	s := startDevWith(t, nil, on(t.TempDir(), "--in-memory")...)
-	newTryPage(t, s.api).open("scores").want(200, "--evaluation-url", "--follow").without("Estimate cost")
+	newTryPage(t, s.api).open("scores").want(200, "A judge is", "--evaluation-url", "--follow").without("Estimate cost")
 }
 
 // startReviewed has three answers that people rejected, and a model that rejects them only for a strict judge.

@@ -298,7 +298,7 @@ func TestConsoleWithoutAnEndpointShowsTheCommands(t *testing.T) {
 	s.must(t, "", "prompt", "create", "support", "--text", "Help.")
 	s.must(t, replayedCalls, "record")
 	for path, command := range map[string]string{"try?call=bad": "replay", "cause?call=bad": "why", "run?name=support&version=1": "dataset run"} {
-		page := newTryPage(t, string(s)).open(path).want(200, "--evaluation-url", "memory-graph "+command)
+		page := newTryPage(t, string(s)).open(path).want(200, "--evaluation-url", "Ollama", "make tutorial", "memory-graph "+command)
 		page.request("POST", path, url.Values{"start": {"1"}}).want(400, "no evaluation endpoint")
 	}
 }
