@@ -51,7 +51,7 @@ func (f causeForm) Source(key string) *pb.ContextSource {
 }
 
 // Answer returns the recorded answer, with its tool calls.
-func (f causeForm) Answer() *contextPart { return newContextPart(f.Output, f.ResponseId) }
+func (f causeForm) Answer() *entry { return answerEntry(f.Output.AsMap()) }
 
 // sourceExcerpts returns the beginnings of the last sources, by key.
 func (b *builder) sourceExcerpts(sources []*pb.ContextSource) map[string]string {

@@ -25,8 +25,11 @@ func (f *formatter) chatEntry(value any) *entry {
 	return e
 }
 
-// Answer renders the chat message of an answer. It returns nil if that is empty.
-func (*tryForm) Answer(chatMessage map[string]any) *entry {
+// Answer is answerEntry for the template.
+func (*tryForm) Answer(chatMessage map[string]any) *entry { return answerEntry(chatMessage) }
+
+// answerEntry renders the chat message of an answer. It returns nil if that is empty.
+func answerEntry(chatMessage map[string]any) *entry {
 	e := newFormatter().chatEntry(chatMessage)
 	if e == nil {
 		return nil

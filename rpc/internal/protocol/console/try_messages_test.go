@@ -14,7 +14,7 @@ func TestTryRendersAnAnswer(t *testing.T) {
 		if err := json.Unmarshal([]byte(text), &value); err != nil {
 			t.Fatal(err)
 		}
-		return new(tryForm).Answer(value)
+		return answerEntry(value)
 	}
 	e := render(`{"role":"assistant","content":"**Wait** <b>","refusal":"","tool_calls":` + lookupCall + `}`)
 	if !strings.Contains(string(e.Body), "<strong>Wait</strong> &lt;b&gt;") || e.Error != "" {
