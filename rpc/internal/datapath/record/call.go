@@ -60,6 +60,10 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 	if c.UsageProblem != "" {
 		result.Warn(tally.Tokens, recorded.Clip(c.UsageProblem, recorded.MaxErrorBytes/8))
 	}
+	if c.RawStream {
+		result.Warn(recorded.UnreadableReason, "the output is a string of raw stream events, so it was stored as text and its tokens "+
+			"were not read; send the assembled reply")
+	}
 	countCall(d, c.Call, report, result.NodeID)
 	return nil
 }

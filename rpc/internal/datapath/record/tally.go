@@ -22,6 +22,9 @@ func countCall(d *txn.Draft, c *request.Call, report *dedup.Report, id string) {
 	if report.LikelyDuplicateOf != "" && !c.Amendment {
 		countOnCommit(d, sender, tally.LikelyDuplicate, id)
 	}
+	if c.RawStream {
+		countOnCommit(d, sender, tally.NotUnderstood, id)
+	}
 	if c.UsageProblem != "" {
 		countOnCommit(d, sender, tally.Tokens, id)
 	}

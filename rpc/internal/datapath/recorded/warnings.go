@@ -30,5 +30,6 @@ const (
 	ArchivedReason      = "archived"
 	AwaitsRestoreReason = "awaits_restore"
 	ImportedReason      = "imported"
+	UnreadableReason    = "unreadable"
 	CutReason           = "cut_by_server"
 )

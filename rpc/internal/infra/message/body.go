@@ -86,7 +86,8 @@ func ParseResponse(v any) (Response, error) {
 	r := Response{Model: o.text("model", "modelVersion", "model_version")}
 	var problem *Error
 	key := firstMember(o, "choices", "candidates", "output")
-	if o["error"] != nil && o["role"] == nil {
+	hasEmptyError := key != "" && isZero(o["error"])
+	if o["error"] != nil && o["role"] == nil && !hasEmptyError {
 		r.Error = cmp.Or(o.object("error").text("message"), JSONText(o["error"]))
 		if key == "" {
 			return r, nil

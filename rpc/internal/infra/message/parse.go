@@ -258,7 +258,7 @@ func (r *reader) body(o object) *Error {
 	}
 	r.message.addText(Refusal, o.text("refusal"))
 	r.message.addImages(o["images"])
-	if audio := o.object("audio"); audio != nil {
+	if audio := o.filled("audio"); audio != nil {
 		r.message.addText(Text, audio.text("transcript"))
 		r.message.Parts = append(r.message.Parts, Part{Kind: Audio, Data: audio.text("data"), FileID: audio.text("id")})
 	}
@@ -280,7 +280,7 @@ func (r *reader) toolCalls(o object) *Error {
 			r.message.add(Part{Kind: Other, Text: JSONText(map[string]any(call))})
 		}
 	}
-	if call := o.object("function_call"); call != nil && len(o.objects("tool_calls")) == 0 {
+	if call := o.filled("function_call"); call != nil && len(o.objects("tool_calls")) == 0 {
 		return r.toolCall(call).under(".function_call")
 	}
 	calls, ok := asList(o.value("tool_calls", "toolCalls"))
@@ -334,7 +334,7 @@ func (r *reader) element(v any) *Error {
 
 func (r *reader) toolCall(o object) *Error {
 	call := ToolCall{ID: o.text("call_id", "toolCallId", "toolUseId", "tool_call_id", "id", "ref")}
-	if inner := o.object("function", "custom"); inner != nil {
+	if inner := o.filled("function", "custom"); inner != nil {
 		o = inner
 	}
 	call.Name = o.text(toolNameMembers...)

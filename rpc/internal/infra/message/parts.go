@@ -20,6 +20,9 @@ var (
 
 // part reads one block of content.
 func (r *reader) part(o object) *Error {
+	if isGoUnion(o) {
+		o = withoutZeros(o)
+	}
 	r.message.noteOmitted(o)
 	kind := o.text("type")
 	switch {

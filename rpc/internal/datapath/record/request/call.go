@@ -70,6 +70,8 @@ type Call struct {
 	Executions []*Execution
 	// UsageProblem describes the token counts that Usage does not account for.
 	UsageProblem string
+	// RawStream is true if the output is a string of server-sent events.
+	RawStream bool
 	// Incomplete marks an input that lacks something that the model saw.
 	Incomplete bool
 	// AnswerID is set if the call is an answer in an imported chat. It, ResponseID and PromptTime are as in ImportAnswer.

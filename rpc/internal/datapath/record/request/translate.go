@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,9 @@ import (
 
 // maxJSONDepth bounds the nesting of the JSON values in a request.
 const maxJSONDepth = 64
+
+// streamStart matches server-sent events up to the first JSON object.
+var streamStart = regexp.MustCompile(`^\s*(?:(?:event|id|retry)?:.*\n\s*)*data: ?\{`)
 
 // FromRequest translates a RecordCall request. Its own fields take precedence over those of a provider's body in its
 // input or output.
@@ -71,6 +75,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.ServiceTier = req.GetServiceTier()
 	c.describe(output, stated)
 	c.Cost = statedCost(counts, output)
+	c.RawStream = streamStart.MatchString(req.GetOutput().GetStringValue())
 	c.addBodyUser(input.User)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
