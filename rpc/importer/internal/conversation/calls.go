@@ -188,6 +188,11 @@ func chatForm(list []message.Message) json.RawMessage {
 	messages := []any{}
 	for _, m := range list {
 		m.Parts = slices.DeleteFunc(slices.Clone(m.Parts), func(p message.Part) bool { return p.Kind == "" })
+		for i, p := range m.Parts {
+			if p.Kind == message.Image && p.ShownKind() != p.Kind { // stored ids and digests depend on the sender's kind
+				m.Parts[i] = message.Part{Kind: p.Kind, URL: p.Location(), FileID: p.FileID, Detail: p.Detail}
+			}
+		}
 		messages = append(messages, m.Chat())
 	}
 	return json.RawMessage(message.JSONText(messages))

@@ -232,8 +232,8 @@ func promptText(m message.Message) string {
 	}
 	var kinds []string
 	for _, p := range m.Parts {
-		if !slices.Contains(kinds, string(p.Kind)) {
-			kinds = append(kinds, string(p.Kind))
+		if !slices.Contains(kinds, string(p.ShownKind())) {
+			kinds = append(kinds, string(p.ShownKind()))
 		}
 	}
 	if len(kinds) == 0 {

@@ -64,6 +64,14 @@ type Part struct {
 	Detail string `json:"detail,omitempty"`
 }
 
+// ShownKind returns File for a PDF, and otherwise Kind. Kind stays as the sender gave it, because stored digests cover it.
+func (p Part) ShownKind() Kind {
+	if name, _, _ := strings.Cut(p.MediaType, ";"); strings.EqualFold(name, "application/pdf") {
+		return File
+	}
+	return p.Kind
+}
+
 // Size returns the bytes of the part's largest field, with Data counted as decoded.
 func (p Part) Size() int {
 	return max(len(p.Text), len(strings.TrimRight(p.Data, "="))*3/4, len(p.URL), len(p.FileID), len(p.Filename), len(p.MediaType), len(p.Detail))

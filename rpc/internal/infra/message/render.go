@@ -54,14 +54,20 @@ func (m Message) chatContent() any {
 	return parts
 }
 
-func (p Part) chat() map[string]any {
-	url := p.URL
-	inner := map[string]any{}
-	if strings.HasPrefix(p.Data, langfuseMedia) { // Langfuse's SDKs resolve it to a data URL
-		url = p.Data
-	} else if p.Data != "" {
-		url = "data:" + p.MediaType + ";base64," + p.Data
+// Location returns the URL of a file, which may be a data URL.
+func (p Part) Location() string {
+	switch {
+	case strings.HasPrefix(p.Data, langfuseMedia): // Langfuse's SDKs resolve it to a data URL
+		return p.Data
+	case p.Data != "":
+		return "data:" + p.MediaType + ";base64," + p.Data
 	}
+	return p.URL
+}
+
+func (p Part) chat() map[string]any {
+	url := p.Location()
+	inner := map[string]any{}
 	switch {
 	case p.Kind == Other:
 		var o map[string]any
@@ -71,11 +77,11 @@ func (p Part) chat() map[string]any {
 		fallthrough
 	case p.Kind == Text:
 		return map[string]any{"type": "text", "text": p.Text}
-	case p.Kind == Image && url != "":
+	case p.ShownKind() == Image && url != "":
 		inner["url"] = url
 		setText(inner, "detail", p.Detail)
 		return map[string]any{"type": "image_url", "image_url": inner}
-	case p.Kind == Audio && p.Data != "":
+	case p.ShownKind() == Audio && p.Data != "":
 		inner["data"] = p.Data
 		setText(inner, "format", strings.TrimPrefix(p.MediaType, "audio/"))
 		return map[string]any{"type": "input_audio", "input_audio": inner}

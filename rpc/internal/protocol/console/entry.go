@@ -89,7 +89,7 @@ type media struct {
 }
 
 func newMedia(p message.Part) media {
-	m := media{Label: strings.TrimSpace(string(p.Kind) + " " + excerpt(cmp.Or(p.Filename, p.URL, p.FileID, p.MediaType, p.Text), 200))}
+	m := media{Label: strings.TrimSpace(string(p.ShownKind()) + " " + excerpt(cmp.Or(p.Filename, p.URL, p.FileID, p.MediaType, p.Text), 200))}
 	if p.Data != "" && slices.Contains([]string{"image/png", "image/jpeg", "image/gif", "image/webp"}, p.MediaType) {
 		m.Image = template.URL("data:" + p.MediaType + ";base64," + p.Data) // #nosec G203 -- a raster type, used only in <img>
 	}
