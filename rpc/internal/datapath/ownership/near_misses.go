@@ -66,10 +66,19 @@ func nearTerms(d subject.Digester, metadata map[string]string) []string {
 	return append(masked, words...)
 }
 
+// Spellings returns a value and, for an integer, the form that pandas writes in a column with missing values.
+func Spellings(value string) []string {
+	if value != "" && strings.Trim(strings.TrimPrefix(value, "-"), "0123456789") == "" {
+		return []string{value, value + ".0"}
+	}
+	return []string{value}
+}
+
 // A nearFinder compares records with the value of a subject.
 type nearFinder struct {
 	*finder
-	value string
+	value     string
+	spellings []string
 	// exactKeys name a subject, so a longer value under them names another one.
 	exactKeys []string
 	// asWords matches the lower case of the value between word boundaries.
@@ -88,7 +97,7 @@ func NearMisses(s Subject, found *Findings, key, value string) (misses []Finding
 	if err != nil {
 		return nil, err
 	}
-	f := nearFinder{finder: newFinder(s.source.st, s), value: value, exactKeys: subject.Keys(key), asWords: asWords}
+	f := nearFinder{finder: newFinder(s.source.st, s), value: value, spellings: Spellings(value), exactKeys: subject.Keys(key), asWords: asWords}
 	for _, candidates := range []iter.Seq[stored.Node]{f.ownRecords, f.each(f.candidateSessions(words))} {
 		for n := range candidates {
 			if found.ByID[n.Id] != nil {
@@ -208,7 +217,7 @@ func (f nearFinder) isInEntry(key, value string, digests []string) bool {
 	case mask.In(value) && slices.Contains(digests, f.st.Digester().Digest(key, f.value)):
 		return true
 	case slices.Contains(f.exactKeys, key):
-		return strings.EqualFold(strings.TrimSpace(value), f.value)
+		return slices.ContainsFunc(f.spellings, func(s string) bool { return strings.EqualFold(strings.TrimSpace(value), s) })
 	}
 	return isSearched(key, value) && f.isIn(value)
 }

@@ -51,6 +51,21 @@ func TestNearMissesAreListedAndNotErased(t *testing.T) {
 	}
 }
 
+func TestNearMissesIncludeAnIntegerWrittenAsAFloat(t *testing.T) {
+	g := txntest.New(t, ownership.Consumer())
+	service := &erase.Service{Engine: g.Engine, Machine: g.Machine, Logger: g.Logger}
+	for _, user := range []string{"1001", "1001.0", "1001.5", "10010", "11001.0"} {
+		(&rig{Graph: g, t: t}).sessionOf(user)
+	}
+	if err := g.Indexer.CatchUp(); err != nil {
+		t.Fatal(err)
+	}
+	preview := txntest.Must(service.Preview(t.Context(), &pb.PreviewErasureRequest{Erasure: &pb.EraseRequest{User: "1001"}}))(t)
+	if len(preview.Records) != 1 || len(preview.NearMisses) != 1 {
+		t.Errorf("got %v, want one session and one near miss", preview)
+	}
+}
+
 // storeNearMisses also stores records that only resemble one. It returns the place of the value by record id.
 func storeNearMisses(t *testing.T, g *txntest.Graph, user string) map[string]string {
 	digester := txntest.Must(g.Digester(t.Context()))(t)

@@ -31,7 +31,7 @@ type erasurePlan struct {
 	// findings are those of the last addOwned.
 	findings *ownership.Findings
 	// callsWithValue, if not nil, yields the responses that may make their session a near miss.
-	callsWithValue iter.Seq2[stored.Node, error]
+	callsWithValue func(value string) iter.Seq2[stored.Node, error]
 }
 
 // newErasurePlan returns the plan of an erasure that begins at this state.

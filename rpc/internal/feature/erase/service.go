@@ -189,7 +189,7 @@ func (a *Service) plan(ctx context.Context, req *pb.EraseRequest, readArchives b
 	}
 	if id == "" {
 		if a.CallsWithValue != nil && value != "" {
-			p.callsWithValue = a.CallsWithValue(ctx, st, value)
+			p.callsWithValue = func(value string) iter.Seq2[stored.Node, error] { return a.CallsWithValue(ctx, st, value) }
 		}
 		return p, p.addSubject(st, s, key, value)
 	}

@@ -160,11 +160,13 @@ func (p *erasurePlan) addToReview(f *ownership.Finding) {
 // findNearMisses runs only for the request, because later steps know the subject only by its hashes.
 func (p *erasurePlan) findNearMisses(st *txn.Snapshot, s ownership.Subject, key, value string) error {
 	misses, err := ownership.NearMisses(s, p.findings, key, value)
-	var ofCalls []ownership.Finding
-	if err == nil && p.callsWithValue != nil {
-		ofCalls, err = ownership.CallNearMisses(st, p.findings, p.callsWithValue, key, value)
+	p.addNearMisses(misses)
+	for _, spelling := range ownership.Spellings(value) {
+		if err == nil && p.callsWithValue != nil {
+			misses, err = ownership.CallNearMisses(st, p.findings, p.callsWithValue(spelling), key, spelling)
+			p.addNearMisses(misses)
+		}
 	}
-	p.addNearMisses(append(misses, ofCalls...))
 	return err
 }
 
