@@ -182,8 +182,7 @@ func (m *merger) referToCalls(g sourcedGraph, sessions []*records.StoredSession)
 		}
 		a.Answer.ResponseId = c.ID
 		hasOtherTime := a.Time != nil && a.distance(c) != 0
-		addsLatency := a.Turn.Spec.LatencyMs > 0 && stored.Unstated(c.Call, recorded.LatencyField)
-		if !c.isLive && (hasOtherTime || addsLatency) {
+		if !c.isLive && hasOtherTime {
 			outdated = c.Session
 		}
 	}

@@ -24,6 +24,7 @@ func meanings() map[string]string {
 		"user": "user_id", "time": "timestamp", "created_at": "timestamp", "text": "content",
 		"conversation": "conversation_id", "session": "conversation_id", "session_id": "conversation_id",
 		"input": "prompt", "question": "prompt", "output": "response", "answer": "response",
+		"latency_s": input.SecondsColumn, "cost": input.CostColumn,
 	}
 	for name := range strings.FieldsSeq(`user_id timestamp content conversation_id prompt response role messages system model agent
 		prompt_tokens completion_tokens input_tokens output_tokens latency_ms error memory key namespace said_at expires_at pinned title`) {
@@ -96,6 +97,9 @@ func (u *undatedFiles) add(name string, d fileDates) {
 func (r *importRun) noteColumns() {
 	for _, name := range r.columns.Unused() {
 		r.note(Note{Source: "--column", Reason: fmt.Sprintf("no row has a value under %q", name)})
+	}
+	for _, text := range r.columns.Unreadable() {
+		r.warn(Problem{Source: "--column", Reason: text})
 	}
 	if r.undated.count == 0 {
 		return

@@ -147,6 +147,9 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	charset, err := input.ParseEncoding(o.Encoding)
 	order, orderErr := records.ParseDateOrder(o.DateOrder)
 	columns, columnsErr := input.ParseColumns(o.Meanings, meanings())
+	if columns.HasTarget(input.CostColumn) && !o.AsCalls {
+		columnsErr = errors.New("a column with the meaning cost needs --as-calls, because only a call stores a cost")
+	}
 	if err := errors.Join(err, orderErr, columnsErr); err != nil {
 		return Summary{}, fmt.Errorf("import: %w", err)
 	}

@@ -230,6 +230,7 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 	gainsCounts := addsCounts(given, stored) && dedup.CompletesTokens(given.Response.TokenUsage, stored.Response.GetTokenUsage())
 	gainsTokens := !m.Legacy && (given.Tokens > stored.Tokens || gainsCounts) && given.Text == stored.Text
 	gainsModel := !m.Legacy && given.Model != "" && stored.Model == "" && given.Text == stored.Text
+	gainsLatency := !m.Legacy && latencyOf(given) > 0 && latencyOf(stored) == 0 && given.Text == stored.Text
 	hasSameCallID := len(given.Origin) >= records.MinUniqueIDBytes && given.Origin == stored.Origin
 	isSameCall := m.Legacy || isRewritten || hasSameCallID || sameText(given.Content, stored.Content)
 	gainsResult := isSameCall && stored.Result == "" && given.Result != ""
@@ -241,7 +242,7 @@ func (m *matcher) compare(stored, given *records.NodeFacts) action {
 		return actionSend
 	case sameParent && gainsResult,
 		sameParent && extends && len(given.Text) > len(stored.Text),
-		sameParent && (gainsTokens || gainsModel):
+		sameParent && (gainsTokens || gainsModel || gainsLatency):
 		return actionUpdate
 	case m.Legacy, stored.ID != given.ID,
 		stored.Digest == given.Digest && strings.HasPrefix(stored.Text, given.Text) && noNewResult:

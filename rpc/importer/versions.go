@@ -14,7 +14,7 @@ import (
 const (
 	twoVersionsNote = "chats stored beside another version: %d; both count. If they are one conversation, " +
 		"run `memory-graph session delete` on the imported session, and import only the right file. The other version is in session %s"
-	unstoredNote = "chats whose stated times, tokens or models were not stored, because the earlier import stays: %d. " +
+	unstoredNote = "chats whose stated times, latencies, tokens or models were not stored, because the earlier import stays: %d. " +
 		"To store them, run `memory-graph session delete`, which also deletes live calls, and import again. See session %s"
 	maxNotedSessions = 5
 )
@@ -92,8 +92,11 @@ func losesValues(given, stored *records.NodeFacts, a action) bool {
 	}
 	hasOtherTime := differentTimes(turn{NodeFacts: given, ownTime: given.Dated}, turn{NodeFacts: stored, ownTime: true})
 	hasMore := addsCounts(given, stored) || given.Model != "" && stored.Model == ""
-	return hasOtherTime || hasMore && a != actionUpdate
+	hasOtherLatency := latencyOf(given) > 0 && latencyOf(given) != latencyOf(stored)
+	return hasOtherTime || (hasMore || hasOtherLatency) && a != actionUpdate
 }
+
+func latencyOf(n *records.NodeFacts) int64 { return n.Response.GetMetadata().GetLatencyMs() }
 
 // addsCounts reports whether a response states a token count that the stored one lacks.
 func addsCounts(given, stored *records.NodeFacts) bool {

@@ -173,7 +173,7 @@ func TestAsCallsBesideStoredData(t *testing.T) {
 		{"equal counters", []string{with(`"c"`, `"7"`), with(`"c"`, `"7"`, "When", "Why")}, apart, ""},
 		{"short id in two chats", []string{chat, with(`"c"`, `"d"`, `"m"`, `"n"`)}, apart, ""},
 		{"overlapping tables", []string{header + day(1) + day(2), header + day(2) + day(3)}, chatCounts{sessions: 1, prompts: 3, answers: 3}, ""},
-		{"live first", []string{live, with("]", more, ":4", ":90")}, grown, ""},
+		{"live first", []string{live, with("]", more, ":4", ":90")}, grown, "note: stated tokens were not stored"},
 		{"live with another id", []string{live, with("a1", "row-1", "]", more)}, grown, ""},
 		{"live later", []string{chat, live}, one, ""},
 		{"another user", []string{chat, with("ada", "bob", "]", more)}, one, "skipped: the id of the conversation belongs to another user"},

@@ -68,7 +68,8 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().StringVar(&f.dateOrder, "date-order", "", "dmy or mdy, for dates such as 03/04/2026 (default: as the other dates of the column)")
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "time zone for times without one: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().StringArrayVar(&f.columns, "column", nil,
-				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model or memory; may be repeated")
+				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model, latency_s, latency_ms, "+
+"cost (USD, with --as-calls) or memory; may be repeated")
 			cmd.Flags().BoolVar(&f.asCalls, "as-calls", false, "record each answer of a chat as a model call, so that live calls continue its session")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")

@@ -204,6 +204,7 @@ func withDetails(list []*Message, d Details, where string) []*Message {
 			m.fill(d)
 			d.Usage = records.Usage{}
 			d.latencyMs = 0
+			d.cost = nil
 		}
 	}
 	return list

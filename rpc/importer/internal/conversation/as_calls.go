@@ -183,7 +183,7 @@ func (c *callChain) answer(t *records.Turn) *pb.ImportAnswer {
 	call := &pb.RecordCallRequest{
 		SessionKey: c.key, PreviousCallId: c.ids[previous], SessionMetadata: c.sessionMetadata(previous == nil),
 		FinishReason: records.CutText(t.Spec.FinishReason, graph.MaxNameBytes),
-		Usage:        usageValue(t.Spec.Usage), ServiceTier: t.Spec.Usage.SpecialTier(),
+		Usage:        withCost(usageValue(t.Spec.Usage), t.Spec.Cost), ServiceTier: t.Spec.Usage.SpecialTier(),
 		Host: records.CutText(t.Spec.Provider, graph.MaxNameBytes),
 	}
 	if described.FinishReason == "error" {

@@ -89,6 +89,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 	if parsed.Usage == nil {
 		req.Usage = usageValue(answer.Usage)
 	}
+	req.Usage = withCost(req.Usage, answer.cost)
 	req.StartTime = call.start
 	if latency := time.Duration(answer.latencyMs) * time.Millisecond; latency > 0 {
 		req.StartTime = cmp.Or(call.start, timestamppb.New(time.Now().Add(-latency)))

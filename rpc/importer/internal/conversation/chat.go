@@ -254,9 +254,17 @@ func readCall(s *records.Builder, c *Conversation, name string) modelCall {
 		if !slices.ContainsFunc(call.input, func(m *Message) bool { return m.Usage.Stated() }) {
 			call.input[last].fill(Details{Usage: d.Usage})
 		}
+		if !slices.ContainsFunc(call.input, func(m *Message) bool { return m.cost != nil }) {
+			call.input[last].cost = d.cost
+		}
+		if namesLatency(s) {
+			call.input[last].fill(Details{latencyMs: d.latencyMs})
+		}
+		noteLikelyColumns(s, call.input[last], c.rest)
 	} else if call.output != nil || d.failure != "" {
 		call.output = withDetails(call.output, d, name)
 		call.start = cmp.Or(call.start, call.output[0].Time)
+		noteLikelyColumns(s, call.output[0], c.rest)
 	}
 	if isBatchResult(c.rest) {
 		for _, m := range call.output {

@@ -53,6 +53,7 @@ type Details struct {
 	Model, finish, failure string
 	Usage                  records.Usage
 	latencyMs              int64
+	cost                   *float64
 	// host is who served the call, and tier its service tier.
 	host, tier string
 }
@@ -65,6 +66,7 @@ func (d *Details) fill(other Details) {
 	d.failure = cmp.Or(d.failure, other.failure)
 	d.Usage = d.Usage.Or(other.Usage)
 	d.latencyMs = cmp.Or(d.latencyMs, other.latencyMs)
+	d.cost = cmp.Or(d.cost, other.cost)
 	d.host = message.Host(d.host, other.host)
 	d.tier = message.ServiceTier(d.tier, other.tier)
 }
@@ -84,6 +86,7 @@ func detailsIn(f jsonvalue.Fields) Details {
 			f.Whole("latencyMs"), f.Whole("total_duration")/1e6),
 		host: message.HostIn(f.FirstText), tier: f.FirstText("service_tier"),
 	}
+	d.readColumns(f)
 	if d.host == "" && f.Present("eval_count") {
 		d.host = "ollama"
 	}

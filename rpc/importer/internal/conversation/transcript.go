@@ -140,7 +140,8 @@ func (t *Transcript) addResponse(m *Message, p message.Message) {
 	key := t.key(m)
 	spec := records.ResponseSpec{Where: m.Where, Key: key, Text: p.Text(), Time: m.Time,
 		Model: cmp.Or(m.Model, t.Settings.Model), Usage: m.billedUsage(), Provider: m.host,
-		LatencyMs: m.latencyMs, FinishReason: m.finish, Custom: m.customFor(p), Message: p}
+		LatencyMs: m.latencyMs, Cost: m.cost, FinishReason: m.finish, Custom: m.customFor(p), Message: p}
+	noteLikelyColumns(t.Builder, m, m.rest)
 	if m.failure != "" {
 		spec.FinishReason = cmp.Or(m.finish, "error")
 		spec.Custom = append([]records.Pair{records.Entry("error", m.failure)}, slices.DeleteFunc(spec.Custom, func(p records.Pair) bool { return p.Key == "error" })...)

@@ -1,6 +1,7 @@
 package input
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,12 @@ import (
 // maxColumns bounds the columns that are given a meaning.
 const maxColumns = 64
 
+// The names under which a latency in seconds and a cost in USD are read. No usual name is read, because it states no unit.
+const (
+	SecondsColumn = "import_latency_s"
+	CostColumn    = "import_cost"
+)
+
 // Columns renames the columns whose meaning the user has stated. A nil value renames none.
 type Columns struct{ list []*column }
 
@@ -19,6 +26,8 @@ type column struct {
 	// name is as the user wrote it, and target is the name that readers know.
 	name, plain, target string
 	used                bool
+	// unreadable is a value that should be an amount, and is not.
+	unreadable string
 }
 
 func plainName(name string) string { return jsonvalue.PlainKey(strings.Join(strings.Fields(name), "")) }
@@ -110,6 +119,10 @@ func (c *Columns) Rename(f jsonvalue.Fields) jsonvalue.Fields {
 		if last := path[len(path)-1]; len(path) > 1 && inner.Filled(last) {
 			stated[c.Name(one.name)] = inner[last]
 		}
+		isAmount := one.target == SecondsColumn || one.target == CostColumn
+		if isAmount && stated.Filled(one.target) && stated.Amount(one.target) == nil {
+			one.unreadable = cmp.Or(one.unreadable, strings.TrimSpace(stated.Value(one.target)))
+		}
 	}
 	for target, raw := range stated {
 		if renamed.Filled(target) {
@@ -128,4 +141,15 @@ func (c *Columns) Unused() (names []string) {
 		}
 	}
 	return names
+}
+
+// Unreadable describes the columns of seconds or costs that have had another value than an amount.
+func (c *Columns) Unreadable() (texts []string) {
+	for _, one := range c.all() {
+		if one.unreadable != "" {
+			texts = append(texts, fmt.Sprintf("values such as %.40q under %q are not numbers from 0 to %d, and are not used",
+				one.unreadable, one.name, jsonvalue.MaxAmount))
+		}
+	}
+	return texts
 }

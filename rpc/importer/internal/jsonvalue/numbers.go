@@ -19,6 +19,21 @@ func plainNumber(text string, isCount bool) string {
 	return strings.Replace(text, ",", ".", 1)
 }
 
+// MaxAmount bounds the seconds and the dollars of one call.
+const MaxAmount = 1_000_000
+
+// Amount returns the seconds or the dollars of one call, or nil. They are small, so a comma is a decimal mark.
+func (f Fields) Amount(key string) *float64 {
+	if !f.Filled(key) {
+		return nil
+	}
+	n, err := strconv.ParseFloat(strings.Replace(strings.Trim(f.Value(key), "$ \t\u00a0"), ",", ".", 1), 64)
+	if err == nil && n >= 0 && n <= MaxAmount {
+		return &n
+	}
+	return nil
+}
+
 // IsTokenCount recognizes the path of a number of consumed tokens, as opposed to a limit, a rate or a credential.
 func IsTokenCount(path string) bool {
 	parent, key := LastKeys(path)

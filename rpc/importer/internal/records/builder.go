@@ -70,6 +70,8 @@ type Builder struct {
 	notedOnce map[string]bool
 	// checkedKeys are those that NoteLikelyUser has seen.
 	checkedKeys IDSet
+	// SearchedRows counts those that were searched for an unread latency or cost.
+	SearchedRows int
 
 	FormatName string // of the item
 	Mapping    string // the version of the format's mapping, a part of each derived id

@@ -138,7 +138,8 @@ type ResponseSpec struct {
 	Provider     string // goes to custom
 	Usage        Usage
 	LatencyMs    int64
-	FinishReason string // empty is stop
+	Cost         *float64 // in USD; only a call stores it
+	FinishReason string   // empty is stop
 	Custom       []Pair
 	Message      message.Message
 }

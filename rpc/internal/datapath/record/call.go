@@ -55,6 +55,9 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 		return err
 	}
 	result.describe(response, report)
+	if report.Known != nil {
+		result.Unstored = unstoredValues(response, c)
+	}
 	result.ContinuationToken = request.ContinuationToken(d, c, response)
 	result.warnIfInOtherSession(d, c, response)
 	if c.UsageProblem != "" {

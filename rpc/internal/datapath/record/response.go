@@ -40,6 +40,7 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	}
 	if n != nil && c.IsFromChat() {
 		dedup.Claim(n, stored.FirstTime(c.End, c.Start))
+		addLatency(n, c)
 		c = withoutStated(c, n)
 	}
 	indexesService := w.draft.Snap.System().FeatureLevel >= txn.ServiceLevel
@@ -107,6 +108,36 @@ func (w *callWriter) respond(c *request.Prepared, known *pb.Node) string {
 	}
 	w.relate(w.draft.Node(n.Id), c, addsInput, implied)
 	return n.Id
+}
+
+// addLatency gives an imported answer the latency that its first import lacked. The answer keeps its time.
+func addLatency(response *pb.Node, c *request.Prepared) {
+	ms, ok := stored.Milliseconds(c.Start, c.End)
+	if !ok || !recorded.IsFromChat(response) || !stored.Unstated(response, recorded.LatencyField) {
+		return
+	}
+	recorded.MarkStated(response, recorded.LatencyField)
+	response.GetResponse().Metadata.LatencyMs = ms
+	if call := stored.Call(response); call.StartTime != nil {
+		call.StartTime = stored.Timestamp(call.StartTime.AsTime().Add(c.Start.Sub(c.End)))
+	}
+}
+
+// unstoredValues names the values that a call states, and that its response does not have.
+func unstoredValues(response *pb.Node, c *request.Prepared) (names []string) {
+	given := request.TokenUsage(c.Usage)
+	kept := response.GetResponse().GetTokenUsage()
+	differs := func(count func(*pb.TokenUsage) int64) bool { return count(given) > 0 && count(given) != count(kept) }
+	if differs((*pb.TokenUsage).GetPromptTokens) || differs((*pb.TokenUsage).GetCompletionTokens) || !dedup.CompletesTokens(given, kept) {
+		names = append(names, "tokens")
+	}
+	if ms, ok := stored.Milliseconds(c.Start, c.End); ok && ms != response.GetResponse().GetMetadata().GetLatencyMs() {
+		names = append(names, "latencies")
+	}
+	if c.Cost != nil && *c.Cost != stored.Call(response).GetCost() {
+		names = append(names, "costs")
+	}
+	return names
 }
 
 // withoutStated returns a call without the values that would replace those of its stored response.

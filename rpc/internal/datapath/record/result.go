@@ -58,6 +58,8 @@ type Result struct {
 	Merge *routing.Merge
 	// HasOtherReports is true if the response has reports of several reporters.
 	HasOtherReports bool
+	// Unstored names the stated values that were left out, because the call was stored with others.
+	Unstored []string
 	// checked is the call as the plan compared it with the erased subjects, if it has session metadata.
 	checked *request.Prepared
 	// unguarded is the report, if some of its evidence was no condition of the plan.

@@ -131,12 +131,22 @@ func (r recorder) calls(ctx context.Context, traffic *pb.ImportTraffic) error {
 		indexes = append(indexes, i)
 	}
 	results, err := r.pipeline.Store(ctx, r.txn, &ingest.Batch{Items: batch, KeepsSessions: true})
+	noted := map[string]bool{}
 	for i, result := range results.Calls {
 		if result.Err != nil {
 			refuse(indexes[i], result.Err.Error())
 		}
 		for _, refusal := range result.Refused {
 			refuse(indexes[i], "a plugin refused "+refusal.Field+": "+refusal.Reason)
+		}
+		for _, name := range result.Unstored {
+			if noted[name] {
+				continue
+			}
+			noted[name] = true
+			message := "stated " + name + " were not stored, because the same calls are stored with other values. To replace them, " +
+				"run `memory-graph session delete`, which also deletes live calls, and import again"
+			r.warn(&pb.ImportWarning{Message: message, Call: new(int32(indexes[i]))}) // #nosec G115 -- at most 1000
 		}
 		for _, w := range result.Warnings {
 			if result.Err == nil && w.Reason != tally.Tokens { // the importer checks the counts of a file itself

@@ -44,7 +44,8 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		stated.CountThinking()
 	}
 	usage := stated.Usage
-	if usage == nil && len(counts) > 0 {
+	hasOnlyCost := len(counts) == 1 && message.StatedCost(counts) != nil
+	if usage == nil && len(counts) > 0 && !hasOnlyCost {
 		v.fail("usage", "has no known count; use prompt_tokens and completion_tokens")
 	} else if key := misspelledCount(counts, usage); key != "" {
 		v.fail("usage", "has the unknown count %.60q and lacks a known one; use prompt_tokens and completion_tokens", key)
