@@ -19,6 +19,8 @@ type Client struct {
 	budget *budget
 	stop   context.CancelFunc
 	all    sync.WaitGroup
+	// recorder sends the model calls of all transports.
+	recorder *recorder
 }
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
@@ -44,6 +46,7 @@ func (c Config) Dial(addresses ...string) (*Client, error) {
 	r.last = make([][]endpoint, len(r.places))
 	ctx, stop := context.WithCancel(context.Background())
 	client := &Client{cfg: c, pool: newPool(c, c.dialOptions()), budget: newBudget(), stop: stop}
+	client.recorder = newRecorder(client.Calls())
 	r.pool = client.pool
 	if r.names() {
 		client.all.Go(func() { r.run(ctx) })
@@ -54,7 +57,9 @@ func (c Config) Dial(addresses ...string) (*Client, error) {
 }
 
 // Close cancels the calls in flight, closes all connections and waits for the client's goroutines. It always returns nil.
+// If a [Client.Transport] has queued model calls, it first waits up to 5 s for them to be recorded.
 func (c *Client) Close() error {
+	c.recorder.close()
 	c.stop()
 	c.pool.close()
 	c.all.Wait()

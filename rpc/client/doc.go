@@ -15,7 +15,9 @@
 // Non-retryable errors are returned at once. An [Error] lists every address tried and its response. A retry budget
 // (budget.go) keeps retries from multiplying the load. No goroutine outlives [Client.Close].
 //
-// The client does not track the leader, because any node accepts any call. It has no queue: while no node is available,
+// [Client.Transport] records the model calls of a provider's SDK from a background queue.
+//
+// The client does not track the leader, because any node accepts any call. Stubs have no queue: while no node is available,
 // a call blocks in the caller's goroutine. An interrupted StreamQuery, Export or Import is not resumed and returns an
 // error. Use [QueryAll] for a query that survives node failures.
 package client

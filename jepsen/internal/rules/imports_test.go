@@ -214,6 +214,7 @@ var layers = []layer{
 	{dir: "rpc/integration/outbound", modules: []string{breaker}},
 	// The public client depends on the API definition, not on the server.
 	{dir: "rpc/client", dirs: []string{"rpc/client", "rpc/internal/infra/tlsconfig", "proto"}, modules: []string{protobuf, grpcModule, googleRPC}},
+	{dir: "rpc/client/internal/modelcall", dirs: []string{"rpc/internal/infra/message", "proto"}, modules: []string{protobuf}},
 	{dir: "rpc/internal/infra/tlsconfig"},
 	// Leaf packages that all of rpc may import.
 	{dir: timetext, modules: []string{protobuf}, forbidden: impure},

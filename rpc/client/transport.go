@@ -1,0 +1,213 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client/internal/modelcall"
+)
+
+// Session describes the model calls that [Client.Transport] records. Every field is optional.
+type Session struct {
+	// Key is the application's name for the conversation. Without it, a call joins a session by its history.
+	Key string
+	// User is the end user, which is stored as the metadata user_id.
+	User string
+	// Metadata is added to that of the session.
+	Metadata map[string]string
+	// These label each call, like the fields of RecordCall with the same names.
+	Agent, Service, Environment, Release string
+	Tags                                 []string
+}
+
+type sessionKey struct{}
+
+// WithSession returns a context whose model calls are recorded in a session. It replaces any session of ctx.
+func WithSession(ctx context.Context, s Session) context.Context {
+	metadata := map[string]string{}
+	maps.Copy(metadata, s.Metadata)
+	if s.User != "" {
+		metadata["user_id"] = s.User
+	}
+	s.Metadata = metadata
+	s.Tags = slices.Clone(s.Tags)
+	return context.WithValue(ctx, sessionKey{}, s)
+}
+
+// Transport returns an HTTP transport that records the model calls of OpenAI's, Anthropic's and Google's SDKs in the
+// background, and never waits for the cluster. It sends every request unchanged through base; nil is http.DefaultTransport.
+//
+// All transports of a client share one bounded queue: see [Client.Flush] and [Client.Dropped].
+func (c *Client) Transport(base http.RoundTripper) http.RoundTripper {
+	if base == nil {
+		base = http.DefaultTransport
+	}
+	return &recordingTransport{base: base, recorder: c.recorder}
+}
+
+type recordingTransport struct {
+	base     http.RoundTripper
+	recorder *recorder
+}
+
+func (t *recordingTransport) CloseIdleConnections() {
+	(&http.Client{Transport: t.base}).CloseIdleConnections()
+}
+
+func (t *recordingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	isCaptured := req.Context().Value(t.recorder) != nil // by a transport that wraps this one
+	hasBody := req.Body != nil && req.Body != http.NoBody
+	if req.Method != http.MethodPost || !hasBody || isCaptured {
+		return t.base.RoundTrip(req)
+	}
+	switch kind, _ := modelcall.Endpoint(req.URL.Path); kind {
+	case modelcall.Other:
+	case modelcall.Unsupported:
+		t.recorder.warn("calls of this endpoint are not recorded, so usage and cost lack them", "path", req.URL.Path)
+	default:
+		return t.record(req)
+	}
+	return t.base.RoundTrip(req)
+}
+
+func (t *recordingTransport) record(req *http.Request) (*http.Response, error) {
+	ctx := req.Context()
+	start := time.Now()
+	req = req.WithContext(context.WithValue(ctx, t.recorder, true))
+	sent, err := copyBody(req)
+	if err != nil {
+		t.recorder.drop(1, "the request cannot be read", err)
+		return t.base.RoundTrip(req)
+	}
+	s, _ := ctx.Value(sessionKey{}).(Session)
+	exchange := modelcall.New(req, &pb.RecordCallRequest{
+		SessionKey: s.Key, SessionMetadata: s.Metadata, StartTime: timestamppb.New(start),
+		Agent: s.Agent, Service: s.Service, Environment: s.Environment, Release: s.Release, Tags: s.Tags,
+	})
+	exchange.Request.Data = sent
+	c := &capture{ctx: ctx, recorder: t.recorder, start: start, exchange: exchange}
+	resp, err := t.base.RoundTrip(req)
+	switch {
+	case err != nil, resp == nil, resp.Body == nil:
+		c.finish(err)
+	case resp.StatusCode == http.StatusTemporaryRedirect, resp.StatusCode == http.StatusPermanentRedirect:
+		// The HTTP client repeats the request, and that one is recorded.
+	default:
+		c.observe(resp)
+	}
+	return resp, err
+}
+
+// copyBody reads the body of a request, and replaces it with one that has the same bytes and the same error.
+// GetBody is no alternative: that of OpenAI's SDK may share its reader with the body.
+func copyBody(req *http.Request) ([]byte, error) {
+	body := req.Body
+	var buffer bytes.Buffer
+	buffer.Grow(int(min(max(req.ContentLength, 0), modelcall.MaxBodyBytes)) + bytes.MinRead)
+	_, err := buffer.ReadFrom(io.LimitReader(body, modelcall.MaxBodyBytes+1))
+	switch {
+	case err != nil:
+		req.Body = readCloser{io.MultiReader(&buffer, failedReader{err}), body}
+		return nil, err
+	case buffer.Len() > modelcall.MaxBodyBytes:
+		req.Body = readCloser{io.MultiReader(&buffer, body), body}
+		return nil, modelcall.ErrTooLarge
+	}
+	_ = body.Close() // it has been read completely
+	req.Body = io.NopCloser(bytes.NewReader(buffer.Bytes()))
+	return buffer.Bytes(), nil
+}
+
+type readCloser struct {
+	io.Reader
+	io.Closer
+}
+
+type failedReader struct{ err error }
+
+func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
+
+// A capture copies a response as the application reads it. It queues its call once: when the body ends, fails or is closed,
+// or when the context ends.
+type capture struct {
+	ctx      context.Context
+	recorder *recorder
+	start    time.Time
+	body     io.ReadCloser
+
+	mu sync.Mutex
+	// exchange is nil once the call has ended.
+	exchange     *modelcall.Exchange
+	stopWatching func() bool
+}
+
+func (c *capture) observe(resp *http.Response) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.exchange.Status = resp.StatusCode
+	c.exchange.Response.Encoding = resp.Header.Get("Content-Encoding")
+	c.body = resp.Body
+	resp.Body = c
+	c.recorder.open.Store(c, nil)
+	c.stopWatching = context.AfterFunc(c.ctx, func() { c.finish(nil) })
+}
+
+func (c *capture) Read(p []byte) (int, error) {
+	n, err := c.body.Read(p)
+	c.mu.Lock()
+	if e := c.exchange; e != nil && len(e.Response.Data) <= modelcall.MaxBodyBytes {
+		e.Response.Data = append(e.Response.Data, p[:n]...)
+	}
+	c.mu.Unlock()
+	if err != nil {
+		c.finish(err)
+	}
+	return n, err
+}
+
+func (c *capture) Close() error {
+	c.finish(nil)
+	return c.body.Close()
+}
+
+func (c *capture) finish(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.exchange
+	if e == nil {
+		return
+	}
+	c.exchange = nil
+	if c.stopWatching != nil {
+		c.stopWatching()
+	}
+	e.Call.EndTime = timestamppb.New(c.start.Add(time.Since(c.start))) // the wall clock may have been set back
+	e.Failure = describeFailure(c.ctx, err)
+	c.recorder.enqueue(e)
+	c.recorder.open.Delete(c)
+}
+
+// describeFailure returns why a response is incomplete, or "" if the application cancelled or closed it.
+func describeFailure(ctx context.Context, err error) string {
+	// The timeout of an http.Client can end a request just before it ends the context.
+	deadline, hasDeadline := ctx.Deadline()
+	switch {
+	case hasDeadline && !time.Now().Before(deadline), errors.Is(context.Cause(ctx), context.DeadlineExceeded):
+		return "timeout: " + context.DeadlineExceeded.Error()
+	case err == nil, ctx.Err() != nil:
+		return ""
+	case errors.Is(err, io.EOF):
+		return "the response ended before it was complete"
+	}
+	return err.Error()
+}
