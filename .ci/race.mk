@@ -1,6 +1,6 @@
 # What runs under the race detector. Included by the Makefile.
 
-.PHONY: race
+.PHONY: race test-providers
 
 # With cgo, which the detector needs, Pebble would compile a C library for zstd. The tag selects the Go one, which ships.
 # The linker drops DWARF from tests, so the compiler need not write it.
@@ -28,3 +28,7 @@ NORACE_PATTERN  = '^($(NORACE_TESTS))$$'
 race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
 	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -p 2 -skip '^TestProcess$$' \
 		$$($(GO) list ./... | grep -vE '^$(MODULE)/(deploy|jepsen)(/|$$)') ./jepsen/client ./jepsen/sim ./jepsen/workload
+
+# A module of its own, so that the main module depends on no provider. After changing go.mod, run `go mod tidy` there too.
+test-providers: build ## record the Go SDKs of OpenAI, Anthropic and Google under the race detector, and kill the leader (needs gcc)
+	cd jepsen/internal/providers && CGO_ENABLED=1 $(GOTEST) $(RACE_FLAGS) .

@@ -115,7 +115,7 @@ func walkExcept(t *testing.T, skipped []string, visit func(name string)) {
 // parsed caches the result of goFiles. The tests of this package do not run in parallel.
 var parsed []*goFile
 
-// goFiles parses every Go file of the module, whatever its build tags. Tools in modules of their own are left out.
+// goFiles parses every Go file of the module, whatever its build tags. Other modules are left out.
 func goFiles(t *testing.T) []*goFile {
 	t.Helper()
 	if parsed != nil {
@@ -123,7 +123,8 @@ func goFiles(t *testing.T) []*goFile {
 	}
 	var files []*goFile
 	walk(t, func(name string) {
-		if strings.HasSuffix(name, ".go") && !strings.HasPrefix(name, ".") {
+		inOtherModule := strings.HasPrefix(name, ".") || within(name, "jepsen/internal/providers")
+		if strings.HasSuffix(name, ".go") && !inOtherModule {
 			files = append(files, parse(t, name))
 		}
 	})
