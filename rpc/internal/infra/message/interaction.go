@@ -12,6 +12,8 @@ var (
 	stepRoles = map[string]Role{"user_input": User, "model_output": Assistant, "system_input": System}
 	// contentTypes are the types of the parts of a step.
 	contentTypes = []string{"text", "image", "audio", "video", "document"}
+	// pendingMembers are those of an interaction that has no steps yet.
+	pendingMembers = strings.Fields("id status model agent created usage service_tier previous_interaction_id")
 	// interactionReasons has the finish reason for each status that ends a call.
 	interactionReasons = map[string]string{
 		"completed": "stop", "idle": "stop", "requires_action": "tool_calls", "failed": "error", "cancelled": "abandoned",
@@ -59,7 +61,12 @@ func joinContent(input any) any {
 
 func isInteraction(o object) bool {
 	isOtherReply := o.value("choices", "candidates", "output", "content", "parts", "message", "type", "role") != nil
-	return o["object"] == "interaction" || !isOtherReply && o.text("status") != "" && o.value("steps", "errors", "updated") != nil
+	if isOtherReply || o.text("status") == "" {
+		return o["object"] == "interaction"
+	}
+	isUnknown := func(name string) bool { return !slices.Contains(pendingMembers, name) }
+	isPending := o["id"] != nil && !slices.ContainsFunc(o.names(), isUnknown)
+	return isPending || o["object"] == "interaction" || o.value("steps", "errors", "updated") != nil
 }
 
 func parseInteraction(o object) (Response, error) {

@@ -63,6 +63,7 @@ func TestTheOutcomesOfAnInteraction(t *testing.T) {
 		`"status":"incomplete","steps":[{"type":"user_input","content":"Q"},` + answer + `]`: {"A", "length", ""},
 		`"status":"completed","errors":[{"message":"retried"}],"steps":[` + answer + `]`:     {"A", "stop", ""},
 		`"status":"completed","object":"interaction","outputs":` + parts:                     {"A", "stop", ""},
+		`"status":"in_progress","id":"i"`:                                                    {"", "", ""},
 		`"status":"failed","errors":[{"message":"quota"}]`:                                   {"", "error", "quota"},
 	} {
 		r, err := ParseResponse(decode(t, "{"+members+"}"))
