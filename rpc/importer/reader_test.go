@@ -30,7 +30,7 @@ func TestReaderReports(t *testing.T) {
 		{"content too long", "a.json", fmt.Sprintf(`[{"role":"user","content":%q}]`, long), FormatAuto, "16777217 bytes"},
 		{"parameters too long", "a.json", fmt.Sprintf(`[{"role":"assistant","tool_calls":[{"function":{"name":"f","arguments":%q}}]}]`, long), FormatAuto, "tool call 1: a text has 16777217 bytes"},
 		{"tool name too long", "a.json", fmt.Sprintf(`[{"role":"assistant","tool_calls":[{"function":{"name":%q}}]}]`, name), FormatAuto, "257 bytes"},
-		{"broken function_call", "a.json", `[{"role":"assistant","function_call":{}}]`, FormatAuto, "is a tool call without a name"},
+		{"broken function_call", "a.json", `[{"role":"assistant","function_call":{"arguments":"{}"}}]`, FormatAuto, "is a tool call without a name"},
 		{"another format", "a.json", `[{"messages":[{"message":"x"}]}]`, FormatOpenAI, "is kdconv, not openai"},
 		{"another format, by lines", "a.json", `[{"messages":[{"message":"x"}]}]`, FormatOpenAILines, "is kdconv, not openai"},
 		{"lines by order", "a.json", "{\"role\":\"user\",\n\"content\":\"x\"}", FormatOpenAILines, "line 1: is not JSON"},
