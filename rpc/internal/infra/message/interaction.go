@@ -61,11 +61,15 @@ func joinContent(input any) any {
 
 func isInteraction(o object) bool {
 	isOtherReply := o.value("choices", "candidates", "output", "content", "parts", "message", "type", "role") != nil
-	if isOtherReply || o.text("status") == "" {
+	status := o.text("status")
+	isRunning := status == "in_progress" || status == "queued"
+	hasKnownStatus := isRunning || interactionReasons[status] != ""
+	if isOtherReply || !hasKnownStatus {
 		return o["object"] == "interaction"
 	}
 	isUnknown := func(name string) bool { return !slices.Contains(pendingMembers, name) }
-	isPending := o["id"] != nil && !slices.ContainsFunc(o.names(), isUnknown)
+	namesCall := o["id"] != nil && (isRunning || o.value("model", "agent", "usage") != nil)
+	isPending := namesCall && !slices.ContainsFunc(o.names(), isUnknown)
 	return isPending || o["object"] == "interaction" || o.value("steps", "errors", "updated") != nil
 }
 

@@ -86,3 +86,16 @@ func TestTheInteractionOfAnAgentIsOneReply(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestAnApplicationsObjectWithAStatusIsNoInteraction(t *testing.T) {
+	for _, text := range []string{
+		`{"id":"A1","status":"shipped"}`,
+		`{"id":"A1","status":"completed"}`,
+		`{"status":"ok","errors":[],"total":3}`,
+		`{"status":"draft","steps":["mix","bake"]}`,
+	} {
+		if r, err := ParseResponse(decode(t, text)); err == nil {
+			t.Errorf("%s is read as %+v, want a refusal", text, r)
+		}
+	}
+}
