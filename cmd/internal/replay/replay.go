@@ -91,11 +91,11 @@ func (r *Replayer) warn(format string, args ...any) {
 	r.Server.PrintWarnings([]string{warning})
 }
 
-// answerText returns the text and the tool calls of a new answer, in the same form as those of a recorded one.
 func answerMessage(result spend.Result) map[string]any {
 	return map[string]any{"role": "assistant", "content": result.Text, "refusal": result.Refusal, "tool_calls": result.ToolCalls}
 }
 
+// answerText returns the text and the tool calls of a new answer, in the same form as those of a recorded one.
 func answerText(result spend.Result) string {
 	fields, _ := structpb.NewStruct(answerMessage(result)) // it was decoded from JSON
 	return judge.Text(fields)
