@@ -80,9 +80,11 @@ func (s *server) cpuSeconds(b *testing.B) (seconds float64) {
 
 // awaitIdle waits for the compactions that follow a start, and returns the CPU time so far.
 func (s *server) awaitIdle(b *testing.B) float64 {
+	samples := time.NewTicker(time.Second)
+	defer samples.Stop()
 	for {
 		before := s.cpuSeconds(b)
-		time.Sleep(time.Second)
+		<-samples.C
 		if now := s.cpuSeconds(b); now-before < 0.05 {
 			return now
 		}
