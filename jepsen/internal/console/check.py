@@ -14,10 +14,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from cluster import proxied_cluster
 from forms import use_the_forms
 from loop import close_the_loop
 from playwright.sync_api import expect, sync_playwright
+from proxy import proxied_cluster
 from screenshots import take_screenshots
 from tour import WAIT_MS, Tour, server
 from workflow import work_through_the_week
