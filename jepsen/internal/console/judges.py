@@ -46,6 +46,7 @@ def edit_the_judge(tour: Tour) -> None:
     page = tour.page
     page.goto("ui/scores?name=relevance")
     tour.inspect("agreement", "agrees with people on 0 of 2 traces")
+    expect(page.locator("main")).not_to_contain_text("0 low-scored")
     tour.click("Read 2 disagreements")
     expect(page.locator("tbody tr")).to_contain_text(["Shipping is free"] * 2)
     page.go_back()

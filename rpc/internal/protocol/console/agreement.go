@@ -44,6 +44,14 @@ type agreementPanel struct {
 	Problem                   string
 }
 
+// Missed counts the answers that people rated bad and the judge passed. The panel may be nil.
+func (p *agreementPanel) Missed() int {
+	if p == nil || p.Agreement == nil {
+		return 0
+	}
+	return p.Agreement.ReviewedBad - p.Agreement.FoundBad
+}
+
 // agreementOf returns nil unless a judge has the name.
 func (c *console) agreementOf(v *visit, name string, selected *pb.UsageRequest) *agreementPanel {
 	req := selection.Copy(&pb.ListScoresRequest{Name: name, Source: "judge", Limit: 1}, selected)
