@@ -76,7 +76,7 @@ func TestConsoleRunsEachVersionOnItsOwnModel(t *testing.T) {
 	s, page := startModelChange(t)
 	form := page.open("run?name=help&version=2&dataset=capitals").want(200).without("alert warn")
 	form.press("").press("start=1").finish().
-		want(200, "is worse", "help-v1-large", "help-v2-small", `prompt?name=help&version=2">Open version 2 to promote it`).
+		want(200, "is worse", "help-v1-large", "help-v2-small", `prompt?name=help&version=2">Open version 2</a>`).
 		want(200, `<summary><span class="tag">not scored`, "Not scored</dt><dd>1<", "Same</dt><dd>0<").without("not comparable")
 	form.press("model=m").want(200, `Version 2 names the model "small", but runs on "m"`).press("start=1").finish().
 		want(200, `but ran on "m"`, `<summary><span class="tag">same`, "Same</dt><dd>6<")

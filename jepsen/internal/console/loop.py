@@ -102,6 +102,7 @@ def try_a_smaller_model(tour: Tour) -> None:
     tour.press("Start the run")
     expect(page.locator("#verdict")).to_contain_text('worse in "correctness"', timeout=300_000)
     expect(page.locator(".alert.warn", has_text="judge")).to_have_count(0)
+    expect(page.get_by_role("link", name="Open version 4", exact=True)).to_be_visible()
     tour.inspect("smaller-model", "support-v4-stand-in-mini")
 
 
