@@ -96,6 +96,7 @@ def try_a_smaller_model(tour: Tour) -> None:
     tour.press("Save version")
     tour.click("Run on dataset")
     page.get_by_role("combobox", name="Dataset").select_option("bad-answers")
+    expect(page.locator("main")).to_contain_text('Both versions run on "stand-in-mini"')
     page.locator("[name=baseline_model]").select_option("stand-in")  # the sample's own model is fictional
     tour.press("Estimate cost")
     expect(page.locator("main")).to_contain_text("support-v3-stand-in: 0 new results")

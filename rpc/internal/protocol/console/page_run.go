@@ -242,6 +242,10 @@ func (c *console) baselineModel(v *visit, p *plan, baseline, candidate *pb.Promp
 	if typed == "" && own == "" && configuredModel(candidate) != "" {
 		p.warn("The baseline names no model, so it also runs on %.80q. To test a change of model, choose the baseline's.", p.Model)
 	}
+	isSubstituted := typed == "" && own != "" && allowedModel(p.Models, own) == ""
+	if isSubstituted && allowedModel(p.Models, configuredModel(candidate)) != "" {
+		p.warn("Both versions run on %.80q. To test the change of model, choose the baseline's.", p.Model)
+	}
 	return p.chooseModel(typed, p.Model, own)
 }
 
