@@ -21,7 +21,7 @@ const DuplicateMetadata = "likely_duplicate_of"
 // DuplicateReason is the reason of a [DuplicateWarning].
 const DuplicateReason = "duplicate"
 
-// The reasons of a call's warnings, besides [DuplicateReason]. docs/record/calls.md lists them.
+// The reasons of a call's warnings, besides [DuplicateReason]. docs/reference/rules/recording.md lists them.
 const (
 	HeldReason          = "held"
 	OtherSessionReason  = "other_session"

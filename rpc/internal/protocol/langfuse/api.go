@@ -1,7 +1,7 @@
 // Package langfuse serves the part of Langfuse's public API that its SDKs use.
 //
 // It translates each request into calls of our own API, which pass the request chain with the caller's credential. It
-// reads no store and keeps nothing between requests. docs/record/langfuse.md lists the routes and the differences.
+// reads no store and keeps nothing between requests. docs/record/langfuse.md lists the routes, and links to the differences.
 package langfuse
 
 import (

@@ -11,7 +11,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// The reasons of warnings. They are the values of a metric's label, and docs/record/opentelemetry.md lists them.
+// The reasons of warnings. They are the values of a metric's label, and docs/reference/rules/recording.md lists them.
 const (
 	// unreadable: a value was not understood, and the call or the tool run lacks it. The span keeps the attribute.
 	unreadable = "unreadable"
