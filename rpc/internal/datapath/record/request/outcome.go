@@ -1,6 +1,6 @@
 package request
 
-// This file has the one rule for the outcome of a step. docs/investigate/traces.md describes it.
+// This file has the one rule for the outcome of a step. docs/reference/rules/reading.md describes it.
 
 import (
 	"cmp"
