@@ -235,7 +235,7 @@ func runCI(t *testing.T, failing string, stages ...string) (steps []string, outp
 		"tools/make": "#!/bin/sh\nshift; echo \"$*\" >>steps; [ \"$*\" != \"$FAILING\" ]\n",
 		"tools/node": "#!/bin/sh\necho v22.0.0\n",
 	}
-	for _, tool := range strings.Fields("go git gcc python3 curl npm chromium ip iptables") {
+	for _, tool := range strings.Fields("go git gcc python3 curl jq npm chromium ip iptables") {
 		files["tools/"+tool] = "#!/bin/sh\n"
 	}
 	for name, text := range files {
