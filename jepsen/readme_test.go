@@ -66,6 +66,9 @@ func script(t *testing.T, binary, address string) string {
 	}
 	var commands string
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(readme), -1) {
+		if strings.Contains(block[1], "bin/cluster") {
+			continue // needs three nodes; cmd/internal/clitest runs it
+		}
 		if strings.Contains(block[1], "bin/memory-graph") || strings.HasPrefix(block[1], "curl ") {
 			commands += block[1]
 		}
