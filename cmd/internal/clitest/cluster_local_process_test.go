@@ -78,7 +78,7 @@ func clusterOnThisMachine(t *testing.T, binary string) {
 		}
 	}
 	c.await(t, " is back")
-	if out := c.runPage(t, binary, "../../../docs/operate/cluster.md", "Try them"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
+	if out := c.runPage(t, binary, "../../../docs/operate/cluster.md", "Check the cluster"); !strings.Contains(out, "failure tolerance 1") || !strings.Contains(out, "digests  equal") {
 		t.Errorf("the commands of docs/operate/cluster.md print\n%s", out)
 	}
 	for i := range 3 {
@@ -94,13 +94,9 @@ func clusterOnThisMachine(t *testing.T, binary string) {
 	c.await(t, "stopping")
 }
 
-// runPage runs the first commands under a heading of a page, as they stand there but for ports and paths, and returns what they print.
-func (c *localCluster) runPage(t *testing.T, binary, page, heading string) string {
+// pageCommands returns the first block of commands under a heading of a page.
+func pageCommands(t *testing.T, page, heading string) string {
 	t.Helper()
-	bash, err := exec.LookPath("bash")
-	if err != nil {
-		t.Skip(err)
-	}
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -110,6 +106,22 @@ func (c *localCluster) runPage(t *testing.T, binary, page, heading string) strin
 	script, _, ends := strings.Cut(script, "```")
 	if !found || !begins || !ends {
 		t.Fatalf("%s has no commands under %s", page, heading)
+	}
+	return script
+}
+
+// runPage runs the first commands under a heading of a page, as they stand there but for ports and paths, and returns what they print.
+func (c *localCluster) runPage(t *testing.T, binary, page, heading string) string {
+	t.Helper()
+	return c.runScript(t, binary, pageCommands(t, page, heading))
+}
+
+// runScript directs commands for `make cluster` at this cluster, and returns what they print.
+func (c *localCluster) runScript(t *testing.T, binary, script string) string {
+	t.Helper()
+	bash, err := exec.LookPath("bash")
+	if err != nil {
+		t.Skip(err)
 	}
 	change := []string{"bin/memory-graph", "'" + binary + "'", "bin/cluster", c.dir}
 	for i, address := range c.addresses {

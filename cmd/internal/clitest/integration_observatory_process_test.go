@@ -85,7 +85,7 @@ func observatoryPage(t *testing.T, binary string) {
 			t.Skip(err)
 		}
 	}
-	page := integrationsSection(t, "Observatory")
+	page := integrationsSection(t, "Export events")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) != 4 {
 		t.Fatalf("%d blocks of commands: the first is for a collector, the others for three terminals", len(blocks))

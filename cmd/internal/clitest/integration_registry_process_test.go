@@ -150,7 +150,7 @@ func registryPage(t *testing.T, binary string) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip(err)
 	}
-	page := integrationsSection(t, "Model registry")
+	page := integrationsSection(t, "Report to a model registry")
 	r := startRegistry(t, binary, t.TempDir())
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1)
 	if len(blocks) != 4 {

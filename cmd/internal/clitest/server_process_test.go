@@ -62,6 +62,8 @@ func TestProcess(t *testing.T) {
 		{"bench transfers a graph", benchTransfers},
 		{"the page about a secure cluster", secureACluster},
 		{"a cluster on this machine", clusterOnThisMachine},
+		{"the cluster of the README", readmeCluster},
+		{"the page about a growing cluster", growingClusterPage},
 		{"a plugin in ten minutes", pluginInTenMinutes},
 		{"plugins of a cluster", pluginsOfACluster},
 		{"wild plugins", wildPlugins},
