@@ -81,7 +81,7 @@ func TestAuditChainsExpireSeparatelyAndSurviveABackup(t *testing.T) {
 	}
 }
 
-// rehash computes the hash as docs/privacy/audit.md describes it, with the protobuf library.
+// rehash computes the hash as docs/reference/rules/security.md describes it, with the protobuf library.
 func rehash(t *testing.T, r *pb.AuditRecord) {
 	r.Hash = ""
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)

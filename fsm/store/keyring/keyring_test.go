@@ -82,7 +82,7 @@ func TestAKeyringPrintsNoKey(t *testing.T) {
 	}
 }
 
-// The expected values were computed with Python's hashlib and OpenSSL from the description in docs/privacy/encryption.md.
+// The expected values were computed with Python's hashlib and OpenSSL from the description in docs/reference/rules/security.md.
 func TestIDsAndSubkeysNeverChange(t *testing.T) {
 	keys := parse(t, strings.Repeat("01", keyring.KeyBytes))
 	if got := keys.Active().String(); got != "8444102c" {

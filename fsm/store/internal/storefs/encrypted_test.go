@@ -86,7 +86,7 @@ func TestAnEncryptedFileIsReadAtAnyOffset(t *testing.T) {
 	noError(t, f.Close())
 }
 
-// The file was encrypted by OpenSSL, following docs/privacy/encryption.md.
+// The file was encrypted by OpenSSL, following docs/reference/rules/security.md.
 func TestAnEncryptedFileIsReadForEver(t *testing.T) {
 	stored, err := hex.DecodeString("4d4753544f524500000000018444102c02020202020202020202020202020202" +
 		"639867d0962131fbf76f4bc65ae1612f659a3929f9490809632acd")
