@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -169,8 +170,14 @@ func (g *Gossip) near(found []netip.AddrPort) []netip.AddrPort {
 	return found
 }
 
+// noGossipReply matches the errors of a join whose connection was accepted, but not answered in the gossip protocol.
+var noGossipReply = regexp.MustCompile(`EOF$|\b(read|write) tcp|not encrypted`)
+
+const seedRemedy = "--join needs the gossip address of a running node (its --gossip-addr, port 50053 by default), " +
+	"not its peer, API or metrics address"
+
 // unwrapped extracts the single error from memberlist's multi-line error list and classifies it by its text, because
-// memberlist does not wrap causes. It adds a hint to the error for a key mismatch.
+// memberlist does not wrap causes. It adds a hint to the error for a key mismatch or a wrong port.
 func unwrapped(err error) error {
 	var list interface{ WrappedErrors() []error }
 	if errors.As(err, &list) && len(list.WrappedErrors()) == 1 {
@@ -183,7 +190,12 @@ func unwrapped(err error) error {
 		return otherClusterError{err}
 	}
 	if strings.Contains(err.Error(), "connection refused") {
-		return refusedError{err}
+		return refusedError{fmt.Errorf("%w; %s", err, seedRemedy)}
+	}
+	if noGossipReply.MatchString(err.Error()) {
+		// The cause differs between attempts, at least in its source port, and would be logged again each time.
+		attempt, _, _ := strings.Cut(err.Error(), ": ")
+		return fmt.Errorf("%s: it accepts connections but does not answer gossip; %s", attempt, seedRemedy)
 	}
 	return err
 }

@@ -3,7 +3,9 @@
 package gossip
 
 import (
+	"errors"
 	"net/netip"
+	"strings"
 	"testing"
 )
 
@@ -23,6 +25,25 @@ func TestAMachineKnowsItsOwnName(t *testing.T) {
 		g := &Gossip{self: netip.MustParseAddrPort(c.self)}
 		if got := g.isThere(netip.MustParseAddrPort(c.at)); got != c.want {
 			t.Errorf("%s takes %s for itself: %t", c.self, c.at, got)
+		}
+	}
+}
+
+func TestAWrongPortGivesOneErrorWithItsRemedy(t *testing.T) {
+	const attempt = "failed to join [::1]:50052: "
+	want := unwrapped(errors.New(attempt + "EOF")).Error()
+	if !strings.HasPrefix(want, attempt) || !strings.Contains(want, "--gossip-addr") {
+		t.Errorf("got %q, want the address and the remedy", want)
+	}
+	for cause, accepted := range map[string]bool{
+		"read tcp [::1]:40001->[::1]:50052: read: connection reset by peer": true,
+		"read tcp [::1]:40002->[::1]:50052: i/o timeout":                    true,
+		"encryption is configured but remote state is not encrypted":        true,
+		"dial tcp [::1]:50052: i/o timeout":                                 false,
+		"dial tcp [::1]:50052: connect: connection refused":                 false,
+	} {
+		if got := unwrapped(errors.New(attempt + cause)).Error(); (got == want) != accepted {
+			t.Errorf("%s: got %q", cause, got)
 		}
 	}
 }

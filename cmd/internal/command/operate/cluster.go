@@ -29,7 +29,12 @@ func newClusterCommand(p *cli.Program) *cobra.Command {
 	cmd.Long = `cluster inspects and manages a cluster. You can send any command to any member; it forwards the request to the
 leader or to another member if necessary.
 
-Name a member by its id, NAME-8HEX, which status prints, or by NAME alone if only one member has that name.`
+Name a member by its id, NAME-8HEX, which status prints, or by NAME alone if only one member has that name.
+
+To add a node, start it with the cluster's secret, and with --join set to a member's gossip address. That is
+the member's --gossip-addr, port 50053 by default, and not one of the addresses that status prints:
+  memory-graph server --peer-addr 10.0.0.4 --join 10.0.0.1:50053 \
+    --cluster-secret-file cluster.secret`
 	return cmd
 }
 
