@@ -20,6 +20,8 @@ type Call struct {
 	SessionMetadata       map[string]string
 	// BodyUser is the user in the request body, if SessionMetadata names a user of its own.
 	BodyUser string
+	// UserInMetadata says that the field metadata of a RecordCall request appears to name a user.
+	UserInMetadata bool
 	// CallID is the provider's id of the response. PreviousCallID is the call whose conversation the provider continued.
 	CallID, PreviousCallID string
 	// TraceID and SpanID are in hex.

@@ -78,6 +78,7 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 	c.Cost = statedCost(counts, output)
 	c.RawStream = streamStart.MatchString(req.GetOutput().GetStringValue())
 	c.addBodyUser(input.User)
+	c.UserInMetadata = appearsToNameUser(c.Metadata)
 	v.handoffs(req.GetHandoffs())
 	c.MarkHandoffs(req.GetHandoffs(), req.GetInferHandoffs())
 	if t := req.GetTemplate(); t != nil {
@@ -91,6 +92,17 @@ func FromRequest(req *pb.RecordCallRequest) (*Call, error) {
 		})
 	}
 	return c, v.Err
+}
+
+var userLikeKey = regexp.MustCompile(`(?i)^user([_.-]?id)?$`)
+
+func appearsToNameUser(metadata map[string]string) bool {
+	for key, value := range metadata {
+		if value != "" && userLikeKey.MatchString(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // addBodyUser gives a call without a user the one in its request body. Any other call keeps it as BodyUser.

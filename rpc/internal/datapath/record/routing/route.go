@@ -30,6 +30,7 @@ func Call(d *txn.Draft, notes *request.Notes, c *request.Prepared, named *txn.Se
 	if decision.Merge != (Merge{}) {
 		route.Merge = new(decision.Merge)
 	}
+	warnIfUserMisplaced(d, route.Session, notes, c)
 	if decision.Action == JoinSession {
 		return route, Annotate(d, route.Session, notes, c, decision.TakesKey)
 	}

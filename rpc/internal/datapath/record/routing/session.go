@@ -208,3 +208,16 @@ func warnIfSecondUser(d *txn.Draft, session *txn.Session, notes *request.Notes, 
 		}
 	}
 }
+
+// warnIfUserMisplaced warns if only the call's own metadata names a user. session, which may be nil, is the one that the call
+// joins or continues. The user is not adopted, because that would change what an erasure takes.
+func warnIfUserMisplaced(d *txn.Draft, session *txn.Session, notes *request.Notes, c *request.Prepared) {
+	if !c.UserInMetadata || c.NamesUser() || c.IsFromChat() {
+		return
+	}
+	if session != nil && subject.HasUserKey(d.Node(session.ID).GetSession().GetMetadata()) {
+		return
+	}
+	notes.Warn(recorded.MisplacedUserReason, "the call's metadata names a user, but its session has none, so filters, usage and "+
+		"erasure by user miss it; send user_id in session_metadata (in an SDK, the metadata of the session)")
+}
