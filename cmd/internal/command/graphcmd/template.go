@@ -2,6 +2,11 @@ package graphcmd
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -117,9 +122,39 @@ func newTemplateInstantiateCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			req.TemplateId = args[0]
-			return cli.ShowReply(ctx, c, c.Graph.InstantiateTemplate, req, func(made *pb.PromptNode) string {
+			made, err := c.Graph.InstantiateTemplate(ctx, req)
+			if err != nil {
+				return err
+			}
+			warnOfUnfilled(p, made.GetContent(), req.VariableValues)
+			return c.Out.Show(made, func() string {
 				return render.NodeFields(&pb.Node{Id: made.Id, Type: pb.NodeType_NODE_TYPE_PROMPT, SessionId: made.SessionId, NodeData: &pb.Node_Prompt{Prompt: made}})
 			})
 		},
 	})
+}
+
+var placeholderPattern = regexp.MustCompile(`\{\{\s*([\pL\pN_.-]+(?: [\pL\pN_.-]+)*)\s*\}\}`)
+
+// maxPlaceholders bounds the placeholders of a prompt that are checked.
+const maxPlaceholders = 100
+
+// warnOfUnfilled names the placeholders that remain in a rendered prompt. One that came with a value is only text.
+func warnOfUnfilled(p *cli.Program, prompt string, values map[string]string) {
+	given := strings.Join(slices.Collect(maps.Values(values)), "\x00")
+	warned := map[string]bool{}
+	for _, match := range placeholderPattern.FindAllStringSubmatch(prompt, maxPlaceholders) {
+		placeholder, name := match[0], match[1]
+		if warned[placeholder] || strings.Contains(given, placeholder) {
+			continue
+		}
+		warned[placeholder] = true
+		remedy := "create the template with --variable " + name
+		if placeholder != "{{"+name+"}}" {
+			remedy = "write {{" + name + "}} without spaces, and " + remedy
+		} else if _, hasValue := values[name]; !hasValue {
+			remedy = "give --var " + name + "=VALUE; the template must declare that variable"
+		}
+		fmt.Fprintf(p.Stderr, "warning: the prompt was stored with %q unfilled: %s\n", placeholder, remedy)
+	}
 }
