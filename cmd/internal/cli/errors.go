@@ -35,7 +35,7 @@ func Explain(err error) string {
 		b.WriteString(render.Sanitize(strings.ReplaceAll(hint, "\n", "; ")))
 	}
 	for _, d := range s.Details() {
-		b.WriteString(detail(d))
+		b.WriteString(detail(d, s.Message()))
 	}
 	if next := advice(s); next != "" {
 		b.WriteString("\n" + next)
@@ -86,13 +86,19 @@ func Remote(err error) (s *status.Status, attempt string, ok bool) {
 	return answered.GRPCStatus(), attempt, true
 }
 
-func detail(d any) string {
+// detail formats a detail of a status, without repeating its message.
+func detail(d any, message string) string {
 	var b strings.Builder
 	switch d := d.(type) {
 	case *errdetails.BadRequest:
 		for _, v := range d.GetFieldViolations() {
 			description := strings.TrimPrefix(v.GetDescription(), v.GetField()+": ")
-			fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(description))
+			switch {
+			case !strings.Contains(message, description):
+				fmt.Fprintf(&b, "\n  %s: %s", render.Sanitize(v.GetField()), render.Sanitize(description))
+			case !strings.Contains(message, v.GetField()):
+				fmt.Fprintf(&b, "\n  field: %s", render.Sanitize(v.GetField()))
+			}
 		}
 	case *errdetails.ErrorInfo:
 		fmt.Fprintf(&b, "\n  reason: %s", render.Sanitize(d.GetReason()))
