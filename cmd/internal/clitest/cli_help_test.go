@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -15,7 +16,8 @@ func TestHelpSections(t *testing.T) {
 		{"", "Improve", "memory recall quarantine score dataset prompt"},
 		{"", "Graph", "node edge template query events"},
 		{"", "Administer", "export erase archive audit key tenant price alias plugin"},
-		{"", "Operate", "server cluster backup health stats doctor check tls secrets encryption"},
+		{"", "Cluster", "server cluster"},
+		{"", "Operate", "backup health stats doctor check tls secrets encryption"},
 		{"", "Other", "bench completion help npm-repair registry registry-server vault-server version"},
 		{"edge", "Available Commands", "create delete list"},
 		{"context", "Flags", "--diff --help --output"},
@@ -34,6 +36,24 @@ func TestHelpSections(t *testing.T) {
 		}
 		if got := strings.Join(names, " "); got != c.want {
 			t.Errorf("%s --help, %s: got %q, want %q", c.command, c.section, got, c.want)
+		}
+	}
+}
+
+func TestServerHelpIsGroupedAndFits(t *testing.T) {
+	t.Setenv("COLUMNS", "1000")
+	unwrapped := execute(t, "", "server", "--help").out
+	wantAll(t, unwrapped, "\nCluster Flags:\n      --node-id ", "\nTLS Flags:\n      --tls-cert ")
+	for columns, width := range map[string]int{"": 100, "80": 80, "132": 132} {
+		t.Setenv("COLUMNS", columns)
+		help := execute(t, "", "server", "--help").out
+		for line := range strings.SplitSeq(help, "\n") {
+			if len(line) > width {
+				t.Errorf("wider than %d columns: %s", width, line)
+			}
+		}
+		if !slices.Equal(strings.Fields(help), strings.Fields(unwrapped)) {
+			t.Errorf("wrapping to %d columns changed the words:\n%s", width, help)
 		}
 	}
 }

@@ -43,7 +43,7 @@ type Archive struct {
 func (c *Archive) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.URL, "vault-url", "",
-		"archive vault: https://host, s3://bucket/prefix, or file:///dir shared by all nodes; "+
+		"archive vault: https://host, s3://bucket/prefix, or an existing file:///dir shared by all nodes; "+
 			"empty disables archival (VAULT_URL)")
 	f.StringVar(&c.secondURL, "second-vault-url", "",
 		"failover vault for new archives while the first keeps failing; uses the same API key")

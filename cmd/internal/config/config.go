@@ -123,7 +123,7 @@ func (c *Config) AddFlags(cmd *cobra.Command) {
 	c.Embedding.addFlags(cmd)
 	c.Extraction.addFlags(cmd)
 	c.Evaluation.addFlags(cmd)
-	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups")
+	AddEncryptionFlag(cmd, &c.Encryption.keyFile, "to encrypt the data directory and backups; one key per line, and all decrypt")
 	c.search = true
 	f.Var(&c.search, "search", "on, or off to disable search on this node and delete its index (MEMORY_GRAPH_SEARCH)")
 	f.BoolVar(&c.reflection, "reflection", true, "enable gRPC server reflection (ENABLE_REFLECTION)")

@@ -34,7 +34,7 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 	f.VarPF(&c.required, "api-key-required", "", "refuse callers without a credential: true, false, or auto for true if "+
 		"static keys, an OIDC issuer or a client CA is configured (API_KEY_REQUIRED)").NoOptDefVal = "true"
 	f.StringVar(&c.oidc.OIDCIssuer, "oidc-issuer", "", "accept the tokens of this OpenID Connect issuer (OIDC_ISSUER)")
-	f.StringVar(&c.oidc.OIDCAudience, "oidc-audience", "", "audience that a token must name (OIDC_AUDIENCE)")
+	f.StringVar(&c.oidc.OIDCAudience, "oidc-audience", "", "audience that a token must name; required with an issuer (OIDC_AUDIENCE)")
 	f.StringVar(&c.oidc.OIDCTenantClaim, "oidc-tenant-claim", "", "claim in which every token must name its tenant; "+
 		"if empty, the claim tenant is used where present (OIDC_TENANT_CLAIM)")
 	f.StringVar(&c.oidc.OIDCRoleClaim, "oidc-role-claim", "", "claims with the roles or groups, separated by commas; "+

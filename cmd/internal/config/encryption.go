@@ -27,7 +27,7 @@ type Encryption struct {
 // AddEncryptionFlag adds --encryption-key-file to cmd. purpose says what the keys are for.
 func AddEncryptionFlag(cmd *cobra.Command, file *string, purpose string) {
 	cmd.Flags().StringVar(file, EncryptionKeyFileFlag, "",
-		"key file, newest key first, "+purpose+" ("+EncryptionKeyFileVariable+")")
+		"key file, newest key first, "+purpose+" ("+EncryptionKeyFileVariable+", or set the keys in "+EncryptionKeyVariable+")")
 	_ = cmd.MarkFlagFilename(EncryptionKeyFileFlag)
 }
 

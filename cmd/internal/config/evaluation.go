@@ -28,7 +28,7 @@ func (c *Evaluation) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.endpoint.URL, "evaluation-url", "", "OpenAI-compatible API that receives recorded text from score rules and "+
 		"the console, such as https://api.openai.com/v1; empty disables these calls (EVALUATION_URL)")
-	f.StringSliceVar(&c.models, "evaluation-models", nil, "models that score rules and the console may call (EVALUATION_MODELS)")
+	f.StringSliceVar(&c.models, "evaluation-models", nil, "models that score rules and the console may call; required with the URL (EVALUATION_MODELS)")
 	f.StringVar(&c.keyFile, "evaluation-api-key-file", "", "file with the evaluation endpoint's API key (or set the key in "+evaluationKeyVariable+")")
 	f.DurationVar(&c.endpoint.Timeout, "evaluation-timeout", defaultEvaluationTimeout, "time limit of one model call (EVALUATION_TIMEOUT)")
 	f.Int64Var(&c.endpoint.DailyTokens, "evaluation-daily-tokens", defaultEvaluationDailyTokens,

@@ -21,7 +21,7 @@ func (c *Extraction) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.endpoint.URL, "extraction-url", "", "OpenAI-compatible API that receives users' messages and extracts memories "+
 		"from them, such as https://api.openai.com/v1; empty disables extraction (EXTRACTION_URL)")
-	f.StringVar(&c.endpoint.Model, "extraction-model", "", "chat model that extracts memories (EXTRACTION_MODEL)")
+	f.StringVar(&c.endpoint.Model, "extraction-model", "", "chat model that extracts memories; required with the URL (EXTRACTION_MODEL)")
 	f.StringVar(&c.keyFile, "extraction-api-key-file", "", "file with the extraction endpoint's API key (or set the key in "+extractionKeyVariable+")")
 	f.StringSliceVar(&c.endpoint.Rules, "extraction-rules", nil, "sessions that the leader extracts from, each rule as "+
 		"[TENANT:]NAMESPACE[?KEY=VALUE&instructions:PROMPT], such as users/{user_id}; without a rule, only on request (EXTRACTION_RULES)")

@@ -20,7 +20,7 @@ func (c *Config) addHTTPFlags(cmd *cobra.Command) {
 		"path prefix under which a proxy publishes the console and the HTTP API, such as /graph (HTTP_BASE_PATH)")
 	f.StringVar(&c.http.RedocURL, "redoc-url", "",
 		"URL of the script that /redoc loads; if empty, a public CDN (REDOC_URL)")
-	f.BoolVar(&c.spanContent, "span-content", true, "keep the attributes, input and output of AI spans (SPAN_CONTENT)")
+	f.BoolVar(&c.spanContent, "span-content", true, "keep the attributes, input and output of AI spans; calls and documents are always stored (SPAN_CONTENT)")
 	f.BoolVar(&c.console.enabled, "console", true, "serve the web console at /ui/ (ENABLE_CONSOLE)")
 	f.StringVar(&c.console.clientID, "oidc-client-id", "", "client id with which the console signs users in at the OIDC issuer (OIDC_CLIENT_ID)")
 	f.StringVar(&c.console.secretFile, "oidc-client-secret-file", "",

@@ -42,17 +42,17 @@ func (l *limits) addFlags(cmd *cobra.Command) {
 	f.DurationVar(&l.connectionIdle, "max-connection-idle", l.connectionIdle,
 		"close a connection that has had no call for this long; 0 disables (GRPC_MAX_CONNECTION_IDLE_MS)")
 	f.DurationVar(&l.connectionAge, "max-connection-age", l.connectionAge,
-		"make a client reconnect after this long; 0 disables (GRPC_MAX_CONNECTION_AGE_MS)")
+		"make a client reconnect after this long; its calls get another minute; 0 disables (GRPC_MAX_CONNECTION_AGE_MS)")
 	f.IntVar(&l.maxCalls, "max-calls", l.maxCalls,
 		"maximum number of calls in flight, including streams (GRPC_MAX_CALLS)")
 	f.IntVar(&l.maxBatches, "max-batches", 0,
-		"number of full batches of spans, calls or records that are handled at once; 0 is two for each core, up to 16")
+		"number of full batches of spans, calls or records that are handled at once, up to 1024; 0 is two for each core, up to 16")
 	f.DurationVar(&l.requestTimeout, "request-timeout", l.requestTimeout,
-		"deadline for calls that arrive without one (REQUEST_TIMEOUT_MS)")
+		"deadline for calls that arrive without one, and for a stream's first message (REQUEST_TIMEOUT_MS)")
 	f.DurationVar(&l.stallTimeout, "stall-timeout", l.stallTimeout,
 		"how long a slow reader of StreamQuery or Export may block the server (GRPC_STALL_TIMEOUT_MS)")
 	f.IntVar(&l.maxSnapshots, "max-snapshots", l.maxSnapshots,
-		"maximum number of concurrent StreamQuery and Export calls; each holds a store snapshot (GRPC_MAX_SNAPSHOTS)")
+		"maximum number of concurrent streamed queries, exports and backups; each holds a store snapshot (GRPC_MAX_SNAPSHOTS)")
 	f.Uint64Var(&l.auditRetention, "audit-retention", 0,
 		"number of records that each chain of the audit log retains, at least 1000; 0 keeps the cluster's current value, at first 1000000")
 	f.Var(&l.requestMemory, "request-memory",

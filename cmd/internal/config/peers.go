@@ -80,7 +80,7 @@ func (c *Peers) AddFlags(cmd *cobra.Command) {
 		"comma-separated gossip addresses of other nodes, default port "+DefaultGossipPort+"; "+
 			"a name may resolve to several addresses (JOIN)")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0,
-		"number of nodes that bootstrap a new cluster together; 0 joins an existing cluster (BOOTSTRAP_EXPECT)")
+		"number of nodes that bootstrap a new cluster together, the same on each node; 0 joins an existing cluster (BOOTSTRAP_EXPECT)")
 	f.BoolVar(&c.ReadReplica, "read-replica", false,
 		"replicate all data and serve reads, but never vote (READ_REPLICA)")
 	f.DurationVar(&c.DeadVoterDelay, "dead-voter-delay", membership.DefaultGrace,

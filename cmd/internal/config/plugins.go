@@ -50,7 +50,7 @@ func (c *Plugins) addFlags(cmd *cobra.Command) {
 		"comma-separated public key files: accept only plugins that one of the keys has signed, "+
 			"or that --plugin-sha256 pins (PLUGIN_KEYS)")
 	f.StringSliceVar(&c.grants, "plugin-allow", nil,
-		"comma-separated NAME=clock or NAME=random: grant a capability that a plugin requests (PLUGIN_ALLOW)")
+		"comma-separated NAME=clock or NAME=random: grant a capability that a plugin requests; a module that requests more does not start (PLUGIN_ALLOW)")
 	f.DurationVar(&c.Timeout, "plugin-timeout", c.Timeout, "timeout of one plugin call (PLUGIN_TIMEOUT_MS)")
 	f.Var(&c.Memory, "plugin-memory", "memory limit of one module instance, such as 32MiB (PLUGIN_MEMORY)")
 	_ = cmd.MarkFlagDirname("plugin-dirs")

@@ -9,7 +9,7 @@ import (
 
 func (c *Config) addUsageFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&c.usageKeys, "usage-metadata", nil,
-		"session metadata keys that get usage rollups, at most 8; a change rebuilds them (USAGE_METADATA)")
+		"session metadata keys that get usage rollups besides user_id, at most 8; a change rebuilds them (USAGE_METADATA)")
 }
 
 // usageMetadataKeys returns the keys without surrounding spaces and empty entries.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/config"
 )
 
 // A Group is a section of the top-level help.
@@ -18,8 +19,8 @@ type Group struct {
 }
 
 // usageText returns the part of the help that follows the description. Unlike cobra's, it keeps the order of the
-// commands within a group, and lists the connection flags separately.
-func usageText(cmd *cobra.Command, groups []Group) string {
+// commands within a group, and lists the connection flags and each group of settings separately.
+func usageText(cmd *cobra.Command, groups []Group, width int) string {
 	var sections []string
 	add := func(title, body string) {
 		if body != "" {
@@ -36,12 +37,19 @@ func usageText(cmd *cobra.Command, groups []Group) string {
 	}
 	add("Examples", cmd.Example)
 	for _, group := range Subcommands(cmd, groups) {
-		add(group.Title, commandList(group.Commands))
+		add(group.Title, wrapList(commandList(group.Commands), commandEntry, width))
 	}
 	own, connection := SplitFlags(cmd)
-	add("Flags", own.FlagUsages())
-	add("Connection Flags", connection.FlagUsages())
-	add("Global Flags", cmd.InheritedFlags().FlagUsages())
+	addFlags := func(title string, flags *pflag.FlagSet) { add(title, wrapList(flags.FlagUsages(), flagEntry, width)) }
+	if config.HasSettings(cmd) {
+		for _, group := range config.GroupFlags(own) {
+			addFlags(group.Title+" Flags", group.Flags)
+		}
+	} else {
+		addFlags("Flags", own)
+	}
+	addFlags("Connection Flags", connection)
+	addFlags("Global Flags", cmd.InheritedFlags())
 	if cmd.HasAvailableSubCommands() {
 		sections = append(sections, fmt.Sprintf(`Use "%s [command] --help" for more information about a command.`, cmd.CommandPath()))
 	}

@@ -6,11 +6,13 @@
 package root
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,6 +40,7 @@ const (
 func Groups(p *cli.Program) []Group {
 	return []Group{
 		{"Start", start.Commands(p)},
+		{"Cluster", operate.ClusterCommands(p)},
 		{"Investigate", investigate.Commands(p)},
 		{"Improve", improve.Commands(p)},
 		{"Graph", graphcmd.Commands(p)},
@@ -60,12 +63,14 @@ func New(p *cli.Program) *cobra.Command {
 		Use:   "memory-graph",
 		Short: "A durable graph of what LLM applications said, saw and did",
 		Long: `memory-graph records the model calls, tool calls and traces of LLM applications. It shows what a model saw, what
-that cost and what failed, and gives agents a memory.
+that cost and what failed, and gives agents a memory. It runs as a Raft cluster with a gRPC and HTTP API, or as a
+single node.
 
 The same program is both server and client. Client commands connect to --address, or MEMORY_GRAPH_ADDRESS, or
 by default to ` + cli.DefaultAddress + `.
 Exit codes: 0 success, 1 failure, 2 usage error.`,
 		Example: `  memory-graph dev --sample
+  memory-graph cluster status
   memory-graph import chats/*.jsonl
   memory-graph session list
   memory-graph usage --by model --after 7d`,
@@ -92,8 +97,12 @@ Exit codes: 0 success, 1 failure, 2 usage error.`,
 	root.AddCommand(other.Commands(p)...)
 	root.AddCommand(newVersionCommand(p))
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
-		_, err := fmt.Fprint(cmd.OutOrStderr(), usageText(cmd, groups))
+		_, err := fmt.Fprint(cmd.OutOrStderr(), usageText(cmd, groups, helpWidth(p, cmd)))
 		return err
+	})
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		description := strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short))
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s", wrapProse(description, helpWidth(p, cmd)), cmd.UsageString())
 	})
 	p.NormalizeInput(root)
 	return root
@@ -105,10 +114,11 @@ func Run(ctx context.Context, p *cli.Program, args []string) int {
 	root.SetArgs(append([]string{}, args...)) // cobra takes nil for the arguments of the process
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
+		noteUnknownTopic(p.Stderr, cmd)
 		return exitOK
 	}
 	if _, wrong := errors.AsType[cli.UsageError](err); wrong || !p.Started {
-		fmt.Fprintf(p.Stderr, "memory-graph: %s\nsee: %s --help\n", cli.ExplainUsage(err), cmd.CommandPath())
+		fmt.Fprintf(p.Stderr, "memory-graph: %s\nsee: %s --help\n", explainMistake(cmd, args, err), cmd.CommandPath())
 		return exitUsage
 	}
 	fmt.Fprintf(p.Stderr, "memory-graph: %s\n", cli.Explain(err))

@@ -78,8 +78,10 @@ func newlyRequired(released, observed []string) []string {
 // These match the parts of a help text that cobra and pflag generate. None depends on the wording of descriptions.
 var (
 	flagLine    = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)( \S+)?  `)
-	flagDefault = regexp.MustCompile(`\(default ("(?:[^"\\]|\\.)*"|\S+)\)$`)
+	flagDefault = regexp.MustCompile(`\(default +("(?:[^"\\]|\\.)*"|\S+)\)$`)
 	commandLine = regexp.MustCompile(`^  ([a-z][\w-]*) `)
+	// A wrapped description continues on a line that is indented further than any flag.
+	continuation = regexp.MustCompile(`\n {10,}`)
 )
 
 // observeCommand lists a command, its aliases, its flags with shorthand, type and default, and all its subcommands.
@@ -89,6 +91,7 @@ func observeCommand(t *testing.T, p program, path ...string) []string {
 	if !strings.HasPrefix(help, "  "+name) {
 		t.Fatalf("the help of %q has no usage line for it:\n%s", name, help)
 	}
+	help = continuation.ReplaceAllString(help, "  ")
 	observed, section := []string{name}, "Usage:"
 	for _, line := range strings.Split(help, "\n") {
 		switch {

@@ -11,8 +11,6 @@ import (
 // Commands returns the top-level commands of this group, in the order of the help.
 func Commands(p *cli.Program) []*cobra.Command {
 	return []*cobra.Command{
-		NewServerCommand(p),
-		newClusterCommand(p),
 		newBackupCommand(p),
 		newHealthCommand(p),
 		newStatsCommand(p),
@@ -22,4 +20,9 @@ func Commands(p *cli.Program) []*cobra.Command {
 		newSecretsCommand(p),
 		newEncryptionCommand(p),
 	}
+}
+
+// ClusterCommands returns the commands that start and manage a cluster, which have their own section of the help.
+func ClusterCommands(p *cli.Program) []*cobra.Command {
+	return []*cobra.Command{NewServerCommand(p), newClusterCommand(p)}
 }
