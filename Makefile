@@ -341,10 +341,10 @@ metamorphic: ## compare the state machine with a model and across batch sizes, s
 	$(GO) test -count=1 -timeout 4h -v -run '^(TestMachineAgreesWithTheModel|TestEveryWayEndsAlike)$$' ./fsm -rapid.checks=$(CHECKS)
 	MEMORY_GRAPH_SIM_LISTS=$(LISTS) $(GO) test -count=1 -timeout 4h -v -run '^TestEveryShapeAnswersAlike$$' ./jepsen/sim
 
-gen: ## regenerate code and the command reference, after changing a .proto file or a command
+gen: ## regenerate code and the references of commands and settings, after changing a .proto file or a command
 	find proto -name '*.pb.go' -delete
 	$(GO) -C $(TOOLS) run ./protogen -root ../../proto -descriptor ../../$(CONTRACT)
-	$(GO) test -vet=off -run '^TestCommandReference$$' ./cmd/internal/clitest -update
+	$(GO) test -vet=off -run '^Test(Command|Settings)Reference$$' ./cmd/internal/clitest -update
 
 clean: ## remove build output and installed tools
 	rm -rf $(BIN) cover.out cover.html
