@@ -4,12 +4,18 @@ package apitest
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+
+	"google.golang.org/grpc"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/protocol/console"
 )
 
 // consoleNuts are the texts of the calls of recordNuts.
@@ -142,12 +148,15 @@ func TestConsoleSaysThatScoresAreCut(t *testing.T) {
 
 func TestConsoleMarksTheParametersThatAPageIgnores(t *testing.T) {
 	t.Parallel()
-	w := start(t).browser()
+	w := start(t, func(c *rpc.Config) { // without it, Scores shows no agreement
+		c.Commands.Evaluate = func(context.Context, grpc.ClientConnInterface, console.Task) ([]byte, error) { return nil, nil }
+	}).browser()
 	w.recordOn("2018-01-10", "old", "walnut")
 	values := map[string]string{
 		"from": "2018-01-01", "to": "2018-01-31", "after": "2018-01-01", "before": "2018-01-31", "session": "walnut",
 		"metadata": "a=b", "call_metadata": "a=b", "score": "x<1", "low_score": "x<1", "low": "<1&name=x",
 		"group_by": "model", "outcome": "failed", "status": "failed", "type": "prompt", "order": "time",
+		"review_score": "x&name=relevance",
 	}
 	for page := range strings.FieldsSeq("traces graph calls tool-calls sessions scores search health usage cache memories") {
 		reply := w.page(page+"?usr=ada&without=colour", "ignored: usr", "ignored: without")

@@ -77,7 +77,7 @@ func TestConsoleBelowABasePath(t *testing.T) {
 		w.submit("t/default/memories", "text", "Ada likes tea.").want(200, "Ada likes tea.")
 
 		visited := w.crawl("", "/ui", "/ui//usage", "/ui/signin", "/ui/missing", "/ui/search?q=see", "/project/default/traces/t",
-			"/ui/download/traces")
+			"/ui/download/traces", "/ui/judge")
 		routes := regexp.MustCompile(`"GET ([a-z][^"]*)":`).FindAllSubmatch(must[[]byte](t)(os.ReadFile("../protocol/console/console.go")), -1)
 		if len(routes) < 25 {
 			t.Fatalf("found only %d routes", len(routes))
