@@ -134,6 +134,7 @@ func TestScoreRunPaysOnlyForMissingScores(t *testing.T) {
 	e.expect(command+" --max-calls 1", exitFailed, 1, "repeat the command")
 	e.expect(command, exitOK, 1, "agreement 1 of 2", "found 1 of the 2")
 	e.expect(command+" --review-score helpful", exitOK, 0, "already scored 4", "agreement 1 of 1")
+	e.expect(command+" --review-score helpful --review-source panel", exitOK, 0, "the agreement is unknown", "--review-source")
 	e.expect("score list --source judge", exitOK, 0, "unsupported")
 	e.expect("usage --environment experiment --by agent", exitOK, 0, "judge")
 	e.expect("score definitions", exitOK, 0, "faithfulness")

@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -105,6 +106,11 @@ func ScoreTraces(ctx context.Context, c *cli.Call, flags *spend.Flags, o Traffic
 		return err
 	}
 	stopped := (&follower{scorer: s}).run(ctx)
+	namesReviews := o.ReviewScore != "" && o.ReviewScore != o.Judge
+	if namesReviews && s.report.Agreement == nil && !flags.DryRun {
+		c.PrintWarnings([]string{fmt.Sprintf("the agreement is unknown: no judged trace has the score %q from one of the sources %q; "+
+			"--review-source names others", o.ReviewScore, o.ReviewSources)})
+	}
 	s.report.Spending = caller.Totals()
 	err = c.Out.ShowValue(s.report, s.report.text)
 	if o.Follow && hasEnded(ctx) {
