@@ -193,3 +193,10 @@ func TestNamesOfFormatsAreInTheHelp(t *testing.T) {
 		}
 	}
 }
+
+func TestACostColumnWithoutCallsIsAUsageError(t *testing.T) {
+	r := execute(t, `{"prompt": "q", "response": "a", "spend": 0.1}`, "import", "-", "--dry-run", "--column", "spend=cost")
+	if r.code != exitUsage || r.out != "" || !strings.Contains(r.err, "needs --as-calls") {
+		t.Errorf("got %+v, want only a usage error that names --as-calls", r)
+	}
+}

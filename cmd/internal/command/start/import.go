@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -69,7 +70,7 @@ understood. The exit code is 1 if nothing usable was found.`,
 			cmd.Flags().StringVar(&f.timezone, "timezone", "", "time zone for times without one: Europe/Berlin, Local or +01:00 (default UTC)")
 			cmd.Flags().StringArrayVar(&f.columns, "column", nil,
 				"NAME=MEANING: read a column as user, time, conversation, role, text, prompt, answer, model, latency_s, latency_ms, "+
-"cost (USD, with --as-calls) or memory; may be repeated")
+					"cost (USD, with --as-calls) or memory; may be repeated")
 			cmd.Flags().BoolVar(&f.asCalls, "as-calls", false, "record each answer of a chat as a model call, so that live calls continue its session")
 			cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "parse and count the records without sending them")
 			cmd.Flags().BoolVar(&f.follow, "follow", false, "keep importing new and growing files until interrupted")
@@ -90,6 +91,10 @@ func importPaths(ctx context.Context, c *cli.Call, f importFlags, paths []string
 	zone, err := parseTimezone(f.timezone)
 	if err := cmp.Or(err, importer.CheckMeanings(f.columns)); err != nil {
 		return cli.UsageError{Err: err}
+	}
+	namesCost := slices.ContainsFunc(f.columns, func(column string) bool { return strings.HasSuffix(column, "=cost") })
+	if namesCost && !f.asCalls {
+		return cli.Usagef("--column NAME=cost needs --as-calls, because only a call stores a cost")
 	}
 	options := importer.Options{
 		Format: format, Timezone: zone, Encoding: f.encoding, DateOrder: f.dateOrder,
