@@ -88,6 +88,7 @@ func (w *world) importIntoNewNode(export string) {
 	}
 	w.vault = w.tempDir()
 	w.judged = 0 // an export has one tenant, and no rule
+	w.twin = chain{}
 	w.startNode(w.tempDir())
 	w.command("import", "--strict", "--without-plugins", w.tempFile("export.jsonl", export))
 	w.setPrices()
@@ -111,6 +112,7 @@ func expire(w *world) {
 	}
 	w.importIntoNewNode(export.String())
 	w.startSurvey()
+	compareWithPreview := w.previewRetention()
 	const policy = "/v1/retention/policies/story"
 	w.call("PUT", policy, encode(object{"days": retentionAge, "level": "gdpr", "auto_delete": true, "is_default": true}))
 	for _, s := range w.sessions {
@@ -129,6 +131,7 @@ func expire(w *world) {
 		}
 	}
 	w.awaitSurveyExpiry()
+	compareWithPreview()
 	w.call("DELETE", policy, "")
 }
 

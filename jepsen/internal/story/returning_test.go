@@ -114,9 +114,9 @@ func readReturners(w *world) {
 	}
 }
 
-// postToReturners archives or restores the sessions of the returners and of the threads.
+// postToReturners archives or restores the sessions of the returners, the threads and the regulars.
 func (w *world) postToReturners(action string) {
-	keys := append(each(w.returners, func(r *returner) string { return r.Key }), each(Users, threadOf)...)
+	keys := slices.Concat(each(w.returners, func(r *returner) string { return r.Key }), each(Users, threadOf), w.regularKeys())
 	for _, s := range w.pages("/v1/sessions?", "sessions") {
 		isArchived := s.text("metadata.archive_id") != ""
 		if slices.Contains(keys, s.text("metadata.session_key")) && isArchived == (action == "restore") {

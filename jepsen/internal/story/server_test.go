@@ -230,14 +230,21 @@ func (s *server) pages(path, member string) (items []object) {
 }
 
 // command runs a client command and returns its output.
-func (s *server) command(args ...string) string {
+func (s *server) command(args ...string) string { return s.run(s.withConnection(args...)...) }
+
+func (s *server) withConnection(args ...string) []string {
 	if s.tenant != "" {
 		args = append(args, "--tenant", s.tenant)
 	}
-	return s.run(slices.Concat(args, []string{"--address", s.address(), "--timeout", stepTimeout.String()})...)
+	return slices.Concat(args, []string{"--address", s.address(), "--timeout", stepTimeout.String()})
 }
 
 func (s *server) run(args ...string) string {
+	output, _ := s.runWithWarnings(args...)
+	return output
+}
+
+func (s *server) runWithWarnings(args ...string) (output, warnings string) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(s.ctx, s.binary, args...)
 	cmd.Stderr = &stderr
@@ -245,5 +252,5 @@ func (s *server) run(args ...string) string {
 	if err != nil {
 		check(fmt.Errorf("memory-graph %v: %w: %s", args, err, &stderr))
 	}
-	return string(out)
+	return string(out), stderr.String()
 }

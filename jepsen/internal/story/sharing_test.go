@@ -28,7 +28,7 @@ func (w *world) share() {
 	if w.steps > 3 || w.subjectErased {
 		return
 	}
-	users := []string{w.story.Subject, Users[(slices.Index(Users, w.story.Subject)+1)%len(Users)]}
+	users := w.regulars()
 	if (w.steps+int(w.story.Seed))%2 == 0 {
 		slices.Reverse(users)
 	}
@@ -47,20 +47,29 @@ func (w *world) sharedText(role, owner string, erasedWith ...string) string {
 
 func (w *world) sharedName(name string) string { return fmt.Sprint("shared-", w.steps, "-", name) }
 
+// plainSpan returns a span that takes a second, and has no status. The parent of a root is 0.
+func plainSpan(trace string, id, parent int, start time.Time, attributes object) object {
+	s := object{
+		"traceId": trace, "spanId": fmt.Sprintf("%016x", id), "name": "job",
+		"startTimeUnixNano": fmt.Sprint(start.UnixNano()), "endTimeUnixNano": fmt.Sprint(start.Add(time.Second).UnixNano()),
+		"attributes": each(slices.Sorted(maps.Keys(attributes)), func(key string) object {
+			return object{"key": key, "value": object{"stringValue": attributes[key]}}
+		}),
+	}
+	if parent != 0 {
+		s["parentSpanId"] = fmt.Sprintf("%016x", parent)
+	}
+	return s
+}
+
+func (w *world) postSpans(spans []object) {
+	w.post("/v1/traces", object{"resourceSpans": []object{{"scopeSpans": []object{{"spans": spans}}}}})
+}
+
 // shareTrace sends a job with a task for each user, whose span alone names that user.
 func (w *world) shareTrace(users []string) {
 	newSpan := func(id, parent int, attributes object) object {
-		s := object{
-			"traceId": fmt.Sprintf("5a%030x", w.steps), "spanId": fmt.Sprintf("%016x", id), "name": "job",
-			"startTimeUnixNano": fmt.Sprint(w.epoch.UnixNano()), "endTimeUnixNano": fmt.Sprint(w.epoch.Add(time.Second).UnixNano()),
-			"attributes": each(slices.Sorted(maps.Keys(attributes)), func(key string) object {
-				return object{"key": key, "value": object{"stringValue": attributes[key]}}
-			}),
-		}
-		if parent != 0 {
-			s["parentSpanId"] = fmt.Sprintf("%016x", parent)
-		}
-		return s
+		return plainSpan(fmt.Sprintf("5a%030x", w.steps), id, parent, w.epoch, attributes)
 	}
 	const kind = "openinference.span.kind"
 	var calls, tasks []object
@@ -73,7 +82,7 @@ func (w *world) shareTrace(users []string) {
 	root := []object{newSpan(1, 0, object{kind: "CHAIN", "input.value": w.sharedText("root", "", users...)})}
 	orders := [][][]object{{slices.Concat(calls, tasks, root)}, {calls, tasks, root}, {root, tasks, calls}}
 	for _, spans := range orders[w.steps%len(orders)] {
-		w.post("/v1/traces", object{"resourceSpans": []object{{"scopeSpans": []object{{"spans": spans}}}}})
+		w.postSpans(spans)
 	}
 }
 

@@ -28,6 +28,7 @@ type world struct {
 	masking, quarantining bool
 	sharing
 	chatFiles
+	chains
 }
 
 // session is a modelled session with the ids that the server gave it.
@@ -98,7 +99,7 @@ func (w *world) start() {
 const experimentModel = "candidate"
 
 func (w *world) setPrices() {
-	models := []string{experimentModel}
+	models := []string{experimentModel, interactionModel}
 	for _, step := range w.story.Steps {
 		for _, c := range step.Conversations {
 			models = append(models, NewSession(c, w.epoch).Model)
@@ -139,6 +140,9 @@ func (w *world) step(step Step) {
 	w.share()
 	w.importChatFiles()
 	w.importAsCalls()
+	w.continueChains()
+	w.leaveUnanswered()
+	w.importTimedLog()
 	for _, read := range waysOut {
 		read(w)
 	}
