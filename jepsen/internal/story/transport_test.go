@@ -92,7 +92,7 @@ func (s *server) callThroughTransport(session client.Session, request object, re
 	provider := httptest.NewServer(reply)
 	defer provider.Close()
 	graph := must(client.Config{Tenant: s.tenant, Timeout: stepTimeout}.Dial(s.address()))
-	defer graph.Close()
+	defer func() { _ = graph.Close() }() // Flush has emptied the queue
 	ctx, cancel := context.WithTimeout(client.WithSession(s.ctx, session), stepTimeout)
 	defer cancel()
 
