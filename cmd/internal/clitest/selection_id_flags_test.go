@@ -73,7 +73,9 @@ func TestEveryIDFlagOfAReadTakesTheApplicationsID(t *testing.T) {
 	ids, others := s.idsOfCall("1"), s.idsOfCall("2")
 	s.command("audit reads off", nil)
 	// These take only the application's name, or an id for which it has none.
-	exempt := []string{"score list --call-id", "search --agent", "audit list --credential", "events --after", "dataset export --format"}
+	exempt := []string{
+		"score list --call-id", "search --agent", "audit list --credential", "events --after", "dataset export --format", "why --only-source",
+	}
 	arguments := map[string]string{
 		"context": "call-2", "trace": "call-1", "search": "walnut", "recall": "walnut --min-relevance 0", "score sources": "helpful",
 		"export": "--table traces", "audit list": "--method Export",
