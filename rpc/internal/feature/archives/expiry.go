@@ -61,6 +61,9 @@ func (s *Service) ListDue(ctx context.Context, req *pb.ListDueSessionsRequest) (
 	readPolicies := (*txn.Snapshot).Policies
 	if req.GetProposedPolicy() != nil {
 		proposed, all, err := s.PreviewPolicy(ctx, req.ProposedPolicy)
+		if refusal, ok := errors.AsType[*graph.Error](err); ok && refusal.Field != "" {
+			return nil, graph.Moved(refusal, "", "proposed_policy.")
+		}
 		if err != nil {
 			return nil, err
 		}

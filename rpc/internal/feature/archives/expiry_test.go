@@ -255,6 +255,9 @@ func TestAProposedPolicyListsWhatSettingItMakesDue(t *testing.T) {
 	for _, refused := range []*pb.RetentionPolicy{{Name: "A B"}, {Name: "a", Days: -1}, {Name: "a", Level: "pci"}} {
 		_, got := a.ListDue(t.Context(), &pb.ListDueSessionsRequest{ProposedPolicy: refused})
 		_, want := a.policies.SetPolicy(t.Context(), refused)
+		if errors.Is(want, graph.Invalid) {
+			want = graph.Moved(want, "", "proposed_policy.")
+		}
 		if got == nil || want == nil || got.Error() != want.Error() {
 			t.Errorf("%v: got %v, want %v", refused, got, want)
 		}
