@@ -14,8 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/apitest/fixture"
 )
 
-func unmarshal(b []byte, m proto.Message) error { return proto.Unmarshal(b, m) }
-
 func TestTheConversation(t *testing.T) {
 	t.Parallel()
 	r := start(t)
