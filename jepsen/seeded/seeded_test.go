@@ -29,7 +29,7 @@ var nearest = map[string]struct{ dir, test string }{
 	"S16": {"fsm", "TestAnExpiredRowIsAbsentSweptOrNot"},
 	"S17": {"fsm", "TestStories"},
 	"S19": {"cluster/raftlog", "TestFullDiskIsNoFaultAndOtherFailedWritesAre"},
-	"S20": {"rpc/internal/apitest", "TestEdges"},
+	"S20": {"rpc/internal/feature/graphapi", "TestEdges"},
 	"S23": {"jepsen/sim", "TestEveryShapeAnswersAlike"},
 }
 
