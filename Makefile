@@ -247,10 +247,12 @@ bench-cluster: build $(ETCD) ## measure three nodes, also against etcd, which it
 bench-plugins: build ## measure the time and memory overhead of plugins (about 2 minutes)
 	$(FIGURES) -only plugins $(ARGS)
 
-SESSIONS := 1000000
-bench-archives: build ## measure backup, restore and archival of many sessions, then a 1 GB session (about an hour; SESSIONS=1000000)
-	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_SESSION_MB=1000 \
-		$(GO) test -count=1 -timeout 4h -v -run '^(TestManySessions|TestALargeSession)$$' ./jepsen/workflow
+SESSIONS    := 1000000
+ARCHIVE_FOR := 2h
+bench-archives: build ## measure backup, restore and archival of many sessions, then a 1 GB session (one to three hours; SESSIONS=1000000, ARCHIVE_FOR=2h limits archival, ARGS='-skip Large')
+	mkdir -p $(BENCH_DIR)
+	TMPDIR=$(BENCH_DIR) MEMORY_GRAPH_SESSIONS=$(SESSIONS) MEMORY_GRAPH_ARCHIVE_FOR=$(ARCHIVE_FOR) MEMORY_GRAPH_SESSION_MB=1000 \
+		$(GOTEST) -timeout 0 -v -run '^(TestManySessions|TestALargeSession)$$' $(ARGS) ./jepsen/workflow
 
 bench-security: build ## compare AddPrompt throughput with and without TLS, keys and encryption at rest (about 2 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest

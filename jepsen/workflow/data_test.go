@@ -3,6 +3,7 @@
 package workflow_test
 
 import (
+	"errors"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -19,11 +20,14 @@ import (
 func bytesBelow(t *testing.T, folder string) (sum int64) {
 	t.Helper()
 	err := filepath.WalkDir(folder, func(_ string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
-			return err
-		}
-		info, err := entry.Info()
+		var info fs.FileInfo
 		if err == nil {
+			info, err = entry.Info()
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a running server deletes files
+			return nil
+		}
+		if err == nil && !info.IsDir() {
 			sum += info.Size()
 		}
 		return err

@@ -3,6 +3,7 @@
 package workflow_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -27,8 +28,11 @@ import (
 // manyVariable says how many sessions TestManySessions has; `make bench NAME=archives` sets it.
 const manyVariable = "MEMORY_GRAPH_SESSIONS"
 
-// TestManySessions fills a node with sessions of a question and an answer, loses it, brings it back from a backup, and archives all of them. It tells how long
-// that takes and in how much memory.
+// limitVariable is the duration after which TestManySessions stops archiving, and verifies what it has archived.
+const limitVariable = "MEMORY_GRAPH_ARCHIVE_FOR"
+
+// TestManySessions fills a node with sessions of a question and an answer, wipes it, restores it from a backup, archives all
+// sessions, and restores a sample. It logs the time and resources that this takes.
 func TestManySessions(t *testing.T) {
 	many := 500
 	if text := os.Getenv(manyVariable); text != "" {
@@ -37,12 +41,17 @@ func TestManySessions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	limit, err := time.ParseDuration(cmp.Or(os.Getenv(limitVariable), "2h"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	s := &stage{t: t, dir: t.TempDir()}
 	s.prepare()
 	node := s.alone("data")
 	began := time.Now()
-	fill(t, node, many)
-	t.Logf("%d nodes made in %s", 3*many, since(began))
+	ids := fill(t, node, many)
+	t.Logf("%d nodes made in %s; %s; %d bytes in the data directory", 3*many, since(began), usageOf(node), bytesBelow(t, node.DataDir()))
+	sample := takeSample(t, node, ids)
 
 	began = time.Now()
 	s.command(node, "backup", "create", "-o", s.path("all.mgb"))
@@ -60,11 +69,16 @@ func TestManySessions(t *testing.T) {
 	node = s.alone("restored")
 	t.Logf("serves again %s after the loss of everything", since(began))
 
-	began = time.Now()
-	if archived := archiveAll(t, node, many); archived != int64(many) {
-		t.Errorf("%d sessions are archived", archived)
+	archived, timedOut := archiveAll(t, node, many, limit)
+	if archived != many && !timedOut {
+		t.Errorf("%d of %d sessions are archived", archived, many)
 	}
-	t.Logf("%.0f sessions a second archived; %d bytes in the vault", float64(many)/time.Since(began).Seconds(), bytesBelow(t, s.path("vault")))
+	restored := restoreSample(t, node, sample)
+	t.Logf("%d of %d sampled sessions restored and identical", restored, len(sample))
+	if restored == 0 || restored != len(sample) && !timedOut {
+		t.Error("too few sessions were verified")
+	}
+	t.Logf("%d bytes in the data directory, %d in the vault", bytesBelow(t, node.DataDir()), bytesBelow(t, s.path("vault")))
 }
 
 // largeVariable says how many MB the session of TestALargeSession has; `make bench NAME=archives` sets it.
@@ -189,8 +203,8 @@ func dial(t *testing.T, node *cluster.Node) *grpc.ClientConn {
 	return conn
 }
 
-// fill imports sessions of a question and an answer.
-func fill(t *testing.T, node *cluster.Node, many int) {
+// fill imports sessions of a question and an answer, and returns their ids.
+func fill(t *testing.T, node *cluster.Node, many int) (ids []string) {
 	t.Helper()
 	stream, err := graphgrpc.NewGraphTransferServiceClient(dial(t, node)).Import(t.Context())
 	if err != nil {
@@ -201,6 +215,10 @@ func fill(t *testing.T, node *cluster.Node, many int) {
 		chunk := &pb.ImportRequest{}
 		for i := first; i < min(first+atOnce, many); i++ {
 			session, prompt, response := uuid.NewString(), uuid.NewString(), uuid.NewString()
+			ids = append(ids, session)
+			if len(ids)%100_000 == 0 {
+				t.Logf("%d sessions sent", len(ids))
+			}
 			text := fmt.Sprintf("What became of parcel %d, which was to be at the door by noon? ", i)
 			chunk.Nodes = append(chunk.Nodes,
 				&pb.Node{Id: session, NodeData: &pb.Node_Session{Session: &pb.Session{Id: session, Metadata: map[string]string{"customer": strconv.Itoa(i)}}}},
@@ -218,35 +236,31 @@ func fill(t *testing.T, node *cluster.Node, many int) {
 	if _, err := stream.CloseAndRecv(); err != nil {
 		t.Fatal(err)
 	}
+	return ids
 }
 
-// archiveAll archives all sessions, and tells after each tenth what memory the node has.
-func archiveAll(t *testing.T, node *cluster.Node, many int) (archived int64) {
-	t.Helper()
-	stream, err := graphgrpc.NewArchiveServiceClient(dial(t, node)).ArchiveIdle(t.Context(), &pb.ArchiveIdleRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for told := int64(0); ; {
-		p, err := stream.Recv()
-		if err != nil {
-			return archived
-		}
-		if p.Problem != "" {
-			t.Errorf("session %s: %s", p.SessionId, p.Problem)
-		}
-		if archived = p.Archived; archived >= told {
-			t.Logf("%d archived, %d MiB of memory", archived, memoryOf(node.PID())>>20)
-			told += int64(many) / 10
-		}
-	}
-}
+// memoryOf returns the anonymous resident memory of a process, in bytes.
+func memoryOf(pid int) int64 { return statusBytes(pid, "RssAnon:") }
 
-// memoryOf is how many bytes a process has in memory, as Linux tells it.
-func memoryOf(pid int) int64 {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // other systems have no such file
-	_, text, _ := strings.Cut(string(status), "RssAnon:")
+// statusBytes returns a size from the status of a process. It is 0 except on Linux.
+func statusBytes(pid int, name string) int64 {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	_, text, _ := strings.Cut(string(status), name)
 	kib := int64(0)
 	_, _ = fmt.Sscan(text, &kib)
 	return kib << 10
+}
+
+// usageOf describes the CPU time and memory of a node since its start.
+func usageOf(node *cluster.Node) string {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", node.PID()))
+	_, text, _ := strings.Cut(string(stat), ") ")
+	fields := strings.Fields(text)
+	if len(fields) < 13 {
+		return "CPU and memory unknown"
+	}
+	var user, system float64 // hundredths of a second
+	_, _ = fmt.Sscan(fields[11]+" "+fields[12], &user, &system)
+	return fmt.Sprintf("server CPU %.1f s, anonymous memory %d MiB, peak RSS %d MiB",
+		(user+system)/100, memoryOf(node.PID())>>20, statusBytes(node.PID(), "VmHWM:")>>20)
 }

@@ -1,0 +1,162 @@
+//go:build unix
+
+package workflow_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+)
+
+// evicted is the state of an archive whose records have left the graph.
+const evicted = "removed"
+
+// archiveAll archives sessions until all are archived or the limit has passed. A failed sweep fails the test, but is repeated,
+// so that a long run still has a result.
+func archiveAll(t *testing.T, node *cluster.Node, many int, limit time.Duration) (archived int, timedOut bool) {
+	t.Helper()
+	const maxSweeps = 5
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	defer time.AfterFunc(limit, cancel).Stop() // a deadline could expire in the server first, and look like a failure
+	began := time.Now()
+	for sweeps := 0; sweeps < maxSweeps && archived < many && !timedOut; sweeps++ {
+		err := sweep(ctx, t, node)
+		took := time.Since(began)
+		timedOut = ctx.Err() != nil
+		if timedOut {
+			t.Logf("stopped at the limit of %s", limit)
+		} else if err != nil {
+			t.Errorf("the sweep failed: %v", err)
+		}
+		archived = countEvicted(t, node)
+		t.Logf("%d of %d sessions archived in %s, %.0f a second; %s",
+			archived, many, took.Round(time.Second), float64(archived)/took.Seconds(), usageOf(node))
+	}
+	return archived, timedOut
+}
+
+// sweep calls ArchiveIdle, and logs its progress once a minute.
+func sweep(ctx context.Context, t *testing.T, node *cluster.Node) error {
+	stream, err := graphgrpc.NewArchiveServiceClient(dial(t, node)).ArchiveIdle(ctx, &pb.ArchiveIdleRequest{})
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	var logged time.Time
+	for {
+		p, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if p.Problem != "" {
+			t.Errorf("session %s: %s", p.SessionId, p.Problem)
+		}
+		if time.Since(logged) >= time.Minute {
+			t.Logf("%d archived after %s; %s", p.Archived, since(began), usageOf(node))
+			logged = time.Now()
+		}
+	}
+}
+
+func countEvicted(t *testing.T, node *cluster.Node) (count int) {
+	t.Helper()
+	archives := graphgrpc.NewArchiveServiceClient(dial(t, node))
+	request := &pb.ListArchivesRequest{Limit: 1000}
+	for {
+		page, err := archives.List(t.Context(), request)
+		if err != nil {
+			t.Errorf("list archives: %v", err)
+		}
+		for _, archive := range page.GetArchives() {
+			if archive.State == evicted {
+				count++
+			}
+		}
+		request.PageToken = page.GetNextPageToken()
+		if request.PageToken == "" {
+			return count
+		}
+	}
+}
+
+// takeSample exports evenly spaced sessions: one in 25, and at most about 1,000.
+func takeSample(t *testing.T, node *cluster.Node, ids []string) map[string]*pb.ExportResponse {
+	t.Helper()
+	transfer := graphgrpc.NewGraphTransferServiceClient(dial(t, node))
+	sample := map[string]*pb.ExportResponse{}
+	for part := range slices.Chunk(ids, max(25, len(ids)/1000)) {
+		records := exportSession(t, transfer, part[0])
+		if len(records.Nodes) != 3 || len(records.Edges) != 3 {
+			t.Fatalf("want three nodes and three edges, got %v", records)
+		}
+		sample[part[0]] = records
+	}
+	return sample
+}
+
+// exportSession returns the nodes and edges of a session, sorted by id. It clears their revisions, which a restore changes.
+func exportSession(t *testing.T, transfer graphgrpc.GraphTransferServiceClient, id string) *pb.ExportResponse {
+	t.Helper()
+	all := &pb.ExportResponse{}
+	stream, err := transfer.Export(t.Context(), &pb.ExportRequest{SessionIds: []string{id}})
+	for err == nil {
+		var part *pb.ExportResponse
+		part, err = stream.Recv()
+		all.Nodes = append(all.Nodes, part.GetNodes()...)
+		all.Edges = append(all.Edges, part.GetEdges()...)
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Errorf("export %s: %v", id, err)
+	}
+	for _, node := range all.Nodes {
+		node.Revision = 0
+	}
+	for _, edge := range all.Edges {
+		edge.Revision = 0
+	}
+	slices.SortFunc(all.Nodes, func(a, b *pb.Node) int { return strings.Compare(a.Id, b.Id) })
+	slices.SortFunc(all.Edges, func(a, b *pb.Edge) int { return strings.Compare(a.Id, b.Id) })
+	return all
+}
+
+// restoreSample restores the archived sessions of a sample, and counts those that are unchanged. The others must be unchanged too.
+func restoreSample(t *testing.T, node *cluster.Node, sample map[string]*pb.ExportResponse) (restored int) {
+	t.Helper()
+	conn := dial(t, node)
+	archives := graphgrpc.NewArchiveServiceClient(conn)
+	transfer := graphgrpc.NewGraphTransferServiceClient(conn)
+	for id, want := range sample {
+		got := exportSession(t, transfer, id)
+		if proto.Equal(got, want) {
+			continue // the sweep did not reach it
+		}
+		var err error
+		(&stage{t: t}).until("the evicted records are deleted", func() bool {
+			_, err = archives.Restore(t.Context(), &pb.RestoreSessionRequest{SessionId: id})
+			return status.Code(err) != codes.FailedPrecondition
+		})
+		got = exportSession(t, transfer, id)
+		if err != nil || !proto.Equal(got, want) {
+			t.Errorf("restore %s: error %v\ngot  %v\nwant %v", id, err, got, want)
+			continue
+		}
+		restored++
+	}
+	return restored
+}
