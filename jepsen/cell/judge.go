@@ -39,6 +39,7 @@ func judge(c *ledger.Cell, ops []history.Op, config Config, wrong error) []check
 		if v.Checker == progressChecker {
 			c.Faults, c.Meanwhile, c.NoMajority = v.Counts["in-force"], v.Counts["meanwhile"], v.Counts["no-majority"] > 0
 			c.Windows, c.Written = v.Counts["windows"], v.Counts["written"]
+			c.AllWindows, c.AllWritten = v.Counts["all-windows"], v.Counts["all-written"]
 		}
 	}
 	c.Verdict, c.Why = sentence(verdicts, wrong)

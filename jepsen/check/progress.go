@@ -155,7 +155,8 @@ func readProgress(ops []history.Op, limits Limits) (*progressState, map[string]i
 	}
 	s.from = s.start()
 	counts["healed"] = len(s.quiet())
-	counts["windows"], counts["written"], _ = s.windows()
+	counts["windows"], counts["written"], _ = s.windows(s.excused())
+	counts["all-windows"], counts["all-written"], _ = s.windows(nil)
 	return s, counts, nil
 }
 
@@ -269,8 +270,7 @@ func (s *progressState) resumed(from time.Duration) time.Duration {
 
 // windows counts the windows that overlap no excused interval, and those of them with an acknowledgement. empty has the
 // first few without one.
-func (s *progressState) windows() (all, written int, empty []span) {
-	excused := s.excused()
+func (s *progressState) windows(excused []span) (all, written int, empty []span) {
 	for w := (span{s.from, s.from + s.limits.Window}); w.to <= s.to; w = (span{w.to, w.to + s.limits.Window}) {
 		if slices.ContainsFunc(excused, func(e span) bool { return e.from < w.to && w.from < e.to }) {
 			continue
@@ -287,7 +287,7 @@ func (s *progressState) windows() (all, written int, empty []span) {
 
 // share: of the windows that are not excused, at least the fraction Limits.Share has an acknowledged write.
 func (s *progressState) share(f *findings) {
-	all, written, empty := s.windows()
+	all, written, empty := s.windows(s.excused())
 	if all == 0 || float64(written)/float64(all) >= s.limits.Share {
 		return
 	}

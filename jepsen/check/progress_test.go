@@ -61,3 +61,27 @@ func TestThePauseBetweenSetUpAndLoadIsNoOutage(t *testing.T) {
 		}
 	}
 }
+
+func TestAnElectionCountsOnlyAmongAllWindows(t *testing.T) {
+	w := &scriptWriter{open: map[history.Process]bool{}}
+	for _, line := range []string{
+		`0 ok set-add "a" t=1s`,
+		`0 ok set-add "b" t=1500ms`,
+		`nemesis invoke inject {"fault":"cut"} t=2500ms`,
+		`nemesis ok inject {"fault":"cut"} t=2600ms`,
+		`0 ok set-add "c" t=4500ms`,
+		`0 ok set-add "d" t=5500ms`,
+		`0 ok set-add "e" t=6500ms`,
+		`0 ok set-add "f" t=7500ms`,
+	} {
+		if err := w.line(line); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := Progress(w.ops, DefaultLimits()).Counts
+	for name, want := range map[string]int{"windows": 2, "written": 2, "all-windows": 6, "all-written": 4} {
+		if got[name] != want {
+			t.Errorf("%s: got %d, want %d", name, got[name], want)
+		}
+	}
+}

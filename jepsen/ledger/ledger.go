@@ -117,6 +117,9 @@ type Cell struct {
 	// Windows are the seconds in which a majority was connected and no election was due, Written those of them with an acknowledged write.
 	Windows int `json:"windows,omitempty"`
 	Written int `json:"written,omitempty"`
+	// AllWindows and AllWritten are the same for every second under load, elections included. Older files lack them.
+	AllWindows int `json:"all_windows,omitempty"`
+	AllWritten int `json:"all_written,omitempty"`
 	// Gaps are the longest times in which nobody could write, in milliseconds: one for each round.
 	Gaps []int64 `json:"gaps_ms,omitempty"`
 	// Before and After are what the nodes held together, before the first fault and after the last.

@@ -48,6 +48,7 @@ func soaked(cells int, more int64) (all []Cell) {
 	for n := range int64(cells) {
 		c := full("lasting")
 		c.ID, c.Seconds, c.After = "N21", 400, Vitals{Goroutines: 900 + int(n*more), Descriptors: 200, Resident: 300<<20 + n*more<<20}
+		c.AllWindows, c.AllWritten = 100, 97
 		all = append(all, c)
 	}
 	return all

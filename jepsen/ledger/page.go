@@ -251,10 +251,13 @@ func (p *page) soak() {
 		"`make jepsen-soak` keeps one cluster running under random faults, up to two at a time, that end no process. A second\n" +
 		"counts unless a majority was missing or a fault began or ended in the three seconds before it. Resources are summed\n" +
 		"over the nodes whenever the load pauses; the table compares the minimum of the middle third with that of the last.\n\n" +
+		"With elections counted, every second under load counts, with or without a majority. Both shares come from a test on one\n" +
+		"machine. **They are no record of uptime in production.**\n\n" +
 		"| | |\n|---|---|\n")
 	p.printf("| version | %s |\n| hardware | %s |\n", p.version(soak.Server, soak.Began), hardware)
 	p.printf("| duration | %.0f minutes |\n| operations | %s |\n| faults | %d |\n", s.Took.Minutes(), number(s.Operations), s.Faults)
 	p.printf("| seconds with an acknowledged write | %s |\n", share(s.Written, s.Windows))
+	p.printf("| the same, with elections counted | %s |\n", share(s.AllWritten, s.AllWindows))
 	if s.Then != (Vitals{}) {
 		p.printf("| goroutines | %d, then %d |\n", s.Then.Goroutines, s.Now.Goroutines)
 		p.printf("| file descriptors | %d, then %d |\n", s.Then.Descriptors, s.Now.Descriptors)

@@ -34,6 +34,8 @@ type Soaked struct {
 	// Took is how long its processes had lived when the last history was judged after which they were looked at.
 	Took                                 time.Duration
 	Operations, Faults, Windows, Written int
+	// AllWindows and AllWritten include elections, as in [Cell].
+	AllWindows, AllWritten int
 	// Steady says that goroutines or descriptors have risen from each look to the next.
 	Steady string
 	// Then and Now are the least that the processes held in calm, in the second and in the last third. Both are zero when it was too short.
@@ -53,6 +55,8 @@ func (r Run) Soaked() Soaked {
 		}
 		s.Operations, s.Faults = s.Operations+c.Operations, s.Faults+c.Faults
 		s.Windows, s.Written = s.Windows+c.Windows, s.Written+c.Written
+		s.AllWindows += c.AllWindows
+		s.AllWritten += c.AllWritten
 	}
 	s.Took -= blind
 	if third := len(calm) / 3; third >= leastCells {
@@ -113,8 +117,10 @@ func (s Soaked) Wrong() string {
 
 // String is what a soak showed, in one line.
 func (s Soaked) String() string {
-	return fmt.Sprintf("%v, %s operations, %d faults, %d of %d seconds with a write; goroutines %d, then %d; descriptors %d, then %d; memory %d MiB, then %d: %s",
-		s.Took.Round(time.Second), number(s.Operations), s.Faults, s.Written, s.Windows, s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors,
+	return fmt.Sprintf("%v, %s operations, %d faults, %d of %d seconds with a write, %d of %d with elections counted; "+
+		"goroutines %d, then %d; descriptors %d, then %d; memory %d MiB, then %d: %s",
+		s.Took.Round(time.Second), number(s.Operations), s.Faults, s.Written, s.Windows, s.AllWritten, s.AllWindows,
+		s.Then.Goroutines, s.Now.Goroutines, s.Then.Descriptors, s.Now.Descriptors,
 		s.Then.Resident>>20, s.Now.Resident>>20, cmp.Or(s.Wrong(), "nothing has grown"))
 }
 
