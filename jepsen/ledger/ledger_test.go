@@ -130,7 +130,7 @@ func TestAPage(t *testing.T) {
 	busy.Judged = map[string]int{"set": 900, "archive": 43}
 	runs := []Run{
 		{Commit: "b", Form: "run", Began: began.Add(time.Hour), Cells: []Cell{settled, full("leader-killed")}},
-		{Commit: "b", Server: "0123456789ab", Form: "soak", Beside: "the matrix", Began: began.Add(2 * time.Hour), Ended: began.Add(3 * time.Hour), Cells: soaked(9, 0)},
+		{Commit: "b", Release: "1.2.3", Server: "0123456789ab", Form: "soak", Beside: "the matrix", Began: began.Add(2 * time.Hour), Ended: began.Add(3 * time.Hour), Cells: soaked(9, 0)},
 		{Commit: "a", Release: "1.2.3", Server: "0123456789ab", Form: "matrix", Began: began, Cells: []Cell{
 			settled, busy, bug, thin, {ID: "N2", Fault: "clock", Verdict: NotTested, Why: "no | here"},
 			{ID: "N3", Fault: "cut", Verdict: Unknown, Seconds: 1}, {ID: "N3", Fault: "cut", Verdict: Anomaly, Seconds: 1},

@@ -234,7 +234,7 @@ func (p *page) gaps() {
 	for _, fault := range slices.Sorted(maps.Keys(p.all.Gaps)) {
 		g := p.all.Gaps[fault]
 		p.printf("| %s | %d | %d ms | %d ms | %d ms | %s | %s |\n", cell(fault), g.Result.Rounds, g.Result.Median, g.Result.P99,
-			g.Result.Longest, p.version(g.Server, g.Began), machineOf(g.Machine))
+			g.Result.Longest, cmp.Or(g.Release, p.version(g.Server, g.Began)), machineOf(g.Machine))
 	}
 }
 
@@ -254,7 +254,7 @@ func (p *page) soak() {
 		"With elections counted, every second under load counts, with or without a majority. Both shares come from a test on one\n" +
 		"machine. **They are no record of uptime in production.**\n\n" +
 		"| | |\n|---|---|\n")
-	p.printf("| version | %s |\n| hardware | %s |\n", p.version(soak.Server, soak.Began), hardware)
+	p.printf("| version | %s |\n| hardware | %s |\n", cmp.Or(soak.Release, p.version(soak.Server, soak.Began)), hardware)
 	p.printf("| duration | %.0f minutes |\n| operations | %s |\n| faults | %d |\n", s.Took.Minutes(), number(s.Operations), s.Faults)
 	p.printf("| seconds with an acknowledged write | %s |\n", share(s.Written, s.Windows))
 	p.printf("| the same, with elections counted | %s |\n", share(s.AllWritten, s.AllWindows))

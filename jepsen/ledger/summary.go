@@ -32,12 +32,13 @@ type summary struct {
 type latest[T any] struct {
 	Began   time.Time `json:"began"`
 	Server  string    `json:"server,omitempty"`
+	Release string    `json:"release,omitempty"`
 	Machine string    `json:"machine,omitempty"`
 	Result  T         `json:"result"`
 }
 
 func resultOf[T any](r Run, result T) latest[T] {
-	return latest[T]{Began: r.Began, Server: r.Server, Machine: r.Machine, Result: result}
+	return latest[T]{Began: r.Began, Server: r.Server, Release: r.Release, Machine: r.Machine, Result: result}
 }
 
 // keepLatest stores a result unless the map has one from a later run.
