@@ -54,7 +54,7 @@ FUZZARGS :=
 	check check-long lint check-python check-gen check-modules check-wasm check-tools check-install \
 	crash crash-archives conformance faults metamorphic sim sim-replay story story-short datasets test-hostile test-seeded \
 	jepsen jepsen-short jepsen-server jepsen-long jepsen-soak jepsen-noise jepsen-seeded \
-	bench bench-node bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
+	bench bench-node bench-targets bench-postgres bench-large bench-cluster bench-plugins bench-archives bench-security bench-go
 
 MAIN_TARGETS := run tutorial build test test-e2e lint check bench gen cluster clean
 # Prints the description of each target whose name matches a pattern. The sed of older macOS does not know \t.
@@ -225,6 +225,9 @@ FIGURES    = mkdir -p $(BENCH_DIR) && $(GO) -C $(TOOLS) build -o $(BIN)/pgbench 
 
 bench-node: build ## measure one node, also against PostgreSQL (about 6 minutes; ARGS='-row GetNode' selects rows)
 	$(FIGURES) $(ARGS)
+
+bench-targets: build ## measure the latency, throughput and memory of the design targets (about 4 minutes; ARGS='-row burst' selects rows)
+	export MEMORY_GRAPH_BINARY=$(BIN)/memory-graph TMPDIR=$(BENCH_DIR); $(FIGURES) -only targets -duration 5s $(ARGS)
 
 bench-postgres: build ## run only the comparison with PostgreSQL
 	$(FIGURES) -only postgres $(ARGS)

@@ -94,14 +94,16 @@ func (b *bench) listSessions(ctx context.Context) error {
 }
 
 func (b *bench) mixed(ctx context.Context) error {
-	return b.reading(ctx, func() script {
-		return &mixer{random: b.random(), parts: []portion{
-			{70, &getter{pick: b.any(), size: b.Size}},
-			{5, &edger{pick: b.any()}},
-			{5, &pager{random: b.random(), sessions: b.sessions, limit: smallPageLimit}},
-			{20, b.newWriter()},
-		}}
-	})
+	return b.reading(ctx, b.newMixer)
+}
+
+func (b *bench) newMixer() script {
+	return &mixer{random: b.random(), parts: []portion{
+		{70, &getter{pick: b.any(), size: b.Size}},
+		{5, &edger{pick: b.any()}},
+		{5, &pager{random: b.random(), sessions: b.sessions, limit: smallPageLimit}},
+		{20, b.newWriter()},
+	}}
 }
 
 // crowd is many connections with a call now and then.

@@ -29,7 +29,7 @@ func main() {
 	flag.StringVar(&b.etcd, "etcd", "etcd", "the etcd to compare with: a path, or a name on PATH")
 	flag.StringVar(&b.root, "root", ".", "the directory of the repository")
 	flag.StringVar(&b.dataDir, "data-dir", "", "folder in which servers get theirs; none: that for temporary files")
-	flag.StringVar(&only, "only", "figures,postgres", "which tables: figures, postgres, large, cluster, plugins")
+	flag.StringVar(&only, "only", "figures,postgres", "which tables: figures, postgres, large, cluster, plugins, targets")
 	flag.StringVar(&b.row, "row", "", "measure only the rows whose name matches this regular expression")
 	flag.DurationVar(&b.duration, "duration", 8*time.Second, "how long each run is measured")
 	flag.Int64Var(&b.nodes, "nodes", 0, "prompts of the large graph (10 million unless told), and of the one that a new follower fetches (1 million)")
@@ -93,8 +93,10 @@ func (b *bench) run(ctx context.Context, tables []string) error {
 			rows = clusterRows(cmp.Or(b.nodes, someNodes))
 		case "plugins":
 			rows = pluginRows()
+		case "targets":
+			rows = targetRows()
 		default:
-			return fmt.Errorf("table %q is unknown: use figures, postgres, large, cluster or plugins", name)
+			return fmt.Errorf("table %q is unknown: use figures, postgres, large, cluster, plugins or targets", name)
 		}
 		var lines []line
 		for _, r := range rows {

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -123,4 +125,19 @@ func fieldAfter(s, text string) string {
 	_, rest, _ := strings.Cut(s, text)
 	word, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	return word
+}
+
+func TestLatencyAt70PercentCPU(t *testing.T) {
+	for _, tt := range []struct {
+		share, p95 float64
+		refused    int
+		want       verdict
+	}{{0.7, 49, 0, yes}, {0.7, 50, 0, no}, {0.7, 49, 1, no}, {0.4, 49, 0, open}} {
+		b := fake(t, fmt.Sprintf(`echo '{"server_cpu_cores": %f, "refused": %d, "latency_ms": {"p95": %f}}'`,
+			tt.share*float64(runtime.NumCPU()), tt.refused, tt.p95))
+		l := b.measure(t.Context(), targetRows()[0])
+		if l.met != tt.want || !strings.HasPrefix(l.figure, fmt.Sprintf("%.0f %% CPU", 100*tt.share)) {
+			t.Errorf("%+v: %+v", tt, l)
+		}
+	}
 }

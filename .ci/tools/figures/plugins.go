@@ -23,7 +23,7 @@ const (
 func pluginRows() []row {
 	return []row{
 		{"a compiled-in plugin, prompt of 1 KB", "overhead < 5 µs per hook", compiledIn},
-		{"a module, prompt of 1 KB", "p99 < 50 µs per hook", oneModule},
+		{"a module, prompt of 1 KB", "p99 < 50 µs per hook", oneModule(moduleHook)},
 		{"ten modules, AddPrompt of 256 clients", "< 20 % fewer writes", tenModules},
 		{"an idle module", "< 8 MB", idleModule},
 	}
@@ -48,7 +48,7 @@ func (s *session) goBench(dir, name, unit string) (float64, error) {
 	cmd.Dir = s.bench.root
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return 0, fmt.Errorf("%s: %s%w", name, lastLines(string(out)), err)
+		return 0, fmt.Errorf("%s: %s: %w", name, strings.Join(strings.Fields(string(out)), " "), err)
 	}
 	found := regexp.MustCompile(`([0-9.]+) ` + regexp.QuoteMeta(unit)).FindSubmatch(out)
 	if found == nil {
@@ -60,23 +60,26 @@ func (s *session) goBench(dir, name, unit string) (float64, error) {
 // measured is the plugin whose module is measured: it looks at every text, as guards do.
 const measured = "content_validator"
 
-func oneModule(s *session) (string, verdict, error) {
-	folder, err := s.modules(1)
-	if err != nil {
-		return "", open, err
+// oneModule times the hook of a module, whose p99 must be below a limit in microseconds.
+func oneModule(limit float64) func(*session) (string, verdict, error) {
+	return func(s *session) (string, verdict, error) {
+		folder, err := s.modules(1)
+		if err != nil {
+			return "", open, err
+		}
+		defer os.RemoveAll(folder)
+		s.commands = append(s.commands, "memory-graph plugin bench "+measured)
+		out, err := exec.CommandContext(s.ctx, s.bench.binary, "plugin", "bench", filepath.Join(folder, measured+"_0"), "--calls", "100000", "-o", "json").Output()
+		if err != nil {
+			return "", open, err
+		}
+		var took struct {
+			P50 float64 `json:"p50_ns"`
+			P99 float64 `json:"p99_ns"`
+		}
+		err = json.Unmarshal(out, &took)
+		return fmt.Sprintf("%s: p50 %.0f, p99 %.0f µs", measured, took.P50/1e3, took.P99/1e3), judge(took.P99 < limit*1e3), err
 	}
-	defer os.RemoveAll(folder)
-	s.commands = append(s.commands, "memory-graph plugin bench "+measured)
-	out, err := exec.CommandContext(s.ctx, s.bench.binary, "plugin", "bench", filepath.Join(folder, measured+"_0"), "--calls", "100000", "-o", "json").Output()
-	if err != nil {
-		return "", open, err
-	}
-	var took struct {
-		P50 float64 `json:"p50_ns"`
-		P99 float64 `json:"p99_ns"`
-	}
-	err = json.Unmarshal(out, &took)
-	return fmt.Sprintf("%s: p50 %.0f, p99 %.0f µs", measured, took.P50/1e3, took.P99/1e3), judge(took.P99 < moduleHook*1e3), err
 }
 
 // tenModules compares writes with and without plugins, in turn.

@@ -40,8 +40,8 @@ func figures() []row {
 		{"event delivery latency", "p99 < 20 ms above the write", lateness},
 		{"mixed workload, 1,000 concurrent calls", "p95 < 100 ms", mixed},
 		{"10,000 connections", "all answered, RSS < 1.5 GB", crowd},
-		{"writes at 70 % CPU", "–", atBusy("write", "256", writes256)},
-		{"reads at 70 % CPU", "–", atBusy("read", "64", gotten)},
+		{"writes at 70 % CPU", "–", atBusy("write", "256", writes256, 0)},
+		{"reads at 70 % CPU", "–", atBusy("read", "64", gotten, 0)},
 	}
 }
 
@@ -86,7 +86,7 @@ func atRate(rate, p95 float64, args ...string) func(*session) (string, verdict, 
 		if err != nil {
 			return "", no, err
 		}
-		return told(r), judge(r.PerSecond >= rate && (p95 == 0 || r.Latency.P95 < p95)), nil
+		return told(r), judge(r.PerSecond >= rate && (p95 == 0 || r.answeredWithin(p95))), nil
 	}
 }
 
@@ -142,7 +142,7 @@ func mixed(s *session) (string, verdict, error) {
 	if err != nil {
 		return "", no, err
 	}
-	return told(r), judge(r.Latency.P95 < mixedP95), nil
+	return told(r), judge(r.answeredWithin(mixedP95)), nil
 }
 
 func crowd(s *session) (string, verdict, error) {
@@ -155,7 +155,8 @@ func crowd(s *session) (string, verdict, error) {
 
 // atBusy looks for the rate at which the server keeps 70 % of the machine's processors busy, between a rate that was less and one
 // that was more. A call costs less the more there are at once, so the next rate to try is not simply in proportion.
-func atBusy(workload, clients string, rate float64) func(*session) (string, verdict, error) {
+// There is a verdict if p95 is not 0.
+func atBusy(workload, clients string, rate, p95 float64) func(*session) (string, verdict, error) {
 	const tries = 6
 	return func(s *session) (string, verdict, error) {
 		want := busy * float64(runtime.NumCPU())
@@ -189,7 +190,14 @@ func atBusy(workload, clients string, rate float64) func(*session) (string, verd
 			}
 			rate = low.PerSecond + (high.PerSecond-low.PerSecond)*min(max(share, 0.1), 0.9)
 		}
-		return fmt.Sprintf("%.0f %% CPU; %s", 100*best.ServerCores/float64(runtime.NumCPU()), told(best)), open, nil
+		figure := fmt.Sprintf("%.0f %% CPU; %s", 100*best.ServerCores/float64(runtime.NumCPU()), told(best))
+		if math.Abs(best.ServerCores-want) > 0.07*want {
+			return figure + "; no rate came close to 70 % CPU", open, nil
+		}
+		if p95 == 0 {
+			return figure, open, nil
+		}
+		return figure, judge(best.answeredWithin(p95)), nil
 	}
 }
 

@@ -58,6 +58,9 @@ type result struct {
 	writesFellBehind bool
 }
 
+// answeredWithin reports whether a run meets a target for its p95. Latencies omit refused calls, so a refusal is a miss.
+func (r result) answeredWithin(p95 float64) bool { return r.Refused == 0 && r.Latency.P95 < p95 }
+
 type latency struct {
 	Mean float64 `json:"mean"`
 	P50  float64 `json:"p50"`

@@ -310,6 +310,7 @@ var (
 		"cluster/gossip": {"cluster/peer"},
 		"rpc":            {"jepsen"},
 		"rpc/backups":    {"rpc"},
+		"rpc/load":       {"jepsen/cluster"},
 		// Certificates for tests.
 		"rpc/internal/infra/portmux":  {"jepsen"},
 		"rpc/internal/feature/search": {"jepsen"},
