@@ -22,7 +22,7 @@ COMPILE_GC := GOGC=400
 TEST_GC := GOGC=300
 
 # The minimum percentage of statements, excluding generated code, that the tests and the servers they start must run.
-COVER_MIN := 85
+COVER_MIN := 90
 # The packages whose tests make cover runs.
 COVER_PACKAGES := ./...
 # The packages that must build for wasip1, so that a simulation can be replayed.
@@ -113,14 +113,18 @@ test-seeded: ## check that an ordinary test fails for each seeded bug (BUGS=S17,
 	MEMORY_GRAPH_SEEDED=$(BUGS) $(GO) test -count=1 -timeout 4h -v ./jepsen/seeded
 
 # go test discards the counters of other binaries, so the servers write theirs to a directory of their own.
+# A failed test fails the target, but only after the figure is printed.
+cover: TEST_TIMEOUT := 2h
 cover: ## run all tests and measure coverage, servers included; writes cover.out
-	rm -rf $(COVER)
+	rm -rf $(COVER) $(FAILED)
 	mkdir -p $(COVER)/servers
 	$(GO) build -cover -coverpkg=./... -ldflags '$(LDFLAGS)' -o $(COVER)/memory-graph ./cmd/memory-graph
 	$(WITH_SKIPS) MEMORY_GRAPH_BINARY=$(COVER)/memory-graph \
-		$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -exec 'env GOCOVERDIR=$(COVER)/servers' -coverpkg=./... -coverprofile=$(COVER)/tests.out $(COVER_PACKAGES)
+		$(GO) test -count=1 -timeout $(TEST_TIMEOUT) -exec 'env GOCOVERDIR=$(COVER)/servers' -coverpkg=./... -coverprofile=$(COVER)/tests.out \
+		$(COVER_PACKAGES) $(NOTE_FAILURE)
 	$(GO) tool covdata textfmt -i $(COVER)/servers -o $(COVER)/servers.out
 	$(GO) -C $(TOOLS) run ./coverage -min $(COVER_MIN) -module $(MODULE) -out $(CURDIR)/cover.out $(COVER)/tests.out $(COVER)/servers.out
+	@$(REPORT_FAILURE)
 
 lint: check-modules check-gen check-go check-workflows check-python check-sdk check-api check-tools ## run the linters (needs Python and Node.js)
 
